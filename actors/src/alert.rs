@@ -94,7 +94,6 @@ impl Actor for AlertActor {
         if state.args.agreed && state.args.defined.agree(&state.args.settings) {
             state.append(Vec::new(), vec![state.args.defined.put()], false);
         }
-        // New rules also apply to earlier events: an alert that fires because of them fires now.
         state.handle_all(backlog);
         state.tally(|tally, args| {
             let firing = args.alerts.open().filter(is_firing);

@@ -8,10 +8,7 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock},
 };
 
 use async_trait::async_trait;
@@ -76,7 +73,6 @@ pub struct LocalDefinitions {
     env: Env,
     defined: Mutex<Defined>,
     plane: OnceLock<(Current, Reconfigure)>,
-    has_applied: AtomicBool,
 }
 
 impl LocalDefinitions {
@@ -86,7 +82,6 @@ impl LocalDefinitions {
             env,
             defined: Mutex::new(Defined { configured: configured(config), texts }),
             plane: OnceLock::new(),
-            has_applied: AtomicBool::new(false),
         }
     }
 
@@ -98,10 +93,6 @@ impl LocalDefinitions {
     ) {
         let _ = self.plane.set((current, Arc::new(reconfigure)));
         let defined = self.defined.lock().await;
-        if defined.texts.is_empty() {
-            return;
-        }
-        self.has_applied.store(true, Ordering::Relaxed);
         if let Err(error) = self.apply(defined.combined()).await {
             tracing::error!(?error, file = FILE, "the definitions of this file are not in effect");
         }
@@ -143,11 +134,6 @@ impl LocalDefinitions {
     }
 
     async fn replace(&self, defined: &mut Defined, wanted: Defined) -> Result<(), AskError> {
-        // The data plane takes the first definitions for those that it had before its start, and judges old events by
-        // them.
-        if !self.has_applied.swap(true, Ordering::Relaxed) {
-            self.apply(defined.combined()).await?;
-        }
         self.apply(wanted.combined()).await?;
         *defined = wanted;
         Ok(())

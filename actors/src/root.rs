@@ -33,6 +33,8 @@ use crate::{
 
 /// How long the journal may take to finish its queue before the data plane is rebuilt.
 const DRAIN_TIMEOUT: Span = Span::from_secs(10);
+/// How long new definitions wait for their first checkpoint before others can follow.
+const REDEFINED_TIMEOUT: Span = Span::from_secs(5);
 /// Maximum number of records that one recovery may exclude before the node stops.
 const POISON_MAX: usize = 64;
 
@@ -86,6 +88,8 @@ pub struct State {
     generation: u64,
     /// Whether the definitions are those that the site agreed on.
     agreed: bool,
+    /// Whether the node has got back the definitions that it had before its start. All later ones are new.
+    has_resumed: bool,
     stopping: bool,
 }
 
@@ -121,6 +125,7 @@ impl Actor for Root {
             failures: Default::default(),
             generation: 0,
             agreed: false,
+            has_resumed: false,
             stopping: false,
         };
         state.start_plane(&me, recovered).await?;
@@ -203,6 +208,11 @@ impl State {
     /// definitions that its site agreed on are not new: they continue from the checkpoint.
     async fn reconfigure(&mut self, me: &ActorRef<RootMsg>, wanted: Settings) -> Result<(), Vec<SpecProblem>> {
         let Settings { device_types, schemas, windows, rules, .. } = wanted;
+        let now = &self.args.settings;
+        if (&device_types, &schemas, &windows, &rules) == (&now.device_types, &now.schemas, &now.windows, &now.rules) {
+            self.has_resumed = true;
+            return Ok(());
+        }
         let settings = Settings { device_types, schemas, windows, rules, ..(*self.args.settings).clone() };
         ShardCore::new(&settings, &Trips::default())?;
         (0..settings.windows.len()).try_for_each(|index| WindowCore::new(&settings, index).map(|_| ()))?;
@@ -210,10 +220,15 @@ impl State {
             return Ok(());
         }
         let before = std::mem::replace(&mut self.args.settings, Arc::new(settings));
-        let before = std::mem::replace(&mut self.agreed, true).then_some(before);
+        let are_new = std::mem::replace(&mut self.has_resumed, true);
+        self.agreed = true;
         self.args.current.set(self.args.settings.clone());
         tracing::info!("the data plane now uses other definitions");
-        self.rebuild_or_end(me, before).await;
+        self.rebuild_or_end(me, are_new.then_some(before)).await;
+        // A recovery from an older checkpoint would apply new rules to old events, and restore the state of deleted ones.
+        if are_new && !self.checkpoint(REDEFINED_TIMEOUT).await {
+            tracing::warn!("could not make a checkpoint; after a restart, new rules may apply to earlier events");
+        }
         Ok(())
     }
 
@@ -319,14 +334,18 @@ impl State {
         }
     }
 
+    /// Makes a checkpoint, and returns whether it is on disk in time.
+    async fn checkpoint(&self, timeout: Span) -> bool {
+        let (tx, rx) = oneshot::channel();
+        let _ = self.journal.cast(JournalMsg::Checkpoint(tx));
+        matches!(self.args.env.timeout(timeout, rx).await, Ok(Ok(true)))
+    }
+
     /// Stops in order: no new events are accepted, pending units are committed, and the state is saved.
     async fn settle(&mut self) {
         self.args.front.close();
         self.drain().await;
-        let (tx, rx) = oneshot::channel();
-        let _ = self.journal.cast(JournalMsg::Checkpoint(tx));
-        let made = self.args.env.timeout(DRAIN_TIMEOUT, rx).await;
-        if !matches!(made, Ok(Ok(true))) {
+        if !self.checkpoint(DRAIN_TIMEOUT).await {
             tracing::warn!("could not make a last checkpoint; the next start replays more of the journal");
         }
         self.drain().await;

@@ -318,30 +318,63 @@ async fn a_schema_may_only_change_in_ways_that_its_devices_survive() {
     start(with(1, "f64")).await.expect("the old version still runs").stop().await;
 }
 
+/// Settings with rules of these names for values above 30. No checkpoint is due by itself.
+fn with_rules(names: &[&str]) -> Settings {
+    let when = json!({ "type": "threshold", "metric": "v", "op": ">", "value": 30 });
+    let rule = |name| serde_json::from_value(json!({ "name": name, "when": when })).expect("a rule");
+    let checkpoint = CheckpointSettings { every: Span::from_secs(86_400), after_bytes: 1 << 30 };
+    Settings { rules: names.iter().map(rule).collect(), checkpoint, ..settings(1) }
+}
+
+async fn start_with_rules(memory: &Memory, names: &[&str]) -> DataPlane {
+    let (env, broker, tap) = (testing::env(memory), Arc::new(Broker::new()), Arc::new(Tap::new()));
+    let node = DataPlane::start(env, with_rules(names), broker, tap, Registry::new()).await.expect("the node starts");
+    define(&node, names).await;
+    node
+}
+
+async fn define(node: &DataPlane, rules: &[&str]) {
+    assert_eq!(node.reconfigure()(with_rules(rules)).await, Ok(Ok(())));
+}
+
+/// The device of each firing alert, and the second since which it fires.
+async fn firing(node: &DataPlane) -> Vec<(String, i64)> {
+    let asked = AlertsAsked { state: Some("firing".into()), limit: 10, ..AlertsAsked::default() };
+    let alerts = node.node.alerts(asked).await.expect("alerts");
+    alerts.into_iter().map(|alert| (alert.key, (alert.since - BASE.as_millis()) / 1000)).collect()
+}
+
 #[tokio::test]
 async fn a_new_rule_judges_new_events_only() {
-    let node = start(&Memory::default(), 1).await;
-    let define = async |settings: Settings| {
-        let defined = node.reconfigure()(settings).await;
-        assert_eq!(defined, Ok(Ok(())));
-    };
-    let rule = r#"{ "name": "high", "when": { "type": "threshold", "metric": "v", "op": ">", "value": 30 } }"#;
-    let rules = vec![serde_json::from_str(rule).expect("a rule")];
-    // The first definitions are those that the node already had before it started.
-    define(settings(1)).await;
+    let memory = Memory::default();
+    let node = start_with_rules(&memory, &[]).await;
     assert_eq!(publish(&node, &["a", "b"], 0..40).await, stored(80, 0));
-    define(Settings { rules, ..settings(1) }).await;
+    define(&node, &["high"]).await;
     assert_eq!(publish(&node, &["b"], 40..50).await, stored(10, 0));
-    let alerts = async || {
-        let asked = AlertsAsked { limit: 10, ..AlertsAsked::default() };
-        node.node.alerts(asked).await.expect("alerts")
-    };
-    until("the alert", async || !alerts().await.is_empty()).await;
-    let since = BASE.saturating_add(Span::from_secs(40)).as_millis();
-    let found: Vec<_> = alerts().await.into_iter().map(|alert| (alert.key, alert.since)).collect();
-    assert_eq!(found, [("b".to_owned(), since)]);
+    until("the alert", async || !firing(&node).await.is_empty()).await;
+    let expected = [("b".to_owned(), 40)];
+    assert_eq!(firing(&node).await, expected);
     // Windows continue.
     until("the panes", async || panes(&node, "each").await.len() == 7).await;
+    define(&node, &["high", "second"]).await;
+    assert_eq!(firing(&node).await, expected, "after the next change");
+    node.crash();
+    let node = start_with_rules(&memory, &["high", "second"]).await;
+    assert_eq!(firing(&node).await, expected, "after a power loss");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_rule_that_is_deleted_and_written_again_fires_again() {
+    let node = start_with_rules(&Memory::default(), &["high"]).await;
+    assert_eq!(publish(&node, &["a"], 0..40).await, stored(40, 0));
+    until("the alert", async || firing(&node).await == [("a".to_owned(), 31)]).await;
+    define(&node, &[]).await;
+    until("its end", async || firing(&node).await.is_empty()).await;
+    define(&node, &["high"]).await;
+    node.rebuild()().await.expect("it was rebuilt");
+    assert_eq!(publish(&node, &["a"], 40..41).await, stored(1, 0));
+    until("the second alert", async || firing(&node).await == [("a".to_owned(), 40)]).await;
     node.stop().await;
 }
 

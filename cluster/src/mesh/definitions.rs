@@ -108,20 +108,13 @@ impl Mesh {
         self.core.documents().head(kind).to_string()
     }
 
-    /// Applies definitions to the data plane, unless it uses them already.
+    /// Applies definitions to the data plane.
     pub(super) fn define(&mut self, heads: Heads, definitions: DefinitionSet) {
         let (now, mut config) = (self.context.settings.now(), (*self.context.config).clone());
         let DefinitionSet { schemas, device_types, windows, rules, .. } = definitions;
         (config.schemas, config.device_types) = (schemas, device_types);
         (config.windows, config.rules) = (windows, rules);
         let wanted = config.settings(now.shards);
-        let is_same = wanted.windows == now.windows
-            && wanted.rules == now.rules
-            && wanted.schemas == now.schemas
-            && wanted.device_types == now.device_types;
-        if is_same {
-            return self.input(Input::Defined { heads, problems: Vec::new() });
-        }
         let (outcome, actor) = ((self.context.node.reconfigure)(wanted), self.context.actor.clone());
         self.context.env.spawn(async move {
             let problems = match outcome.await {
