@@ -192,7 +192,7 @@ impl State {
     }
 
     fn append(&mut self, changed: Vec<Alert>, puts: Vec<Put>, notified: bool) {
-        let records = if changed.is_empty() { Vec::new() } else { vec![alert_record(&changed)] };
+        let records = Append::split(&changed, alert_record);
         let work = Work { records, puts, ..Work::default() };
         let unit = Unit::new(Party::Alerts, self.next_no, self.args.generation, Class::Alert, work);
         self.in_flight.push_back((self.next_no, changed, notified));

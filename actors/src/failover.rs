@@ -15,7 +15,7 @@ use millpond_core::{
 use millpond_store::{Append, Reader};
 
 use crate::{
-    firing::{PANES_PER_RECORD, pane_record},
+    firing::pane_record,
     journal::saved::Saved,
     recovery::{self, RecoveryError},
     settings::Settings,
@@ -71,5 +71,5 @@ pub fn recover(settings: &Settings, copy: &Reader, of: Whose, first: Option<Seq>
 
 /// The records that publish these panes in the journal of the node that took over.
 pub fn records(panes: &[Pane]) -> Vec<Append> {
-    panes.chunks(PANES_PER_RECORD).map(pane_record).collect()
+    Append::split(panes, pane_record)
 }

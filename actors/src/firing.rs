@@ -10,7 +10,7 @@ use millpond_core::{
 use millpond_store::Append;
 
 /// Maximum number of panes in one record.
-pub(crate) const PANES_PER_RECORD: usize = 256;
+const PANES_PER_RECORD: usize = 256;
 
 /// Collects panes of one window. Panes of one key stay in order.
 pub(crate) struct Firing {

@@ -135,7 +135,7 @@ impl Handover {
         }
         let rows = by_device.values().flat_map(|all| all.iter().enumerate());
         let puts = rows.map(|(number, known)| learnt_put(known, number as u16)).collect();
-        let work = Work { records: vec![homes_record(&homes)], puts, ..Work::default() };
+        let work = Work { records: Append::split(&homes, homes_record), puts, ..Work::default() };
         let _ = self.journal.cast(JournalMsg::Append(Unit::other(Class::State, work)));
         let received = env.wall();
         // While the data plane is being rebuilt it cannot receive them.

@@ -378,6 +378,27 @@ async fn a_rule_that_is_deleted_and_written_again_fires_again() {
     node.stop().await;
 }
 
+#[tokio::test]
+async fn alerts_of_a_whole_fleet_are_stored() {
+    let memory = Memory::default();
+    let node = start_with_rules(&memory, &["high"]).await;
+    let names: Vec<String> = (0..40_000).map(|number| format!("{number:0128}")).collect();
+    let devices: Vec<&str> = names.iter().map(String::as_str).collect();
+    assert_eq!(publish(&node, &devices, 40..41).await, stored(40_000, 0));
+    let journaled = || {
+        let (mut alerts, mut bytes) = (0, 0);
+        let scan = node.reader.scan(Class::Alert, Seq(0), |row| {
+            (alerts, bytes) = (alerts + row.rows, bytes + row.payload.len());
+            std::ops::ControlFlow::Continue(())
+        });
+        scan.expect("a journal");
+        (alerts, bytes)
+    };
+    until("all alerts", async || journaled().0 >= 40_000).await;
+    assert!(journaled().1 > millpond_core::limits::RECORD_BYTES_MAX, "they do not fit into one record");
+    node.stop().await;
+}
+
 /// A node with a rule on the window `all`, and a pane of that window from other sites.
 fn hot(settings: Settings) -> Settings {
     let when = r#"{ "type": "window", "window": "all", "metric": "v", "aggregate": "max", "op": ">", "value": 80 }"#;

@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use crate::{
     alert::AlertMsg,
     credits::{Credit, Credits},
-    firing::{Firing, PANES_PER_RECORD},
+    firing::Firing,
     journal::{JournalMsg, Unit, Verdict, Work},
     metrics::WindowMetrics,
     pipeline::{Alignment, Party, Pipeline, window_part},
@@ -223,7 +223,7 @@ impl State {
         self.args.metrics.fired.inc_by(records.iter().map(|record| u64::from(record.rows)).sum());
         self.args.metrics.late.inc_by(late.len() as u64);
         let panes = records.iter().map(|record| record.payload.clone()).collect();
-        records.extend(late.chunks(PANES_PER_RECORD).map(late_record));
+        records.extend(Append::split(late, late_record));
         if let Some(credit) = &mut credit {
             Credits::keep(credit, records.iter().map(|record| record.payload.len()).sum());
         }

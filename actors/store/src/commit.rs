@@ -11,6 +11,10 @@ use millpond_core::{
 
 use crate::tables::Table;
 
+/// Limits of a record that [`Append::split`] makes. Only a single item can be larger.
+const LIST_ITEMS_MAX: usize = 1024;
+const LIST_BYTES_MAX: usize = 1 << 20;
+
 /// Records, state, dead letters and deletions, written together or not at all.
 #[derive(Clone, Debug, Default)]
 pub struct Commit {
@@ -46,6 +50,24 @@ pub struct Append {
     /// Hashes of the devices in the payload, possibly repeated. Empty means unknown: every query reads the record.
     pub devices: Vec<u64>,
     pub payload: Bytes,
+}
+
+impl Append {
+    /// Divides a list among as many records as it needs, in order. `record` encodes a part of the list.
+    pub fn split<T>(items: &[T], record: fn(&[T]) -> Append) -> Vec<Append> {
+        let (mut records, mut rest, mut count) = (Vec::new(), items, LIST_ITEMS_MAX);
+        while !rest.is_empty() {
+            let (first, others) = rest.split_at(count.min(rest.len()));
+            let made = record(first);
+            if made.payload.len() > LIST_BYTES_MAX && first.len() > 1 {
+                count = first.len() / 2;
+            } else {
+                records.push(made);
+                rest = others;
+            }
+        }
+        records
+    }
 }
 
 /// Sets or deletes one entry of a state table.

@@ -220,7 +220,7 @@ async fn exclude(
     rebuild: Arc<dyn Fn() -> oneshot::Receiver<()> + Send + Sync>,
 ) -> bool {
     site.doubt(true);
-    let record = Append {
+    let record = |excluded: &[LeftOut]| Append {
         kind: RecordKind::LeftOut,
         hlc: Hlc::default(),
         rows: 0,
@@ -229,7 +229,7 @@ async fn exclude(
         devices: Vec::new(),
         payload: record::encode(&excluded).into(),
     };
-    if !writer.write(Class::State, vec![record], Vec::new()).await {
+    if !writer.write(Class::State, Append::split(&excluded, record), Vec::new()).await {
         return false;
     }
     let _ = rebuild().await;
