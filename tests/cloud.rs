@@ -39,6 +39,16 @@ pub fn trust(args: &[&str], data: &Path) -> Output {
     said
 }
 
+/// Makes the nodes of one site deliver to a cloud.
+pub fn connect(places: &[Place], cloud: &Node, cloud_data: &Path) {
+    let certificate = |data: &Path| data.join("identity/site.crt").display().to_string();
+    let uplink = cloud.site.expect("it is in a site").to_string();
+    trust(&[&certificate(&places[0].data())], cloud_data);
+    for place in places {
+        trust(&[&certificate(cloud_data), "--uplink", &uplink], &place.data());
+    }
+}
+
 fn events(device: &str, from: i64, many: i64) -> String {
     let line = |n: i64| {
         format!(r#"{{"device":"{device}","ts":{},"seq":{n},"temperature":{n}}}"#, 1_760_000_000_000 + n * 1000)
@@ -72,9 +82,7 @@ fn what_a_site_acknowledged_arrives_in_the_cloud() {
     let door = above.site.expect("it is in a site").to_string();
     let (mill, north) = Place::found("mill", "north", &config, &[]);
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1", 1, 500)), Some(200));
-    let certificate = |data: &Path| data.join("identity/site.crt").display().to_string();
-    trust(&[&certificate(&mill.data())], &cloud_data);
-    trust(&[&certificate(&cloud_data), "--uplink", &door], &mill.data());
+    connect(std::slice::from_ref(&mill), &above, &cloud_data);
     above.wait_for("the mill's records", |above| is_closed(&ledger(above, "mill"), 1).then_some(()));
     // What is new comes at once.
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1", 501, 100)), Some(200));

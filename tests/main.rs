@@ -24,5 +24,6 @@ mod site;
 mod sites;
 mod support;
 mod systemd;
+mod traces;
 mod upgrade;
 mod webhook;

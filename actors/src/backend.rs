@@ -111,7 +111,10 @@ impl Backend for Api {
         self.front.credit(bytes).await
     }
 
-    fn submit(&self, submission: Submission) {
+    fn submit(&self, mut submission: Submission) {
+        if let Some(tracer) = self.site.tracer() {
+            tracer.receive(&mut submission);
+        }
         match &self.handover {
             Some(handover) => handover.submit(&self.env, &self.site, &self.front, submission),
             None => self.front.submit(submission),

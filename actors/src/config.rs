@@ -27,6 +27,7 @@ use crate::{
         CheckpointSettings, MailSettings, Receiver, RetentionSettings, Settings, SiteSettings, StoreSettings,
         WebhookSettings,
     },
+    traces::TraceSettings,
 };
 
 /// The whole file. Every section is optional.
@@ -71,6 +72,8 @@ pub struct Config {
     pub cloud: CloudSettings,
     /// What the node logs on stderr.
     pub log: LogSettings,
+    /// Traces of events from the device to the cloud, for OpenTelemetry.
+    pub traces: TraceSettings,
 }
 
 impl Config {

@@ -31,6 +31,7 @@ use crate::{
     local_definitions::LocalDefinitions,
     own,
     settings::{Membership, Settings},
+    traces::Tracer,
 };
 
 /// A node with open listeners.
@@ -94,6 +95,9 @@ impl Edge {
             let config = Config { schemas: running.settings.now().schemas.clone(), ..config.clone() };
             running.define(LocalDefinitions::load(env.clone(), &config).await).await;
         }
+        if let Some(tracer) = Tracer::start(&env, &config.node.name, &config.traces, &running.registry)? {
+            running.site.trace_with(tracer);
+        }
         let store = Arc::new(BrokerStore::of(&env, &running));
         running.broker.open(env.clone(), store, config.mqtt.stored_max()).await;
         let (name, measures) = (config.node.name.clone(), backup::Measures::new(&running.registry)?);
@@ -115,7 +119,11 @@ impl Edge {
     /// Closes the listeners, commits pending units and saves the state.
     pub async fn close(self) {
         self.listeners.close().await;
+        let tracer = self.running.site.tracer().cloned();
         self.running.stop().await;
+        if let Some(tracer) = tracer {
+            tracer.stop().await;
+        }
     }
 }
 

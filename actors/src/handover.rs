@@ -276,6 +276,7 @@ mod tests {
             credit: None,
             receipt,
             keeper: line.map(Line::keeper),
+            traces: Vec::new(),
         };
         (submission, told)
     }

@@ -310,6 +310,9 @@ impl State {
                 }
                 self.group.committed(now);
                 self.env.trace.event("committed", &self.committed.0.to_le_bytes());
+                if let Some(tracer) = self.site.tracer() {
+                    tracer.committed(unit::traces(&outcome.units, committed.first));
+                }
                 self.site.committed(self.committed);
                 if outcome.units.iter().any(|unit| unit.party == Party::Checkpoint) {
                     let saved = self.checkpoints.open.as_mut().and_then(|open| open.kept.take());

@@ -40,6 +40,7 @@ pub mod schemas;
 mod shard;
 pub mod site_windows;
 mod supervision;
+pub mod traces;
 mod window;
 
 #[cfg(test)]

@@ -228,6 +228,7 @@ impl Metrics {
 pub fn describe(catalog: &dyn Register) -> prometheus::Result<()> {
     Metrics::new(catalog)?;
     crate::backup::Measures::new(catalog)?;
+    crate::traces::spans_counter(catalog)?;
     MqttMetrics::new(catalog)?;
     Broker::new().register(catalog)?;
     HttpMetrics::new(catalog)?;

@@ -35,7 +35,7 @@ use crate::{
 };
 
 mod facts;
-mod files;
+pub(crate) mod files;
 pub mod formats;
 mod mail;
 pub mod mutes;

@@ -53,6 +53,7 @@ pub async fn report(
             credit: None,
             receipt,
             keeper: None,
+            traces: Vec::new(),
         });
         before = now;
     }

@@ -36,6 +36,7 @@ use millpond_core::{
     planted::{self, Bug},
     record::{self, Class, Hlc, RecordKind},
     time::{Span, Timestamp},
+    trace::TraceContext,
     window::Change,
 };
 use millpond_env::{Env, Mono};
@@ -82,6 +83,7 @@ pub struct Part {
     pub source: Source,
     pub received: Timestamp,
     pub ticket: Arc<Ticket>,
+    pub traces: Vec<TraceContext>,
 }
 
 pub enum ShardMsg {
@@ -250,7 +252,7 @@ impl Actor for Shard {
 
 impl State {
     fn events(&mut self, part: Part) -> Result<(), ActorProcessingErr> {
-        let Part { batches, dead_letters, source, received, ticket } = part;
+        let Part { batches, dead_letters, source, received, ticket, traces } = part;
         let mut counts = Counts { rejected: dead_letters.len() as u64, ..Counts::default() };
         self.gather.bytes += dead_letters.iter().map(|letter| letter.payload.len()).sum::<usize>();
         self.args.metrics.rejected(&dead_letters);
@@ -273,6 +275,9 @@ impl State {
             counts.rejected += u64::from(admitted.rejected);
             self.args.metrics.admitted(&admitted);
             self.take(Arc::new(batch), block, admitted, &source, received);
+        }
+        if counts.accepted > 0 {
+            self.gather.traces.extend(traces);
         }
         self.gather.duplicates += counts.duplicates;
         self.gather.tickets.push((ticket, counts));
@@ -332,7 +337,7 @@ impl State {
         }
         let records: Vec<Append> = gather.pieces.iter().map(append_of).collect();
         let letters = gather.dead_letters.iter().map(|letter| Bytes::from(record::encode(letter))).collect();
-        let work = Work { records, dead_letters: letters, ..Work::default() };
+        let work = Work { records, dead_letters: letters, traces: gather.traces, ..Work::default() };
         if planted::is(Bug::AckBeforeCommit) {
             gather.tickets.drain(..).for_each(|(ticket, counts)| ticket.stored(counts));
         }

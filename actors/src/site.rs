@@ -26,7 +26,7 @@ use millpond_gateway::{
 use millpond_store::Reader;
 use tokio::sync::Notify;
 
-use crate::{ingress::Ticket, query::Found, settings::Ack, shard::gather::Counts};
+use crate::{ingress::Ticket, query::Found, settings::Ack, shard::gather::Counts, traces::Tracer};
 
 /// A replica of another node's journal.
 #[derive(Clone, Debug)]
@@ -103,6 +103,7 @@ pub struct Site {
     /// Devices whose clients subscribed to their messages before the mesh was running.
     early: Mutex<BTreeSet<String>>,
     tally: Arc<Mutex<Tally>>,
+    tracer: OnceLock<Arc<Tracer>>,
 }
 
 impl std::fmt::Debug for Site {
@@ -135,12 +136,22 @@ impl Site {
             others: OnceLock::new(),
             early: Mutex::default(),
             tally: Arc::default(),
+            tracer: OnceLock::new(),
         }
     }
 
     /// How often this node's rules have fired since it started.
     pub fn tally(&self) -> Arc<Mutex<Tally>> {
         self.tally.clone()
+    }
+
+    /// `None` when the node sends no traces.
+    pub fn tracer(&self) -> Option<&Arc<Tracer>> {
+        self.tracer.get()
+    }
+
+    pub(crate) fn trace_with(&self, tracer: Arc<Tracer>) {
+        let _ = self.tracer.set(tracer);
     }
 
     /// Connects the mesh. Call it once, when the mesh is running.

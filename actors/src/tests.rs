@@ -86,6 +86,7 @@ pub(crate) async fn publish(node: &DataPlane, devices: &[&str], seconds: std::op
         credit: node.node.credit(1000).await,
         receipt,
         keeper: None,
+        traces: Vec::new(),
     });
     answer.await.expect("a receipt")
 }
@@ -283,6 +284,7 @@ async fn dead_letters_are_replayed_when_they_pass() {
         credit: None,
         receipt,
         keeper: None,
+        traces: Vec::new(),
     });
     assert_eq!(answer.await, Ok(Receipt::Stored { accepted: 0, duplicates: 0, rejected: 1 }));
     let asked = DeadLettersAsked { reason: Some(Reason::FutureTime), ..dead_letters() };

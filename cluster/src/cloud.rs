@@ -33,7 +33,7 @@ mod sql;
 use std::sync::{Arc, Mutex, Weak};
 
 use async_trait::async_trait;
-use millpond_actors::{DataPlane, ages::Ages, config::CloudSettings};
+use millpond_actors::{DataPlane, ages::Ages, config::CloudSettings, traces::Tracer};
 use millpond_core::{ids::Origin, record::Class};
 use millpond_env::Env;
 use millpond_gateway::catalog::Register;
@@ -96,6 +96,7 @@ pub struct Cloud(Arc<Inner>);
 pub(crate) struct Inner {
     env: Env,
     ages: Arc<Ages>,
+    tracer: Option<Arc<Tracer>>,
     settings: CloudSettings,
     shelf: Arc<SiteReplicas>,
     measures: Measures,
@@ -181,6 +182,7 @@ impl Cloud {
         let inner = Arc::new(Inner {
             env,
             ages: running.ages.clone(),
+            tracer: running.site.tracer().cloned(),
             settings,
             shelf,
             measures,

@@ -1,6 +1,7 @@
 //! The actors of a site and of a cloud: identities and connections of nodes, and everything that they exchange.
 
 pub mod cloud;
+mod delivery_spans;
 pub mod identity;
 mod lineage;
 pub mod mesh;

@@ -30,6 +30,7 @@ pub fn check(env: &Env, config: &Config, tree: &Tree, problems: &mut Vec<Problem
     site(config, &mut found);
     cloud(config, &mut found);
     found.extend(config.backup.problems());
+    found.extend(config.traces.problems());
     found.extend(config.mqtt.problems());
     found.extend(config.http.problems());
     found.extend(config.alerts.problems());

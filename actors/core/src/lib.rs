@@ -26,5 +26,6 @@ pub mod replay;
 pub mod rule;
 pub mod schema;
 pub mod time;
+pub mod trace;
 pub mod value;
 pub mod window;

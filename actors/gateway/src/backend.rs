@@ -13,6 +13,7 @@ use millpond_core::{
     batch::Batch,
     dead_letter::{self, Reason},
     time::{Span, Timestamp},
+    trace::TraceContext,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -53,6 +54,8 @@ pub struct Submission {
     /// The sender, if it resends all of the above until it is acknowledged. `None` when part of it would not be resent
     /// (QoS 0).
     pub keeper: Option<Keeper>,
+    /// The spans that caused the input.
+    pub traces: Vec<TraceContext>,
 }
 
 impl Submission {

@@ -44,6 +44,7 @@ impl Api {
             credit: self.front.credit(letter.payload.len()).await,
             receipt,
             keeper: None,
+            traces: Vec::new(),
         });
         match answer.await {
             Ok(Receipt::Stored { accepted, duplicates, rejected }) => {

@@ -94,6 +94,7 @@ async fn send(node: &DataPlane, payload: &'static str) {
         credit: None,
         receipt,
         keeper: None,
+        traces: Vec::new(),
     });
     answer.await.expect("a receipt");
 }

@@ -1,7 +1,7 @@
 //! The work that parties send to the journal.
 
 use bytes::Bytes;
-use millpond_core::record::Class;
+use millpond_core::{ids::Seq, record::Class, trace::TraceContext};
 use millpond_store::{Append, Commit, Put};
 use tokio::sync::oneshot;
 
@@ -33,6 +33,8 @@ pub struct Work {
     pub puts: Vec<Put>,
     pub dead_letters: Vec<Bytes>,
     pub forget_dead_letters: Vec<u64>,
+    /// Traces that follow the records to the cloud.
+    pub traces: Vec<TraceContext>,
 }
 
 impl Unit {
@@ -85,4 +87,14 @@ pub(super) fn give_back(units: &mut [Unit], commit: Commit) {
         unit.work.dead_letters.extend(letters.by_ref().take(of_letters));
         unit.work.forget_dead_letters.extend(forget.by_ref().take(of_forget));
     }
+}
+
+/// The traces of a commit whose records begin at `first`, each with the last record of its unit.
+pub(super) fn traces(units: &[Unit], first: Seq) -> impl Iterator<Item = (Seq, TraceContext)> {
+    let mut next = first.0;
+    units.iter().flat_map(move |unit| {
+        next += unit.lent[0] as u64;
+        let last = Seq(next.saturating_sub(1));
+        unit.work.traces.iter().map(move |trace| (last, *trace))
+    })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millpond_core::{
     admission::Admitted,
     batch::{Batch, DeviceRef},
+    trace::TraceContext,
 };
 
 use crate::ingress::Ticket;
@@ -20,6 +21,7 @@ pub struct Gather {
     pub admissions: Vec<(Arc<Batch>, Admitted)>,
     pub dead_letters: Vec<millpond_core::dead_letter::DeadLetter>,
     pub tickets: Vec<(Arc<Ticket>, Counts)>,
+    pub traces: Vec<TraceContext>,
     pub bytes: usize,
     pub duplicates: u64,
 }

@@ -32,6 +32,7 @@ use bytes::Bytes;
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{Track, Undecodable},
+    trace::TraceContext,
 };
 use serde::{Deserialize, Serialize};
 
@@ -93,6 +94,9 @@ pub struct Sent {
     /// The ranges of records in the run's range that the sharing policy keeps at the site, in ascending order.
     #[serde(default)]
     pub passed: Vec<(u64, u64)>,
+    /// The spans of this delivery, one for each traced input among its records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub traces: Vec<TraceContext>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,6 +19,7 @@ use super::{
     site::{Arrived, Begin, SiteMsg},
 };
 use crate::{
+    delivery_spans::DeliverySpans,
     lineage,
     transport::{Replies, ReplyFrames},
 };
@@ -67,13 +68,17 @@ pub(super) async fn answer(
                     return;
                 }
             };
+            let spans = DeliverySpans::new(cloud.0.tracer.clone(), site, lane);
             let read = read(cloud, site, more, |delivery, credit| {
+                if let Delivery::Sent(sent) = &delivery {
+                    spans.receive(sent);
+                }
                 let arrived = Arrived { journal_id, lane, delivery, _credit: credit, receipts: receipts.clone() };
                 actor.cast(SiteMsg::Arrived(Box::new(arrived))).is_ok()
             });
             tokio::select! {
                 biased;
-                () = confirm(out, replies) => {}
+                () = confirm(out, replies, &spans) => {}
                 () = read => {}
             }
             let _ = actor.cast(SiteMsg::End(stream));
@@ -129,8 +134,9 @@ async fn read(
 }
 
 /// Sends acknowledgements, several at once when they queue up, until the sender closes the stream or a refusal ends it.
-async fn confirm(mut out: mpsc::UnboundedReceiver<Receipt>, mut replies: Replies) {
+async fn confirm(mut out: mpsc::UnboundedReceiver<Receipt>, mut replies: Replies, spans: &DeliverySpans) {
     while let Some(receipt) = out.recv().await {
+        spans.end(&receipt);
         let over = !matches!(receipt, Receipt::Stored(_));
         let frame: Bytes = wire::encode(&receipt);
         if replies.send(frame).await.is_err() {

@@ -48,6 +48,7 @@ use super::{
     offline_time::Endurance,
 };
 use crate::{
+    delivery_spans::DeliverySpans,
     identity::Trusted,
     lineage,
     mesh::{
@@ -402,18 +403,28 @@ impl Feeding {
         let opened = self.sites.env.timeout(PATIENCE, self.link.open(class, wire::encode(&question))).await;
         let (out, receipts) = opened.map_err(|_| "no response in time")?.map_err(|error| error.to_string())?;
         let confirmed = Arc::new(Notify::new());
+        let own = self.sites.own.get().filter(|own| own.journal_id == self.journal_id);
+        let spans = DeliverySpans::new(own.and_then(|own| own.site.tracer().cloned()), &self.trusted.site, lane);
         tokio::select! {
             biased;
-            ended = self.take_receipts(lane, receipts, &confirmed) => ended,
-            ended = self.send_all(lane, out, &confirmed) => ended,
+            ended = self.take_receipts(lane, receipts, &confirmed, &spans) => ended,
+            ended = self.send_all(lane, out, &confirmed, &spans) => ended,
         }
     }
 
-    async fn take_receipts(&self, lane: Lane, mut receipts: ReplyFrames, confirmed: &Notify) -> Result<(), String> {
+    async fn take_receipts(
+        &self,
+        lane: Lane,
+        mut receipts: ReplyFrames,
+        confirmed: &Notify,
+        spans: &DeliverySpans,
+    ) -> Result<(), String> {
         loop {
             let frame = receipts.next().await.map_err(|error| error.to_string())?;
             let frame = frame.ok_or("the cloud has closed the stream")?;
-            match wire::decode::<Receipt>(&frame).map_err(|error| error.to_string())? {
+            let receipt = wire::decode::<Receipt>(&frame).map_err(|error| error.to_string())?;
+            spans.end(&receipt);
+            match receipt {
                 Receipt::Stored(stored) => {
                     let journal_id = JournalId { origin: stored.origin, incarnation: stored.incarnation };
                     if journal_id != self.journal_id || stored.track != lane.track() {
@@ -431,7 +442,13 @@ impl Feeding {
         }
     }
 
-    async fn send_all(&self, lane: Lane, mut out: Replies, confirmed: &Notify) -> Result<(), String> {
+    async fn send_all(
+        &self,
+        lane: Lane,
+        mut out: Replies,
+        confirmed: &Notify,
+        spans: &DeliverySpans,
+    ) -> Result<(), String> {
         let own = self.sites.own.get().filter(|own| own.journal_id == self.journal_id);
         let moved = own.map(|own| own.site.listen()).unwrap_or_default();
         let (mut told, mut told_at): (Option<Head>, Mono) = (None, self.sites.env.now());
@@ -464,7 +481,7 @@ impl Feeding {
                 }
                 continue;
             };
-            let sent = match self.read(lane.track(), first, last, bytes_max).await {
+            let mut sent = match self.read(lane.track(), first, last, bytes_max).await {
                 Ok(sent) => sent,
                 Err(why) => {
                     self.book().unsent(lane, (first, last));
@@ -488,6 +505,7 @@ impl Feeding {
             let (through, bytes) = (sent.run.last, sent.run.bytes() + 64);
             self.book().sent(lane, (first, through), last, bytes);
             let counts_as = bandwidth::lane_of(lane, &sent);
+            spans.send(&mut sent);
             let frame = wire::encode(&sent.into_delivery());
             self.meter.count();
             self.sites.afford(&self.trusted, counts_as, frame.len()).await;
@@ -532,7 +550,7 @@ impl Feeding {
             let left: RangeSet = run.records.iter().map(|record| (record.seq.0, record.seq.0)).collect();
             let stays = before.iter().filter(|seq| !left.contains(seq.0)).map(|seq| (seq.0, seq.0));
             let passed: RangeSet = stays.collect();
-            Ok::<_, millpond_store::ReadError>(Sent { run, passed: passed.iter().collect() })
+            Ok::<_, millpond_store::ReadError>(Sent { run, passed: passed.iter().collect(), traces: Vec::new() })
         });
         read.await.ok_or("the node is stopping")?.map_err(|error| error.to_string())
     }

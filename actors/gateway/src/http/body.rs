@@ -6,7 +6,11 @@ use axum::body::Body;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::{HeaderMap, header};
-use millpond_core::{limits::PAYLOAD_BYTES_MAX, time::Span};
+use millpond_core::{
+    limits::PAYLOAD_BYTES_MAX,
+    time::Span,
+    trace::{TRACEPARENT, TraceContext},
+};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
@@ -21,6 +25,7 @@ const CREDIT_WAIT: Span = Span::from_secs(10);
 pub(super) struct Received {
     pub bytes: Bytes,
     pub credit: OwnedSemaphorePermit,
+    pub trace: Option<TraceContext>,
 }
 
 /// Takes credit, then reads and decompresses the body.
@@ -43,7 +48,8 @@ pub(super) async fn receive(server: &Server, headers: &HeaderMap, body: Body) ->
         bytes = gunzip(&bytes)?;
     }
     let credit = keep(credit, bytes.len(), asked);
-    Ok(Received { bytes, credit })
+    let trace = headers.get(TRACEPARENT).and_then(|value| TraceContext::parse(value.to_str().ok()?));
+    Ok(Received { bytes, credit, trace })
 }
 
 /// Reads a body of at most [`PAYLOAD_BYTES_MAX`].

@@ -176,6 +176,7 @@ async fn submit(
         credit: Some(received.credit),
         receipt,
         keeper: Some(line.keeper()),
+        traces: received.trace.into_iter().collect(),
     });
     match server.env.timeout(RECEIPT_WAIT, told).await {
         // The node drops a receipt without a result only when the shard that held the submission has failed.

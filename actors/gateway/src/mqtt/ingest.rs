@@ -6,6 +6,7 @@ use bytes::Bytes;
 use millpond_core::{
     dead_letter::{DeadLetter, PayloadFormat, Reason},
     time::Timestamp,
+    trace::TraceContext,
 };
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -66,6 +67,7 @@ pub(super) struct Held {
     pub payload: Bytes,
     /// How `[[mqtt.topics]]` maps the topic; `None` for the topics of the reference.
     pub address: Option<Arc<Address>>,
+    pub trace: Option<TraceContext>,
 }
 
 /// Decodes the telemetry of a connection.
@@ -87,8 +89,9 @@ impl Ingest {
         conventions: &Conventions,
     ) -> (Submission, oneshot::Receiver<Receipt>) {
         let decoder = self.decoder.get_or_insert_with(|| Box::new(PayloadDecoder::new()));
-        let mut dead_letters = Vec::new();
-        for Held { topic, payload, address } in held.drain(..) {
+        let (mut dead_letters, mut traces) = (Vec::new(), Vec::new());
+        for Held { topic, payload, address, trace } in held.drain(..) {
+            traces.extend(trace);
             let mut delivery = Delivery::new(conventions, received);
             let decoded = match (&address, route(&topic)) {
                 (Some(address), _) => {
@@ -123,7 +126,7 @@ impl Ingest {
         self.malformed += dead_letters.len() as u64;
         let (receipt, told) = oneshot::channel();
         let batches = decoder.finish();
-        (Submission { batches, dead_letters, source: source.clone(), received, credit, receipt, keeper }, told)
+        (Submission { batches, dead_letters, source: source.clone(), received, credit, receipt, keeper, traces }, told)
     }
 }
 

@@ -181,7 +181,8 @@ impl Connection {
             self.chunk.credit_bytes += credit_bytes(&publish.payload);
             self.chunk.comes_again &= packet_id != 0;
             self.chunk.is_resent |= publish.dup;
-            self.chunk.held.push(Held { topic: publish.topic, payload: publish.payload, address });
+            let trace = publish.properties.trace();
+            self.chunk.held.push(Held { topic: publish.topic, payload: publish.payload, address, trace });
         } else if self.known.told {
             let message = self.message(&publish, chunk_bytes, false);
             let (server, login) = (self.server.clone(), self.login.name.clone());

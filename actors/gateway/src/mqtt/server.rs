@@ -174,7 +174,7 @@ impl Server {
 
     async fn ingest(&self, topic: &str, payload: bytes::Bytes, login: Arc<str>) -> bool {
         let address = self.address(topic, &login, "");
-        let mut held = vec![Held { topic: Text::from(topic), payload, address }];
+        let mut held = vec![Held { topic: Text::from(topic), payload, address, trace: None }];
         let Some(credit) = self.node.credit(held[0].payload.len()).await else { return false };
         let source = Source { login, door: NAME, sender: None };
         let mut ingest = Ingest::default();

@@ -66,6 +66,7 @@ async fn send(node: &DataPlane, readings: &[(&str, i64, Value<'_>, Quality)]) {
         credit: None,
         receipt,
         keeper: None,
+        traces: Vec::new(),
     });
     assert!(matches!(answer.await, Ok(Receipt::Stored { rejected: 0, .. })));
 }

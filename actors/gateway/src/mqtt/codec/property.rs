@@ -1,6 +1,7 @@
 //! Properties of MQTT 5.0, stored as the received bytes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use millpond_core::trace::{TRACEPARENT, TraceContext};
 
 use super::{DecodeError, Text, encode::put_varint};
 
@@ -129,6 +130,17 @@ impl Properties {
     pub fn iter(&self) -> impl Iterator<Item = Property> + use<> {
         let mut rest = self.0.clone();
         std::iter::from_fn(move || if rest.is_empty() { None } else { read(&mut rest).ok() })
+    }
+
+    /// The span in the user property `traceparent`.
+    pub fn trace(&self) -> Option<TraceContext> {
+        if self.is_empty() {
+            return None;
+        }
+        self.iter().find_map(|property| match property.value {
+            Value::Pair(name, value) if name.eq_ignore_ascii_case(TRACEPARENT) => TraceContext::parse(&value),
+            _ => None,
+        })
     }
 
     /// The number in a property that occurs at most once, whatever its width.
