@@ -1,13 +1,17 @@
-//! A site under load while its nodes are replaced one after another: by a new version, from a backup, and from their peers.
+//! A site delivers to a cloud under load while its nodes are replaced one after another: by a new version, from a backup,
+//! and from their peers.
 
 use std::{path::Path, process::Command};
 
-use crate::support::{
-    MILLPOND, Node,
-    crowd::{Crowd, DEVICES, EVENTS, event, expected, series},
-    folder, run,
-    site::{Place, has_members, three},
-    write,
+use crate::{
+    cloud::{cloud, connect},
+    support::{
+        MILLPOND, Node,
+        crowd::{Crowd, DEVICES, EVENTS, event, expected, series},
+        folder, run,
+        site::{Place, has_members, three},
+        write,
+    },
 };
 
 const CONFIG: &str = "[site]\nreplicas = 1\nack = \"site\"\n";
@@ -27,6 +31,12 @@ fn a_site_loses_nothing_while_its_nodes_are_replaced() {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", CONFIG);
     let (places, nodes) = three(&config, &[]);
+    let cloud_data = folder.path().join("cloud");
+    let above = cloud(&cloud_data, &write(folder.path(), "cloud.toml", ""), &["site.listen=127.0.0.1:0"]);
+    connect(&places, &above, &cloud_data);
+    for node in &nodes {
+        node.wait_for("the uplink", |node| (node.metric("millpond_uplink_connected") == 1.0).then_some(()));
+    }
     let crowd = Crowd::begin(&nodes);
     let mut nodes = nodes.map(Some);
     let back = |crowd: &Crowd, nodes: &mut [Option<Node>; 3], at: usize, place: &Place| {
@@ -71,6 +81,10 @@ fn a_site_loses_nothing_while_its_nodes_are_replaced() {
             assert_eq!(found, expected(device, EVENTS), "dev-{device} at {}: lost or doubled", place.name);
         }
     }
+    for device in 0..DEVICES {
+        let expected = expected(device, EVENTS);
+        above.wait_for("each event once in the cloud", |above| (series(above, device) == expected).then_some(()));
+    }
     assert_eq!(nodes[0].post("/v1/telemetry", "application/json", &event(0, EVENTS)), Some(200));
-    nodes.into_iter().for_each(Node::terminate);
+    nodes.into_iter().chain([above]).for_each(Node::terminate);
 }
