@@ -110,7 +110,7 @@ impl Cell {
                 let sum = self.2 + more.2;
                 let part = sum - self.2;
                 let lost = (self.2 - (sum - part)) + (more.2 - part);
-                *self = Cell(self.0, self.1 + more.1, sum, self.3 + more.3 + lost);
+                *self = Cell(self.0, self.1 + more.1, sum, self.3 + (more.3 + lost));
             }
             QueryAggregate::Min => *self = Cell(self.0, self.1 + more.1, self.2.min(more.2), 0.0),
             QueryAggregate::Max => *self = Cell(self.0, self.1 + more.1, self.2.max(more.2), 0.0),
@@ -286,7 +286,7 @@ impl<'a> Classes<'a> {
     }
 
     fn is_all(&self) -> bool {
-        self.by == By::None && self.names.is_empty() && self.device_type.is_none()
+        self.by == By::None && (self.names.is_empty() || self.names.contains("*")) && self.device_type.is_none()
     }
 }
 
@@ -299,9 +299,9 @@ const NO_ROW: u32 = u32::MAX;
 #[derive(Default)]
 pub struct Numbers {
     known: FixedMap<Box<str>, u32>,
-    /// The numbers of the devices in the last block, in their order.
-    of_block: Vec<u32>,
-    table: u64,
+    /// By [table](Readings::table) of this generation: the numbers of its devices, in their order.
+    of_tables: Vec<Vec<u32>>,
+    generation: u64,
 }
 
 impl Numbers {
@@ -311,10 +311,13 @@ impl Numbers {
         readings: &Readings,
         mut meet: impl FnMut(&str) -> Result<u32, AskError>,
     ) -> Result<&[u32], AskError> {
-        // Most blocks have the same devices as the block before.
-        if self.table != readings.table() {
-            self.table = 0;
-            self.of_block.clear();
+        let (generation, table) = readings.table();
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            self.forget_tables();
+        }
+        self.of_tables.resize_with(self.of_tables.len().max(table + 1), Vec::new);
+        if self.of_tables[table].is_empty() {
+            let mut numbers = Vec::new();
             for device in readings.devices() {
                 let number = match self.known.get(device) {
                     Some(number) => *number,
@@ -324,16 +327,16 @@ impl Numbers {
                         number
                     }
                 };
-                self.of_block.push(number);
+                numbers.push(number);
             }
-            self.table = readings.table();
+            self.of_tables[table] = numbers;
         }
-        Ok(&self.of_block)
+        Ok(&self.of_tables[table])
     }
 
-    /// Forgets the devices of the last block, before blocks are read with another reader.
-    pub fn forget_block(&mut self) {
-        self.table = 0;
+    /// Call it before blocks are read with another reader.
+    pub fn forget_tables(&mut self) {
+        self.of_tables.clear();
     }
 }
 
@@ -418,7 +421,7 @@ impl<'a> Scan<'a> {
     }
 
     fn read(&mut self, journal: &Journal) -> Result<(), AskError> {
-        self.rows_of_devices.forget_block();
+        self.rows_of_devices.forget_tables();
         let (metric, are_named) = (self.query.metric.clone(), !self.classes.is_all());
         each_block(journal, &metric, are_named, (self.query.start, self.query.end), |_, readings, left_out| {
             readings.map_or(Ok(()), |readings| self.add_readings(readings, left_out)).map(ControlFlow::Continue)
@@ -484,12 +487,23 @@ impl<'a> Scan<'a> {
         let (start, end) = (self.query.start, self.query.end);
         // One more step than the limit shows that there are more.
         let steps_max = self.query.limit.saturating_add(1);
-        for row in rows {
-            let (time, value) = (readings.times[row], number(row));
-            if time >= start && time < end && !value.is_nan() && counts(row) {
-                let cell = Cell::of(self.aggregate, self.step_of(time), time.0, value);
-                self.values += self.rows[to as usize].add(self.aggregate, cell, steps_max);
+        let aggregate = self.aggregate;
+        let mut wanted = rows.map(|row| (row, readings.times[row], number(row))).filter_map(|(row, time, value)| {
+            (time >= start && time < end && !value.is_nan() && counts(row)).then_some((time, value))
+        });
+        let mut next = wanted.next();
+        // Consecutive values of one step are combined before their row is looked up.
+        while let Some((time, value)) = next.take() {
+            let mut cell = Cell::of(aggregate, self.step_of(time), time.0, value);
+            let step = self.step.0..self.step.1;
+            for (time, value) in wanted.by_ref() {
+                if !step.contains(&time.0) {
+                    next = Some((time, value));
+                    break;
+                }
+                cell.merge(aggregate, Cell::of(aggregate, cell.0, time.0, value));
             }
+            self.values += self.rows[to as usize].add(aggregate, cell, steps_max);
         }
     }
 

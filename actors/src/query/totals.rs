@@ -1,11 +1,11 @@
 //! Combines the values of many devices at several times, in one pass over a journal and with little memory.
 //!
 //! Only the current value of each device is held. A time is complete when no later record can have events before it, so a
-//! first pass reads the records' times. Values after the current time wait until it is complete.
+//! first pass reads the journal's index. Values after the current time wait until it is complete.
 
 use std::ops::ControlFlow;
 
-use millpond_core::{batch::ColumnValues, block::Readings, ids::Seq, record::RecordKind, time::Timestamp};
+use millpond_core::{batch::ColumnValues, block::Readings, time::Timestamp};
 use millpond_gateway::{
     api::series::{Total, Totals, TotalsQuery, TypePatterns},
     backend::{AskError, QueryAggregate},
@@ -22,45 +22,36 @@ const NOTHING: Total = Total { count: 0, sum: 0.0, min: f64::INFINITY, max: f64:
 /// Stands for devices that are not selected.
 const NO_ROW: u32 = u32::MAX;
 
-/// Combines the devices of one journal; `None` when that would need too much memory, or the journal has changed.
+/// Combines the devices of one journal; `None` when that would need too much memory.
 ///
 /// # Errors
 /// When the journal cannot be read.
 pub fn find(journal: &Journal, query: &TotalsQuery, types: Vec<TypePatterns>) -> Result<Option<Vec<Totals>>, AskError> {
     let (start, end) = span(query);
-    let mut records: Vec<(Seq, i64)> = Vec::new();
-    let scanned = journal.reader.scan_events(start, end, None, |record| {
-        if record.kind == RecordKind::Events && !journal.without.contains(record.seq.0) {
-            records.push((record.seq, record.min_time.0));
-        }
-        ControlFlow::Continue(())
-    });
-    scanned.map_err(crate::backend::unreadable)?;
-    // For each record, the earliest time in it and in all later ones.
-    let mut earliest = i64::MAX;
-    for (_, time) in records.iter_mut().rev() {
+    let mut groups = journal.reader.earliest_times(start, end).map_err(crate::backend::unreadable)?;
+    // For each group of records, the earliest time in it and in all later ones.
+    let mut earliest = Timestamp::MAX;
+    for (_, time) in groups.iter_mut().rev() {
         earliest = earliest.min(*time);
         *time = earliest;
     }
     let sought = Sought::new(query.selection.clone(), types);
     let mut sweep = Sweep::new(query, sought.classes());
-    let (mut next, mut has_changed) = (0, false);
     each_block(journal, &query.metric, true, (start, end), |seq, readings, left_out| {
         // Records that were added since then have no part in the result.
-        let Some((known, _)) = records.get(next) else { return Ok(ControlFlow::Break(())) };
-        has_changed = *known != seq || sweep.waiting.len() > WAITING_MAX;
-        if has_changed {
+        let group = groups.get(groups.partition_point(|(last, _)| *last < seq));
+        let Some((_, earliest)) = group else { return Ok(ControlFlow::Break(())) };
+        sweep.complete(earliest.0);
+        if sweep.is_full() {
             return Ok(ControlFlow::Break(()));
         }
-        next += 1;
-        if let Some(readings) = readings {
-            sweep.add_readings(readings, left_out)?;
-        }
-        sweep.complete(records.get(next).map_or(i64::MAX, |(_, earliest)| *earliest));
-        Ok(ControlFlow::Continue(()))
+        readings.map_or(Ok(()), |readings| sweep.add_readings(readings, left_out)).map(ControlFlow::Continue)
     })?;
+    if sweep.is_full() {
+        return Ok(None);
+    }
     sweep.complete(i64::MAX);
-    Ok((!has_changed && next == records.len()).then_some(sweep.rows))
+    Ok(Some(sweep.rows))
 }
 
 /// The times of the values that count.
@@ -113,6 +104,10 @@ impl<'a> Sweep<'a> {
     fn new(query: &'a TotalsQuery, classes: Classes<'a>) -> Sweep<'a> {
         let (numbers, at) = (Numbers::default(), query.first.0);
         Sweep { query, classes, numbers, devices: Vec::new(), rows: Vec::new(), next: 0, at, waiting: Vec::new() }
+    }
+
+    fn is_full(&self) -> bool {
+        self.waiting.len() > WAITING_MAX
     }
 
     fn add_readings(&mut self, readings: &Readings, left_out: Option<&LeftOutOf>) -> Result<(), AskError> {
@@ -190,7 +185,8 @@ impl<'a> Sweep<'a> {
     fn total(&mut self) {
         let start = self.at.saturating_sub(self.query.range.0);
         let (aggregate, keeps) = (self.query.aggregate, self.query.aggregate == QueryAggregate::Last);
-        let mut lost = vec![0.0; self.rows.len()];
+        // By row: the total, and what its sum has lost by rounding.
+        let mut totals = vec![(NOTHING, 0.0); self.rows.len()];
         for device in &mut self.devices {
             if device.count == 0 || keeps && device.time < start {
                 continue;
@@ -203,17 +199,22 @@ impl<'a> Sweep<'a> {
             if !keeps {
                 device.count = 0;
             }
-            let total = &mut self.rows[device.row as usize].at[self.next];
+            let (total, lost) = &mut totals[device.row as usize];
             // Knuth's TwoSum: the sum does not depend on the order of the devices.
             let sum = total.sum + value;
             let part = sum - total.sum;
-            lost[device.row as usize] += (total.sum - (sum - part)) + (value - part);
-            *total = Total { count: total.count + 1, sum, min: total.min.min(value), max: total.max.max(value) };
+            *lost += (total.sum - (sum - part)) + (value - part);
+            (total.count, total.sum) = (total.count + 1, sum);
+            if value < total.min {
+                total.min = value;
+            }
+            if value > total.max {
+                total.max = value;
+            }
         }
-        for (row, lost) in self.rows.iter_mut().zip(lost) {
-            let total = &mut row.at[self.next];
+        for (row, (total, lost)) in self.rows.iter_mut().zip(totals) {
             // The rounding error of an infinite sum is NaN.
-            total.sum += if total.sum.is_finite() { lost } else { 0.0 };
+            row.at[self.next] = Total { sum: total.sum + if total.sum.is_finite() { lost } else { 0.0 }, ..total };
         }
     }
 }

@@ -144,6 +144,21 @@ impl Reader {
         Ok(())
     }
 
+    /// For each group of records that may have events of `start..end`: its last record, and its earliest event time. Only
+    /// the index is read.
+    pub fn earliest_times(&self, start: Timestamp, end: Timestamp) -> Result<Vec<(Seq, Timestamp)>, ReadError> {
+        let txn = self.begin()?;
+        let index = txn.open_table(tables::INDEX).map_err(Fault::from)?;
+        let (raw, mut groups) = (Class::Raw as u8, Vec::new());
+        for entry in index.range((raw, 0)..=(raw, u64::MAX)).map_err(Fault::from)? {
+            let row = IndexRow::decode(entry.map_err(Fault::from)?.1.value())?;
+            if row.overlaps(start, end) {
+                groups.push((row.last, row.min_time));
+            }
+        }
+        Ok(groups)
+    }
+
     /// One entry of a state table.
     pub fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         let txn = self.begin()?;

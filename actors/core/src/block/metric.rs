@@ -17,7 +17,7 @@ use crate::{
     value::Quality,
 };
 
-/// Reads one metric of blocks. Consecutive blocks mostly have the same devices, whose names are decoded only once.
+/// Reads one metric of blocks. A sender mostly has the same devices in each block, so their names are decoded only once.
 #[derive(Debug, Default)]
 pub struct MetricReader {
     memory: Memory,
@@ -32,11 +32,22 @@ pub struct Readings {
     seqs: Vec<Option<u64>>,
     quality: Vec<Quality>,
     counts: Vec<u32>,
+    /// The device tables of recent blocks, their memory, and the position of this block's.
+    tables: Vec<Table>,
+    tables_bytes: usize,
+    table: usize,
+    /// How often `tables` was emptied.
+    generation: u64,
+}
+
+/// Limits for the device tables that a reader remembers.
+const TABLES_MAX: usize = 256;
+const TABLES_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Debug)]
+struct Table {
+    encoded: Box<[u8]>,
     names: Names,
-    /// The encoded names.
-    encoded: Vec<u8>,
-    /// How often the names have changed; 0 before they are decoded.
-    table: u64,
 }
 
 impl Default for Readings {
@@ -47,9 +58,10 @@ impl Default for Readings {
             seqs: Vec::new(),
             quality: Vec::new(),
             counts: Vec::new(),
-            names: Names::default(),
-            encoded: Vec::new(),
+            tables: Vec::new(),
+            tables_bytes: 0,
             table: 0,
+            generation: 0,
         }
     }
 }
@@ -98,6 +110,7 @@ const TABLE: BlockError = BlockError::Malformed("device table");
 
 impl Readings {
     /// The rows of each device.
+    #[inline]
     pub fn runs(&self) -> impl Iterator<Item = Range<usize>> {
         let mut end = 0;
         self.counts.iter().map(move |count| {
@@ -109,18 +122,20 @@ impl Readings {
 
     /// The names of the devices, if they were decoded.
     pub fn devices(&self) -> impl Iterator<Item = &str> {
-        self.names.iter()
+        self.tables.get(self.table).into_iter().flat_map(|table| table.names.iter())
     }
 
-    /// Changes when a block has other devices than the block before.
-    pub fn table(&self) -> u64 {
-        self.table
+    /// Identifies the block's devices: a generation, and a small number within it. Earlier generations do not recur.
+    pub fn table(&self) -> (u64, usize) {
+        (self.generation, self.table)
     }
 
+    #[inline]
     pub fn seq(&self, row: usize) -> Option<u64> {
         self.seqs.get(row).copied().flatten()
     }
 
+    #[inline]
     pub fn quality_of(&self, row: usize) -> Quality {
         self.quality.get(row).copied().unwrap_or_default()
     }
@@ -132,14 +147,21 @@ impl Readings {
 
     fn read_names(&mut self, reader: &mut Reader<'_>, devices: usize) -> Result<(), BlockError> {
         let rest = reader.rest();
-        if self.table > 0 && self.names.ends.len() == devices && rest.starts_with(&self.encoded) {
-            reader.take(self.encoded.len()).ok_or(TABLE)?;
+        let is_same = |table: &Table| table.names.ends.len() == devices && rest.starts_with(&table.encoded);
+        if let Some(known) = self.tables.iter().position(is_same) {
+            self.table = known;
+            reader.take(self.tables[known].encoded.len()).ok_or(TABLE)?;
             return Ok(());
         }
-        self.names = names::decode_names(reader, devices).ok_or(TABLE)?;
-        self.encoded.clear();
-        self.encoded.extend_from_slice(&rest[..rest.len() - reader.rest().len()]);
-        self.table += 1;
+        let names = names::decode_names(reader, devices).ok_or(TABLE)?;
+        let encoded: Box<[u8]> = rest[..rest.len() - reader.rest().len()].into();
+        if self.tables.len() >= TABLES_MAX || self.tables_bytes >= TABLES_BYTES_MAX {
+            (self.tables, self.tables_bytes) = (Vec::new(), 0);
+            self.generation += 1;
+        }
+        self.tables_bytes += encoded.len() + names.text.len() + size_of_val(&*names.ends);
+        self.table = self.tables.len();
+        self.tables.push(Table { encoded, names });
         Ok(())
     }
 }
