@@ -539,14 +539,15 @@ impl State {
 }
 
 fn append_of(piece: &Piece) -> Append {
-    let times = piece.batch.times.iter();
+    let summary = block::peek(&piece.block);
+    let (min_time, max_time) = summary.map_or_else(|_| piece.batch.time_range(), |of| (of.min_time, of.max_time));
     let hash = |run| device_hash(piece.batch.device(run));
     Append {
         kind: RecordKind::Events,
         hlc: Hlc::default(),
         rows: piece.batch.rows() as u32,
-        min_time: times.clone().min().copied().unwrap_or_default(),
-        max_time: times.max().copied().unwrap_or_default(),
+        min_time,
+        max_time,
         devices: piece.batch.runs().iter().map(hash).collect(),
         payload: piece.block.clone(),
     }

@@ -426,8 +426,7 @@ impl Gate {
         };
         let oldest = self.policy.max_age.map_or(Timestamp::MIN, |age| from.saturating_sub(age));
         let earliest = self.policy.earliest;
-        let span = |(min, max): (Timestamp, Timestamp), time: &Timestamp| (min.min(*time), max.max(*time));
-        let (min, max) = batch.times.iter().fold((Timestamp::MAX, Timestamp::MIN), span);
+        let (min, max) = batch.time_range();
         let is_plain = min > UNTIMED && min >= oldest.max(earliest) && max <= latest && !self.met_clockless;
         if batch.rows() == 0 || is_plain {
             return;

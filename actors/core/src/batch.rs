@@ -291,6 +291,21 @@ impl Batch {
         self.times.len()
     }
 
+    /// The earliest and the latest time of a run. Its times are mostly in order.
+    #[inline]
+    pub fn times_of(&self, run: &Run) -> (Timestamp, Timestamp) {
+        let times = &self.times[run.rows()];
+        match (times.first(), times.last()) {
+            (Some(first), Some(last)) if times.iter().is_sorted() => (*first, *last),
+            _ => range_of(times),
+        }
+    }
+
+    /// The earliest and the latest time. Without rows, the first one is the greater.
+    pub fn time_range(&self) -> (Timestamp, Timestamp) {
+        range_of(&self.times)
+    }
+
     /// Reserves memory for this many additional rows, without text and bytes.
     pub fn reserve(&mut self, rows: usize) {
         self.times.reserve(rows);
@@ -308,6 +323,7 @@ impl Batch {
         &self.runs
     }
 
+    #[inline]
     pub fn device(&self, run: &Run) -> &str {
         &self.names[run.name.0 as usize..run.name.1 as usize]
     }
@@ -473,6 +489,11 @@ impl Batch {
             self.quality.push(quality);
         }
     }
+}
+
+fn range_of(times: &[Timestamp]) -> (Timestamp, Timestamp) {
+    let (min, max) = crate::simd::bounds(times, |time| time.0);
+    (Timestamp(min), Timestamp(max))
 }
 
 fn gather<T: Copy>(values: &[T], ranges: &[Range<usize>]) -> Vec<T> {

@@ -118,6 +118,13 @@ pub fn peek(block: &[u8]) -> Result<Summary, BlockError> {
     header::Header::read(block).map(|header| header.summary)
 }
 
+/// Approximate memory of a block after decoding, without its texts. Reads the header only.
+pub fn decoded_bytes(block: &[u8]) -> Result<usize, BlockError> {
+    let header = header::Header::read(block)?;
+    let seq = if header.has_seqs { size_of::<Option<u64>>() } else { 0 };
+    Ok(header.summary.rows as usize * (size_of::<Timestamp>() + seq + size_of::<f64>() * usize::from(header.columns)))
+}
+
 /// Calls `point` for each value of `metric` of `device` and its quality, in the order of the rows; other columns are
 /// not decoded, and the checksum is not verified. `false` when the block has no such device or metric.
 pub fn read_series(

@@ -25,6 +25,7 @@ pub mod record;
 pub mod replay;
 pub mod rule;
 pub mod schema;
+mod simd;
 pub mod time;
 pub mod trace;
 pub mod value;

@@ -38,6 +38,7 @@ mod panes;
 mod plan;
 #[cfg(test)]
 mod reference;
+mod run;
 mod site;
 mod sketch;
 mod slicer;

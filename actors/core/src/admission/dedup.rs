@@ -45,7 +45,7 @@ pub(super) fn admit(gate: &mut Gate, sender: Option<&Sender>, received: Timestam
         let dedup = mode != Dedup::Never && !planted::is(Bug::ForgetDuplicates);
         let sender = sender.filter(|_| mode != Dedup::Always);
         let accepted = if out.rows.is_none() && follows(slot, batch, run, out, dedup) {
-            slot.last_time = batch.times[run.rows()].iter().fold(slot.last_time, |newest, &time| newest.max(time));
+            slot.last_time = slot.last_time.max(batch.times_of(run).1);
             run.end - run.start
         } else {
             if dedup && !hashed {
@@ -88,7 +88,7 @@ fn follows(slot: &mut Slot, batch: &Batch, run: &Run, out: &Admitted, dedup: boo
     }
     let seqs = &batch.seqs[run.rows()];
     let (Some(&Some(first)), Some(&Some(last))) = (seqs.first(), seqs.last()) else { return false };
-    let gapless = seqs.iter().zip(0..).fold(true, |all, (seq, step)| all & (*seq == first.checked_add(step)));
+    let gapless = first <= last && seqs.iter().zip(0..).all(|(seq, step)| *seq == Some(first.wrapping_add(step)));
     // Before the device restarted its numbering, other numbers counted.
     gapless && slot.seen.previous().is_none() && slot.seen.extend(first, last)
 }

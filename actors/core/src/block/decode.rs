@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     batch::{Batch, Shape},
+    simd,
     time::Timestamp,
     value::Quality,
 };
@@ -49,7 +50,7 @@ impl Decoder {
             .ok_or(BlockError::Malformed("device table"))?;
         let mut batch = Batch::with_devices(shape, names.text, &names.ends, &counts);
         batch.times = times(&mut reader, rows, &counts, memory).ok_or(BlockError::Malformed("times"))?;
-        check_times(&header, &batch.times)?;
+        check_times(&header, &batch)?;
         if header.has_seqs {
             batch.seqs = seqs(&mut reader, rows, &counts, memory).ok_or(BlockError::Malformed("sequence numbers"))?;
         }
@@ -88,14 +89,15 @@ pub(super) fn times(
     let unit = reader.u8().filter(|&unit| unit <= 9)?;
     keys::decode(reader, rows, counts, &mut memory.scratch, &mut memory.keys)?;
     let power = 10i64.pow(u32::from(unit));
-    Some(memory.keys.iter().map(|&key| Timestamp(key.wrapping_mul(power))).collect())
+    let mut times = Vec::new();
+    simd::extend(&mut times, &memory.keys, move |key| Timestamp(key.wrapping_mul(power)));
+    Some(times)
 }
 
 /// Retention and queries rely on the header, so its times must match the rows.
-fn check_times(header: &Header, times: &[Timestamp]) -> Result<(), BlockError> {
-    let (min, max) = times.iter().fold((Timestamp::MAX, Timestamp::MIN), |(min, max), &t| (min.min(t), max.max(t)));
-    let same = (header.summary.min_time, header.summary.max_time) == (min, max);
-    if same || times.is_empty() { Ok(()) } else { Err(BlockError::Malformed("range of times")) }
+fn check_times(header: &Header, batch: &Batch) -> Result<(), BlockError> {
+    let same = (header.summary.min_time, header.summary.max_time) == batch.time_range();
+    if same || batch.rows() == 0 { Ok(()) } else { Err(BlockError::Malformed("range of times")) }
 }
 
 pub(super) fn seqs(
@@ -104,9 +106,12 @@ pub(super) fn seqs(
     counts: &[u32],
     memory: &mut Memory,
 ) -> Option<Vec<Option<u64>>> {
-    stream::decode(reader, rows, &mut memory.work)?;
+    let are_all_present = stream::skip_constant(reader, 1);
+    if !are_all_present {
+        stream::decode(reader, rows, &mut memory.work)?;
+    }
     keys::decode(reader, rows, counts, &mut memory.scratch, &mut memory.keys)?;
-    if memory.work.iter().all(|&present| present == 1) {
+    if are_all_present {
         return Some(memory.keys.iter().map(|&key| Some(key as u64)).collect());
     }
     let present = column::to_flags(&memory.work)?;

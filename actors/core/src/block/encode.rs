@@ -123,12 +123,13 @@ fn encode_rows(batch: &Batch, rows: Range<usize>, memory: &mut Memory, out: &mut
     for column in &batch.columns {
         column::encode(column, rows.clone(), &counts, memory, out);
     }
+    let (min, max) = if times.is_empty() { (0, 0) } else { crate::simd::bounds(times, |time| time.0) };
     let summary = Summary {
         bytes: (out.len() - start) as u32,
         rows: rows.len() as u32,
         devices: devices.len() as u32,
-        min_time: times.iter().min().copied().unwrap_or_default(),
-        max_time: times.iter().max().copied().unwrap_or_default(),
+        min_time: Timestamp(min),
+        max_time: Timestamp(max),
     };
     let columns = batch.columns.len() as u16;
     Header { summary, has_seqs, has_quality, columns }.write(&mut out[start..]);
@@ -145,6 +146,7 @@ fn encode_times(times: &[Timestamp], counts: &[u32], memory: &mut Memory, out: &
     let power = 10i64.pow(u32::from(unit));
     memory.keys.clear();
     match unit {
+        _ if is_constant => memory.keys.resize(times.len(), times.first().map_or(0, |time| time.0 / power)),
         0 => memory.keys.extend(times.iter().map(|time| time.0)),
         _ => memory.keys.extend(times.iter().map(|time| time.0 / power)),
     }

@@ -5,6 +5,8 @@
 //! stored unchanged. Columns of other numbers become their bits, in an order in which similar numbers differ little.
 //! They are stored as `f32` when that is exact.
 
+use crate::simd;
+
 /// How the integers of a column are converted back to numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
@@ -61,15 +63,15 @@ pub(super) fn to_keys(
 /// Appends the numbers that `keys` stand for.
 pub(super) fn from_keys(form: Form, keys: &[i64], values: &mut Vec<f64>) {
     match form {
-        Form::Decimal(0) => values.extend(keys.iter().map(|&key| mantissa(key))),
+        Form::Decimal(0) => simd::extend(values, keys, mantissa),
         Form::Decimal(exponent) => {
             let power = POWERS[usize::from(exponent)];
-            values.extend(keys.iter().map(|&key| mantissa(key) / power));
+            simd::extend(values, keys, move |key| mantissa(key) / power);
         }
         Form::Float32 => {
             values.extend(keys.iter().map(|&key| f64::from(f32::from_bits(ordered32(key as i32) as u32))));
         }
-        Form::Float64 => values.extend(keys.iter().map(|&key| f64::from_bits(ordered64(key) as u64))),
+        Form::Float64 => simd::extend(values, keys, |key| f64::from_bits(ordered64(key) as u64)),
     }
 }
 

@@ -91,6 +91,9 @@ pub(super) fn skip_names(reader: &mut Reader<'_>, devices: usize) -> Option<()> 
 }
 
 pub(super) fn decode_counts(reader: &mut Reader<'_>, devices: usize, rows: usize) -> Option<Vec<u32>> {
+    if devices == rows && stream::skip_constant(reader, 1) {
+        return Some(vec![1; devices]);
+    }
     let mut wide = Vec::new();
     stream::decode(reader, devices, &mut wide)?;
     let mut sum = 0usize;
@@ -195,7 +198,7 @@ fn front_decode(reader: &mut Reader<'_>, devices: usize, total: usize) -> Option
 }
 
 /// How many bytes a name shares with the one before, and how many follow.
-#[inline]
+#[inline(always)]
 fn front_lengths(reader: &mut Reader<'_>) -> Option<(usize, usize)> {
     let lens = reader.u8()?;
     let mut len = |half: u8| match half {

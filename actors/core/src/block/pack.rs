@@ -28,13 +28,14 @@ pub(super) fn pack(values: &[i64], base: i64, width: u8, out: &mut Vec<u8>) {
 }
 
 /// Fills `out` from `packed`, which must have [`packed_len`] bytes.
+#[inline(always)]
 pub(super) fn unpack(packed: &[u8], base: i64, width: u8, out: &mut [i64]) {
     if width == 0 {
         out.fill(base);
         return;
     }
     match <&mut [i64; RUN]>::try_from(&mut *out) {
-        Ok(run) if width <= 32 => unpack_by_width(packed, base, width, run),
+        Ok(run) if width <= 32 => unpack_lanes_u32(packed, base, u32::from(width), run),
         Ok(run) => unpack_lanes_u64(packed, base, u32::from(width), run),
         Err(_) => unpack_tail(packed, base, u32::from(width), out),
     }
@@ -99,76 +100,34 @@ fn pack_tail(values: &[i64], base: i64, width: u32, out: &mut Vec<u8>) {
     }
 }
 
-/// The widths of slowly changing values have their own code, in which every shift is a constant.
-fn unpack_by_width(packed: &[u8], base: i64, width: u8, out: &mut [i64; RUN]) {
-    match width {
-        1 => unpack_lanes_u32::<1>(packed, base, 1, out),
-        2 => unpack_lanes_u32::<2>(packed, base, 2, out),
-        3 => unpack_lanes_u32::<3>(packed, base, 3, out),
-        4 => unpack_lanes_u32::<4>(packed, base, 4, out),
-        5 => unpack_lanes_u32::<5>(packed, base, 5, out),
-        6 => unpack_lanes_u32::<6>(packed, base, 6, out),
-        7 => unpack_lanes_u32::<7>(packed, base, 7, out),
-        8 => unpack_lanes_u32::<8>(packed, base, 8, out),
-        _ => unpack_lanes_u32::<0>(packed, base, u32::from(width), out),
-    }
-}
-
-/// `WIDTH` is the width, or 0 when only `width` contains it.
 #[inline(always)]
-fn unpack_lanes_u32<const WIDTH: u32>(packed: &[u8], base: i64, width: u32, out: &mut [i64; RUN]) {
-    let width = if WIDTH == 0 { width } else { WIDTH };
+fn unpack_lanes_u32(packed: &[u8], base: i64, width: u32, out: &mut [i64; RUN]) {
+    let (words, _) = packed.as_chunks::<4>().0.as_chunks::<4>();
     let mask = u32::MAX >> (32 - width);
-    let mut next = packed.chunks_exact(16);
-    let mut load = || {
-        let chunk = next.next().unwrap_or(&[0; 16]);
-        std::array::from_fn::<u32, 4, _>(|lane| {
-            u32::from_le_bytes([chunk[4 * lane], chunk[4 * lane + 1], chunk[4 * lane + 2], chunk[4 * lane + 3]])
-        })
-    };
-    let mut words = load();
-    let mut used = 0u32;
-    for four in out.chunks_exact_mut(4) {
-        let mut numbers = words.map(|word| word >> used);
-        used += width;
-        if used >= 32 {
-            used -= 32;
-            words = load();
-            if used > 0 {
-                let missing = width - used;
-                numbers = std::array::from_fn(|lane| numbers[lane] | words[lane] << missing);
-            }
+    let mut bit = 0;
+    for four in out.as_chunks_mut::<4>().0 {
+        // A number is in one word or in two. In the first case `mask` removes what the second one adds.
+        let (first, second, shift) = (words[bit as usize / 32], words[(bit + width - 1) as usize / 32], bit % 32);
+        for lane in 0..4 {
+            let (low, high) = (u32::from_le_bytes(first[lane]), u32::from_le_bytes(second[lane]));
+            four[lane] = base.wrapping_add(i64::from((low >> shift | high << 1 << (31 - shift)) & mask));
         }
-        for (to, number) in four.iter_mut().zip(numbers) {
-            *to = base.wrapping_add(i64::from(number & mask));
-        }
+        bit += width;
     }
 }
 
+#[inline(always)]
 fn unpack_lanes_u64(packed: &[u8], base: i64, width: u32, out: &mut [i64; RUN]) {
+    let (words, _) = packed.as_chunks::<8>().0.as_chunks::<2>();
     let mask = u64::MAX >> (64 - width);
-    let mut next = packed.chunks_exact(16);
-    let mut load = || {
-        let chunk = next.next().unwrap_or(&[0; 16]);
-        let word = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| chunk[at + byte]));
-        [word(0), word(8)]
-    };
-    let mut words = load();
-    let mut used = 0u32;
-    for two in out.chunks_exact_mut(2) {
-        let mut numbers = words.map(|word| word >> used);
-        used += width;
-        if used >= 64 {
-            used -= 64;
-            words = load();
-            if used > 0 {
-                let missing = width - used;
-                numbers = std::array::from_fn(|lane| numbers[lane] | words[lane] << missing);
-            }
+    let mut bit = 0;
+    for two in out.as_chunks_mut::<2>().0 {
+        let (first, second, shift) = (words[bit as usize / 64], words[(bit + width - 1) as usize / 64], bit % 64);
+        for lane in 0..2 {
+            let (low, high) = (u64::from_le_bytes(first[lane]), u64::from_le_bytes(second[lane]));
+            two[lane] = base.wrapping_add(((low >> shift | high << 1 << (63 - shift)) & mask) as i64);
         }
-        for (to, number) in two.iter_mut().zip(numbers) {
-            *to = base.wrapping_add((number & mask) as i64);
-        }
+        bit += width;
     }
 }
 

@@ -33,29 +33,31 @@ pub(super) fn of(column: &Column, rows: Range<usize>, present: Option<&[bool]>) 
 }
 
 fn of_numbers<T: Copy>(values: &[T], present: Option<&[bool]>, number: impl Fn(T) -> f64) -> ColumnStats {
-    let mut lanes = [ColumnStats { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY, sum: 0.0 }; LANES];
-    let add = |lane: &mut ColumnStats, value: f64, counts: bool| {
-        let counts = counts & !value.is_nan();
-        lane.count += u64::from(counts);
-        lane.sum += if counts { value } else { 0.0 };
-        lane.min = if counts & (value < lane.min) { value } else { lane.min };
-        lane.max = if counts & (value > lane.max) { value } else { lane.max };
+    let (mut min, mut max, mut sum) = ([f64::INFINITY; LANES], [f64::NEG_INFINITY; LANES], [0.0; LANES]);
+    let mut count = [0; LANES];
+    // No comparison with NaN holds.
+    let mut add = |lane: usize, value: f64| {
+        count[lane] += u64::from(!value.is_nan());
+        sum[lane] += if value.is_nan() { 0.0 } else { value };
+        min[lane] = if value < min[lane] { value } else { min[lane] };
+        max[lane] = if value > max[lane] { value } else { max[lane] };
     };
     match present {
         None => {
-            let chunks = values.chunks_exact(LANES);
-            chunks.remainder().iter().zip(&mut lanes).for_each(|(&value, lane)| add(lane, number(value), true));
+            let (chunks, rest) = values.as_chunks::<LANES>();
+            rest.iter().enumerate().for_each(|(lane, &value)| add(lane, number(value)));
             for chunk in chunks {
-                chunk.iter().zip(&mut lanes).for_each(|(&value, lane)| add(lane, number(value), true));
+                (0..LANES).for_each(|lane| add(lane, number(chunk[lane])));
             }
         }
         Some(present) => {
             for (row, (&value, &present)) in values.iter().zip(present).enumerate() {
-                add(&mut lanes[row % LANES], number(value), present);
+                add(row % LANES, if present { number(value) } else { f64::NAN });
             }
         }
     }
-    lanes.into_iter().reduce(ColumnStats::join).unwrap_or(lanes[0])
+    let lane = |at: usize| ColumnStats { count: count[at], min: min[at], max: max[at], sum: sum[at] };
+    (1..LANES).map(lane).fold(lane(0), ColumnStats::join)
 }
 
 impl ColumnStats {

@@ -13,6 +13,7 @@ use super::{
     pack::{RUN, pack, packed_len, unpack},
     wire::{Reader, put_signed, signed_len},
 };
+use crate::simd;
 
 const VALUES: u8 = 0;
 const DIFFERENCES: u8 = 1;
@@ -77,11 +78,26 @@ pub(super) fn decode(reader: &mut Reader<'_>, len: usize, out: &mut Vec<i64>) ->
 }
 
 fn decode_runs(reader: &mut Reader<'_>, out: &mut [i64]) -> Option<()> {
-    for run in out.chunks_mut(RUN) {
-        let (base, width, packed) = run_header(reader, run.len())?;
-        unpack(packed, base, width, run);
+    simd::vectorized(
+        #[inline(always)]
+        || {
+            for run in out.chunks_mut(RUN) {
+                let (base, width, packed) = run_header(reader, run.len())?;
+                unpack(packed, base, width, run);
+            }
+            Some(())
+        },
+    )
+}
+
+/// Skips a stream if it is stored as `value` for all, and returns whether it is.
+pub(super) fn skip_constant(reader: &mut Reader<'_>, value: i64) -> bool {
+    let mut after = reader.clone();
+    let is_constant = after.u8() == Some(CONSTANT) && after.signed() == Some(value);
+    if is_constant {
+        *reader = after;
     }
-    Some(())
+    is_constant
 }
 
 /// Skips a stream of `len` values.
@@ -123,7 +139,7 @@ fn encode_run(run: &[i64], out: &mut Vec<u8>) {
 }
 
 fn base_and_width(run: &[i64]) -> (i64, u8) {
-    let (min, max) = run.iter().fold((i64::MAX, i64::MIN), |(min, max), &value| (min.min(value), max.max(value)));
+    let (min, max) = simd::bounds(run, |value| *value);
     let range = max.wrapping_sub(min) as u64;
     (min, 64 - range.leading_zeros() as u8)
 }

@@ -57,6 +57,7 @@ impl Complete {
         if self.rows.len() == FEW {
             self.rows.reserve(ROWS_MAX - FEW);
             self.slots.reserve((ROWS_MAX - FEW) * self.names.len());
+            self.squares.reserve(self.squares.len() / FEW * (ROWS_MAX - FEW));
         }
         self.rows.push(row);
         slots(&mut self.slots, &mut self.squares, &mut self.extras);

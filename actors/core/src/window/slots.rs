@@ -7,6 +7,7 @@ use super::{
     complete::{Complete, Row},
     delta::Rest,
     exact::{ExactSum, add_pairs, two_sum},
+    run::{RUN_MAX, Run, greater, lesser},
     squares::Squares,
     stats::{Extra, Stats, Wants},
 };
@@ -28,157 +29,16 @@ const _: () = assert!(size_of::<Slot>() <= 64);
 
 pub(super) const EMPTY: Slot = Slot { high: 0.0, low: 0.0, min: f64::INFINITY, max: f64::NEG_INFINITY, count: 0 };
 
-/// Number of interleaved sums, two for each half of a vector register.
-const LANES: usize = 4;
-
-/// The range of some values and their sum, from one pass over them.
-///
-/// Each value is split into a multiple of a common unit and the rest. Both are integers with few bits in a common unit,
-/// so plain additions of them are exact, also to the sums of other runs.
-#[derive(Clone, Copy, Debug)]
-struct Run {
-    /// NaN is ignored in `min` and `max`, and makes the sum NaN.
-    min: f64,
-    max: f64,
-    high: f64,
-    low: f64,
-}
-
-impl Run {
-    /// `size` is the expected exponent, as in the bits of a value. The sum is only exact if it [fits](Range::fits).
-    #[inline]
-    fn of(values: &[f64], size: u32) -> Run {
-        // 1.5 × 2^(size + 28): adding it rounds a value to a multiple of 2^(size − 24).
-        let splitter = f64::from_bits(u64::from(size + 28) << 52 | 1 << 51);
-        let (mut min, mut max) = ([f64::INFINITY; LANES], [f64::NEG_INFINITY; LANES]);
-        let (mut high, mut low) = ([0.0; LANES], [0.0; LANES]);
-        let mut add = |lane: usize, value: f64| {
-            min[lane] = lesser(value, min[lane]);
-            max[lane] = greater(value, max[lane]);
-            let upper = (value + splitter) - splitter;
-            high[lane] += upper;
-            low[lane] += value - upper;
-        };
-        let (groups, tail) = values.as_chunks::<LANES>();
-        for group in groups {
-            (0..LANES).for_each(|lane| add(lane, group[lane]));
-        }
-        tail.iter().for_each(|value| add(0, *value));
-        Run {
-            min: lesser(lesser(min[0], min[2]), lesser(min[1], min[3])),
-            max: greater(greater(max[0], max[2]), greater(max[1], max[3])),
-            high: (high[0] + high[2]) + (high[1] + high[3]),
-            low: (low[0] + low[2]) + (low[1] + low[3]),
-        }
-    }
-}
-
-/// The exponents, as in their bits, of the values next to 0 and farthest from it. 0 itself does not count: with nothing
-/// else, `least` is greater than `greatest`.
-#[derive(Clone, Copy, Debug)]
-struct Range {
-    least: u32,
-    greatest: u32,
-}
-
-impl Range {
-    /// `None` when there are subnormal, very large or infinite values. They are added one by one.
-    #[inline]
-    fn of(values: &[f64], run: &Run) -> Option<Range> {
-        let near = if run.min > 0.0 {
-            run.min
-        } else if run.max < 0.0 {
-            -run.max
-        } else {
-            nearest(values)
-        };
-        let (least, greatest) = (exponent(near), exponent(greater(run.max, -run.min)));
-        (least > 0 && greatest <= SIZE_MAX).then_some(Range { least, greatest })
-    }
-
-    /// Whether the sum of this many values is exact when they are split at `size`.
-    #[inline]
-    fn fits(self, count: usize, size: u32) -> bool {
-        let carries = count.next_power_of_two().trailing_zeros();
-        size + carries <= self.least + 26 && self.greatest + carries <= size + 26
-    }
-}
-
-/// The greatest exponent of values that are added together.
-const SIZE_MAX: u32 = 1999;
-
-#[inline(always)]
-fn exponent(value: f64) -> u32 {
-    (value.to_bits() >> 52 & 0x7ff) as u32
-}
-
-/// The magnitude of the value next to 0, without 0 itself.
-fn nearest(values: &[f64]) -> f64 {
-    let mut near = [f64::INFINITY; LANES];
-    let mut add = |lane: usize, value: f64| {
-        let size = value.abs();
-        near[lane] = lesser(if size > 0.0 { size } else { f64::INFINITY }, near[lane]);
-    };
-    let (groups, tail) = values.as_chunks::<LANES>();
-    for group in groups {
-        (0..LANES).for_each(|lane| add(lane, group[lane]));
-    }
-    tail.iter().for_each(|value| add(0, *value));
-    lesser(lesser(near[0], near[2]), lesser(near[1], near[3]))
-}
-
-/// `a` if it is less; otherwise `b`, also if `a` is NaN. One instruction, unlike `f64::min`.
-#[inline(always)]
-fn lesser(a: f64, b: f64) -> f64 {
-    if a < b { a } else { b }
-}
-
-#[inline(always)]
-fn greater(a: f64, b: f64) -> f64 {
-    if a > b { a } else { b }
-}
-
-/// The exact sum of any values. `None` when one is not finite, or when the sum needs more than two doubles.
-fn sum_of_any(values: &[f64]) -> Option<(f64, f64)> {
-    let (mut high, mut low, mut lost) = (0.0, 0.0, 0);
-    for value in values {
-        let (sum, rest) = two_sum(high, *value);
-        let (rest, cut) = two_sum(low, rest);
-        (high, low) = (sum, rest);
-        lost |= cut.to_bits();
-    }
-    // The rounding error is ±0 when the addition was exact, and NaN when the sum or a value is not finite.
-    (lost << 1 == 0).then(|| two_sum(high, low))
-}
-
 impl Slot {
-    /// Adds all of `values` or none, and returns their range if it is known. Fails when one is not finite, or when the
-    /// sum needs more than two doubles.
-    #[inline]
-    fn add(&mut self, values: &[f64]) -> Result<Option<Range>, ()> {
-        // Most values are about as large as the previous ones.
-        let size =
-            if self.count > 0 { greater(self.max, -self.min) } else { values.first().map_or(0.0, |value| value.abs()) };
-        let size = exponent(size).min(SIZE_MAX);
-        let mut run = Run::of(values, size);
-        let range = Range::of(values, &run);
-        let is_exact = range.is_some_and(|range| {
-            range.fits(values.len(), size) || {
-                run = Run::of(values, range.greatest);
-                range.fits(values.len(), range.greatest)
-            }
-        });
-        let sum = if is_exact { (run.high, run.low) } else { sum_of_any(values).ok_or(())? };
-        let ((high, high_rest), (low, low_rest)) = (two_sum(self.high, sum.0), two_sum(self.low, sum.1));
-        if high_rest == 0.0 && low_rest == 0.0 {
-            (self.high, self.low) = (high, low);
-        } else {
-            (self.high, self.low) = add_pairs(self.sum(), two_sum(sum.0, sum.1)).ok_or(())?;
-        }
-        self.min = lesser(run.min, self.min);
-        self.max = greater(run.max, self.max);
-        self.count += values.len() as u64;
-        Ok(range)
+    /// Adds everything, or returns `false` and adds nothing, when the sum would need more than two doubles.
+    #[inline(always)]
+    pub(super) fn add(&mut self, more: &Slot) -> bool {
+        let ((high, high_rest), (low, low_rest)) = (two_sum(self.high, more.high), two_sum(self.low, more.low));
+        let sum =
+            if high_rest == 0.0 && low_rest == 0.0 { Some((high, low)) } else { add_pairs(self.sum(), more.sum()) };
+        let (Some((high, low)), Some(count)) = (sum, self.count.checked_add(more.count)) else { return false };
+        *self = Slot { high, low, min: lesser(more.min, self.min), max: greater(more.max, self.max), count };
+        true
     }
 
     /// The sum as the nearest double and the remainder.
@@ -279,44 +139,28 @@ impl Slots {
 
     /// Adds values, each with its event time, to slot `slot` of `block`. `times` may be empty when the order of events
     /// is not needed.
-    #[inline]
+    #[inline(always)]
     pub fn add(&mut self, block: Block, slot: u32, times: &[Timestamp], values: &[f64]) {
         let at = (block.at + slot) as usize;
-        if let [value] = values
-            && self.slots[at].count == 0
-            && value.is_finite()
-        {
-            // The sum of zeros is positive.
-            self.slots[at] = Slot { high: value + 0.0, low: 0.0, min: *value, max: *value, count: 1 };
-            return self.add_others(at, times, values, None);
-        }
-        match self.slots[at].add(values) {
-            Ok(range) => self.add_others(at, times, values, range),
-            Err(()) => self.add_aside(at, times, values),
-        }
-    }
-
-    /// Adds values to the other aggregates of a slot. `range` is their range, if it is known.
-    #[inline(always)]
-    fn add_others(&mut self, at: usize, times: &[Timestamp], values: &[f64], range: Option<Range>) {
-        if self.wants.squares {
-            self.add_squares(at, values, range);
-        }
-        if let Some(extra) = self.extras.get_mut(at) {
-            extra.add_all(times, values, self.wants.beyond_squares());
+        for (number, values) in values.chunks(RUN_MAX).enumerate() {
+            let times = || times.get(number * RUN_MAX..).unwrap_or_default();
+            let Some(run) = Run::of(values, self.wants.squares).filter(|run| self.slots[at].add(&run.slot)) else {
+                self.add_aside(at, times(), values);
+                continue;
+            };
+            if self.wants.squares && !run.squares.is_some_and(|squares| self.squares[at].add(squares)) {
+                self.add_squares_aside(at, values);
+            }
+            if let Some(extra) = self.extras.get_mut(at) {
+                extra.add_all(times(), values, self.wants.beyond_squares());
+            }
         }
     }
 
-    #[inline]
-    fn add_squares(&mut self, at: usize, values: &[f64], range: Option<Range>) {
-        let squares = match range {
-            Some(Range { least, greatest }) if least <= greatest => Squares::of_range(values, least, greatest),
-            _ => Squares::of(values),
-        };
-        if !squares.is_some_and(|squares| self.squares[at].add(squares)) {
-            let side = self.sides.entry(at as u32).or_default().extra.get_or_insert_default();
-            side.add_all(&[], values, Wants { squares: true, ..Wants::default() });
-        }
+    #[cold]
+    fn add_squares_aside(&mut self, at: usize, values: &[f64]) {
+        let side = self.sides.entry(at as u32).or_default().extra.get_or_insert_default();
+        side.add_all(&[], values, Wants { squares: true, ..Wants::default() });
     }
 
     /// Adds an integer that is too large for an `f64`.

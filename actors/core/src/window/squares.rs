@@ -15,7 +15,7 @@ const BITS: u32 = 192;
 /// [`two_square`](super::exact::two_square) requires: from 2^-464 to below 2^465.
 const EXPONENTS: std::ops::RangeInclusive<u32> = 559..=1487;
 
-fn exponent(value: f64) -> u32 {
+pub fn exponent(value: f64) -> u32 {
     (value.to_bits() >> 52 & 0x7ff) as u32
 }
 
@@ -23,37 +23,66 @@ fn mantissa(value: f64) -> u64 {
     value.to_bits() & ((1 << 52) - 1) | 1 << 52
 }
 
-/// Maximum number of values, and distance of their exponents, with which 64 bits are enough for each sum in
-/// [`sum_of_similar`].
-const TOGETHER_MAX: usize = 16;
-const SPREAD_MAX: u32 = 3;
-const _: () = assert!(2 * (27 + SPREAD_MAX) + TOGETHER_MAX.trailing_zeros() <= 64);
+/// Splits values of similar size into `upper × 2²⁷ + lower`, in units of 2^(least − 1075). Processors multiply several such
+/// halves at once.
+#[derive(Clone, Copy, Debug)]
+pub struct Halves {
+    least: u32,
+}
 
-/// The sum of the squares in units of 2^(2 × least − 2150), for few values whose exponents are hardly above `least`.
-///
-/// Each value is `upper × 2²⁷ + lower` in units of 2^(least − 1075). Processors multiply several such halves at once.
-#[inline]
-fn sum_of_similar(values: &[f64], least: u32) -> u128 {
-    const LANES: usize = 2;
-    // Added to a number below it, a power of two turns the number into an integer in the last bits.
-    let [upper_one, lower_one] = [least + 27, least].map(|exponent| f64::from_bits(u64::from(exponent) << 52));
-    let half = |number: f64| number.to_bits() & u64::from(u32::MAX);
-    let (mut upper_squares, mut products, mut lower_squares) = ([0u64; LANES], [0u64; LANES], [0u64; LANES]);
-    let mut add = |lane: usize, value: f64| {
-        let value = value.abs();
-        let start = f64::from_bits(value.to_bits() & !((1 << 27) - 1));
-        let (upper, lower) = (half(start + upper_one), half((value - start) + lower_one));
-        upper_squares[lane] += upper * upper;
-        products[lane] += upper * lower;
-        lower_squares[lane] += lower * lower;
-    };
-    let (groups, tail) = values.as_chunks::<LANES>();
-    for group in groups {
-        (0..LANES).for_each(|lane| add(lane, group[lane]));
+const _: () = assert!(2 * (27 + Halves::SPREAD_MAX) + Halves::TOGETHER_MAX.trailing_zeros() <= 64);
+
+impl Halves {
+    /// Maximum number of values, and distance of their exponents, with which 64 bits are enough for a sum of products.
+    pub const TOGETHER_MAX: usize = 16;
+    const SPREAD_MAX: u32 = 3;
+    /// The bits of a value that make its upper half.
+    pub const UPPER_BITS: u64 = !((1 << 27) - 1);
+
+    pub fn at(least: u32) -> Halves {
+        Halves { least }
     }
-    tail.iter().for_each(|value| add(0, *value));
-    let sum = |lanes: [u64; LANES]| lanes.into_iter().map(u128::from).sum::<u128>();
-    (sum(upper_squares) << 54) + (sum(products) << 28) + sum(lower_squares)
+
+    /// Whether values with exponents in this range are split exactly.
+    #[inline]
+    pub fn fit(self, least: u32, greatest: u32) -> bool {
+        let is_exact = self.least >= *EXPONENTS.start() && greatest <= *EXPONENTS.end();
+        is_exact && self.least <= least && greatest <= self.least + Halves::SPREAD_MAX
+    }
+
+    /// Added to a half, this power of two turns it into an integer in the last bits.
+    pub fn upper_one(self) -> f64 {
+        f64::from_bits(u64::from(self.least + 27) << 52)
+    }
+
+    pub fn lower_one(self) -> f64 {
+        f64::from_bits(u64::from(self.least) << 52)
+    }
+
+    /// Combines the [products](Self::products).
+    #[inline]
+    pub fn squares(self, [upper, mixed, lower]: [u128; 3]) -> Squares {
+        Squares { low: (upper << 54) + (mixed << 28) + lower, high: 0, unit: 2 * self.least - 1076 }
+    }
+
+    /// The sums of `upper²`, `upper × lower` and `lower²`; meaningless for values that do not fit.
+    pub fn products(self, values: &[f64]) -> [u128; 3] {
+        let half = |number: f64| number.to_bits() & u64::from(u32::MAX);
+        let mut totals = [0; 3];
+        for together in values.chunks(Halves::TOGETHER_MAX) {
+            let sums = together.iter().map(|value| value.abs()).fold([0u64; 3], |sums, value| {
+                let start = f64::from_bits(value.to_bits() & Halves::UPPER_BITS);
+                let (upper, lower) = (half(start + self.upper_one()), half((value - start) + self.lower_one()));
+                [
+                    sums[0].wrapping_add(upper * upper),
+                    sums[1].wrapping_add(upper * lower),
+                    sums[2].wrapping_add(lower * lower),
+                ]
+            });
+            totals.iter_mut().zip(sums).for_each(|(total, sum)| *total += u128::from(sum));
+        }
+        totals
+    }
 }
 
 impl Squares {
@@ -65,15 +94,15 @@ impl Squares {
             least = least.min(if *value == 0.0 { u32::MAX } else { exponent(*value) });
             greatest = greatest.max(exponent(*value));
         }
-        if greatest == 0 && least == u32::MAX {
-            return Some(Squares::default());
-        }
         Squares::of_range(values, least, greatest)
     }
 
-    /// The same for values whose exponents are in a known range. Zeros are permitted.
+    /// The same for values whose exponents are in a known range. Zeros do not count for it.
     #[inline]
     pub fn of_range(values: &[f64], least: u32, greatest: u32) -> Option<Squares> {
+        if least > greatest {
+            return Some(Squares::default());
+        }
         if !EXPONENTS.contains(&least) || greatest > *EXPONENTS.end() {
             return None;
         }
@@ -81,9 +110,9 @@ impl Squares {
         let unit = 2 * least - 1076;
         let carries = values.len().next_power_of_two().trailing_zeros();
         let bits = 2 * (53 + greatest - least) + carries;
-        if greatest - least <= SPREAD_MAX && bits <= 128 {
-            let low = values.chunks(TOGETHER_MAX).map(|values| sum_of_similar(values, least)).sum();
-            return Some(Squares { low, high: 0, unit });
+        let halves = Halves::at(least);
+        if halves.fit(least, greatest) && bits <= 128 {
+            return Some(halves.squares(halves.products(values)));
         }
         if bits <= 128 {
             let low = values.iter().fold(0u128, |sum, value| {
@@ -108,20 +137,24 @@ impl Squares {
     }
 
     /// Adds everything, or returns `false` and adds nothing.
-    #[inline]
+    #[inline(always)]
     pub fn add(&mut self, more: Squares) -> bool {
+        if (self.unit == more.unit || self.low == 0)
+            && self.high | more.high == 0
+            && let Some(low) = self.low.checked_add(more.low)
+        {
+            (self.low, self.unit) = (low, more.unit);
+            return true;
+        }
+        self.add_unaligned(more)
+    }
+
+    fn add_unaligned(&mut self, more: Squares) -> bool {
         if more.is_zero() {
             return true;
         }
         if self.is_zero() {
             *self = more;
-            return true;
-        }
-        if self.unit == more.unit
-            && self.high | more.high == 0
-            && let Some(low) = self.low.checked_add(more.low)
-        {
-            self.low = low;
             return true;
         }
         let (fine, coarse) = if self.unit <= more.unit { (*self, more) } else { (more, *self) };

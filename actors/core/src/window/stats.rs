@@ -39,11 +39,6 @@ impl Wants {
     pub fn beyond_squares(self) -> Wants {
         Wants { squares: false, ..self }
     }
-
-    /// Whether values are needed with their times.
-    pub fn times(self) -> bool {
-        self.order || self.counter
-    }
 }
 
 /// Partial aggregates of one metric. Merging is commutative and associative down to the last bit.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millpond_core::{block::is_block, limits, time::Span};
+use millpond_core::{block, limits, time::Span};
 
 use super::{
     answers::Answer,
@@ -90,9 +90,10 @@ pub(super) struct KnownTopic {
     generation: u64,
 }
 
-/// Estimates the memory for a decoded payload. Blocks grow about eightfold, text shrinks.
+/// Estimates the memory for a decoded payload. Blocks grow, text shrinks.
 fn credit_bytes(payload: &[u8]) -> usize {
-    if is_block(payload) { (payload.len() * 8).min(limits::MQTT_PENDING_BYTES_MAX) } else { payload.len() }
+    let decoded = if block::is_block(payload) { block::decoded_bytes(payload).unwrap_or(0) } else { 0 };
+    payload.len() + decoded
 }
 
 impl Connection {

@@ -75,8 +75,5 @@ fn is_name(name: &str, bytes_max: usize) -> bool {
     if name.is_empty() || name.len() > bytes_max {
         return false;
     }
-    if name.is_ascii() {
-        return name.bytes().all(|b| b >= 0x20 && b != 0x7f);
-    }
-    !name.chars().any(char::is_control)
+    name.bytes().all(|byte| (0x20..0x7f).contains(&byte)) || !name.chars().any(char::is_control)
 }

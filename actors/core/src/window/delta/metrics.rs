@@ -8,7 +8,6 @@ use super::PartMetric;
 use crate::window::{
     complete::{Complete, Row},
     counter::Reading,
-    exact::add_pairs,
     slots::{EMPTY, Slot},
     squares::Squares,
     stats::{Extra, Stats},
@@ -166,14 +165,8 @@ impl Metrics {
     }
 
     fn merge_at(&mut self, at: usize, more: &Metrics, from: usize) {
-        let (slot, other) = (&mut self.slots[at], &more.slots[from]);
-        let count = slot.count.checked_add(other.count);
-        match add_pairs(slot.sum(), other.sum()).zip(count) {
-            Some(((high, low), count)) => {
-                let (min, max) = (slot.min.min(other.min), slot.max.max(other.max));
-                *slot = Slot { high, low, min, max, count };
-            }
-            None => self.rest.get_or_insert_default().side_mut(at).merge(&other.stats(None, None)),
+        if !self.slots[at].add(&more.slots[from]) {
+            self.rest.get_or_insert_default().side_mut(at).merge(&more.slots[from].stats(None, None));
         }
         let Some(more) = &more.rest else { return };
         let rest = self.rest.get_or_insert_default();

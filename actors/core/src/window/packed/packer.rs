@@ -79,6 +79,12 @@ impl Numbers {
         self.present.push(true);
     }
 
+    fn set_all(&mut self, from: usize, values: impl Iterator<Item = f64>) {
+        self.pad(from);
+        self.values.extend(values);
+        self.present.resize(self.values.len(), true);
+    }
+
     fn pad(&mut self, rows: usize) {
         self.values.resize(rows, 0.0);
         self.present.resize(rows, false);
@@ -156,15 +162,7 @@ impl Packer {
             let before = target.panes.len();
             // Partial aggregates consist of more than slots when there are squares.
             if windows.is_plain() && !(shares && spec.aggregates.contains(&Aggregate::Stddev)) {
-                for (pane, (slot, squares)) in (first..).zip(windows.column(metric, rows.clone())) {
-                    if slot.count > 0 {
-                        target.begin(pane, slot.count, 0);
-                        match only_value(slot).filter(|_| has_alone) {
-                            Some(value) => target.set(VALUE, value),
-                            None => target.take_slot(slot, squares, &spec.aggregates, shares),
-                        }
-                    }
-                }
+                target.take_slots(first, windows.column(metric, rows.clone()), &spec.aggregates, has_alone, shares);
             } else {
                 for (pane, row) in (first..).zip(rows.clone()) {
                     let stats = windows.stats(row, metric);
@@ -213,7 +211,7 @@ impl Packer {
         let mut columns = Vec::new();
         let mut add = |name: &str, is_wanted: bool, of: fn(&Rows) -> &Vec<i64>| {
             if is_wanted {
-                let values = sorted.iter().flat_map(|metric| of(metric)).copied().collect();
+                let values = sorted.iter().map(|metric| &of(metric)[..]).collect::<Vec<_>>().concat();
                 columns.push(column(name, ColumnValues::I64(values), None));
             }
         };
@@ -312,31 +310,64 @@ impl Rows {
         self.skipped.push(skipped as i64);
     }
 
-    /// Sets the aggregates of a slot in the last row, like [`take`](Self::take).
-    fn take_slot(&mut self, slot: &Slot, squares: Option<&Squares>, aggregates: &[Aggregate], shares: bool) {
-        let sum = slot.sum();
+    /// Adds a row for each slot with values, column by column, with the same numbers as [`take`](Self::take). `first` is
+    /// the pane of the first slot.
+    fn take_slots<'a>(
+        &mut self,
+        first: i64,
+        slots: impl Iterator<Item = (&'a Slot, Option<&'a Squares>)>,
+        aggregates: &[Aggregate],
+        has_alone: bool,
+        shares: bool,
+    ) {
+        let mut row = self.panes.len();
+        let mut used = Vec::with_capacity(slots.size_hint().0);
+        used.extend((first..).zip(slots).filter(|(_, (slot, _))| slot.count > 0));
+        self.panes.extend(used.iter().map(|(pane, _)| *pane));
+        self.counts.extend(used.iter().map(|(_, (slot, _))| slot.count as i64));
+        self.skipped.resize(self.panes.len(), 0);
+        let is_alone = |(_, (slot, _)): &(i64, (&Slot, _))| has_alone && has_one_value(slot);
+        for alike in used.chunk_by(|a, b| is_alone(a) == is_alone(b)) {
+            let slots = alike.iter().map(|(_, slot)| *slot);
+            if is_alone(&alike[0]) {
+                self.column(VALUE).set_all(row, slots.map(|(slot, _)| slot.min));
+            } else {
+                self.set_aggregates(row, slots, aggregates, shares);
+            }
+            row += alike.len();
+        }
+    }
+
+    /// Sets the numbers of the rows from `row` on.
+    fn set_aggregates<'a>(
+        &mut self,
+        row: usize,
+        all: impl Iterator<Item = (&'a Slot, Option<&'a Squares>)> + Clone,
+        aggregates: &[Aggregate],
+        shares: bool,
+    ) {
+        let slots = || all.clone().map(|(slot, _)| slot);
+        let mean = |slot: &Slot| slot.sum().0 / slot.count as f64;
         for aggregate in aggregates {
-            let (at, value) = match aggregate {
-                Aggregate::Sum => (SUM, sum.0),
-                Aggregate::Min => (MIN, slot.min),
-                Aggregate::Max => (MAX, slot.max),
-                Aggregate::Mean => (MEAN, sum.0 / slot.count as f64),
+            match aggregate {
+                Aggregate::Sum => self.column(SUM).set_all(row, slots().map(|slot| unsigned_zero(slot.sum().0))),
+                Aggregate::Min => self.column(MIN).set_all(row, slots().map(|slot| unsigned_zero(slot.min))),
+                Aggregate::Max => self.column(MAX).set_all(row, slots().map(|slot| unsigned_zero(slot.max))),
+                Aggregate::Mean => self.column(MEAN).set_all(row, slots().map(mean).map(unsigned_zero)),
                 Aggregate::Stddev => {
-                    let variance = squares.and_then(|squares| variance(slot.count, sum, squares.pair()));
-                    if let Some(variance) = variance {
-                        self.set(STDDEV, variance.sqrt());
+                    for (row, (slot, squares)) in (row..).zip(all.clone()) {
+                        if let Some(variance) = squares.and_then(|of| variance(slot.count, slot.sum(), of.pair())) {
+                            self.column(STDDEV).set(row, variance.sqrt());
+                        }
                     }
-                    continue;
                 }
                 // These need more than a slot.
-                Aggregate::Count | Aggregate::First | Aggregate::Last | Aggregate::Increase | Aggregate::Rate => {
-                    continue;
-                }
-            };
-            self.set(at, unsigned_zero(value));
+                Aggregate::Count | Aggregate::First | Aggregate::Last | Aggregate::Increase | Aggregate::Rate => {}
+            }
         }
-        if shares {
-            (BOUNDS..).zip([sum.0, sum.1, slot.min, slot.max]).for_each(|(at, value)| self.set(at, value));
+        for bound in (0..4).filter(|_| shares) {
+            let of = |slot: &Slot| [slot.sum().0, slot.sum().1, slot.min, slot.max][bound];
+            self.column(BOUNDS + bound).set_all(row, slots().map(of));
         }
     }
 
@@ -389,7 +420,7 @@ fn column(name: &str, values: ColumnValues, present: Option<Vec<bool>>) -> (Metr
         ColumnValues::I64(_) => ValueType::I64,
         _ => ValueType::F64,
     };
-    let present = present.filter(|present| present.contains(&false));
+    let present = present.filter(|present| !present.iter().fold(true, |all, one| all & one));
     (Metric { name: name.into(), value_type, unit: "".into() }, Column { values, present })
 }
 
@@ -423,11 +454,9 @@ fn is_beside(share: &[PartMetric], metrics: &[PaneMetric]) -> bool {
     share.len() == metrics.len() && !share.is_empty() && share.iter().zip(metrics).all(is_same)
 }
 
-/// The value if it is the only one: then all aggregates are equal. Zeros are excluded, because some aggregates keep
-/// their sign.
-fn only_value(slot: &Slot) -> Option<f64> {
-    let value = slot.min;
-    (slot.count == 1 && value != 0.0).then_some(value)
+/// Whether all aggregates are the slot's only value. Zeros are excluded, because some aggregates keep their sign.
+fn has_one_value(slot: &Slot) -> bool {
+    slot.count == 1 && slot.min != 0.0
 }
 
 /// One flag for each aggregate, in the order of the columns.

@@ -37,7 +37,7 @@ impl<K: Copy + Ord, V> Sorted<K, V> {
 
     pub fn get_or_insert_with(&mut self, key: K, value: impl FnOnce() -> V) -> &mut V {
         let at = self.find(key).unwrap_or_else(|at| {
-            self.0.insert(at, (key, value()));
+            self.insert_at(at, key, value());
             at
         });
         &mut self.0[at].1
@@ -47,7 +47,7 @@ impl<K: Copy + Ord, V> Sorted<K, V> {
     pub fn insert(&mut self, key: K, value: V) {
         match self.find(key) {
             Ok(at) => self.0[at].1 = value,
-            Err(at) => self.0.insert(at, (key, value)),
+            Err(at) => self.insert_at(at, key, value),
         }
     }
 
@@ -80,6 +80,14 @@ impl<K: Copy + Ord, V> Sorted<K, V> {
 
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.0.iter_mut().map(|(_, value)| value)
+    }
+
+    /// Grows in small steps, because most maps soon reach a length that they keep.
+    fn insert_at(&mut self, at: usize, key: K, value: V) {
+        if self.0.len() == self.0.capacity() {
+            self.0.reserve_exact(self.0.len() / 4 + 1);
+        }
+        self.0.insert(at, (key, value));
     }
 
     fn find(&self, key: K) -> Result<usize, usize> {

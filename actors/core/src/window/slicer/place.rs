@@ -1,7 +1,11 @@
 //! Determines the place of rows: the current slice of their key, an older one, or the late stream.
 
 use super::*;
-use crate::value::{EXACT_MAX, Value};
+use crate::{
+    batch::Column,
+    simd,
+    value::{EXACT_MAX, Value},
+};
 
 /// The place of a row.
 enum Place {
@@ -24,7 +28,7 @@ impl Slicer {
         rows: Option<&[bool]>,
         received: Timestamp,
     ) -> i64 {
-        let (high, end) = within(&self.grid, &self.keys[key as usize], &batch.times[run.rows()]);
+        let (high, end) = within(&self.grid, &self.keys[key as usize], batch, run);
         if let (Some(end), None, false) = (end, rows, route.empty) {
             if self.keys[key as usize].layout != route.layout {
                 self.fit(route, key);
@@ -33,7 +37,7 @@ impl Slicer {
             state.end = end;
             state.dirty = true;
             let block = Block { at: state.block, len: 0 };
-            add_columns(&mut self.slots, &mut self.scratch, self.wants, block, &route.mapping, batch, run.rows());
+            add_columns(&mut self.slots, &mut self.scratch, block, &route.mapping, batch, run.rows());
             self.left_out += u64::from(route.mapping.left_out) * run.rows().len() as u64;
             return high;
         }
@@ -117,7 +121,7 @@ impl Slicer {
         };
         let exact_times = batch.times[rows.clone()].iter().all(|time| event_time(*time, received) == time.0);
         if exact_times {
-            return add_columns(&mut self.slots, &mut self.scratch, self.wants, block, mapping, batch, rows);
+            return add_columns(&mut self.slots, &mut self.scratch, block, mapping, batch, rows);
         }
         for row in rows {
             let at = [Timestamp(event_time(batch.times[row], received))];
@@ -393,20 +397,15 @@ impl Slicer {
 
 /// The greatest time, and the end of the current slice, if all rows belong to it. For a session it is the new end.
 #[inline]
-fn within(grid: &Grid, state: &Key, times: &[Timestamp]) -> (i64, Option<i64>) {
+fn within(grid: &Grid, state: &Key, batch: &Batch, run: &Run) -> (i64, Option<i64>) {
     match grid.shape {
         Shape::Aligned { .. } | Shape::Calendar(_) => {
-            let length = (state.end - state.start) as u64;
-            let (mut high, mut inside) = (i64::MIN, true);
-            for time in times {
-                high = high.max(time.0);
-                inside &= (time.0.wrapping_sub(state.start) as u64) < length;
-            }
-            (high, inside.then_some(state.end))
+            let (Timestamp(low), Timestamp(high)) = batch.times_of(run);
+            (high, (state.start <= low && high < state.end).then_some(state.end))
         }
         Shape::Session { gap } => {
             let (mut high, mut end, mut inside) = (i64::MIN, state.end, state.start < state.end);
-            for time in times {
+            for time in &batch.times[run.rows()] {
                 high = high.max(time.0);
                 inside &= time.0 >= state.start && time.0 <= end;
                 end = end.max(time.0.saturating_add(gap));
@@ -421,38 +420,58 @@ fn within(grid: &Grid, state: &Key, times: &[Timestamp]) -> (i64, Option<i64>) {
 fn add_columns(
     slots: &mut Slots,
     scratch: &mut Scratch,
-    wants: Wants,
     block: Block,
     mapping: &Mapping,
     batch: &Batch,
     rows: std::ops::Range<usize>,
 ) {
-    for (column, slot) in mapping.pairs.iter() {
-        let column = &batch.columns[*column as usize];
-        match (&column.values, &column.present) {
-            (ColumnValues::F64(values), None) => {
-                slots.add(block, *slot, &batch.times[rows.clone()], &values[rows.clone()]);
+    simd::vectorized(
+        #[inline(always)]
+        || {
+            let all_times = &batch.times[rows.clone()];
+            for (column, slot) in mapping.pairs.iter() {
+                let column = &batch.columns[*column as usize];
+                let (times, values) = match (&column.values, &column.present) {
+                    (ColumnValues::F64(values), None) => (all_times, &values[rows.clone()]),
+                    _ => scratch.numbers(column, rows.clone(), all_times, |time, large| {
+                        slots.add_large(block, *slot, time, large);
+                    }),
+                };
+                slots.add(block, *slot, times, values);
             }
-            _ => {
-                scratch.values.clear();
-                scratch.times.clear();
-                for row in rows.clone() {
-                    let value = column.value(row);
-                    if let Some(Value::I64(n)) = value
-                        && n.unsigned_abs() > EXACT_MAX
-                    {
-                        slots.add_large(block, *slot, batch.times[row], n);
-                    } else if let Some(value) = value.and_then(|value| value.as_f64()) {
-                        scratch.values.push(value);
-                        if wants.times() {
-                            scratch.times.push(batch.times[row]);
-                        }
-                    }
-                }
-                if !scratch.values.is_empty() {
-                    slots.add(block, *slot, &scratch.times, &scratch.values);
-                }
+        },
+    );
+}
+
+impl Scratch {
+    /// The numbers in some rows of a column, and their times. Integers that are too large for an `f64` go to `large`.
+    #[inline(never)]
+    fn numbers<'a>(
+        &'a mut self,
+        column: &Column,
+        rows: std::ops::Range<usize>,
+        times: &'a [Timestamp],
+        mut large: impl FnMut(Timestamp, i64),
+    ) -> (&'a [Timestamp], &'a [f64]) {
+        self.values.clear();
+        if let (ColumnValues::I64(values), None) = (&column.values, &column.present)
+            && values[rows.clone()].iter().all(|n| n.unsigned_abs() <= EXACT_MAX)
+        {
+            self.values.extend(values[rows].iter().map(|n| *n as f64));
+            return (times, &self.values);
+        }
+        self.times.clear();
+        for (row, time) in rows.zip(times) {
+            let value = column.value(row);
+            if let Some(Value::I64(n)) = value
+                && n.unsigned_abs() > EXACT_MAX
+            {
+                large(*time, n);
+            } else if let Some(value) = value.and_then(|value| value.as_f64()) {
+                self.values.push(value);
+                self.times.push(*time);
             }
         }
+        (&self.times, &self.values)
     }
 }
