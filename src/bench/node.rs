@@ -48,7 +48,7 @@ pub struct DataDir {
 pub struct Stored {
     /// Events that were ever stored, also those that retention has given up since.
     pub events: Option<u64>,
-    /// Encoded records of raw events, without the pages around them.
+    /// Encoded records of all classes, without the pages around them.
     pub journal_bytes: Option<u64>,
     pub dead_letters: Option<u64>,
     /// What the data directory takes on disk.
@@ -212,7 +212,9 @@ impl ChildNode {
         let raw = |key: &str| journal["classes"]["raw"][key].as_u64();
         Ok(Stored {
             events: raw("events").zip(raw("dropped_events")).map(|(held, dropped)| held + dropped),
-            journal_bytes: raw("bytes"),
+            journal_bytes: journal["classes"]
+                .as_object()
+                .and_then(|all| all.values().map(|class| class["bytes"].as_u64()).sum()),
             dead_letters: journal["dead_letters"].as_u64(),
             file_bytes: file_bytes(&self.data.path),
         })

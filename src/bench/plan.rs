@@ -59,6 +59,8 @@ pub struct Plan {
     pub threads: u32,
     /// Events per second that payloads are prepared for.
     pub rate_max: u64,
+    /// See [`Plan::period`].
+    pub period: Option<Span>,
     pub seed: u64,
 }
 
@@ -70,10 +72,11 @@ impl Plan {
         ((events / f64::from(self.devices.max(1))) as u64).div_ceil(batch) * batch + batch
     }
 
-    /// Time between two readings of a device: a second, or less where the run would then last longer than an hour in event time.
+    /// Time between two readings of a device. By default a second, or less where the run would then last longer than an
+    /// hour in event time.
     pub fn period(&self) -> Span {
         const HOUR_MS: i64 = 3_600_000;
         let readings = self.readings_per_device().min(i64::MAX as u64) as i64;
-        Span::from_millis((HOUR_MS / readings.max(1)).clamp(1, 1000))
+        self.period.unwrap_or(Span::from_millis((HOUR_MS / readings.max(1)).clamp(1, 1000)))
     }
 }

@@ -151,6 +151,9 @@ struct Ingest {
     /// Events per second for which payloads are prepared; with blocks, a faster server ends the run early
     #[arg(long)]
     rate_max: Option<u64>,
+    /// Event time between two readings of a device. Default: 1s, or less so that the prepared payloads cover one hour
+    #[arg(long)]
+    period: Option<Span>,
     /// Seed of the simulated machines
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -290,6 +293,7 @@ impl Ingest {
             duration: self.duration,
             threads: self.threads,
             rate_max: self.rate_max.unwrap_or(self.format.rate_max()).max(1),
+            period: self.period.map(|period| period.max(Span::from_millis(1))),
             seed: self.seed,
         };
         Ok((plan, self.node.launch()?))
