@@ -1,5 +1,5 @@
 //! A site delivers to a cloud under load while its nodes are replaced one after another: by a new version, from a backup,
-//! and from their peers.
+//! and from their peers. With `MILLPOND_EARLIER=PROGRAM`, the site starts with an earlier version.
 
 use std::{path::Path, process::Command};
 
@@ -9,7 +9,7 @@ use crate::{
         MILLPOND, Node,
         crowd::{Crowd, DEVICES, EVENTS, event, expected, series},
         folder, run,
-        site::{Place, has_members, three},
+        site::{Place, has_members, three_of},
         write,
     },
 };
@@ -30,7 +30,8 @@ fn lose_disk(data: &Path, stays: &[&str]) {
 fn a_site_loses_nothing_while_its_nodes_are_replaced() {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", CONFIG);
-    let (places, nodes) = three(&config, &[]);
+    let earlier = std::env::var_os("MILLPOND_EARLIER").unwrap_or(MILLPOND.into());
+    let (mut places, nodes) = three_of(Path::new(&earlier), &config, &[]);
     let cloud_data = folder.path().join("cloud");
     let above = cloud(&cloud_data, &write(folder.path(), "cloud.toml", ""), &["site.listen=127.0.0.1:0"]);
     connect(&places, &above, &cloud_data);
@@ -47,10 +48,11 @@ fn a_site_loses_nothing_while_its_nodes_are_replaced() {
     };
 
     // An upgrade: each node stops when the others are well.
-    for (at, place) in places.iter().enumerate() {
+    for (at, place) in places.iter_mut().enumerate() {
         crowd.reaches(10 + 15 * at);
         crowd.address(at, None);
         nodes[at].take().expect("it runs").terminate();
+        place.program = MILLPOND.into();
         back(&crowd, &mut nodes, at, place);
     }
 

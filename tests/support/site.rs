@@ -17,20 +17,32 @@ pub struct Place {
     folder: TempDir,
     /// Where the others reach it: any free port at the first start, and that one from then on.
     door: Cell<SocketAddr>,
+    /// The version that is installed here.
+    pub program: PathBuf,
     pub name: &'static str,
     pub origin: String,
 }
 
 impl Place {
-    fn new(name: &'static str) -> Place {
-        Place { folder: folder(), door: Cell::new(([127, 0, 0, 1], 0).into()), name, origin: String::new() }
+    fn new(program: &Path, name: &'static str) -> Place {
+        Place {
+            folder: folder(),
+            door: Cell::new(([127, 0, 0, 1], 0).into()),
+            program: program.to_owned(),
+            name,
+            origin: String::new(),
+        }
     }
 
     /// The first node of a site. It runs, or nobody could join.
     pub fn found(site: &str, name: &'static str, config: &Path, set: &[&str]) -> (Place, Node) {
-        let mut place = Place::new(name);
+        Place::found_with(Path::new(MILLPOND), site, name, config, set)
+    }
+
+    fn found_with(program: &Path, site: &str, name: &'static str, config: &Path, set: &[&str]) -> (Place, Node) {
+        let mut place = Place::new(program, name);
         let origin =
-            run(Command::new(MILLPOND).args(["site", "init", site, "--node", name, "--data"]).arg(place.data()));
+            run(Command::new(program).args(["site", "init", site, "--node", name, "--data"]).arg(place.data()));
         place.origin = origin.trim().to_owned();
         let node = place.start(config, set);
         (place, node)
@@ -39,11 +51,13 @@ impl Place {
     /// Another node, let in by the first.
     pub fn join(founder: &Place, name: &'static str) -> Place {
         let token = founder.invite();
-        Place::join_with(&token, name)
+        let mut place = Place::join_with(&token, name);
+        place.program.clone_from(&founder.program);
+        place
     }
 
     pub fn join_with(token: &str, name: &'static str) -> Place {
-        let mut place = Place::new(name);
+        let mut place = Place::new(Path::new(MILLPOND), name);
         let origin =
             run(Command::new(MILLPOND).args(["node", "join", token, "--name", name, "--data"]).arg(place.data()));
         place.origin = origin.trim().to_owned();
@@ -63,7 +77,7 @@ impl Place {
         let name = format!("node.name={}", self.name);
         let door = format!("site.listen={}", self.door.get());
         let set: Vec<&str> = [door.as_str(), name.as_str()].into_iter().chain(set.iter().copied()).collect();
-        let mut command = Command::new(MILLPOND);
+        let mut command = Command::new(&self.program);
         arguments(&mut command, &self.data(), Some(config), &set);
         let log = File::options().create(true).append(true).open(self.log()).expect("a file");
         command.env("MILLPOND_LOG", "warn,millpond_cluster=debug").stderr(log);
@@ -95,7 +109,12 @@ impl Drop for Place {
 
 /// Three nodes that all know each other.
 pub fn three(config: &Path, set: &[&str]) -> ([Place; 3], [Node; 3]) {
-    let (north, first) = Place::found("mill", "north", config, set);
+    three_of(Path::new(MILLPOND), config, set)
+}
+
+/// The same with another version of the program.
+pub fn three_of(program: &Path, config: &Path, set: &[&str]) -> ([Place; 3], [Node; 3]) {
+    let (north, first) = Place::found_with(program, "mill", "north", config, set);
     let (south, west) = (Place::join(&north, "south"), Place::join(&north, "west"));
     let nodes = [first, south.start(config, set), west.start(config, set)];
     for node in &nodes {
