@@ -17,6 +17,7 @@ use std::process::ExitCode;
 use clap::Parser;
 
 fn main() -> ExitCode {
+    world::os::return_large_buffers();
     roles::log::hide_damage();
     let cli = cli::Cli::parse();
     let runtime = match world::runtime() {

@@ -25,8 +25,8 @@ pub struct Ticket {
     rejected: AtomicU64,
     open: AtomicU64,
     refusal: OnceLock<Refusal>,
-    /// Released with the ticket, after the commit.
-    _credit: Option<Credit>,
+    /// Released when the ticket is dropped and the windows have processed the events.
+    credit: Option<Arc<Credit>>,
 }
 
 impl Ticket {
@@ -38,8 +38,12 @@ impl Ticket {
             rejected: AtomicU64::new(0),
             open: AtomicU64::new(parts),
             refusal: OnceLock::new(),
-            _credit: credit,
+            credit: credit.map(Arc::new),
         }
+    }
+
+    pub fn credit(&self) -> Option<Arc<Credit>> {
+        self.credit.clone()
     }
 
     /// Reports that one part is on disk.

@@ -376,28 +376,36 @@ impl State {
         if !verdict.stored {
             return self.refused(&verdict);
         }
-        let mut pieces = Vec::new();
+        let mut units = Vec::new();
         for no in verdict.units {
             let Some(unit) = self.in_flight.pop_front() else { continue };
             assert_eq!(unit.no, no, "verdicts come in the order of the units");
             let tainted = unit.duplicates > 0 && unit.no <= self.refused_through;
+            let credits: Vec<_> = unit.tickets.iter().map(|(ticket, _)| ticket.credit()).collect();
             for (ticket, counts) in unit.tickets {
                 if tainted && counts.duplicates > 0 {
                     ticket.refused(self.refused_for);
                 }
                 self.args.site.stored(verdict.through, ticket, counts);
             }
-            pieces.extend(unit.pieces);
+            units.push((unit.pieces, credits));
         }
         let mut out = self.args.core.outputs();
         let mut waits = true;
-        for piece in pieces {
-            self.args.core.apply(&piece.batch, &piece.devices, verdict.at, &mut out);
-            if self.args.tap.wanted() {
-                self.args.tap.publish(piece.batch);
-            }
-            if out.deltas.iter().any(|changes| changes.iter().map(Change::devices).sum::<usize>() >= DEVICES_AT_ONCE) {
-                self.tell_windows(&mut out, &mut waits).await;
+        // Events count against the limit as long as they are in memory.
+        for (pieces, _credits) in units {
+            for piece in pieces {
+                self.args.core.apply(&piece.batch, &piece.devices, verdict.at, &mut out);
+                if self.args.tap.wanted() {
+                    self.args.tap.publish(piece.batch);
+                }
+                if out
+                    .deltas
+                    .iter()
+                    .any(|changes| changes.iter().map(Change::devices).sum::<usize>() >= DEVICES_AT_ONCE)
+                {
+                    self.tell_windows(&mut out, &mut waits).await;
+                }
             }
         }
         self.tell_windows(&mut out, &mut waits).await;

@@ -75,7 +75,7 @@ impl WindowCore {
     }
 
     pub fn save(&self) -> Vec<u8> {
-        record::encode(&(Blob(self.panes.save()), Blob(self.rules.save())))
+        Blob(self.panes.save()).encode_with(&Blob(self.rules.save()))
     }
 
     /// # Errors

@@ -22,6 +22,17 @@ use std::{
 use millpond_core::time::Span;
 use millpond_env::DiskSpace;
 
+/// Makes the allocator return large buffers, such as checkpoints, to the system. By default glibc raises both thresholds
+/// with each one, and then keeps that much memory for every thread.
+pub fn return_large_buffers() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the calls take no pointers.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 2 << 20);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 16 << 20);
+    }
+}
+
 /// Reads a file that a user named on the command line.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)

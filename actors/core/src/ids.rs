@@ -80,6 +80,7 @@ pub struct RecordId {
 
 /// A hash of a device's name (64-bit FNV-1a, finished by MurmurHash3's mixer). It is stored on disk, so it must never
 /// change.
+#[inline]
 pub fn device_hash(name: &str) -> u64 {
     let fnv = name
         .bytes()

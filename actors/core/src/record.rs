@@ -225,6 +225,19 @@ pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Undecodable>
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Blob(pub Vec<u8>);
 
+impl Blob {
+    /// Encodes the pair of `self` and `second` without a copy of `self`, which may be large.
+    pub fn encode_with(self, second: &Blob) -> Vec<u8> {
+        const PAIR: u8 = 0x92;
+        const BIN_32: u8 = 0xc6;
+        let Blob(mut bytes) = self;
+        let length = u32::try_from(bytes.len()).expect("MessagePack holds at most 4 GiB");
+        bytes.splice(..0, [PAIR, BIN_32].into_iter().chain(length.to_be_bytes()));
+        bytes.extend(encode(second));
+        bytes
+    }
+}
+
 impl Serialize for Blob {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.0)
@@ -295,6 +308,7 @@ mod tests {
     fn blobs_are_read_as_bytes_and_as_numbers() {
         let blob = (Blob(vec![0, 127, 128, 255]), Blob::default());
         assert_eq!(decode(&encode(&blob)).as_ref(), Ok(&blob));
+        assert_eq!(decode(&blob.0.clone().encode_with(&blob.1)).as_ref(), Ok(&blob));
         assert_eq!(decode(&encode(&(&blob.0.0, &blob.1.0))), Ok(blob));
     }
 

@@ -138,8 +138,7 @@ fn unpack_tail(packed: &[u8], base: i64, width: u32, out: &mut [i64]) {
     let mask = u64::MAX >> (64 - width);
     let mut bit = 0usize;
     for to in out {
-        let at = bit / 8;
-        let word = u128::from_le_bytes(std::array::from_fn(|byte| padded[at + byte]));
+        let word = padded[bit / 8..].first_chunk().map_or(0, |bytes| u128::from_le_bytes(*bytes));
         *to = base.wrapping_add(((word >> (bit % 8)) as u64 & mask) as i64);
         bit += width as usize;
     }

@@ -150,6 +150,23 @@ async fn devices_are_selected_by_name_pattern_and_type() {
 }
 
 #[tokio::test]
+async fn senders_that_take_turns_keep_their_values() {
+    let node = start().await;
+    // More senders than a reader remembers, and one that returns in between.
+    for number in 1..=600 {
+        for sender in [number % 300, 0] {
+            send(&node, &[(&sender.to_string(), number, Value::F64(sender as f64), Quality::Good)]).await;
+        }
+    }
+    let mut asked = SeriesQuery { series_max: 300, values_max: 300, ..asked(QueryAggregate::Mean, By::Device, &[]) };
+    (asked.query.start, asked.query.end, asked.query.step) = (BASE, BASE.saturating_add(Span::from_secs(601)), None);
+    let series = node.node.series(asked).await.expect("series");
+    assert_eq!(series.len(), 300);
+    series.iter().for_each(|one| assert_eq!(one.points[0].1.to_string(), one.name));
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn all_readings_of_a_step_count_alike() {
     let node = start().await;
     let good = |device, second, value| (device, second, Value::F64(value), Quality::Good);

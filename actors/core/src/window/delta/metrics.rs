@@ -126,6 +126,15 @@ impl Metrics {
         });
     }
 
+    /// Continues in the memory of `dropped`. Allocators keep memory by thread, so slices that are always allocated anew
+    /// would end up with their full size in each of them.
+    pub(in crate::window) fn move_into(&mut self, mut dropped: Metrics) {
+        if dropped.slots.len() == self.slots.len() {
+            dropped.slots.copy_from_slice(&self.slots);
+            self.slots = dropped.slots;
+        }
+    }
+
     pub(in crate::window) fn names(&self) -> &Arc<[Arc<str>]> {
         &self.names
     }

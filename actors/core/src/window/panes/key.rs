@@ -17,7 +17,7 @@ pub struct Key {
     pub idle: bool,
     /// Slices, or sessions (which neither overlap nor touch), by start.
     parts: Sorted<i64, Stretch>,
-    /// By (end, start).
+    /// By (end, start). A pane that is due and missing here is [`State::unpublished`], like most panes.
     panes: Sorted<(i64, i64), State>,
     /// Panes that have changed since they were last published as closed.
     due: BTreeSet<(i64, i64)>,
@@ -87,11 +87,12 @@ impl Key {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.parts.is_empty() && self.panes.is_empty() && self.before.is_empty()
+        self.parts.is_empty() && self.panes.is_empty() && self.due.is_empty() && self.before.is_empty()
     }
 
     pub fn emitted(&mut self, pane: &Pane) {
-        let state = self.panes.get_or_insert_with((pane.end.0, pane.start.0), State::default);
+        let at = (pane.end.0, pane.start.0);
+        let state = self.panes.get_or_insert_with(at, || State { fresh: self.due.contains(&at), ..State::default() });
         let last = state.last_revision();
         if last.is_none_or(|last| pane.revision > last) {
             state.ahead.push((pane.revision, digest_of_pane(&pane.metrics, pane.open)));
@@ -146,8 +147,12 @@ impl Key {
         for (start, end) in
             definition.grid.windows(start, end).take_while(|(_, end)| !definition.grid.is_dropped(*end, closed))
         {
-            self.due.insert((end, start));
-            self.panes.get_or_insert_with((end, start), || State::new(definition, end)).fresh = true;
+            let is_new = self.due.insert((end, start));
+            if let Some(state) = self.panes.get_mut((end, start)) {
+                state.fresh = true;
+            } else if is_new && definition.grid.is_closed(end, definition.again.until) {
+                self.panes.insert((end, start), State { fresh: true, ..State::new(definition, end) });
+            }
         }
         0
     }
@@ -245,12 +250,10 @@ impl Key {
     /// Publishes the open panes that have changed since they were last published.
     pub fn fire_open(&mut self, definition: &super::Definition, name: &str, out: &mut Vec<WindowEffect>) {
         let fresh: Vec<_> =
-            self.due.iter().filter(|at| self.panes.get(**at).is_some_and(|state| state.fresh)).copied().collect();
+            self.due.iter().filter(|at| self.panes.get(**at).is_none_or(|state| state.fresh)).copied().collect();
         for at in fresh {
             let content = self.content(definition, at);
-            if let Some(state) = self.panes.get_mut(at) {
-                say(definition, name, at, content, true, state, out);
-            }
+            say(definition, name, at, content, true, self.panes.get_or_insert_with(at, State::unpublished), out);
         }
     }
 
@@ -270,9 +273,7 @@ impl Key {
                 continue;
             }
             let content = self.content(definition, at);
-            if let Some(state) = self.panes.get_mut(at) {
-                say(definition, name, at, content, false, state, out);
-            }
+            say(definition, name, at, content, false, self.panes.get_or_insert_with(at, State::unpublished), out);
         }
     }
 
@@ -287,7 +288,7 @@ impl Key {
     ) -> bool {
         let (end, start) = at;
         let is_last = definition.spec.by == GroupBy::Device && definition.grid.is_dropped(end, self.watermark);
-        if !is_last || definition.counts_on || !self.panes.get(at).is_some_and(State::is_unknown) {
+        if !is_last || definition.counts_on || !self.panes.get(at).is_none_or(State::is_unknown) {
             return false;
         }
         let mut parts = self.parts.range(start..end).map(|(_, stretch)| &stretch.metrics);
@@ -343,17 +344,22 @@ impl Key {
             && definition.grid.is_dropped(at.0, floor)
         {
             self.panes.pop_first();
-            self.due.remove(&at);
+        }
+        while self.due.first().is_some_and(|(end, _)| definition.grid.is_dropped(*end, floor)) {
+            self.due.pop_first();
         }
         while let Some((start, stretch)) = self.parts.first()
             && definition.grid.is_dropped(definition.grid.last_end(start, stretch.end), floor)
         {
-            let stretch = self.parts.pop_first().filter(|_| definition.counts_on);
-            for (name, last) in stretch.iter().flat_map(|(_, stretch)| stretch.metrics.last_readings()) {
+            let Some((_, dropped)) = self.parts.pop_first() else { break };
+            for (name, last) in dropped.metrics.last_readings().filter(|_| definition.counts_on) {
                 match self.before.iter_mut().find(|(known, _)| known == name) {
                     Some((_, before)) => *before = if last.0 > before.0 { last } else { *before },
                     None => self.before.push((name.clone(), last)),
                 }
+            }
+            if let Some(newest) = self.parts.values_mut().next_back() {
+                newest.metrics.move_into(dropped.metrics);
             }
         }
     }
@@ -402,6 +408,10 @@ impl Key {
 }
 
 impl State {
+    fn unpublished() -> State {
+        State { fresh: true, ..State::default() }
+    }
+
     fn new(definition: &super::Definition, end: i64) -> State {
         let Again { until, revision } = definition.again;
         let may_be_known = definition.grid.is_closed(end, until);

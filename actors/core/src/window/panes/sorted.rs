@@ -78,7 +78,7 @@ impl<K: Copy + Ord, V> Sorted<K, V> {
         self.0.range(from..to.max(from)).map(|(key, value)| (*key, value))
     }
 
-    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+    pub fn values_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut V> {
         self.0.iter_mut().map(|(_, value)| value)
     }
 
