@@ -22,3 +22,15 @@ fn the_page_of_metrics_lists_what_the_program_has() {
     assert_eq!(there.difference(&listed).collect::<Vec<_>>(), Vec::<&String>::new(), "not on the page");
     assert_eq!(listed.difference(&there).collect::<Vec<_>>(), Vec::<&String>::new(), "not in the program");
 }
+
+#[test]
+fn each_alert_of_prometheus_has_a_runbook() {
+    let (rules, runbooks) =
+        (include_str!("../deploy/prometheus/millpond.rules.yml"), include_str!("../docs/operations/runbooks.md"));
+    let mut alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let mut explained: Vec<&str> =
+        runbooks.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+    alerts.sort_unstable();
+    explained.sort_unstable();
+    assert_eq!(alerts, explained);
+}

@@ -1,3 +1,4 @@
+# docs/operations/runbooks.md says what to do for each alert.
 groups:
   - name: millpond
     rules:
@@ -5,7 +6,7 @@ groups:
         expr: up{job="millpond"} == 0
         for: 2m
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
       - alert: MillpondRefusesEvents
         expr: millpond_journal_refusing == 1
         for: 1m
@@ -14,7 +15,7 @@ groups:
       - alert: MillpondGivesUpRecords
         expr: sum by (instance, class) (rate(millpond_journal_dropped_records_total{class!="raw"}[10m])) > 0
         annotations:
-          summary: "{{ $labels.instance }} gives up records of class {{ $labels.class }}"
+          summary: "{{ $labels.instance }} deletes records of class {{ $labels.class }}"
       - alert: MillpondWindowsFallBehind
         expr: millpond_windows_in_flight_bytes > 0.8 * millpond_windows_in_flight_limit_bytes
         for: 5m
@@ -50,7 +51,7 @@ groups:
         expr: min by (instance, cloud, class) (millpond_uplink_offline_budget_hours) < 24 and on (instance, cloud) millpond_uplink_connected == 0
         for: 10m
         annotations:
-          summary: "{{ $labels.instance }} has no cloud and gives up records of class {{ $labels.class }} in less than a day"
+          summary: "{{ $labels.instance }} has no cloud and deletes records of class {{ $labels.class }} in less than a day"
       - alert: MillpondRecordsMissing
         expr: millpond_cloud_missing_records > 0
         for: 15m
@@ -59,9 +60,29 @@ groups:
       - alert: MillpondArchiveFails
         expr: increase(millpond_lake_failures_total[30m]) > 3
         annotations:
-          summary: "{{ $labels.instance }}: the archive cannot be written; events stay in the copies until it can"
+          summary: "{{ $labels.instance }}: the archive cannot be written; events stay in the replicas until it can"
       - alert: MillpondCannotTellAnyone
         expr: increase(millpond_notifications_failed_total[15m]) > 0 unless increase(millpond_notifications_delivered_total[15m]) > 0
         for: 15m
         annotations:
-          summary: "{{ $labels.instance }}: no webhook takes notifications; they wait in the outbox"
+          summary: "{{ $labels.instance }}: no receiver accepts notifications; they wait in the outbox"
+      - alert: MillpondBackupIsOld
+        expr: time() - (millpond_backup_last_success_timestamp_seconds > 0) > 2 * 86400
+        annotations:
+          summary: "{{ $labels.instance }}: the last backup is older than two days"
+  - name: millpond-objectives
+    rules:
+      - alert: MillpondAcceptsTooFew
+        expr: >
+          sum by (instance) (rate(millpond_mqtt_publishes_rejected_total[1h]))
+          / sum by (instance) (rate(millpond_mqtt_publishes_total[1h])) > 0.001
+          or sum by (instance) (rate(millpond_http_requests_total{route="/v1/telemetry",status!~"2.."}[1h]))
+          / sum by (instance) (rate(millpond_http_requests_total{route="/v1/telemetry"}[1h])) > 0.001
+        for: 15m
+        annotations:
+          summary: "{{ $labels.instance }} accepts less than 99.9 % of publishes or telemetry requests"
+      - alert: MillpondRespondsSlowly
+        expr: histogram_quantile(0.95, sum by (instance, le) (rate(millpond_http_request_seconds_bucket{route="/v1/telemetry"}[10m]))) > 0.5
+        for: 15m
+        annotations:
+          summary: "{{ $labels.instance }}: more than 5 % of telemetry requests take longer than 500 ms"

@@ -38,7 +38,7 @@ impl HttpMetrics {
         registry.register(Box::new(connections.clone()))?;
         let seconds =
             HistogramOpts::new("millpond_http_request_seconds", "Time until the head of the response, by route")
-                .buckets(vec![0.0005, 0.002, 0.005, 0.02, 0.05, 0.2, 1.0, 5.0]);
+                .buckets(vec![0.0005, 0.002, 0.005, 0.02, 0.05, 0.2, 0.5, 1.0, 5.0]);
         let seconds = HistogramVec::new(seconds, &["route"])?;
         registry.register(Box::new(seconds.clone()))?;
         let events = counters("millpond_http_events_total", "Events of telemetry requests, by outcome", &["outcome"])?;
