@@ -47,6 +47,8 @@ const CHECKPOINT_TIMEOUT: Span = Span::from_secs(60);
 /// Minimum time between two checkpoints that are due because of the size of the journal. Under the highest load they
 /// would otherwise take most of the memory.
 const CHECKPOINT_PAUSE: Span = Span::from_secs(2);
+/// That pause is also at least so many times as long as the last checkpoint took.
+const CHECKPOINT_PAUSE_FACTOR: i64 = 10;
 /// So many times the size of a checkpoint must be journaled before the next one is due.
 const CHECKPOINT_SHARE: u64 = 4;
 const TICK: Span = Span::from_millis(250);
@@ -149,6 +151,8 @@ struct Checkpoints {
     bytes_since: u64,
     /// The size of the last checkpoint.
     bytes_last: u64,
+    /// How long the shards and windows took for it.
+    took: Span,
     /// The replayed state must be saved soon; otherwise a node that loses power again and again would replay more each
     /// time.
     behind: bool,
@@ -430,7 +434,8 @@ impl State {
         let (now, settings) = (self.env.now(), &self.settings.checkpoint);
         let checkpoints = &mut self.checkpoints;
         let by_time = now.since(checkpoints.made_at) >= settings.every && checkpoints.bytes_since > 0;
-        let has_paused = now.since(checkpoints.made_at) >= CHECKPOINT_PAUSE;
+        let pause = CHECKPOINT_PAUSE.max(Span(checkpoints.took.0.saturating_mul(CHECKPOINT_PAUSE_FACTOR)));
+        let has_paused = now.since(checkpoints.made_at) >= pause;
         // A large checkpoint is worth more events, which a restart then processes again.
         let enough = settings.after_bytes.max(checkpoints.bytes_last.saturating_mul(CHECKPOINT_SHARE));
         let by_bytes = checkpoints.bytes_since >= enough && has_paused;
@@ -455,6 +460,7 @@ impl State {
         let Some(open) = self.checkpoints.open.as_mut().filter(|open| open.id == checkpoint) else { return };
         open.missing.retain(|missing| *missing != name);
         open.parts.insert(name, part);
+        self.checkpoints.took = self.env.now().since(open.started);
         self.keep_checkpoint();
     }
 

@@ -231,7 +231,7 @@ pub struct CheckpointSettings {
     /// Time between two checkpoints, from 1s to 1h. Default: 1m.
     pub every: Span,
     /// Bytes of events after which the node writes the next checkpoint early. After a large checkpoint it waits for four
-    /// times its size. At least 1048576 (1 MiB). Default: 16777216 (16 MiB).
+    /// times its size, and ten times its duration. At least 1048576 (1 MiB). Default: 16777216 (16 MiB).
     pub after_bytes: u64,
 }
 

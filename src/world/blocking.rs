@@ -10,6 +10,9 @@ use std::{
 use millpond_env::{Blocking, Worker};
 use tokio::runtime::Handle;
 
+/// Longer jobs, such as large queries, leave free memory behind that only their own thread could reuse.
+const LONG_JOB: std::time::Duration = std::time::Duration::from_millis(100);
+
 type Job = Box<dyn FnOnce() + Send>;
 
 #[derive(Debug)]
@@ -36,7 +39,13 @@ impl Blocking for Threads {
     }
 
     fn run(&self, job: Job) {
-        self.runtime.spawn_blocking(job);
+        self.runtime.spawn_blocking(move || {
+            let started = std::time::Instant::now();
+            job();
+            if started.elapsed() > LONG_JOB {
+                super::os::return_free_memory();
+            }
+        });
     }
 }
 

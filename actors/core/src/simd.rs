@@ -31,3 +31,18 @@ pub fn extend<T: Copy, U>(out: &mut Vec<U>, items: &[T], convert: impl Fn(T) -> 
         move || out.extend(items.iter().copied().map(convert)),
     );
 }
+
+/// Starts to load `items` into the processor's cache.
+#[inline(always)]
+pub fn prefetch<T: Copy>(items: &[T]) {
+    for item in items {
+        #[cfg(target_arch = "x86_64")]
+        // SAFETY: every processor of this architecture has the instruction.
+        unsafe {
+            use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+            _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(item).cast());
+        }
+        #[cfg(not(target_arch = "x86_64"))]
+        std::hint::black_box(*item);
+    }
+}

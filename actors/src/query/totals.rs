@@ -125,31 +125,36 @@ impl<'a> Sweep<'a> {
         left_out: Option<&LeftOutOf>,
         number: impl Fn(usize) -> f64,
     ) -> Result<(), AskError> {
-        let (start, end) = span(self.query);
         let is_plain = readings.is_plain() && left_out.is_none();
         let mut numbers = std::mem::take(&mut self.numbers);
         let devices = numbers.of(readings, |name| Ok(self.add_device(name)))?;
         let left_out = left_out_in(readings, left_out);
-        for ((place, run), device) in readings.runs().enumerate().zip(devices) {
-            if self.devices[*device as usize].row == NO_ROW {
-                continue;
-            }
-            let left_out = left_out.get(place).copied().flatten();
-            for row in run {
-                let (time, value) = (readings.times[row].0, number(row));
-                let is_wanted = time >= start.0 && time < end.0 && !value.is_nan();
-                if !is_wanted || !is_plain && !counts(readings, left_out, row) {
-                    continue;
-                }
-                if time < self.at {
-                    self.devices[*device as usize].add(self.query.aggregate, time, value);
-                } else {
-                    self.waiting.push((*device, time, value));
-                }
+        if is_plain && devices.len() == readings.times.len() {
+            // A gateway mostly sends one reading of each device.
+            let rows = devices.iter().zip(&readings.times).enumerate();
+            self.add_values(rows.map(|(row, (device, time))| (*device, time.0, number(row))));
+        } else {
+            for ((place, run), device) in readings.runs().enumerate().zip(devices) {
+                let left_out = left_out.get(place).copied().flatten();
+                let rows = run.filter(|row| is_plain || counts(readings, left_out, *row));
+                self.add_values(rows.map(|row| (*device, readings.times[row].0, number(row))));
             }
         }
         self.numbers = numbers;
         Ok(())
+    }
+
+    /// Adds (device, time, value).
+    fn add_values(&mut self, values: impl Iterator<Item = (u32, i64, f64)>) {
+        let (start, end) = span(self.query);
+        let (at, aggregate, currents) = (self.at, self.query.aggregate, &mut self.devices[..]);
+        for (device, time, value) in values {
+            let current = &mut currents[device as usize];
+            if current.row == NO_ROW || time < start.0 || time >= end.0 || value.is_nan() {
+                continue;
+            }
+            if time < at { current.add(aggregate, time, value) } else { self.waiting.push((device, time, value)) }
+        }
     }
 
     fn add_device(&mut self, name: &str) -> u32 {

@@ -68,7 +68,7 @@ impl Default for Readings {
 
 impl MetricReader {
     /// Reads `metric` of a block, whose checksum is verified; `None` when the block has no such metric. Without
-    /// `are_named`, the names of the devices are not decoded.
+    /// `are_named`, the names of the devices are not valid.
     ///
     /// # Errors
     /// When the block is damaged.
@@ -82,11 +82,7 @@ impl MetricReader {
         let Some((column, value_type)) = read::position(shape, header.columns, metric)? else { return Ok(None) };
         let (rows, devices) = (header.summary.rows as usize, header.summary.devices as usize);
         let memory = &mut self.memory;
-        if are_named {
-            self.readings.read_names(&mut reader, devices)?;
-        } else {
-            names::skip_names(&mut reader, devices).ok_or(TABLE)?;
-        }
+        self.readings.read_names(&mut reader, devices, are_named)?;
         let Readings { times, column: values, seqs, quality, counts, .. } = &mut self.readings;
         *counts = names::decode_counts(&mut reader, devices, rows).ok_or(TABLE)?;
         *times = decode::times(&mut reader, rows, counts, memory).ok_or(BlockError::Malformed("times"))?;
@@ -120,7 +116,7 @@ impl Readings {
         })
     }
 
-    /// The names of the devices, if they were decoded.
+    /// The names of the devices, if they were requested.
     pub fn devices(&self) -> impl Iterator<Item = &str> {
         self.tables.get(self.table).into_iter().flat_map(|table| table.names.iter())
     }
@@ -145,7 +141,7 @@ impl Readings {
         self.column.present.is_none() && self.quality.is_empty()
     }
 
-    fn read_names(&mut self, reader: &mut Reader<'_>, devices: usize) -> Result<(), BlockError> {
+    fn read_names(&mut self, reader: &mut Reader<'_>, devices: usize, are_wanted: bool) -> Result<(), BlockError> {
         let rest = reader.rest();
         let is_same = |table: &Table| table.names.ends.len() == devices && rest.starts_with(&table.encoded);
         if let Some(known) = self.tables.iter().position(is_same) {
@@ -153,9 +149,14 @@ impl Readings {
             reader.take(self.tables[known].encoded.len()).ok_or(TABLE)?;
             return Ok(());
         }
+        let is_full = self.tables.len() >= TABLES_MAX || self.tables_bytes >= TABLES_BYTES_MAX;
+        // Known tables are the quickest to skip, so the first ones are decoded in any case.
+        if is_full && !are_wanted {
+            return names::skip_names(reader, devices).ok_or(TABLE);
+        }
         let names = names::decode_names(reader, devices).ok_or(TABLE)?;
         let encoded: Box<[u8]> = rest[..rest.len() - reader.rest().len()].into();
-        if self.tables.len() >= TABLES_MAX || self.tables_bytes >= TABLES_BYTES_MAX {
+        if is_full {
             (self.tables, self.tables_bytes) = (Vec::new(), 0);
             self.generation += 1;
         }

@@ -44,8 +44,7 @@ impl Run {
             true if halves.fit(range.least, range.greatest) => Some(halves.squares(products)),
             true => Squares::of_range(values, range.least, range.greatest),
         };
-        // Adding 0 removes the sign of a zero, which would depend on the order of the comparisons.
-        Some(Run { slot: Slot { high, low, min: min + 0.0, max: max + 0.0, count: values.len() as u64 }, squares })
+        Some(Run { slot: Slot { high, low, min, max, count: values.len() as u64 }, squares })
     }
 }
 

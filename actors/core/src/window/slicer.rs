@@ -113,8 +113,8 @@ struct Key {
 
 const _: () = assert!(size_of::<Key>() == 64);
 
-/// Number of runs whose devices are prefetched: their state must fit into the first-level cache.
-const WARM_AHEAD: usize = 32;
+/// Number of runs between the prefetch of a key, that of its slots, and their use.
+const PREFETCH_AHEAD: usize = 4;
 
 const UNKNOWN: u32 = u32::MAX;
 
@@ -226,9 +226,7 @@ impl Slicer {
         let empty = self.plans.columns(plan).is_empty();
         let mut route = Route { plan, empty, layout: u32::MAX, mapping: Mapping { pairs: Arc::new([]), left_out: 0 } };
         for (at, (run, device)) in batch.runs().iter().zip(devices).enumerate() {
-            if at % WARM_AHEAD == 0 {
-                self.warm(&devices[at..devices.len().min(at + WARM_AHEAD)]);
-            }
+            self.prefetch(&devices[at..]);
             if !self.types.admit(device.device_type) {
                 continue;
             }
@@ -293,18 +291,16 @@ impl Slicer {
         self.idle_check = i64::MIN;
     }
 
-    /// Prefetches the state of the next devices. Without computation in between, the memory accesses overlap instead of
-    /// waiting for each other.
+    /// Loads the state of later devices while the first one is processed.
     #[inline]
-    fn warm(&self, devices: &[DeviceRef]) {
-        let number = |device: &DeviceRef| self.numbers.get(device.index as usize).map(|number| *number as usize);
-        let key = |device: &DeviceRef| self.keys.get(number(device)?);
-        let held = |device: &DeviceRef| self.held.get(number(device)?)?.first();
-        let block = |key: &Key| Block { at: key.block, len: self.layouts.names(key.layout).len() as u32 };
-        let heads = devices.iter().filter_map(key).fold(0, |touched, key| touched ^ key.block);
-        let older = devices.iter().filter_map(held).fold(0, |touched, held| touched ^ held.block.at);
-        let slots = devices.iter().filter_map(key).fold(0, |touched, key| touched ^ self.slots.touch(block(key)));
-        std::hint::black_box((heads, older, slots));
+    fn prefetch(&self, devices: &[DeviceRef]) {
+        let key = |ahead: usize| self.keys.get(*self.numbers.get(devices.get(ahead)?.index as usize)? as usize);
+        if let Some(key) = key(2 * PREFETCH_AHEAD) {
+            crate::simd::prefetch(std::slice::from_ref(key));
+        }
+        if let Some(key) = key(PREFETCH_AHEAD) {
+            self.slots.prefetch(Block { at: key.block, len: self.layouts.names(key.layout).len() as u32 });
+        }
     }
 
     /// Finds idle devices. For windows by type and node it also sends held rows and reports the lowest watermark of the

@@ -11,7 +11,7 @@ use super::{
     squares::Squares,
     stats::{Extra, Stats, Wants},
 };
-use crate::{map::FixedMap, time::Timestamp};
+use crate::{map::FixedMap, simd, time::Timestamp};
 
 /// Count, exact sum, minimum and maximum of one metric in one open slice.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -37,7 +37,9 @@ impl Slot {
         let sum =
             if high_rest == 0.0 && low_rest == 0.0 { Some((high, low)) } else { add_pairs(self.sum(), more.sum()) };
         let (Some((high, low)), Some(count)) = (sum, self.count.checked_add(more.count)) else { return false };
-        *self = Slot { high, low, min: lesser(more.min, self.min), max: greater(more.max, self.max), count };
+        // Adding 0 removes the sign of a zero, which would depend on the order of the comparisons.
+        *self =
+            Slot { high, low, min: lesser(more.min, self.min) + 0.0, max: greater(more.max, self.max) + 0.0, count };
         true
     }
 
@@ -169,14 +171,11 @@ impl Slots {
         self.sides.entry(block.at + slot).or_default().add_large(time, value, self.wants);
     }
 
-    /// Reads a whole block, for [`Slicer::warm`](super::Slicer).
     #[inline]
-    pub fn touch(&self, block: Block) -> u64 {
+    pub fn prefetch(&self, block: Block) {
         let all = block.at as usize..(block.at + block.len) as usize;
-        let slots = self.slots.get(all.clone()).unwrap_or_default();
-        let squares = self.squares.get(all).unwrap_or_default();
-        let touched = slots.iter().fold(0, |touched, slot| touched ^ slot.count);
-        squares.iter().fold(touched, |touched, squares| touched ^ squares.touch())
+        simd::prefetch(self.slots.get(all.clone()).unwrap_or_default());
+        simd::prefetch(self.squares.get(all).unwrap_or_default());
     }
 
     #[cold]

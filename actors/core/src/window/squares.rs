@@ -166,12 +166,6 @@ impl Squares {
         true
     }
 
-    /// Reads the memory, for [`Slots::touch`](super::slots::Slots::touch).
-    #[inline]
-    pub fn touch(&self) -> u64 {
-        u64::from(self.unit)
-    }
-
     #[inline]
     fn is_zero(&self) -> bool {
         self.low == 0 && self.high == 0
