@@ -41,7 +41,7 @@ use crate::{
     root::{self, Root, RootMsg},
     schemas::{self, Compared},
     settings::{Ack, Current, Settings},
-    shard::{Answers, ShardMsg},
+    shard::ShardMsg,
     site::Site,
     window::WindowMsg,
 };
@@ -204,21 +204,30 @@ impl DataPlane {
     }
 
     /// Returns which events of the devices this node has. The result is complete once everything received before the
-    /// call is on disk.
+    /// call is on disk. There is no result while the data plane is being rebuilt.
     pub fn known(&self) -> impl Fn(Vec<String>) -> oneshot::Receiver<Vec<Known>> + Send + Sync + 'static {
-        let front = self.front.clone();
+        let (env, front) = (self.api.env.clone(), self.front.clone());
         move |devices| {
             let (reply, answer) = oneshot::channel();
-            if let Some(plane) = front.plane() {
-                let reply = Arc::new(Answers::new(reply));
-                for (index, shard) in plane.shards.iter().enumerate() {
-                    let share = devices.iter().filter(|device| shard_of(device, plane.shards.len()) == index);
-                    let share: Vec<String> = share.cloned().collect();
-                    if !share.is_empty() {
-                        let _ = shard.cast(ShardMsg::Known { devices: share, answers: reply.clone() });
-                    }
+            let Some(plane) = front.plane() else { return answer };
+            let mut parts = Vec::new();
+            for (index, shard) in plane.shards.iter().enumerate() {
+                let share = devices.iter().filter(|device| shard_of(device, plane.shards.len()) == index);
+                let devices: Vec<String> = share.cloned().collect();
+                if !devices.is_empty() {
+                    let (reply, part) = oneshot::channel();
+                    let _ = shard.cast(ShardMsg::Known { devices, reply });
+                    parts.push(part);
                 }
             }
+            env.spawn(async move {
+                let mut known = Vec::new();
+                for part in parts {
+                    let Ok(part) = part.await else { return };
+                    known.extend(part);
+                }
+                let _ = reply.send(known);
+            });
             answer
         }
     }

@@ -20,7 +20,7 @@ pub mod gather;
 use std::{
     collections::VecDeque,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use async_trait::async_trait;
@@ -101,7 +101,7 @@ pub enum ShardMsg {
     /// Requests which events of these devices are known, once everything received before is on disk.
     Known {
         devices: Vec<String>,
-        answers: Arc<Answers>,
+        reply: oneshot::Sender<Vec<Known>>,
     },
     /// A read of the shard's state, or a change of it that does not concern the data plane.
     Ask(Box<dyn FnOnce(&mut ShardCore) + Send>),
@@ -141,32 +141,7 @@ pub struct State {
     /// Both clocks at the last tick.
     clocks: (Mono, Timestamp),
     /// Requests that wait for the verdict on the unit with this number.
-    questions: Vec<(u64, Vec<String>, Arc<Answers>)>,
-}
-
-/// Collects the responses of several shards to one request. They are sent when the last shard has responded.
-#[derive(Debug)]
-pub struct Answers {
-    reply: Mutex<(Option<oneshot::Sender<Vec<Known>>>, Vec<Known>)>,
-}
-
-impl Answers {
-    pub fn new(reply: oneshot::Sender<Vec<Known>>) -> Answers {
-        Answers { reply: Mutex::new((Some(reply), Vec::new())) }
-    }
-
-    fn add(&self, known: impl Iterator<Item = Known>) {
-        self.reply.lock().unwrap_or_else(PoisonError::into_inner).1.extend(known);
-    }
-}
-
-impl Drop for Answers {
-    fn drop(&mut self) {
-        let (reply, known) = self.reply.get_mut().unwrap_or_else(PoisonError::into_inner);
-        if let Some(reply) = reply.take() {
-            let _ = reply.send(std::mem::take(known));
-        }
-    }
+    questions: Vec<(u64, Vec<String>, oneshot::Sender<Vec<Known>>)>,
 }
 
 struct InFlight {
@@ -227,7 +202,7 @@ impl Actor for Shard {
                 }
                 state.answer_known();
             }
-            ShardMsg::Known { devices, answers } => state.ask_known(devices, answers),
+            ShardMsg::Known { devices, reply } => state.ask_known(devices, reply),
             ShardMsg::Barrier(id) => state.barrier(id),
             ShardMsg::Learn { window, key, watermark } => state.args.core.learn(window, &key, watermark),
             ShardMsg::Ask(question) => question(&mut state.args.core),
@@ -468,9 +443,9 @@ impl State {
         Some(gate)
     }
 
-    fn ask_known(&mut self, devices: Vec<String>, answers: Arc<Answers>) {
+    fn ask_known(&mut self, devices: Vec<String>, reply: oneshot::Sender<Vec<Known>>) {
         self.flush();
-        self.questions.push((self.next_no - 1, devices, answers));
+        self.questions.push((self.next_no - 1, devices, reply));
         self.answer_known();
     }
 
@@ -482,13 +457,9 @@ impl State {
         let settled = self.in_flight.front().map_or(u64::MAX, |unit| unit.no - 1);
         let gate = self.settled_gate();
         let gate = gate.as_ref().unwrap_or(&self.args.core.gate);
-        self.questions.retain(|(no, devices, answers)| {
-            let answered = *no <= settled;
-            if answered {
-                answers.add(devices.iter().filter_map(|device| gate.known(device)));
-            }
-            !answered
-        });
+        for (_, devices, reply) in self.questions.extract_if(.., |(no, ..)| *no <= settled) {
+            let _ = reply.send(devices.iter().filter_map(|device| gate.known(device)).collect());
+        }
     }
 
     fn send(&self, out: Outputs) {

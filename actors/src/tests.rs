@@ -320,6 +320,24 @@ async fn a_schema_may_only_change_in_ways_that_its_devices_survive() {
     start(with(1, "f64")).await.expect("the old version still runs").stop().await;
 }
 
+#[tokio::test]
+async fn known_events_are_reported_completely_or_not_at_all_during_a_rebuild() {
+    let node = start(&Memory::default(), 3).await;
+    let devices = ["a", "b", "c", "d"];
+    assert_eq!(publish(&node, &devices, 0..10).await, stored(40, 0));
+    let ask = || node.known()(devices.map(str::to_owned).into());
+    let (mut rebuilt, mut answers) = (node.rebuild()(), Vec::new());
+    while rebuilt.try_recv().is_err() {
+        answers.push(ask());
+        millpond_env::yield_now().await;
+    }
+    for answer in answers {
+        assert!(answer.await.ok().is_none_or(|known| known.len() == devices.len()));
+    }
+    assert_eq!(ask().await.map(|known| known.len()), Ok(devices.len()));
+    node.stop().await;
+}
+
 /// Settings with rules of these names for values above 30. No checkpoint is due by itself.
 fn with_rules(names: &[&str]) -> Settings {
     let when = json!({ "type": "threshold", "metric": "v", "op": ">", "value": 30 });

@@ -131,8 +131,9 @@ impl Mesh {
         let devices = claims.iter().map(|claim| claim.device.clone()).collect();
         let known = (self.context.node.known)(devices);
         self.context.env.spawn(async move {
-            let known = known.await.unwrap_or_default();
-            respond(replies, Reply::Known(events::known_claims(&known, &claims))).await;
+            // An empty list would let the peer keep events that also count here.
+            let reply = known.await.map_or(Reply::Unknown, |known| Reply::Known(events::known_claims(&known, &claims)));
+            respond(replies, reply).await;
         });
     }
 

@@ -107,7 +107,7 @@ impl Mesh {
                 let known = (self.context.node.known)(devices);
                 let (site, ack) = (self.context.node.site.clone(), self.context.config.site.ack);
                 self.context.env.spawn(async move {
-                    let known = known.await.unwrap_or_default();
+                    let Ok(known) = known.await else { return respond(replies, Reply::Busy { retry_ms: 100 }).await };
                     if ack == Ack::Site {
                         // The other node will acknowledge events that this response lists as known, so they must be
                         // replicated first.
