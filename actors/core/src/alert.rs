@@ -137,6 +137,9 @@ pub struct Alerts {
     counters: AlertCounters,
 }
 
+/// Stands in `resolved_by` instead of an operator.
+const REMOVED_RULE: &str = "removed rule";
+
 /// Rule and key.
 type Subject = (Arc<str>, Arc<str>);
 
@@ -218,7 +221,8 @@ impl Alerts {
                 self.put_open(subject, alert);
                 continue;
             }
-            if alert.resolved_by.is_some() && alert.cleared.is_none() && self.rules.contains_key(&subject.0) {
+            let is_by_hand = alert.resolved_by.as_deref().is_some_and(|by| by != REMOVED_RULE);
+            if is_by_hand && alert.cleared.is_none() && self.rules.contains_key(&subject.0) {
                 self.by_hand.insert(subject, alert.id.clone());
             }
             self.resolved_order.push_back(alert.id.clone());
@@ -258,7 +262,7 @@ impl Alerts {
     /// time of the next call; [`Timestamp::MAX`] when nothing is scheduled.
     pub fn tick(&mut self, now: Timestamp, out: &mut Vec<AlertEffect>) -> Timestamp {
         for subject in std::mem::take(&mut self.orphans) {
-            self.close(now, &subject, now, Some("removed rule".into()), out);
+            self.close(now, &subject, now, Some(REMOVED_RULE.into()), out);
         }
         for id in self.voice.ends_due(now) {
             let Some(alert) = self.resolved.get_mut(&id) else { continue };
