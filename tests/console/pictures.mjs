@@ -1,16 +1,16 @@
-// Makes the pictures of the guides from the plant of plant.mjs.
+// Makes the pictures of the guides from the plant of plant.mjs, and from a cloud node such as that of `millpond demo`.
 //
-//   node pictures.mjs http://127.0.0.1:8080 USER:PASSWORD docs/pictures
+//   node pictures.mjs http://127.0.0.1:8080 USER:PASSWORD docs/pictures CLOUD_ADDRESS USER:PASSWORD
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { launch, logIn } from './browser.mjs';
 
-const [address, login, folder] = process.argv.slice(2);
-if (!folder) {
-  console.error('usage: pictures.mjs ADDRESS USER:PASSWORD FOLDER');
+const [address, login, folder, cloudAddress, cloudLogin] = process.argv.slice(2);
+if (!cloudLogin) {
+  console.error('usage: pictures.mjs ADDRESS USER:PASSWORD FOLDER CLOUD_ADDRESS USER:PASSWORD');
   process.exit(2);
 }
-const BYTES_MAX = 120_000;
+const BYTES_MAX = 160_000;
 const COMPUTER = { viewport: { width: 1200, height: 780 }, colorScheme: 'light' };
 const DARK = { ...COMPUTER, colorScheme: 'dark' };
 const PHONE = { viewport: { width: 390, height: 780 }, isMobile: true, hasTouch: true };
@@ -33,6 +33,7 @@ const views = {
   explore: { route: '#/explore?metric0=temperature&of0=type%3Apress&by0=device&range=24h', ready: chart },
   rules: { route: '#/rules', ready: (page) => page.getByRole('link', { name: 'press-too-hot' }).waitFor() },
   rule: { route: '#/rules/rules/bearing-worn', ready: preview, height: 1060 },
+  cloud: { route: '#/cloud', ready: (page) => page.getByText('mill', { exact: true }).waitFor(), height: 480 },
 };
 
 /** What a new node shows. */
@@ -80,7 +81,8 @@ async function photograph(browser, screen, names) {
     const { route, ready, height } = views[name];
     // Pictures side by side have the same size.
     if (screen === COMPUTER) await page.setViewportSize({ ...screen.viewport, ...(height && { height }) });
-    await page.goto(`${address}/${route}`);
+    if (name === 'cloud') await logIn(page, cloudAddress, cloudLogin);
+    await page.goto(new URL(route, page.url()).href);
     await ready(page);
     await page.mouse.move(0, 0);
     pictures.push(await page.screenshot({ animations: 'disabled' }));
@@ -132,16 +134,15 @@ await mkdir(folder, { recursive: true });
 const browser = await launch();
 try {
   await save(browser, 'first', await photograph(browser, COMPUTER, ['first']));
-  const pages = ['overview', 'devices', 'device', 'state', 'alert', 'explore', 'rules', 'rule'];
+  const pages = ['overview', 'devices', 'device', 'state', 'alert', 'explore', 'rules', 'rule', 'cloud'];
   const light = await photograph(browser, COMPUTER, pages);
   for (const [at, name] of pages.entries()) await save(browser, name, [light[at]]);
-  const dark = await photograph(browser, DARK, ['overview', 'device', 'alert', 'explore']);
-  await save(browser, 'dark', dark, { columns: 2 });
-  const phones = [
-    ...(await photograph(browser, PHONE, ['overview', 'device'])),
-    ...(await photograph(browser, { ...PHONE, colorScheme: 'dark' }, ['alert', 'explore'])),
-  ];
+  const together = pages.filter((name) => name !== 'state');
+  await save(browser, 'dark', await photograph(browser, DARK, together), { columns: 2 });
+  const phones = await photograph(browser, PHONE, together);
   await save(browser, 'phone', phones, { columns: 4 });
+  const darkPhones = await photograph(browser, { ...PHONE, colorScheme: 'dark' }, together);
+  await save(browser, 'phone-dark', darkPhones, { columns: 4 });
 } finally {
   await browser.close();
 }

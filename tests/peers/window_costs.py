@@ -21,7 +21,7 @@ WINDOWS = {
     "sliding": f'kind = "sliding"\nsize = "5m"\nslide = "30s"\n{PLAIN}',
     "1s": f'size = "1s"\n{PLAIN}',
 }
-LOAD = "bench ingest --json --format block --connections 4 --in-flight 8 --batch 16".split()
+LOAD = ["bench", "ingest", "--json", "--format", "block", "--connections", "4", "--in-flight", "8", "--batch", "16"]
 
 
 def measure(program: str, window: str, flags: list[str]) -> dict[str, float]:
