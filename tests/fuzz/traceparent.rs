@@ -1,5 +1,6 @@
 //! The `traceparent` of a request or a publish.
 #![no_main]
+#![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
 use millpond_core::trace::TraceContext;
 
