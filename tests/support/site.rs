@@ -15,8 +15,8 @@ use super::{MILLPOND, Node, arguments, folder, run};
 /// A place where a node lives, started or not.
 pub struct Place {
     folder: TempDir,
-    /// Where the others reach it: any free port at the first start, and that one from then on.
-    door: Cell<SocketAddr>,
+    /// Where its peers reach it: any free port at the first start, and that one from then on.
+    listen: Cell<SocketAddr>,
     /// The version that is installed here.
     pub program: PathBuf,
     pub name: &'static str,
@@ -27,7 +27,7 @@ impl Place {
     fn new(program: &Path, name: &'static str) -> Place {
         Place {
             folder: folder(),
-            door: Cell::new(([127, 0, 0, 1], 0).into()),
+            listen: Cell::new(([127, 0, 0, 1], 0).into()),
             program: program.to_owned(),
             name,
             origin: String::new(),
@@ -75,14 +75,14 @@ impl Place {
     /// Starts its node; what it says goes to [`words`](Self::words).
     pub fn start(&self, config: &Path, set: &[&str]) -> Node {
         let name = format!("node.name={}", self.name);
-        let door = format!("site.listen={}", self.door.get());
-        let set: Vec<&str> = [door.as_str(), name.as_str()].into_iter().chain(set.iter().copied()).collect();
+        let listen = format!("site.listen={}", self.listen.get());
+        let set: Vec<&str> = [listen.as_str(), name.as_str()].into_iter().chain(set.iter().copied()).collect();
         let mut command = Command::new(&self.program);
         arguments(&mut command, &self.data(), Some(config), &set);
         let log = File::options().create(true).append(true).open(self.log()).expect("a file");
         command.env("MILLPOND_LOG", "warn,millpond_cluster=debug").stderr(log);
         let node = Node::launch(command);
-        self.door.set(node.site.expect("it is in a site"));
+        self.listen.set(node.site.expect("it is in a site"));
         node
     }
 

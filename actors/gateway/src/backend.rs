@@ -47,7 +47,7 @@ pub struct Submission {
     pub dead_letters: Vec<dead_letter::DeadLetter>,
     pub source: Source,
     pub received: Timestamp,
-    /// Byte credit of the submission. It is released when the submission is dropped, which is after its commit.
+    /// Byte credit of the submission. It is released after the commit, when the windows have the events.
     pub credit: Option<OwnedSemaphorePermit>,
     /// Gets one message: after the commit that contains all of the above, or when the submission was refused.
     pub receipt: oneshot::Sender<Receipt>,
