@@ -7,12 +7,16 @@ use serde_json::Value;
 use crate::support::sources;
 
 /// Which crates of ours a crate may depend on.
-const ARROWS: [(&str, &[&str]); 10] = [
+const ARROWS: [(&str, &[&str]); 11] = [
     ("millpond-core", &[]),
     ("millpond-env", &["millpond-core"]),
     ("millpond-store", &["millpond-core"]),
     ("millpond-gateway", &["millpond-core", "millpond-env"]),
     ("millpond-actors", &["millpond-core", "millpond-env", "millpond-store", "millpond-gateway"]),
+    (
+        "millpond-connectors",
+        &["millpond-core", "millpond-env", "millpond-store", "millpond-gateway", "millpond-actors", "millpond-lake"],
+    ),
     ("millpond-proto", &["millpond-core"]),
     ("millpond-lake", &["millpond-core"]),
     (
@@ -51,6 +55,7 @@ const ARROWS: [(&str, &[&str]); 10] = [
             "millpond-lake",
             "millpond-actors",
             "millpond-cluster",
+            "millpond-connectors",
             "millpond-sim",
         ],
     ),

@@ -4,6 +4,7 @@
 mod care;
 mod clients;
 mod cloud;
+mod connectors;
 mod console;
 mod control;
 mod crash;

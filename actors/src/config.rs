@@ -3,9 +3,11 @@
 
 pub mod problem;
 pub mod schema;
+pub mod sinks;
+pub mod sources;
 pub mod tree;
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
 use millpond_core::{
     admission::Policy,
@@ -20,6 +22,10 @@ use millpond_gateway::{auth::AuthSettings, http::HttpSettings, mqtt::MqttSetting
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::{
+    sinks::{IcebergSettings, SinkSettings},
+    sources::Sources,
+};
 use crate::{
     backup::settings::BackupSettings,
     cross_site_windows::DEFAULT_TENANT,
@@ -40,6 +46,10 @@ pub struct Config {
     pub mqtt: MqttSettings,
     /// Listener for HTTP: telemetry, queries, alerts, metrics and health.
     pub http: HttpSettings,
+    /// Equipment and servers from which the node gets values by other protocols.
+    pub sources: Sources,
+    /// Other systems to which the node forwards its own events, panes and alerts.
+    pub sinks: Vec<SinkSettings>,
     /// Users and their permissions.
     pub auth: AuthSettings,
     /// Rules for accepting events.
@@ -183,6 +193,8 @@ pub struct CloudSettings {
     /// Destinations for records from the sites. Each record is delivered at least once, with a key that identifies
     /// duplicates.
     pub sinks: Vec<SinkSettings>,
+    /// The archive as Apache Iceberg tables.
+    pub iceberg: IcebergSettings,
 }
 
 impl Default for CloudSettings {
@@ -197,6 +209,7 @@ impl Default for CloudSettings {
             cold: days(2555),
             sites: Vec::new(),
             sinks: Vec::new(),
+            iceberg: IcebergSettings::default(),
         }
     }
 }
@@ -240,43 +253,6 @@ impl SiteOfCloud {
         let (tenant, region, place) = (default_tenant(), String::new(), String::new());
         SiteOfCloud { site: site.to_owned(), tenant, region, bound: Vec::new(), place }
     }
-}
-
-/// A destination for records.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct SinkSettings {
-    /// Name of the sink: letters, digits, `-` and `_`. The node saves the sink's cursor under this name.
-    pub name: String,
-    /// `file` appends lines of JSON to a file; `webhook` sends the same lines by POST.
-    pub kind: SinkKind,
-    /// For `file`, a path that ends in `.ndjson` or `.jsonl`, relative to the data directory; for `webhook`, an
-    /// `http://` or `https://` address.
-    pub target: String,
-    /// Classes of records to deliver: `alert`, `pane`, `raw`. Default: `alert` and `pane`.
-    #[serde(default = "default_sink_classes")]
-    pub classes: Vec<Class>,
-    /// Sites whose records are delivered; `*` stands for any run of characters. Default: all.
-    #[serde(default = "default_sink_sites")]
-    pub sites: Vec<String>,
-    /// Additional headers for a webhook, such as `Authorization`. Default: empty.
-    #[serde(default)]
-    pub headers: BTreeMap<String, String>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum SinkKind {
-    File,
-    Webhook,
-}
-
-fn default_sink_classes() -> Vec<Class> {
-    vec![Class::Alert, Class::Pane]
-}
-
-fn default_sink_sites() -> Vec<String> {
-    vec!["*".to_owned()]
 }
 
 fn default_tenant() -> String {

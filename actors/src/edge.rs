@@ -43,6 +43,7 @@ pub struct Edge {
     pub more_mqtt: Vec<SocketAddr>,
     pub more_http: Vec<SocketAddr>,
     pub reload: Arc<Reload>,
+    pub auth: Arc<Auth>,
     listeners: OpenListeners,
 }
 
@@ -104,10 +105,10 @@ impl Edge {
         let backups = Backups::open(env.clone(), name, config.backup.clone(), running.journals.clone(), measures).await;
         running.back_up(backups.clone());
         let reload = Arc::new(Reload::new(config, auth.clone(), running.local_definitions()));
-        match OpenListeners::open(&env, config, &running, auth).await {
+        match OpenListeners::open(&env, config, &running, auth.clone()).await {
             Ok((listeners, [(mqtt, more_mqtt), (http, more_http)])) => {
                 env.spawn(backups.run(listeners.stop_token.clone()));
-                Ok(Edge { running, mqtt, http, more_mqtt, more_http, reload, listeners })
+                Ok(Edge { running, mqtt, http, more_mqtt, more_http, reload, auth, listeners })
             }
             Err(error) => {
                 running.stop().await;

@@ -3,8 +3,10 @@
 
 pub mod backup;
 pub mod config;
+pub mod configured_files;
 mod credits;
 pub mod edge;
+pub mod feed;
 pub mod local_definitions;
 pub mod other_sites;
 mod own;

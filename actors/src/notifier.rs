@@ -35,7 +35,6 @@ use crate::{
 };
 
 mod facts;
-pub(crate) mod files;
 pub mod formats;
 mod mail;
 pub mod mutes;

@@ -27,7 +27,7 @@ use serde_json::json;
 
 pub use self::events::{Event, Wanted, each_event};
 
-/// Maximum number of points in memory during a query without steps.
+/// Maximum number of points that a query without steps finds in a journal.
 const POINTS_HELD_MAX: usize = 4_000_000;
 
 /// The result from some journals, before it is limited and formatted.
@@ -159,10 +159,18 @@ fn points(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, AskError
     if query.metric == WHOLE_EVENTS {
         return whole_events(journal, query);
     }
-    let mut points = Vec::new();
+    // Records are in order of arrival, so the last one may have the earliest points.
+    let (most, mut points, mut end) = (query.limit.saturating_add(1).min(POINTS_HELD_MAX), Vec::new(), i64::MAX);
     each(journal, query, |time, value| {
-        points.push((time.0, json_of(value)));
-        points.len() < POINTS_HELD_MAX
+        if time.0 < end {
+            points.push((time.0, json_of(value)));
+        }
+        if points.len() > most + most / 2 {
+            points.sort_by_key(|(time, _)| *time);
+            points.truncate(most);
+            end = points[most - 1].0;
+        }
+        true
     })?;
     Ok(points)
 }

@@ -25,7 +25,6 @@ mod metrics;
 mod query;
 mod rollouts;
 mod root;
-pub mod sinks;
 mod site;
 #[cfg(feature = "sql")]
 mod sql;
@@ -33,7 +32,13 @@ mod sql;
 use std::sync::{Arc, Mutex, Weak};
 
 use async_trait::async_trait;
-use millpond_actors::{DataPlane, ages::Ages, config::CloudSettings, traces::Tracer};
+use millpond_actors::{
+    DataPlane,
+    ages::Ages,
+    config::CloudSettings,
+    feed::{Feed, Ready},
+    traces::Tracer,
+};
 use millpond_core::{ids::Origin, record::Class};
 use millpond_env::Env;
 use millpond_gateway::catalog::Register;
@@ -50,7 +55,6 @@ use millpond_proto::{
 use millpond_store::{ReadError, Retention};
 use ractor::{Actor, ActorRef};
 use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
 
 pub use self::site::{ACCOUNT, account_of};
 use self::{
@@ -69,7 +73,6 @@ use crate::{
 pub fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error> {
     Measures::new(catalog)?;
     archive::Measures::new(catalog)?;
-    sinks::Measures::new(catalog)?;
     Ok(())
 }
 
@@ -104,14 +107,11 @@ pub(crate) struct Inner {
     archive: Option<Arc<Archive>>,
     /// How long replicas keep archived events.
     retention: Retention,
-    sinks: sinks::Measures,
     cache: Mutex<query::Cache>,
     devices: Arc<Devices>,
     /// Permits one SQL query at a time.
     #[cfg(feature = "sql")]
     sql: tokio::sync::Semaphore,
-    /// Stops the deliveries to sinks.
-    ended: CancellationToken,
     control: Arc<Control>,
     root: std::sync::OnceLock<ActorRef<RootMsg>>,
 }
@@ -139,8 +139,6 @@ pub enum CloudError {
     Actor(String),
     #[error("the replicas of the sites could not be read")]
     Read(#[from] ReadError),
-    #[error("the sink {0} could not be opened")]
-    Sink(String, #[source] std::io::Error),
     #[error("the archive could not be opened")]
     Lake(#[from] LakeError),
 }
@@ -178,7 +176,6 @@ impl Cloud {
         retention.rules[Class::Raw as usize].max_age_ms = settings.hot.as_millis();
         let control = Control::start(env.clone(), settings.clone(), measures.clone()).await;
         let control = control.map_err(CloudError::Control)?;
-        let (sinks, cache, ended) = (sinks::Measures::new(registry)?, Mutex::default(), CancellationToken::new());
         let inner = Arc::new(Inner {
             env,
             ages: running.ages.clone(),
@@ -189,12 +186,10 @@ impl Cloud {
             consumers,
             archive,
             retention,
-            sinks,
-            cache,
+            cache: Mutex::default(),
             devices,
             #[cfg(feature = "sql")]
             sql: tokio::sync::Semaphore::new(1),
-            ended,
             control,
             root,
         });
@@ -209,14 +204,11 @@ impl Cloud {
         if let Some(archive) = &cloud.0.archive {
             cloud.0.env.spawn(archive.clone().run(cloud.clone()));
         }
-        for settings in cloud.0.settings.sinks.clone() {
-            let (env, opens) = (cloud.0.env.clone(), settings.clone());
-            let opened = env.clone().unblock(move || sinks::open(&env, &opens)).await;
-            let opened = opened.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into()));
-            let sink = opened.map_err(|error| CloudError::Sink(settings.name.clone(), error))?;
-            cloud.0.env.spawn(sinks::run(cloud.clone(), settings, sink, cloud.0.ended.clone()));
-        }
         Ok(cloud)
+    }
+
+    pub fn lake(&self) -> Option<Lake> {
+        self.0.archive.as_ref().map(|archive| archive.lake().clone())
     }
 
     fn downgrade(&self) -> Weak<Inner> {
@@ -255,7 +247,6 @@ impl Cloud {
 
     /// Stops everything that is running. Acknowledged records are on disk.
     pub async fn stop(&self) {
-        self.0.ended.cancel();
         if let Some(archive) = &self.0.archive {
             archive.stop();
         }
@@ -263,5 +254,19 @@ impl Cloud {
         if let Some(root) = self.0.root.get() {
             let _ = root.stop_and_wait(None, None).await;
         }
+    }
+}
+
+#[async_trait]
+impl Feed for Cloud {
+    async fn journals(&self) -> Vec<Ready> {
+        let mut journals = Vec::new();
+        for (site, _) in self.0.shelf.all() {
+            let (reply, answer) = oneshot::channel();
+            if self.site(&site).await.is_some_and(|actor| actor.cast(SiteMsg::Ready(reply)).is_ok()) {
+                journals.extend(answer.await.unwrap_or_default());
+            }
+        }
+        journals
     }
 }

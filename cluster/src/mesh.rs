@@ -205,6 +205,10 @@ impl MeshHandle {
         Ok(cloud)
     }
 
+    pub fn cloud(&self) -> Option<&Cloud> {
+        self.sites.cloud()
+    }
+
     /// Says goodbye to the peers and stops.
     pub async fn stop(self) {
         self.sites.stop();

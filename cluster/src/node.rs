@@ -24,6 +24,8 @@ use crate::{
 pub struct Node {
     pub edge: Edge,
     pub mesh: Option<MeshHandle>,
+    /// The name of its site.
+    pub site: Option<String>,
 }
 
 /// Why a node could not start. No part of it is running then.
@@ -85,9 +87,10 @@ impl Node {
             founds: *founds,
         });
         let edge = Edge::open_as(env.clone(), config, cores, membership).await?;
-        let Some((identity, _)) = found else { return Ok(Node { edge, mesh: None }) };
+        let Some((identity, _)) = found else { return Ok(Node { edge, mesh: None, site: None }) };
+        let site = Some(identity.site.clone());
         match MeshHandle::start(env, config, Arc::new(identity), provider, &edge.running, habits).await {
-            Ok(mesh) => Ok(Node { edge, mesh: Some(mesh) }),
+            Ok(mesh) => Ok(Node { edge, mesh: Some(mesh), site }),
             Err(error) => {
                 edge.close().await;
                 Err(error.into())
@@ -125,7 +128,7 @@ impl Node {
     pub async fn close(self) {
         // The listeners close first, because events that they have accepted may still wait for acknowledgements of the
         // site.
-        let Node { edge, mesh } = self;
+        let Node { edge, mesh, .. } = self;
         edge.close().await;
         if let Some(mesh) = mesh {
             mesh.stop().await;

@@ -3,7 +3,7 @@
 FROM rust:1.95-slim-trixie AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --bin millpond
+RUN cargo build --release --locked --features opcua --bin millpond
 
 FROM debian:trixie-slim
 RUN useradd --system --uid 10001 --home-dir /var/lib/millpond --shell /usr/sbin/nologin millpond \

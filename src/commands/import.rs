@@ -3,9 +3,11 @@
 mod columns;
 mod events;
 mod known;
+mod registers;
 pub(super) mod sending;
 #[cfg(test)]
 mod tests;
+mod vector;
 
 use std::{
     io::{Cursor, Read},
@@ -42,6 +44,7 @@ use sending::Counts;
 /// You can repeat an import, for example after an interruption: the node does not store values twice. Invalid rows are listed with their line
 /// numbers, all other rows are stored, and the exit code is 65.
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:
   millpond import 2025.csv --dry-run                             show what would be stored
   millpond import 2025.csv --time-zone Europe/Berlin --data data
@@ -56,6 +59,8 @@ Names for --columns:
   -                        a column to ignore
   any other name           a metric of that name")]
 pub struct Args {
+    #[command(subcommand)]
+    configuration: Option<Configuration>,
     /// Files to import; `-` reads stdin
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -77,6 +82,13 @@ pub struct Args {
     remote: Remote,
 }
 
+/// Files that become a part of the configuration.
+#[derive(Debug, clap::Subcommand)]
+enum Configuration {
+    Registers(registers::Args),
+    Vector(vector::Args),
+}
+
 /// Events of a dry run that are shown.
 const EVENTS_SHOWN: usize = 5;
 /// Events and values that are sent and compared at a time.
@@ -86,6 +98,11 @@ const BATCH_VALUES: usize = 200_000;
 const STDIN_BYTES_MAX: u64 = 256 << 20;
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
+    match &args.configuration {
+        Some(Configuration::Registers(args)) => return registers::run(args),
+        Some(Configuration::Vector(args)) => return vector::run(args),
+        None => {}
+    }
     let form = args.form.form();
     let mut files = Vec::new();
     for path in &args.files {

@@ -46,6 +46,7 @@ fn metric_tables() -> anyhow::Result<[String; 2]> {
     let (node, cloud) = (Catalog::default(), Catalog::default());
     millpond_actors::describe_metrics(&node)?;
     millpond_cluster::mesh::describe_metrics(&node)?;
+    millpond_connectors::Metrics::new(&node)?;
     millpond_cluster::cloud::describe_metrics(&cloud)?;
     Ok([node.table(), cloud.table()])
 }

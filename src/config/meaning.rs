@@ -3,10 +3,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use millpond_actors::{
-    config::SinkKind,
-    settings::{Ack, ClassRetention, SiteSettings},
-};
+use millpond_actors::settings::{Ack, ClassRetention, SiteSettings};
 use millpond_core::{
     admission::Gate,
     expr::Expr,
@@ -29,6 +26,7 @@ pub fn check(env: &Env, config: &Config, tree: &Tree, problems: &mut Vec<Problem
     mails(config, &mut found);
     site(config, &mut found);
     cloud(config, &mut found);
+    found.extend(millpond_connectors::problems(config));
     found.extend(config.backup.problems());
     found.extend(config.traces.problems());
     found.extend(config.mqtt.problems());
@@ -224,25 +222,6 @@ fn cloud(config: &Config, found: &mut Vec<SpecProblem>) {
             found.push(SpecProblem::new(format!("cloud.sites[{at}].site"), message));
         }
     }
-    for (at, sink) in cloud.sinks.iter().enumerate() {
-        let place = |field: &str| format!("cloud.sinks[{at}].{field}");
-        named(&place("name"), &sink.name, "sink", cloud.sinks[..at].iter().any(|other| other.name == sink.name), found);
-        match sink.kind {
-            SinkKind::Webhook => address(&place("target"), &sink.target, found),
-            SinkKind::File if is_lines_of_json(&sink.target) => {}
-            SinkKind::File => {
-                let message = format!("\"{}\" is not a .ndjson or .jsonl file below the data directory", sink.target);
-                found.push(SpecProblem::new(place("target"), message).hint("for example \"panes.ndjson\""));
-            }
-        }
-        headers(&place("headers"), &sink.headers, found);
-    }
-}
-
-/// A file that nothing else of the node can be.
-fn is_lines_of_json(path: &str) -> bool {
-    let plain = |part: &str| !part.is_empty() && !part.starts_with('.');
-    path.split('/').all(plain) && (path.ends_with(".ndjson") || path.ends_with(".jsonl"))
 }
 
 fn named(place: &str, name: &str, what: &str, is_taken: bool, found: &mut Vec<SpecProblem>) {
@@ -285,7 +264,14 @@ fn listeners(config: &Config, tree: &Tree, problems: &mut Vec<Problem>) {
             (format!("{protocol}.listeners[{at}]"), one.listen, one.anonymous, one.client_authorities.is_some())
         })
     });
-    for (protocol, listen, anonymous, has_certificates) in main.chain(more).filter(|(_, listen, ..)| !is_local(*listen))
+    let coap = config
+        .sources
+        .coap
+        .iter()
+        .enumerate()
+        .map(|(at, of)| (format!("sources.coap[{at}]"), of.listen, of.anonymous, false));
+    for (protocol, listen, anonymous, has_certificates) in
+        main.chain(more).chain(coap).filter(|(_, listen, ..)| !is_local(*listen))
     {
         if anonymous {
             let message = format!("everyone who can reach {listen} can use the node without a login");

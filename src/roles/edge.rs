@@ -11,6 +11,7 @@ use millpond_cluster::{
     rehearsal::RehearsalOptions,
     transport,
 };
+use millpond_connectors::{Cloud, Connectors};
 use millpond_store::OpenError;
 
 use crate::{
@@ -24,6 +25,7 @@ use crate::{
 /// A node with open listeners, and one of a site if it is enrolled.
 pub struct Edge {
     node: Node,
+    connectors: Connectors,
     data: PathBuf,
 }
 
@@ -44,10 +46,10 @@ impl Edge {
         })?;
         let (cores, provider) = (os::cores(), identity::provider());
         let node = match role {
-            Role::Edge => Node::open(env, config, cores, provider).await,
+            Role::Edge => Node::open(env.clone(), config, cores, provider).await,
             Role::Cloud => {
                 let parts = Parts { store: Some(lake_of(config)?), ..Parts::default() };
-                Node::open_cloud(env, config, cores, provider, RehearsalOptions::default(), parts).await
+                Node::open_cloud(env.clone(), config, cores, provider, RehearsalOptions::default(), parts).await
             }
         };
         let node = node.map_err(|error| match error {
@@ -60,7 +62,14 @@ impl Edge {
             node::OpenError::Mesh(error) => not_in_the_mesh(error, config),
             other => Told::new("the node cannot start as a cloud node").code("MP0502").because(other).into(),
         })?;
-        Ok(Edge { node, data })
+        let site = node.site.as_ref().unwrap_or(&config.node.name);
+        match millpond_connectors::start(&env, config, &node.edge, site, cloud_of(&node, config)) {
+            Ok(connectors) => Ok(Edge { node, connectors, data }),
+            Err(error) => {
+                node.close().await;
+                Err(Told::new("the node could not be started").code("MP0502").because(error).into())
+            }
+        }
     }
 
     /// The line that reports that all listeners are open.
@@ -84,6 +93,7 @@ impl Edge {
 
     /// Closes the listeners, commits what is under way, saves the state.
     pub async fn close(self) {
+        self.connectors.stop().await;
         self.node.close().await;
     }
 }
@@ -94,6 +104,16 @@ impl Deref for Edge {
     fn deref(&self) -> &edge::Edge {
         &self.node.edge
     }
+}
+
+fn cloud_of(node: &Node, config: &Config) -> Option<Cloud> {
+    let (cloud, lake) = (node.mesh.as_ref()?.cloud()?, &config.cloud.lake);
+    let folder = config.node.data.join(lake);
+    let location = match lake.contains("://") {
+        true => lake.clone(),
+        false => format!("file://{}", std::path::absolute(&folder).unwrap_or(folder).display()),
+    };
+    Some(Cloud { sites: Arc::new(cloud.clone()), lake: cloud.lake()?, location })
 }
 
 /// Where a node of the cloud archives.

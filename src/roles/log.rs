@@ -23,7 +23,8 @@ use crate::{
 pub fn start(settings: &LogSettings) -> anyhow::Result<()> {
     let filter = match os::var("MILLPOND_LOG") {
         Some(directives) => EnvFilter::try_new(directives)?,
-        None => EnvFilter::new(settings.level.name()),
+        // The OPC UA library would repeat each failure that its source reports.
+        None => EnvFilter::new(format!("{},opcua=off", settings.level.name())),
     };
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let begun: Result<(), TryInitError> = match (settings.format, os::stderr_is_journal()) {

@@ -1,4 +1,4 @@
-//! TCP and UDP of the operating system.
+//! TCP, UDP and serial ports of the operating system.
 #![expect(clippy::disallowed_methods, reason = "these are the sockets behind Env")]
 
 use std::{
@@ -41,6 +41,22 @@ impl Net for Tcp {
 
     async fn neighbours(&self, name: &str, at: SocketAddr) -> io::Result<Box<dyn Neighbours>> {
         Ok(Box::new(Mdns::begin(name, at)?))
+    }
+
+    #[cfg(feature = "modbus")]
+    fn serial(&self, path: &str, mode: millpond_env::SerialMode) -> io::Result<Box<dyn Stream>> {
+        use serial2_tokio::{Parity, SerialPort, Settings, StopBits};
+        let port = SerialPort::open(path, |mut settings: Settings| {
+            settings.set_raw();
+            settings.set_baud_rate(mode.baud)?;
+            settings.set_parity(
+                mode.even_parity.map_or(Parity::None, |even| if even { Parity::Even } else { Parity::Odd }),
+            );
+            settings.set_stop_bits(if mode.two_stop_bits { StopBits::Two } else { StopBits::One });
+            Ok(settings)
+        })?;
+        port.discard_buffers()?;
+        Ok(Box::new(port))
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {

@@ -45,6 +45,15 @@ pub trait Neighbours: Debug + Send + 'static {
     async fn next(&mut self) -> Option<Vec<SocketAddr>>;
 }
 
+/// How a serial port sends its characters of 8 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SerialMode {
+    pub baud: u32,
+    /// `None` without a parity bit.
+    pub even_parity: Option<bool>,
+    pub two_stop_bits: bool,
+}
+
 #[async_trait]
 pub trait Net: Debug + Send + Sync + 'static {
     /// Port 0 selects a free port, which [`Listener::local_addr`] returns.
@@ -63,6 +72,11 @@ pub trait Net: Debug + Send + Sync + 'static {
     /// for all addresses of this machine), and finds other nodes, until the result is dropped. The default
     /// implementation is not supported and returns an error.
     async fn neighbours(&self, _name: &str, _at: SocketAddr) -> io::Result<Box<dyn Neighbours>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Opens a serial port. The default implementation has none.
+    fn serial(&self, _path: &str, _mode: SerialMode) -> io::Result<Box<dyn Stream>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -12,6 +12,7 @@
 
 mod counts;
 mod delivery;
+mod inbox;
 mod queue;
 mod restore;
 mod retained;
@@ -50,6 +51,7 @@ use sessions::Sessions;
 use store::{Part, Storage, Subscription, delete, put};
 use tree::{Level, Subscriber};
 
+pub use inbox::Inbox;
 pub use queue::StoredMax;
 pub use session::{Outgoing, Sending, Session, SessionKey, Signal};
 pub use sessions::SessionState;

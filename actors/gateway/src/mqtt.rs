@@ -53,7 +53,7 @@ use crate::{
 pub use metrics::MqttMetrics;
 use server::Server;
 pub use settings::MqttSettings;
-pub use topics::{TopicSettings, entry_for};
+pub use topics::{TopicSettings, Topics, entry_for};
 
 /// Serves connections until `stop` is cancelled and all connections have ended. They finish pending publishes, for at
 /// most ten seconds, and send DISCONNECT.

@@ -150,19 +150,35 @@ pub async fn post_trusting(
 /// # Errors
 /// When there was no successful response within `timeout`, or its body is longer than 1 MiB.
 pub async fn get(env: &Env, url: &str, timeout: Span) -> Result<Bytes, WebhookError> {
-    let target = Target::parse(url)?;
-    let mut request = request(&target, &[], Bytes::new())?;
-    *request.method_mut() = hyper::Method::GET;
+    let call = Call { method: "GET", url: url.to_owned(), headers: Vec::new(), body: Bytes::new() };
+    match fetch(env, None, &call, timeout, DOCUMENT_BYTES_MAX).await? {
+        (200..300, document) => Ok(document),
+        (status, _) => Err(WebhookError::Status(status)),
+    }
+}
+
+/// Like [`send`], but returns the status and the whole body.
+///
+/// # Errors
+/// When there was no response within `timeout`, or its body is longer than `bytes_max`.
+pub async fn fetch(
+    env: &Env,
+    trust: Option<&Trust>,
+    call: &Call,
+    timeout: Span,
+    bytes_max: usize,
+) -> Result<(u16, Bytes), WebhookError> {
+    let target = Target::parse(&call.url)?;
+    let mut request = request(&target, &call.headers, call.body.clone())?;
+    *request.method_mut() = call.method.parse().unwrap_or(hyper::Method::POST);
     let document = async {
-        let stream = target.connect(env, None).await?;
+        let stream = target.connect(env, trust).await?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         let document = pin!(async {
             let response = sender.send_request(request).await?;
-            if !response.status().is_success() {
-                return Err(WebhookError::Status(response.status().as_u16()));
-            }
-            let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX).collect().await;
-            body.map(|body| body.to_bytes()).map_err(|_| WebhookError::BadBody)
+            let status = response.status().as_u16();
+            let body = Limited::new(response.into_body(), bytes_max).collect().await;
+            body.map(|body| (status, body.to_bytes())).map_err(|_| WebhookError::BadBody)
         });
         match select(document, pin!(connection)).await {
             Either::Left((document, _)) => document,

@@ -83,11 +83,12 @@ pub fn write(
     for (_, reader, known) in &mut drafts {
         target.catch_up(reader, known)?;
     }
+    // Before the journals, so that no cursor of a sink is ahead of them.
+    let files = target.files(source)?;
     let mut journals = Vec::new();
     for (path, reader, known) in drafts {
         journals.push(target.finish(path, reader, known)?);
     }
-    let files = target.files(source)?;
     let at = before.map_or(i64::MIN, |before| before.at + 1000).max(now.as_millis() / 1000 * 1000);
     let (node, version) = (source.node.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
     let manifest = Manifest { format: FORMAT, at, node, version, journals, files };

@@ -13,11 +13,11 @@ use millpond_gateway::webhook::{
 
 use super::{
     facts::Facts,
-    files,
     outcome::{Failure, Outcome, Sent},
     settings::MailSettings,
     trial,
 };
+use crate::configured_files;
 
 /// Longer subjects are cut off.
 const SUBJECT_CHARS_MAX: usize = 150;
@@ -56,10 +56,10 @@ pub async fn deliver(
 /// Reads the files that the settings name, which may change at any time.
 async fn secrets(env: &Env, settings: &MailSettings) -> Result<(String, Trust), String> {
     let password = match &settings.password_file {
-        Some(path) => files::secret(env, path).await?,
+        Some(path) => configured_files::secret(env, path).await?,
         None => settings.password.clone().unwrap_or_default(),
     };
-    let trust = match files::trust(env, settings.ca.as_deref()).await? {
+    let trust = match configured_files::trust(env, settings.ca.as_deref()).await? {
         Some(trust) => trust,
         None => Trust::new(env, None).map_err(|error| error.to_string())?,
     };

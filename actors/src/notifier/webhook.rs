@@ -16,12 +16,12 @@ use serde_json::Value;
 
 use super::{
     facts::{About, Facts},
-    files,
     formats::{self, Account, Formatted},
     outcome::{Failure, Outcome, Sent},
     settings::WebhookSettings,
     template::{self, Encoding},
 };
+use crate::configured_files;
 
 const JSON: &str = "application/json";
 
@@ -167,8 +167,8 @@ fn hint_about(error: &WebhookError) -> Option<&'static str> {
 /// Reads the files that the settings name, which may change at any time.
 async fn secrets(env: &Env, settings: &WebhookSettings) -> Result<(String, Option<Trust>), String> {
     let token = match &settings.token_file {
-        Some(path) => files::secret(env, path).await?,
+        Some(path) => configured_files::secret(env, path).await?,
         None => settings.token.clone().unwrap_or_default(),
     };
-    Ok((token, files::trust(env, settings.ca.as_deref()).await?))
+    Ok((token, configured_files::trust(env, settings.ca.as_deref()).await?))
 }

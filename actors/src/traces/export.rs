@@ -7,7 +7,7 @@ use millpond_core::time::Span;
 use millpond_gateway::webhook::{self, Call};
 
 use super::{Tracer, otlp};
-use crate::notifier::files;
+use crate::configured_files;
 
 const EVERY: Span = Span::from_secs(1);
 const RETRY_MAX: Span = Span::from_secs(30);
@@ -84,7 +84,7 @@ impl Tracer {
 
     async fn post(&self, batch: &Batch, timeout: Span) -> Result<(), Failure> {
         let unavailable = |why| Failure::Unavailable(why, None);
-        let trust = files::trust(&self.env, self.settings.ca.as_deref()).await.map_err(unavailable)?;
+        let trust = configured_files::trust(&self.env, self.settings.ca.as_deref()).await.map_err(unavailable)?;
         let mut headers: Vec<(String, String)> = self.settings.headers.clone().into_iter().collect();
         headers.push(("content-type".into(), "application/x-protobuf".into()));
         let call = Call { method: "POST", url: self.endpoint.clone(), headers, body: batch.body.clone() };

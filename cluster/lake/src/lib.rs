@@ -4,6 +4,7 @@
 //! events/tenant=T/day=2026-11-20/SHAPE-NUMBER-ID.parquet    one row per event, a column per metric (shape.rs)
 //! cold/tenant=T/day=…/…                                     the same, older and compressed more; can be another store
 //! events/_manifests/00000000000000000042.json.zst           all files, and the records that they contain (manifest.rs)
+//! iceberg/T/metadata/v42.metadata.json                      the same files as a table for other programs (iceberg.rs)
 //! ```
 //!
 //! [`Lake::append`] adds records of sites. [`Lake::points`] and [`Lake::aggregate`] query them. [`Lake::compact`]
@@ -31,19 +32,23 @@
 //! The time is passed as an argument. Nothing here waits for timers, spawns tasks or uses random numbers. Encoding and
 //! decoding happen where the future is polled, so a caller with other work on that thread should poll it elsewhere.
 //!
-//! # Other programs DuckDB, pyarrow and Spark can read `events/**/*.parquet` directly, with columns by name and Hive
+//! # Other programs
+//! DuckDB, pyarrow and Spark can read `events/**/*.parquet` directly, with columns by name and Hive
 //! partitioning. A test checks this with those that are installed. For them, times are in microseconds, and no column
 //! has an encoding that one of them does not support (`shape.rs`). Between a merge and the next sweep, both the old and
-//! the new files exist. Only the list of files in the newest manifest is exact.
+//! the new files exist. Only the list of files in the newest manifest, or in the Iceberg table, is exact.
 
 mod aggregate;
 mod append;
+pub mod avro;
 mod column;
 mod cursor;
 mod error;
+pub mod export;
 mod folder;
 mod footer;
 mod hours;
+pub mod iceberg;
 mod lake;
 mod manifest;
 mod merge;

@@ -42,7 +42,7 @@ pub fn column_of(metric: &str) -> String {
 }
 
 /// Escapes a value in a folder name as Hive does. Query engines turn `%41` back into `A`.
-fn folder_value(value: &str) -> String {
+pub fn folder_value(value: &str) -> String {
     if value.is_empty() {
         return "__HIVE_DEFAULT_PARTITION__".to_owned();
     }

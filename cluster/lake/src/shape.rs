@@ -31,7 +31,7 @@ use parquet::{
     schema::types::{ColumnPath, Type, TypePtr},
 };
 
-use crate::{manifest::MetricOf, names};
+use crate::{iceberg, manifest::MetricOf, names};
 
 pub const DEVICE: usize = 0;
 pub const TIME: usize = 1;
@@ -91,7 +91,9 @@ impl Columns {
     /// `finer` says whether the file has a column for remaining nanoseconds.
     pub fn schema(&self, finer: bool) -> Result<TypePtr, parquet::errors::ParquetError> {
         let column = |name: &str, physical, repetition, logical: Option<LogicalType>| {
+            let metric = self.names.iter().position(|known| known == name).map(|at| &self.metrics[at]);
             Type::primitive_type_builder(name, physical)
+                .with_id(metric.map(iceberg::metric_id).or_else(|| iceberg::fixed_id(name)))
                 .with_repetition(repetition)
                 .with_logical_type(logical)
                 .build()

@@ -149,7 +149,7 @@ impl Lake {
     }
 
     /// Returns `false` for a draft if an upload has started since it was listed.
-    async fn remove(&self, store: &Arc<dyn ObjectStore>, path: &str) -> Result<bool> {
+    pub(crate) async fn remove(&self, store: &Arc<dyn ObjectStore>, path: &str) -> Result<bool> {
         match store.delete(&parse(path)?).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(true),
             Err(object_store::Error::Precondition { .. }) => Ok(false),

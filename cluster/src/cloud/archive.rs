@@ -5,7 +5,6 @@
 //! waited for. If it excludes events later, they are removed from the lake.
 //!
 //! Only the manifest of the lake determines which records are archived. Therefore a query finds each record exactly
-//! Only the manifest of the lake determines which records are archived. Therefore a query finds each record exactly
 //! once: in the lake if the manifest lists it, otherwise in the replicas.
 
 use std::{

@@ -10,6 +10,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use millpond_actors::feed::Ready;
 use millpond_core::{
     ids::{Origin, Seq},
     planted::{self, Bug},
@@ -29,7 +30,7 @@ use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, Retention, Ta
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
-use super::{Inner, JournalLine, archive::Archivable, causal_order, sinks::Ready};
+use super::{Inner, JournalLine, archive::Archivable, causal_order};
 use crate::mesh::replicas;
 
 /// The row of the account in the replica's [`Table::Meta`].
@@ -480,11 +481,10 @@ impl State {
     }
 
     fn ready(&self) -> Vec<Ready> {
-        let ready = |(journal_id, entry): (&JournalId, &Entry)| {
-            let (_, reader) = entry.open.as_ref()?;
-            let raw = entry.covered[Track::Raw as usize].prefix_end().min(entry.account.settled.0);
-            let (journal_id, results, raw) = (*journal_id, entry.account.applied, Seq(raw));
-            Some(Ready { journal_id, reader: reader.clone(), results, raw })
+        let ready = |(&JournalId { origin, incarnation }, entry): (&JournalId, &Entry)| {
+            let (site, reader) = (self.site.to_string(), entry.open.as_ref()?.1.clone());
+            let raw = Seq(entry.covered[Track::Raw as usize].prefix_end().min(entry.account.settled.0));
+            Some(Ready { site, origin, incarnation, reader, results: entry.account.applied, raw })
         };
         self.journals.iter().filter_map(ready).collect()
     }

@@ -6,12 +6,15 @@ const MASK: &str = "(masked)";
 /// Shorter values are words that stand everywhere.
 const CHARS_MIN: usize = 6;
 /// Sections with logins and receivers, and their keys that are no secrets. All others are masked, also future ones.
-const SECTIONS: [(&[&str], &[&str]); 4] = [
+const SECTIONS: [(&[&str], &[&str]); 5] = [
     (&["auth", "users"], &["name", "certificate", "role", "tenant", "publish", "subscribe"]),
     (&["webhooks"], RECEIVER),
     (&["mails"], RECEIVER),
-    (&["cloud", "sinks"], &["name", "kind", "target", "classes", "sites"]),
+    (&["cloud", "sinks"], SINK),
+    (&["sinks"], SINK),
 ];
+const SINK: &[&str] =
+    &["name", "kind", "target", "classes", "sites", "format", "topic", "table", "batch_bytes", "batch_wait"];
 const RECEIVER: &[&str] = &[
     "name",
     "url",

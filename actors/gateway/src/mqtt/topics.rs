@@ -42,7 +42,7 @@ pub struct TopicSettings {
 
 impl TopicSettings {
     /// The problems of the entry at `place`.
-    pub(super) fn problems(&self, place: &str) -> Vec<SpecProblem> {
+    pub fn problems(&self, place: &str) -> Vec<SpecProblem> {
         let at = |key: &str| format!("{place}.{key}");
         let mut problems = Vec::new();
         match (&self.pattern, self.preset) {
@@ -128,6 +128,11 @@ impl Topics {
             }));
         }
         Topics(entries)
+    }
+
+    /// The MQTT filters of the entries.
+    pub fn filters(&self) -> Vec<String> {
+        self.0.iter().map(|entry| entry.pattern.filter()).collect()
     }
 
     /// Maps `topic` by the first entry that matches it.

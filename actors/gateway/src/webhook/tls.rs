@@ -12,7 +12,7 @@ use tokio_rustls::{
             danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         },
         crypto::ring,
-        pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+        pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     },
 };
 
@@ -30,6 +30,14 @@ impl Trust {
     /// # Errors
     /// When `pem` contains no certificate, or an invalid one.
     pub fn new(env: &Env, pem: Option<&[u8]>) -> Result<Trust, WebhookError> {
+        Trust::with_identity(env, pem, None)
+    }
+
+    /// The same for a client that logs in with a certificate. `identity` has its chain and its key, in PEM.
+    ///
+    /// # Errors
+    /// When a certificate or the key is missing or invalid.
+    pub fn with_identity(env: &Env, pem: Option<&[u8]>, identity: Option<&[u8]>) -> Result<Trust, WebhookError> {
         let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
         let mut known = Vec::new();
         if let Some(pem) = pem {
@@ -51,12 +59,19 @@ impl Trust {
             .with_safe_default_protocol_versions()
             .map_err(|error| bad(&error))?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_no_client_auth();
-        Ok(Trust(Arc::new(config)))
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let Some(identity) = identity else { return Ok(Trust(Arc::new(config.with_no_client_auth()))) };
+        let chain: Result<_, _> = CertificateDer::pem_slice_iter(identity).collect();
+        let key = PrivateKeyDer::from_pem_slice(identity).map_err(|error| bad(&format!("the private key: {error}")))?;
+        let config = config.with_client_auth_cert(chain.map_err(|error| bad(&error))?, key);
+        Ok(Trust(Arc::new(config.map_err(|error| bad(&error))?)))
     }
 
-    pub(crate) async fn connect(&self, host: &str, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
+    /// Starts TLS on a stream.
+    ///
+    /// # Errors
+    /// When the handshake fails.
+    pub async fn connect(&self, host: &str, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let secured = TlsConnector::from(self.0.clone()).connect(name, stream).await?;

@@ -46,13 +46,17 @@ impl Pattern {
                 _ => Level::Literal(level.into()),
             });
         }
-        let filter: Vec<&str> = levels.iter().map(Level::as_filter).collect();
-        if !topic::is_filter(&filter.join("/")) {
+        let pattern = Pattern(levels);
+        if !topic::is_filter(&pattern.filter()) {
             return Err(format!(
                 "`{text}` is not an MQTT filter: `+` and `#` must be whole levels, and `#` the last one"
             ));
         }
-        Ok(Pattern(levels))
+        Ok(pattern)
+    }
+
+    pub fn filter(&self) -> String {
+        self.0.iter().map(Level::as_filter).collect::<Vec<_>>().join("/")
     }
 
     /// Names of the levels that [`matches`](Pattern::matches) returns, in order.

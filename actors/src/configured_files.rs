@@ -1,4 +1,4 @@
-//! Files that the settings of a receiver name. The node reads them for each notification, because they may change.
+//! Files that the configuration names. The node reads them for each notification or connection, because they may change.
 
 use millpond_env::Env;
 use millpond_gateway::webhook::Trust;
@@ -15,7 +15,7 @@ pub async fn trust(env: &Env, path: Option<&str>) -> Result<Option<Trust>, Strin
     trust.map(Some).map_err(|error| format!("{path}: {error}"))
 }
 
-async fn file(env: &Env, path: &str) -> Result<Vec<u8>, String> {
+pub async fn file(env: &Env, path: &str) -> Result<Vec<u8>, String> {
     let (disk, name) = (env.disk.clone(), path.to_owned());
     let read = env.unblock(move || disk.read_configured(&name)).await;
     match read {

@@ -1,0 +1,107 @@
+//! Connects a node to other systems. Sources get values from equipment and store them like those of any device. Sinks
+//! forward what the journal has.
+//!
+//! ```text
+//! sources/modbus, opcua, … ─ intake ─ journal ─ sinks/reader ─ selection ─ format ─ load ─ sinks/kafka, nats, …
+//! ```
+//!
+//! Each connector is a task that [`supervisor`] restarts. All I/O goes through `Env`, except that of the OPC UA library.
+// What connectors share is unused when some of them are not built.
+#![cfg_attr(
+    not(all(
+        feature = "coap",
+        feature = "http-sources",
+        feature = "iceberg",
+        feature = "kafka",
+        feature = "modbus",
+        feature = "nats",
+        feature = "postgres",
+        feature = "s3-sink",
+        feature = "sparkplug",
+        feature = "time-series"
+    )),
+    allow(dead_code, unused_imports, unused_variables)
+)]
+
+mod address;
+mod check;
+#[cfg(feature = "iceberg")]
+mod iceberg;
+mod login;
+mod metrics;
+#[cfg(feature = "mqtt")]
+mod mqtt;
+mod sinks;
+pub mod sources;
+#[cfg(feature = "sparkplug")]
+mod sparkplug;
+mod supervisor;
+
+use std::sync::Arc;
+
+use anyhow::{Result, anyhow};
+pub use check::problems;
+pub use metrics::Metrics;
+use millpond_actors::{config::Config, edge::Edge, feed::Feed, settings::Current};
+use millpond_core::time::Span;
+use millpond_env::Env;
+use millpond_gateway::{auth::Auth, backend::Backend, broker::Broker};
+use millpond_lake::Lake;
+pub use supervisor::Connectors;
+
+/// What connectors use of their node.
+struct Node {
+    env: Env,
+    config: Config,
+    backend: Arc<dyn Backend>,
+    broker: Arc<Broker>,
+    auth: Arc<Auth>,
+    definitions: Current,
+    metrics: Metrics,
+}
+
+/// What a cloud node has in addition.
+pub struct Cloud {
+    pub sites: Arc<dyn Feed>,
+    pub lake: Lake,
+    /// The absolute address of the lake.
+    pub location: String,
+}
+
+/// Starts the connectors of a configuration without [`problems`]. It does not wait for other systems.
+///
+/// # Errors
+/// When the file of a sink cannot be opened.
+pub fn start(env: &Env, config: &Config, edge: &Edge, site: &str, cloud: Option<Cloud>) -> Result<Connectors> {
+    let running = &edge.running;
+    let mut connectors = Connectors::new(Arc::new(Node {
+        env: env.clone(),
+        config: config.clone(),
+        backend: running.node.clone(),
+        broker: running.broker.clone(),
+        auth: edge.auth.clone(),
+        definitions: running.settings.clone(),
+        metrics: Metrics::new(&running.registry)?,
+    }));
+    for settings in &config.sinks {
+        sinks::start(&mut connectors, settings, running.feed(site), sinks::Scope::Own)?;
+    }
+    if let Some(cloud) = cloud {
+        for settings in &config.cloud.sinks {
+            sinks::start(&mut connectors, settings, cloud.sites.clone(), sinks::Scope::Sites)?;
+        }
+        #[cfg(feature = "iceberg")]
+        iceberg::start(&mut connectors, cloud);
+    }
+    sources::start(&mut connectors, &config.sources);
+    connectors.end_alerts_of_removed();
+    Ok(connectors)
+}
+
+async fn within<T>(env: &Env, limit: Span, work: impl Future<Output = Result<T>>) -> Result<T> {
+    env.timeout(limit, work).await.map_err(|_| anyhow!("no response within {limit}"))?
+}
+
+async fn unblock<T: Send + 'static>(env: &Env, job: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    env.unblock(job).await.ok_or_else(|| anyhow!("a background job was aborted"))?
+}

@@ -1,0 +1,68 @@
+//! The metrics of sources and sinks.
+
+use millpond_gateway::catalog::Register;
+use prometheus::{IntCounterVec, IntGaugeVec, Opts};
+
+pub struct Metrics {
+    pub(crate) source_up: IntGaugeVec,
+    pub(crate) source_failures: IntCounterVec,
+    pub(crate) source_events: IntCounterVec,
+    pub(crate) sink_up: IntGaugeVec,
+    pub(crate) sink_failures: IntCounterVec,
+    pub(crate) sink_records: IntCounterVec,
+    pub(crate) sink_items: IntCounterVec,
+    pub(crate) sink_rejected: IntCounterVec,
+    pub(crate) sink_lost: IntCounterVec,
+    pub(crate) sink_waiting: IntGaugeVec,
+}
+
+impl Metrics {
+    /// # Errors
+    /// When a name is already registered.
+    pub fn new(registry: &dyn Register) -> prometheus::Result<Metrics> {
+        let counter = |label: &str, name: &str, help: &str| {
+            let counter = IntCounterVec::new(Opts::new(name, help), &[label])?;
+            registry.register(Box::new(counter.clone())).map(|()| counter)
+        };
+        let gauge = |label: &str, name: &str, help: &str| {
+            let gauge = IntGaugeVec::new(Opts::new(name, help), &[label])?;
+            registry.register(Box::new(gauge.clone())).map(|()| gauge)
+        };
+        Ok(Metrics {
+            source_up: gauge("source", "millpond_source_up", "1 while a source works")?,
+            source_failures: counter(
+                "source",
+                "millpond_source_failures_total",
+                "Failures of a source, which is restarted",
+            )?,
+            source_events: counter("source", "millpond_source_events_total", "Events stored from a source")?,
+            sink_up: gauge("sink", "millpond_sink_up", "0 while deliveries to a sink fail")?,
+            sink_failures: counter(
+                "sink",
+                "millpond_sink_failures_total",
+                "Failed deliveries to a sink, which are retried",
+            )?,
+            sink_records: counter("sink", "millpond_sink_records_total", "Records delivered to a sink")?,
+            sink_items: counter(
+                "sink",
+                "millpond_sink_items_total",
+                "Events, panes and alerts that a sink has accepted",
+            )?,
+            sink_rejected: counter(
+                "sink",
+                "millpond_sink_rejected_items_total",
+                "Items that a sink rejected as invalid or too large",
+            )?,
+            sink_lost: counter(
+                "sink",
+                "millpond_sink_lost_records_total",
+                "Records that were unreadable, or deleted from the node's own journal, before a sink got them",
+            )?,
+            sink_waiting: gauge(
+                "sink",
+                "millpond_sink_waiting_records",
+                "Sequence numbers not yet processed for a sink",
+            )?,
+        })
+    }
+}

@@ -1,0 +1,31 @@
+//! One event, pane or alert, as a sink gets it.
+
+use millpond_core::{
+    batch::Metric,
+    record::Class,
+    time::Timestamp,
+    value::{Quality, Value},
+};
+use millpond_gateway::backend::Json;
+
+pub struct Item<'a> {
+    pub key: &'a str,
+    pub site: &'a str,
+    pub class: Class,
+    /// The device, or the key of the pane or alert.
+    pub device: &'a str,
+    /// The time of the event, the start of the pane, or the change of the alert.
+    pub time: Timestamp,
+    pub seq: Option<u64>,
+    pub quality: Quality,
+    /// The values of an event, by name.
+    pub cells: &'a [(&'a Metric, Value<'a>)],
+    /// A pane or an alert, as in the HTTP API.
+    pub document: Option<&'a Json>,
+}
+
+impl Item<'_> {
+    pub fn quality_name(&self) -> &'static str {
+        ["good", "uncertain", "bad"][self.quality as usize]
+    }
+}

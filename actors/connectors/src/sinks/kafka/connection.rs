@@ -1,0 +1,93 @@
+//! A connection to one broker, with its login.
+
+use anyhow::{Context, Result, anyhow, ensure};
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::{
+    ResponseError,
+    messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
+    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
+};
+use millpond_actors::config::sinks::Sasl;
+use millpond_env::Stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::scram::Scram;
+use crate::{
+    address::{Address, CONNECT_TIMEOUT},
+    login,
+    sinks::Setup,
+    within,
+};
+
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+
+pub struct Connection {
+    stream: Box<dyn Stream>,
+    client_id: StrBytes,
+    /// The number of the last request.
+    sent: i32,
+}
+
+pub fn checked(code: i16) -> Result<()> {
+    ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(anyhow!("the broker responded with {error}")))
+}
+
+impl Connection {
+    pub async fn open(setup: &Setup, address: &Address) -> Result<Connection> {
+        let stream = address.connect(&setup.node.env, &setup.settings.login).await?;
+        let mut connection = Connection { stream, client_id: setup.client_id().into(), sent: 0 };
+        within(&setup.node.env, CONNECT_TIMEOUT, connection.log_in(setup)).await.context("the login failed")?;
+        Ok(connection)
+    }
+
+    async fn log_in(&mut self, Setup { node, settings }: &Setup) -> Result<()> {
+        let Some(user) = &settings.login.user else { return Ok(()) };
+        let password = login::password(&node.env, &settings.login).await?.unwrap_or_default();
+        let mechanism = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"][settings.sasl as usize];
+        let response = self.request(&SaslHandshakeRequest::default().with_mechanism(mechanism.into()), 1).await?;
+        checked(response.error_code).with_context(|| format!("the broker offers {:?}", response.mechanisms))?;
+        if settings.sasl == Sasl::Plain {
+            return self.authenticate(format!("\0{user}\0{password}")).await.map(drop);
+        }
+        let nonce = blake3::hash(&node.env.entropy.seed("scram")).to_hex();
+        let scram = Scram { sasl: settings.sasl, user, password: &password, nonce: &nonce };
+        let (proof, expected) = scram.respond(&self.authenticate(scram.first()).await?)?;
+        ensure!(self.authenticate(proof).await? == expected, "the broker does not know the password");
+        Ok(())
+    }
+
+    async fn authenticate(&mut self, message: String) -> Result<String> {
+        let response = self.request(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()), 0).await?;
+        checked(response.error_code)?;
+        Ok(String::from_utf8_lossy(&response.auth_bytes).into_owned())
+    }
+
+    pub async fn request<R: Request + Sync>(&mut self, request: &R, version: i16) -> Result<R::Response> {
+        self.send(request, version).await?;
+        self.receive::<R>(version).await
+    }
+
+    pub async fn send<R: Request + Sync>(&mut self, request: &R, version: i16) -> Result<()> {
+        self.sent = self.sent.wrapping_add(1);
+        let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
+        let header = header.with_correlation_id(self.sent).with_client_id(Some(self.client_id.clone()));
+        let mut out = BytesMut::zeroed(4);
+        header.encode(&mut out, R::header_version(version))?;
+        request.encode(&mut out, version)?;
+        let length = out.len() as u32 - 4;
+        out[..4].copy_from_slice(&length.to_be_bytes());
+        self.stream.write_all(&out).await?;
+        Ok(self.stream.flush().await?)
+    }
+
+    pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
+        let length = self.stream.read_u32().await.context("the broker closed the connection")? as usize;
+        ensure!(length <= RESPONSE_BYTES_MAX, "the server is not Kafka, or it requires kafka+tls://");
+        let mut bytes = vec![0; length];
+        self.stream.read_exact(&mut bytes).await?;
+        let mut bytes = Bytes::from(bytes);
+        let header = ResponseHeader::decode(&mut bytes, R::Response::header_version(version))?;
+        ensure!(header.correlation_id == self.sent, "the broker responded to another request");
+        R::Response::decode(&mut bytes, version)
+    }
+}

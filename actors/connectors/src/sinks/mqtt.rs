@@ -1,0 +1,92 @@
+//! Publishes to another broker with QoS 1.
+
+use std::collections::VecDeque;
+
+use anyhow::Result;
+use async_trait::async_trait;
+use millpond_actors::config::sinks::{Format, MqttService};
+use millpond_gateway::{client::http::escape, mqtt::codec::Packet};
+
+use super::{Load, Rejected, Setup, Sink, load::Message};
+use crate::{
+    address::{Address, MQTT},
+    mqtt::{Client, Session},
+    within,
+};
+
+pub struct Mqtt(pub Setup, pub Option<Client>);
+
+#[async_trait]
+impl Sink for Mqtt {
+    async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
+        let mut client = match self.1.take() {
+            Some(client) => client,
+            None => connect(&self.0).await?,
+        };
+        // Services close the connection of a client that exceeds their limits.
+        let (in_flight_max, bytes_max) = match self.0.settings.preset {
+            Some(MqttService::AwsIotCore) => (100, 128_000),
+            Some(MqttService::AzureIotHub) => (16, 255_000),
+            None => (2048, usize::MAX),
+        };
+        let (mut next, mut in_flight, mut rejected) = (0, VecDeque::new(), Rejected::default());
+        let setup = &self.0;
+        let publish = async {
+            while next < load.len() || !in_flight.is_empty() {
+                if next < load.len() && in_flight.len() < in_flight_max {
+                    let (message, id) = (load.message(next), (next % 60_000 + 1) as u16);
+                    next += 1;
+                    if message.body.len() > bytes_max {
+                        rejected.add(message.key, format!("it has more than {bytes_max} bytes"));
+                        continue;
+                    }
+                    client.publish(&topic(setup, &message), message.body, Some(id), false);
+                    in_flight.push_back(id);
+                } else if let Packet::PubAck(ack) = client.next().await?
+                    && let Some(at) = in_flight.iter().position(|id| *id == ack.id)
+                {
+                    in_flight.remove(at);
+                }
+            }
+            Ok(())
+        };
+        within(&setup.node.env, load.timeout(), publish).await?;
+        self.1 = Some(client);
+        Ok(rejected)
+    }
+
+    async fn idle(&mut self) {
+        while let Some(client) = &mut self.1 {
+            if client.next().await.is_err() {
+                self.1 = None;
+            }
+        }
+    }
+}
+
+async fn connect(setup: &Setup) -> Result<Client> {
+    let (settings, client_id) = (&setup.settings, setup.client_id());
+    let mut login = settings.login.clone();
+    if settings.preset == Some(MqttService::AzureIotHub) {
+        let hub = &Address::parse(&settings.target, MQTT)?.servers[0].0;
+        login.user.get_or_insert_with(|| format!("{hub}/{client_id}/?api-version=2021-04-12"));
+    }
+    Client::open(&setup.node.env, &settings.target, &login, Session { client_id, is_persistent: false, will: None })
+        .await
+}
+
+fn topic(setup: &Setup, message: &Message<'_>) -> String {
+    let settings = &setup.settings;
+    if settings.preset == Some(MqttService::AzureIotHub) {
+        // A device has one topic, which ends with the properties of the message.
+        let content = if settings.format == Format::Json { "&$.ct=application%2Fjson&$.ce=utf-8" } else { "" };
+        let (id, class) = (escape(message.key), message.class.name());
+        return format!("devices/{}/messages/events/$.mid={id}&class={class}{content}", setup.client_id());
+    }
+    message.topic(settings.topic.as_deref().unwrap_or("millpond/{site}/{class}/{device}"), is_in_level)
+}
+
+/// Brokers close the connection for noncharacters, too.
+pub fn is_in_level(c: char) -> bool {
+    !matches!(c, '/' | '+' | '#' | '\u{fdd0}'..='\u{fdef}') && u32::from(c) & 0xfffe != 0xfffe && !c.is_control()
+}

@@ -1,0 +1,154 @@
+//! Publishes to NATS JetStream. The key of an item is its message identifier, by which a stream drops duplicates.
+
+use std::io::Write;
+
+use anyhow::{Context, Result, bail, ensure};
+use async_trait::async_trait;
+use millpond_core::time::Span;
+use millpond_env::{Mono, Stream};
+use millpond_gateway::backend::Json;
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+
+use super::{Load, Rejected, Setup, Sink};
+use crate::{
+    address::{Address, CONNECT_TIMEOUT, NATS},
+    login, within,
+};
+
+/// Messages are written in groups of this size, and two groups can be unconfirmed.
+const GROUP: usize = 1024;
+/// Maximum size of a line or a message from the server.
+const BYTES_MAX: usize = 64 << 10;
+/// Pings are not answered between deliveries, so a connection is not used after a longer pause.
+const PAUSE_MAX: Span = Span::from_secs(60);
+/// JetStream's code for a message that exceeds the stream's limit.
+const TOO_LARGE: u64 = 10054;
+
+pub struct Nats(pub Setup, pub Option<(Connection, Mono)>);
+
+pub struct Connection {
+    stream: BufReader<Box<dyn Stream>>,
+    inbox: String,
+    payload_max: usize,
+}
+
+#[async_trait]
+impl Sink for Nats {
+    async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
+        let env = &self.0.node.env;
+        let mut connection = match self.1.take() {
+            Some((connection, used)) if env.now().since(used) < PAUSE_MAX => connection,
+            _ => Connection::open(&self.0).await?,
+        };
+        let rejected = within(env, load.timeout(), connection.publish(&self.0, load)).await?;
+        self.1 = Some((connection, env.now()));
+        Ok(rejected)
+    }
+}
+
+impl Connection {
+    async fn open(setup: &Setup) -> Result<Connection> {
+        let (env, login) = (&setup.node.env, &setup.settings.login);
+        let address = Address::parse(&setup.settings.target, NATS)?;
+        let (host, stream) = address.connect_plain(env).await?;
+        let mut stream = BufReader::new(stream);
+        let info = within(env, CONNECT_TIMEOUT, line(&mut stream)).await?;
+        let info: Json =
+            info.strip_prefix("INFO ").and_then(|info| info.parse().ok()).context("the server is not NATS")?;
+        ensure!(address.has_tls || info["tls_required"] != true, "the server requires TLS: use nats+tls://");
+        let mut connection = Connection {
+            stream: BufReader::with_capacity(BYTES_MAX, address.secure(env, login, host, stream.into_inner()).await?),
+            inbox: format!("_INBOX.{}", &blake3::hash(&env.entropy.seed("nats")).to_hex()[..16]),
+            payload_max: info["max_payload"].as_u64().unwrap_or(1 << 20) as usize,
+        };
+        let secret = if login.user.is_some() { "pass" } else { "auth_token" };
+        let options = json!({
+            "name": setup.client_id(), "verbose": false, "headers": true, "no_responders": true,
+            "user": login.user, secret: login::password(env, login).await?,
+        });
+        connection.write(format!("CONNECT {options}\r\nSUB {}.* 1\r\nPING\r\n", connection.inbox).as_bytes()).await?;
+        within(env, CONNECT_TIMEOUT, line(&mut connection.stream)).await?;
+        Ok(connection)
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.stream.write_all(bytes).await?;
+        Ok(self.stream.flush().await?)
+    }
+
+    async fn publish(&mut self, setup: &Setup, load: &Load) -> Result<Rejected> {
+        let template = setup.settings.topic.as_deref().unwrap_or("millpond.{class}.{device}");
+        let more: String = setup.settings.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let headers = format!("NATS/1.0\r\n{more}Nats-Msg-Id: ");
+        let (mut out, mut unconfirmed, mut rejected) = (Vec::new(), 0, Rejected::default());
+        for first in (0..load.len()).step_by(GROUP) {
+            let end = load.len().min(first + GROUP);
+            out.clear();
+            for at in first..end {
+                let message = load.message(at);
+                let head = headers.len() + message.key.len() + 4;
+                let total = head + message.body.len();
+                if total > self.payload_max {
+                    rejected.add(message.key, "it exceeds the server's `max_payload`");
+                    continue;
+                }
+                let subject = message.topic(template, |c| !matches!(c, '.' | '*' | '>') && !c.is_whitespace());
+                write!(
+                    &mut out as &mut dyn Write,
+                    "HPUB {subject} {}.{at} {head} {total}\r\n{headers}{}\r\n\r\n",
+                    self.inbox, message.key
+                )?;
+                out.extend_from_slice(&message.body);
+                out.extend(b"\r\n");
+                unconfirmed += 1;
+            }
+            self.write(&out).await?;
+            while unconfirmed > if end < load.len() { GROUP } else { 0 } {
+                let (at, reply) = self.reply().await?;
+                ensure!(at < load.len(), "the server confirmed an unknown message");
+                ensure!(!reply.starts_with(b"NATS/1.0 503"), "no JetStream stream has the subjects `{template}`");
+                if !reply.starts_with(b"{\"stream\"") {
+                    let reply: Json = serde_json::from_slice(&reply).context("the response is not from JetStream")?;
+                    match &reply["error"] {
+                        Json::Null if reply["seq"].is_u64() => {}
+                        error if error["err_code"] == TOO_LARGE => {
+                            rejected.add(load.message(at).key, &error["description"])
+                        }
+                        _ => bail!("JetStream responded with {reply}"),
+                    }
+                }
+                unconfirmed -= 1;
+            }
+        }
+        Ok(rejected)
+    }
+
+    /// The next response, and the number of its message.
+    async fn reply(&mut self) -> Result<(usize, Vec<u8>)> {
+        loop {
+            let line = line(&mut self.stream).await?;
+            let mut words = line.split_ascii_whitespace();
+            match words.next() {
+                Some("PING") => self.write(b"PONG\r\n").await?,
+                Some("MSG" | "HMSG") => {
+                    let at = words.next().and_then(|subject| subject.rsplit('.').next()?.parse().ok());
+                    let size = words.next_back().and_then(|size| size.parse().ok()).filter(|size| *size <= BYTES_MAX);
+                    let (at, size): (usize, usize) = at.zip(size).context("the server sent a malformed message")?;
+                    let mut reply = vec![0; size + 2];
+                    self.stream.read_exact(&mut reply).await?;
+                    return Ok((at, reply));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+async fn line(stream: &mut BufReader<Box<dyn Stream>>) -> Result<String> {
+    let mut line = String::new();
+    stream.take(BYTES_MAX as u64).read_line(&mut line).await?;
+    ensure!(line.ends_with('\n'), "the server closed the connection");
+    ensure!(!line.starts_with("-ERR"), "the server responded with {}", line.trim());
+    Ok(line)
+}

@@ -1,0 +1,142 @@
+//! Presents the node as a Sparkplug B edge node, with its devices.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use async_trait::async_trait;
+use millpond_core::value::Value;
+use millpond_gateway::payload::Datum;
+use prost::Message;
+
+use super::{Load, Rejected, Setup, Sink, item::Item, mqtt::is_in_level};
+use crate::{
+    mqtt::{Client, Session, will},
+    sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, SESSION},
+};
+
+pub struct EdgeNode {
+    setup: Setup,
+    client: Option<Client>,
+    session: u8,
+    seq: u8,
+    /// The last value of each metric of each device, for births.
+    devices: BTreeMap<String, BTreeMap<String, Metric>>,
+}
+
+/// The payload of an event, without a sequence number.
+pub fn payload(item: &Item<'_>, out: &mut Vec<u8>) {
+    let at = item.time.as_millis().max(0) as u64;
+    let metrics = item.cells.iter().map(|(metric, value)| {
+        let value = match *value {
+            Value::F64(x) => Datum::Float(x),
+            Value::I64(n) => Datum::Signed(n),
+            Value::Bool(b) => Datum::Bool(b),
+            Value::Text(text) => Datum::Text(text.into()),
+            Value::Bytes(bytes) => Datum::Bytes(bytes.into()),
+        };
+        Metric::new(&metric.name, value, at).described(&metric.unit, item.quality)
+    });
+    out.extend(
+        Payload { metrics: metrics.collect(), uuid: Some(item.key.into()), ..Payload::default() }.encode_to_vec(),
+    );
+}
+
+impl EdgeNode {
+    pub fn new(setup: Setup) -> EdgeNode {
+        // The death of the last process should not match the birth of this one.
+        let session = setup.node.env.entropy.seed("sparkplug")[0];
+        EdgeNode { setup, client: None, session, seq: 0, devices: BTreeMap::new() }
+    }
+
+    fn topic(&self, kind: &str) -> String {
+        let named = self.setup.settings.topic.as_deref().and_then(|topic| topic.split_once('/'));
+        let (group, node) = named.unwrap_or(("millpond", &self.setup.node.config.node.name));
+        format!("{NAMESPACE}/{group}/{kind}/{node}")
+    }
+
+    fn now(&self) -> u64 {
+        self.setup.node.env.wall().as_millis().max(0) as u64
+    }
+
+    fn session_metric(&self) -> Metric {
+        Metric::new(SESSION, Datum::Signed(self.session.into()), self.now())
+    }
+
+    async fn connect(&mut self) -> Result<()> {
+        self.session = self.session.wrapping_add(1);
+        let death = Payload { timestamp: Some(self.now()), metrics: vec![self.session_metric()], ..Payload::default() };
+        let will = will(&self.topic("NDEATH"), death.encode_to_vec(), false);
+        let session = Session { client_id: self.setup.client_id(), is_persistent: false, will };
+        let (commands, Setup { node, settings }) = (self.topic("NCMD"), &self.setup);
+        let client = Client::open(&node.env, &settings.target, &settings.login, session).await?;
+        self.client.insert(client).subscribe(&[commands]);
+        self.publish_births();
+        Ok(())
+    }
+
+    fn publish(&mut self, topic: &str, metrics: Vec<Metric>, uuid: Option<String>) {
+        let payload = Payload { timestamp: Some(self.now()), metrics, seq: Some(self.seq.into()), uuid };
+        self.seq = self.seq.wrapping_add(1);
+        if let Some(client) = &mut self.client {
+            client.publish(topic, payload.encode_to_vec().into(), None, false);
+        }
+    }
+
+    fn publish_births(&mut self) {
+        self.seq = 0;
+        let metrics = vec![self.session_metric(), Metric::new(REBIRTH, Datum::Bool(false), self.now())];
+        self.publish(&self.topic("NBIRTH"), metrics, None);
+        for (device, metrics) in self.devices.clone() {
+            self.publish(&format!("{}/{device}", self.topic("DBIRTH")), metrics.into_values().collect(), None);
+        }
+    }
+
+    /// Waits for the broker once, and follows requests for a rebirth.
+    async fn serve(&mut self) -> Result<()> {
+        let Some(client) = &mut self.client else { return Ok(()) };
+        let messages =
+            client.messages().await.inspect(|all| all.iter().for_each(|message| client.acknowledge(message)));
+        let messages = messages.inspect_err(|_| self.client = None)?;
+        let mut metrics = messages
+            .into_iter()
+            .flat_map(|message| Payload::decode(message.payload))
+            .flat_map(|payload| payload.metrics);
+        if metrics.any(|metric| metric.name == REBIRTH && metric.datum(0) == Some(Datum::Bool(true))) {
+            self.publish_births();
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Sink for EdgeNode {
+    /// Sparkplug requires QoS 0. The response to a ping shows that the broker has read the messages before it.
+    async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
+        if self.client.is_none() {
+            self.connect().await?;
+        }
+        for message in load.messages() {
+            let device = message.topic("{device}", is_in_level);
+            let Payload { metrics, uuid, .. } = Payload::decode(message.body)?;
+            let (known, mut is_new) = (self.devices.entry(device.clone()).or_default(), false);
+            for metric in &metrics {
+                is_new |=
+                    known.insert(metric.name.clone(), metric.clone()).is_none_or(|old| old.datatype != metric.datatype);
+            }
+            let (kind, metrics) =
+                if is_new { ("DBIRTH", known.values().cloned().collect()) } else { ("DDATA", metrics) };
+            self.publish(&format!("{}/{device}", self.topic(kind)), metrics, uuid);
+        }
+        self.client.iter_mut().for_each(Client::ping);
+        while self.client.as_ref().is_some_and(|client| !client.is_confirmed()) {
+            self.serve().await?;
+        }
+        Ok(Rejected::default())
+    }
+
+    async fn idle(&mut self) {
+        while self.client.is_some() {
+            let _ = self.serve().await;
+        }
+    }
+}

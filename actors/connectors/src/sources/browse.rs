@@ -1,0 +1,169 @@
+//! Shows what a device or server offers. It only reads.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use anyhow::{Result, bail};
+use millpond_actors::config::sources::{Login, OpcuaSecurity, RegisterTable};
+use millpond_core::time::Span;
+use millpond_env::Env;
+use millpond_gateway::backend::Json;
+use serde_json::{from_value, json};
+
+pub struct Browse {
+    pub url: String,
+    pub login: Login,
+    /// A folder of OPC UA, or a filter of MQTT.
+    pub below: Option<String>,
+    pub security: OpcuaSecurity,
+    /// The data directory, for the certificates of OPC UA.
+    pub data: PathBuf,
+    pub unit_id: u8,
+    pub serial: Option<String>,
+    pub table: RegisterTable,
+    pub addresses: std::ops::RangeInclusive<u16>,
+    /// How long to collect messages of a broker.
+    pub wait: Span,
+}
+
+pub struct Offer {
+    /// The section of the configuration for such a source.
+    pub section: &'static str,
+    pub columns: &'static [&'static str],
+    pub rows: Vec<Vec<Json>>,
+}
+
+impl Browse {
+    /// # Errors
+    /// When the address is invalid, or the device does not respond.
+    pub async fn run(&self, env: &Env) -> Result<Offer> {
+        match self.url.split_once("://").unwrap_or_default().0 {
+            #[cfg(feature = "modbus")]
+            "tcp" | "rtu" | "rtu+tcp" => self.modbus(env).await,
+            #[cfg(feature = "opcua")]
+            "opc.tcp" => self.opcua(env).await,
+            #[cfg(not(feature = "opcua"))]
+            "opc.tcp" => {
+                bail!("this program was built without OPC UA: use a package, or build it with --features opcua")
+            }
+            #[cfg(feature = "http-sources")]
+            "http" | "https" => self.http(env).await,
+            #[cfg(feature = "mqtt")]
+            "mqtt" | "mqtts" | "mqtt+tls" => self.mqtt(env).await,
+            _ => {
+                bail!("the address must start with tcp:// or rtu:// for Modbus, or with opc.tcp://, http:// or mqtt://")
+            }
+        }
+    }
+
+    #[cfg(feature = "modbus")]
+    async fn modbus(&self, env: &Env) -> Result<Offer> {
+        use super::modbus::bus::{Device, Illegal};
+        let settings =
+            json!({ "name": "", "url": self.url, "unit_id": self.unit_id, "serial": self.serial, "registers": [] });
+        let device = Device { env: env.clone(), settings: from_value(settings)?, bus: Default::default() };
+        let mut words = BTreeMap::new();
+        for address in self.addresses.clone() {
+            // Some devices return only both halves of a number.
+            for count in [2, 1] {
+                if !words.contains_key(&address) {
+                    match device.read(self.table, address, count).await {
+                        Err(error) if error.is::<Illegal>() => {}
+                        read => words.extend((address..=u16::MAX).zip(read?)),
+                    }
+                }
+            }
+        }
+        let row = |(address, word): (&u16, &u16)| {
+            let both = address
+                .checked_add(1)
+                .and_then(|next| words.get(&next))
+                .map(|next| u32::from(*word) << 16 | u32::from(*next));
+            // Other numbers are hardly measurements.
+            let float = |bits: u32| {
+                Some(f32::from_bits(bits)).filter(|x| (1e-4..1e9).contains(&x.abs()))?.to_string().parse::<f64>().ok()
+            };
+            let swapped = both.map(|bits| bits.rotate_left(16));
+            vec![
+                json!(address),
+                json!(word),
+                json!(*word as i16),
+                json!(both),
+                json!(both.and_then(float)),
+                json!(swapped.and_then(float)),
+            ]
+        };
+        let rows = words.range(self.addresses.clone()).map(row).collect();
+        Ok(Offer { section: "modbus", columns: &["address", "u16", "i16", "u32", "f32", "f32 cdab"], rows })
+    }
+
+    #[cfg(feature = "opcua")]
+    async fn opcua(&self, env: &Env) -> Result<Offer> {
+        use super::opcua::{nodes, session, values};
+        let settings =
+            from_value(json!({ "name": "", "url": self.url, "security": self.security, "login": self.login }))?;
+        let rows = session::with(env, &settings, &self.data, |session| async move {
+            let mut rows = Vec::new();
+            for found in nodes::below(&session, self.below.as_deref().unwrap_or_default()).await? {
+                let value = if found.is_method {
+                    json!("(method)")
+                } else {
+                    values::json(&nodes::value(&session, found.id.clone()).await?)
+                };
+                rows.push(vec![json!(found.path.join("/")), json!(found.id.to_string()), value, json!(found.unit)]);
+            }
+            Ok(rows)
+        });
+        Ok(Offer { section: "opcua", columns: &["path", "node", "value", "unit"], rows: rows.await? })
+    }
+
+    #[cfg(feature = "http-sources")]
+    async fn http(&self, env: &Env) -> Result<Offer> {
+        use millpond_gateway::payload::{Conventions, Delivery, PayloadDecoder};
+        let settings = from_value(json!({ "name": "", "url": self.url, "login": self.login }))?;
+        let (body, columns) = (super::http::get(env, &settings, "*/*").await?, &["metric", "value"]);
+        let text = String::from_utf8_lossy(&body);
+        let mut rows =
+            Vec::from_iter(super::exposition::samples(&text).flatten().map(|of| vec![json!(of.name), json!(of.value)]));
+        if !rows.is_empty() {
+            return Ok(Offer { section: "prometheus", columns, rows });
+        }
+        let (conventions, mut decoder) = (Conventions::default(), PayloadDecoder::new());
+        let decoded =
+            decoder.decode(&Delivery { device: Some("device"), ..Delivery::new(&conventions, env.wall()) }, &body);
+        if let (0, [first, ..]) = (decoded.rows, &decoded.rejected[..]) {
+            bail!("the response has no values: {}", first.error);
+        }
+        for batch in decoder.finish().into_iter().map(|inbound| inbound.batch).filter(|batch| batch.rows() > 0) {
+            let values = batch.columns.iter().map(|column| json!(column.value(0).map(millpond_actors::query::json_of)));
+            rows.extend(
+                batch.shape.metrics().iter().zip(values).map(|(metric, value)| vec![json!(metric.name), value]),
+            );
+        }
+        Ok(Offer { section: "http", columns, rows })
+    }
+
+    #[cfg(feature = "mqtt")]
+    async fn mqtt(&self, env: &Env) -> Result<Offer> {
+        use crate::mqtt::{Client, Session};
+        let client_id = format!("millpond-{}", &blake3::hash(&env.entropy.seed("browse")).to_hex()[..12]);
+        let mut client =
+            Client::open(env, &self.url, &self.login, Session { client_id, is_persistent: false, will: None }).await?;
+        client.subscribe(&[self.below.clone().unwrap_or_else(|| "#".to_owned())]);
+        let (end, mut topics) = (env.now().after(self.wait), BTreeMap::new());
+        while env.now() < end
+            && let Ok(messages) = env.timeout(end.since(env.now()), client.messages()).await
+        {
+            for message in messages? {
+                client.acknowledge(&message);
+                let text = str::from_utf8(&message.payload).map(|text| text.chars().take(80).collect());
+                topics.insert(
+                    message.topic.to_string(),
+                    text.unwrap_or_else(|_| format!("({} bytes)", message.payload.len())),
+                );
+            }
+        }
+        let section = if topics.keys().any(|topic| topic.starts_with("spBv1.0/")) { "sparkplug" } else { "mqtt" };
+        let rows = topics.into_iter().map(|(topic, payload)| vec![json!(topic), json!(payload)]).collect();
+        Ok(Offer { section, columns: &["topic", "payload"], rows })
+    }
+}

@@ -1,0 +1,144 @@
+//! The resources. Their paths and permissions are those of the MQTT topics.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use coap_lite::{
+    CoapOption, Packet,
+    RequestType::{self, Get, Post, Put},
+    ResponseType::{self, *},
+};
+use millpond_gateway::{auth::Login, backend::AskError};
+use serde_json::json;
+
+use super::{Refusal, Server, blocks, message};
+use crate::sources::intake::Intake;
+
+/// What a device can get and observe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Document {
+    Delta,
+    Commands,
+}
+
+const UNKNOWN: Refusal = (NotFound, "use devices/ID/telemetry");
+
+impl Server {
+    pub async fn respond(
+        self: &Arc<Self>,
+        method: RequestType,
+        request: &Packet,
+        peer: SocketAddr,
+    ) -> Result<Packet, Refusal> {
+        let texts = |option| {
+            Vec::from_iter(
+                request.get_option(option).into_iter().flatten().map(|bytes| str::from_utf8(bytes).unwrap_or_default()),
+            )
+        };
+        let login = match texts(CoapOption::UriQuery).into_iter().find_map(|pair| pair.strip_prefix("token=")) {
+            Some(token) => self.node.auth.token(token).await,
+            None => self.settings.anonymous.then(Login::anonymous),
+        };
+        // The response to a stranger is not longer than the request, whose sender may be forged.
+        let (login, path) = (login.ok_or((Unauthorized, ""))?, texts(CoapOption::UriPath));
+        let (device, rest) = match &path[..] {
+            ["telemetry"] => (None, &path[..]),
+            ["devices", device, rest @ ..]
+                if (1..=128).contains(&device.len()) && !device.contains(['/', '+', '#', '\0']) =>
+            {
+                (Some(*device), rest)
+            }
+            _ => return Err(UNKNOWN),
+        };
+        if !device.map_or_else(|| login.may_publish(&login.name, "telemetry"), |device| login.may_send_for(device)) {
+            return Err((Forbidden, "the token is not for this device"));
+        }
+        let name = device.unwrap_or_default();
+        match (method, rest) {
+            (Get, ["twin", "delta"]) => return self.get(name, Document::Delta, request, peer).await,
+            (Get, ["commands"]) => return self.get(name, Document::Commands, request, peer).await,
+            (Post | Put, _) => {}
+            _ => return Err((MethodNotAllowed, "use POST")),
+        }
+        let payload = self.state().uploads.add((peer, path.join("/")), request, self.node.env.now())?;
+        let code = match payload {
+            Some(payload) => self.post(&login, device, rest, payload).await?,
+            None => Continue,
+        };
+        let mut response = message(code, "");
+        request
+            .get_first_option(CoapOption::Block1)
+            .inspect(|block| response.add_option(CoapOption::Block1, block.to_vec()));
+        Ok(response)
+    }
+
+    async fn post(
+        &self,
+        login: &Login,
+        device: Option<&str>,
+        path: &[&str],
+        payload: Vec<u8>,
+    ) -> Result<ResponseType, Refusal> {
+        let json = || serde_json::from_slice(&payload).map_err(|_| (BadRequest, "the payload is not JSON"));
+        let (site, name) = (self.node.backend.site().map_err(refusal), device.unwrap_or_default());
+        match path {
+            ["telemetry"] => {
+                let mut intake = Intake::new(&self.node, "coap", &self.settings.name);
+                intake.source.login = login.name.clone();
+                intake.payload(&payload.into(), device, None, None);
+                intake.store().await.map_err(|_| (ServiceUnavailable, "not stored; retry later"))?;
+                if intake.rejected > 0 {
+                    return Err((BadRequest, "events were rejected; see the dead letters"));
+                }
+            }
+            ["twin", "reported"] => drop(site?.report_state(name, json()?).await.map_err(refusal)?),
+            ["commands", id, "result"] => drop(site?.answer_command(name, id, json()?).await.map_err(refusal)?),
+            _ => return Err(UNKNOWN),
+        }
+        Ok(Changed)
+    }
+
+    async fn get(
+        self: &Arc<Self>,
+        device: &str,
+        document: Document,
+        request: &Packet,
+        peer: SocketAddr,
+    ) -> Result<Packet, Refusal> {
+        let content = self.content(device, document).await?;
+        let mut response = blocks::part(content.as_bytes(), request)?;
+        if let Some(number) = self.observe(device, document, request, peer, content) {
+            response.set_observe_value(number);
+        }
+        Ok(response)
+    }
+
+    pub async fn content(&self, device: &str, document: Document) -> Result<String, Refusal> {
+        let site = self.node.backend.site().map_err(refusal)?;
+        let (content, empty) = match document {
+            Document::Delta => (site.twin(device).await.map(|twin| twin.delta), "{}"),
+            Document::Commands => {
+                let commands = site.commands(device, 16).await.map(|all| all.commands.into_iter());
+                (
+                    commands.map(|all| {
+                        all.map(|of| json!({ "id": of.id, "name": of.name, "body": of.body, "deadline": of.deadline }))
+                            .collect()
+                    }),
+                    "[]",
+                )
+            }
+        };
+        match content {
+            Err(AskError::NotFound(_)) => Ok(empty.to_owned()),
+            content => content.map(|content| content.to_string()).map_err(refusal),
+        }
+    }
+}
+
+fn refusal(error: AskError) -> Refusal {
+    match error {
+        AskError::NoSite => (NotImplemented, "twins and commands need a site"),
+        AskError::NotFound(_) => (NotFound, "no such command or device"),
+        AskError::Invalid(_) => (BadRequest, "the payload is invalid"),
+        AskError::Unavailable | AskError::Failed(_) => (ServiceUnavailable, "retry later"),
+    }
+}

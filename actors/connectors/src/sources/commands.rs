@@ -1,0 +1,89 @@
+//! Receives commands and desired states on behalf of a device that does not use MQTT.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use anyhow::{Context, Result};
+use millpond_gateway::{backend::Json, broker::Inbox};
+use serde_json::json;
+
+use crate::Node;
+
+/// Number of results that are remembered, so that a resent command is not carried out twice.
+const REMEMBERED: usize = 64;
+
+/// While it exists, the site sends the messages for the device to this node.
+pub struct Listening {
+    node: Arc<Node>,
+    device: String,
+    pub inbox: Inbox,
+}
+
+impl Listening {
+    /// `filter` follows `devices/{id}/`, and `client` must be unique.
+    pub fn open(node: &Arc<Node>, client: &str, device: &str, filter: &str) -> Result<Listening> {
+        let inbox = Inbox::open(&node.env, &node.broker, client, &format!("devices/{device}/{filter}"));
+        let inbox = inbox.context("the node has too many MQTT sessions")?;
+        node.backend.listens(device, true);
+        Ok(Listening { node: node.clone(), device: device.to_owned(), inbox })
+    }
+}
+
+impl Drop for Listening {
+    fn drop(&mut self) {
+        self.node.backend.listens(&self.device, false);
+    }
+}
+
+pub struct Command {
+    id: String,
+    pub name: String,
+    pub body: Json,
+}
+
+pub struct Commands {
+    listening: Listening,
+    done: VecDeque<(String, Json)>,
+    /// There may be commands that were not returned yet.
+    is_due: bool,
+}
+
+impl Commands {
+    pub fn open(node: &Arc<Node>, device: &str) -> Result<Commands> {
+        let listening = Listening::open(node, &format!("source-{device}"), device, "commands/+")?;
+        Ok(Commands { listening, done: VecDeque::new(), is_due: false })
+    }
+
+    /// Resolves when [`Commands::next`] should be called. It can be cancelled.
+    pub async fn due(&mut self) {
+        if !self.is_due {
+            self.listening.inbox.next().await;
+            self.is_due = true;
+        }
+    }
+
+    /// The oldest command that waits. It is read from the site's store and not from the topic, on which clients that are
+    /// not operators may also publish.
+    pub async fn next(&mut self) -> Option<Command> {
+        let Listening { node, device, .. } = &self.listening;
+        self.is_due = false;
+        let site = node.backend.site().ok()?;
+        for command in site.commands(device, REMEMBERED).await.ok()?.commands {
+            if let Some((id, result)) = self.done.iter().find(|(id, _)| *id == command.id) {
+                let _ = site.answer_command(device, id, result.clone()).await;
+            } else if command.deadline > node.env.wall().as_millis() {
+                self.is_due = true;
+                return Some(Command { id: command.id, name: command.name, body: command.body });
+            }
+        }
+        None
+    }
+
+    pub async fn finish(&mut self, command: Command, result: Result<Json>) {
+        let result = result.unwrap_or_else(|error| json!({ "error": format!("{error:#}") }));
+        if let Ok(site) = self.listening.node.backend.site() {
+            let _ = site.answer_command(&self.listening.device, &command.id, result.clone()).await;
+        }
+        self.done.truncate(REMEMBERED - 1);
+        self.done.push_front((command.id, result));
+    }
+}

@@ -1,0 +1,72 @@
+//! Requests an address regularly.
+
+use std::{convert::Infallible, sync::Arc};
+
+use anyhow::{Result, bail};
+use async_trait::async_trait;
+use bytes::Bytes;
+use millpond_actors::config::sources::HttpSource;
+use millpond_core::{dead_letter::Reason, schema::Pattern};
+use millpond_env::Env;
+use millpond_gateway::{payload::Reading, webhook::Call};
+
+use super::{exposition, intake::Intake, next_due};
+use crate::{
+    Node, login,
+    supervisor::{Connector, Status},
+};
+
+pub struct Poller {
+    pub node: Arc<Node>,
+    pub settings: HttpSource,
+    pub is_prometheus: bool,
+}
+
+#[async_trait]
+impl Connector for Poller {
+    async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
+        let (env, settings) = (&self.node.env, &self.settings);
+        let mut intake =
+            Intake::new(&self.node, if self.is_prometheus { "prometheus" } else { "http" }, &settings.name);
+        let mut due = env.now();
+        loop {
+            if self.is_prometheus {
+                add_samples(&mut intake, settings, &get(env, settings, "text/plain;version=0.0.4").await?)?;
+            } else {
+                let body = get(env, settings, "application/json, */*;q=0.1").await?;
+                if !body.is_empty() {
+                    intake.payload(&body, (!settings.many_devices).then_some(&settings.name), None, None);
+                }
+            }
+            intake.store().await?;
+            status.up().await;
+            due = next_due(due, settings.every, env.now());
+            env.clock.timer(due).await;
+        }
+    }
+}
+
+pub async fn get(env: &Env, settings: &HttpSource, accept: &str) -> Result<Bytes> {
+    let mut headers = vec![("Accept".to_owned(), accept.to_owned())];
+    headers.extend(settings.headers.clone());
+    headers.extend(login::authorization(env, &settings.login, "Bearer").await?);
+    let call = Call { method: "GET", url: settings.url.clone(), headers, body: Bytes::new() };
+    login::fetch(env, &settings.login, &call, settings.timeout).await?.ok()
+}
+
+fn add_samples(intake: &mut Intake, settings: &HttpSource, body: &[u8]) -> Result<()> {
+    let (text, mut malformed) = (String::from_utf8_lossy(body), Vec::new());
+    let samples = exposition::samples(&text).filter_map(|sample| sample.map_err(|line| malformed.push(line)).ok());
+    let mut readings: Vec<Reading> = samples.collect();
+    if !malformed.is_empty() {
+        if readings.is_empty() {
+            bail!("the response is not in the text format of Prometheus; such addresses mostly end in /metrics");
+        }
+        let detail = format!("{} lines are not samples in the text format of Prometheus", malformed.len());
+        intake.reject(&settings.name, Reason::Malformed, detail, malformed.join("\n").as_bytes());
+    }
+    let patterns: Vec<Pattern> = settings.metrics.iter().map(|text| Pattern::new(text)).collect();
+    readings.retain(|reading| patterns.iter().any(|of| of.matches(reading.name.split('{').next().unwrap_or_default())));
+    intake.readings(&settings.name, &readings);
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! Reads the registers of a Modbus device, and writes them on command.
+
+pub mod bus;
+pub mod registers;
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+
+use anyhow::{Context, Result, bail, ensure};
+use async_trait::async_trait;
+use millpond_actors::config::sources::{ModbusSource, Register};
+use millpond_core::{dead_letter::Reason, time::Span};
+use millpond_env::Mono;
+use millpond_gateway::{backend::Json, payload::Reading};
+
+pub use self::bus::SharedBus;
+use self::bus::{Device, Illegal};
+use super::{
+    commands::{Command, Commands},
+    intake::Intake,
+    next_due,
+};
+use crate::{
+    Node,
+    supervisor::{Connector, Status},
+};
+
+/// How long a register that the device rejected is not read.
+const REJECTED_PAUSE: Span = Span::from_secs(600);
+
+pub struct Modbus {
+    node: Arc<Node>,
+    device: Device,
+}
+
+/// Registers with the same interval, which become one event.
+struct Group {
+    every: Span,
+    due: Mono,
+    /// The registers of each request, and the time before which it is skipped.
+    reads: Vec<(Vec<Register>, Mono)>,
+}
+
+impl Modbus {
+    pub fn new(node: &Arc<Node>, settings: &ModbusSource, bus: SharedBus) -> Modbus {
+        Modbus { node: node.clone(), device: Device { env: node.env.clone(), settings: settings.clone(), bus } }
+    }
+
+    fn groups(&self) -> Vec<Group> {
+        let (settings, mut groups) = (&self.device.settings, BTreeMap::<Span, Vec<Register>>::new());
+        for register in &settings.registers {
+            let order = register.order.or(Some(settings.order));
+            groups
+                .entry(register.every.unwrap_or(settings.every))
+                .or_default()
+                .push(Register { order, ..register.clone() });
+        }
+        let due = self.node.env.now();
+        let reads = |all| registers::join(all, settings.registers_max).into_iter().map(|read| (read, due)).collect();
+        groups.into_iter().map(|(every, all)| Group { every, due, reads: reads(all) }).collect()
+    }
+
+    /// Requests that the device rejects are split, until single registers remain.
+    async fn poll(&self, group: &mut Group, intake: &mut Intake) -> Result<()> {
+        let (name, now) = (&self.device.settings.name, self.node.env.now());
+        let (mut readings, mut at) = (Vec::new(), 0);
+        while let Some((read, paused_until)) = group.reads.get_mut(at) {
+            at += 1;
+            if now < *paused_until {
+                continue;
+            }
+            let (first, count) = registers::extent(read);
+            match self.device.read(read[0].table, first, count).await {
+                Ok(words) => readings.extend(read.iter().map(|register| {
+                    let value = registers::decode(register, &words[usize::from(register.address - first)..]);
+                    Reading { unit: register.unit.clone().unwrap_or_default(), ..Reading::new(&register.name, value) }
+                })),
+                Err(error) if !error.is::<Illegal>() => return Err(error),
+                Err(_) if read.len() > 1 => {
+                    let later = registers::split(read);
+                    group.reads.insert(at, (later, now));
+                    at -= 1;
+                }
+                Err(error) => {
+                    let why = format!("`{}` at the address {first}: {error}", read[0].name);
+                    tracing::warn!(name, why, "a register cannot be read");
+                    intake.reject(name, Reason::Malformed, why, &[]);
+                    *paused_until = now.after(REJECTED_PAUSE);
+                }
+            }
+        }
+        intake.readings(name, &readings);
+        intake.submit().await
+    }
+
+    /// Checks all values before it writes the first.
+    async fn write(&self, command: &Command) -> Result<Json> {
+        let (settings, mut writes) = (&self.device.settings, Vec::new());
+        let values = command.body.as_object().filter(|_| command.name == "write");
+        for (name, value) in values.context("the only command is `write`, with values by name")? {
+            let Some(register) = settings.registers.iter().find(|register| register.name == *name && register.writable)
+            else {
+                bail!("`{name}` is not a register with `writable = true`");
+            };
+            let register = Register { order: register.order.or(Some(settings.order)), ..register.clone() };
+            writes.push((
+                registers::encode(&register, value).with_context(|| format!("`{name}` cannot hold {value}"))?,
+                register,
+            ));
+        }
+        for (words, Register { name, table, address, .. }) in writes {
+            self.device.write(table, address, &words).await.with_context(|| format!("writing `{name}`"))?;
+        }
+        Ok(command.body.clone())
+    }
+}
+
+#[async_trait]
+impl Connector for Modbus {
+    async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
+        let (env, name) = (&self.node.env, &self.device.settings.name);
+        let (mut groups, mut intake) = (self.groups(), Intake::new(&self.node, "modbus", name));
+        // Commands wait until the device has responded.
+        let mut commands = None;
+        loop {
+            for group in groups.iter_mut().filter(|group| group.due <= env.now()) {
+                self.poll(group, &mut intake).await?;
+                group.due = next_due(group.due, group.every, env.now());
+            }
+            let any = groups.iter().flat_map(|group| &group.reads).any(|(_, paused_until)| *paused_until <= env.now());
+            ensure!(any, "the device rejects all registers; check `table` and `address`");
+            status.up().await;
+            let commands = match &mut commands {
+                Some(commands) => commands,
+                none => none.insert(Commands::open(&self.node, name)?),
+            };
+            let pause = groups.iter().map(|group| group.due.since(env.now())).min().unwrap_or_default();
+            if env.timeout(pause, commands.due()).await.is_ok()
+                && let Some(command) = commands.next().await
+            {
+                let result = self.write(&command).await;
+                commands.finish(command, result).await;
+            }
+        }
+    }
+}

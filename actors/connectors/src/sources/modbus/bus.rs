@@ -1,0 +1,163 @@
+//! Requests to a Modbus device, over a connection or serial port that it may share with others.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use millpond_actors::config::sources::{ModbusSource, RegisterTable};
+use millpond_core::time::Span;
+use millpond_env::{Env, SerialMode, Stream};
+use rmodbus::{ErrorKind, ModbusProto, client::ModbusRequest};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    sync::Mutex,
+};
+
+use super::registers::has_bits;
+use crate::{
+    address::{Address, Scheme},
+    within,
+};
+
+/// The open connection, and the number of its last request.
+pub type SharedBus = Arc<Mutex<Option<(Box<dyn Stream>, u16)>>>;
+
+/// The device does not have the requested registers.
+#[derive(Debug)]
+pub struct Illegal(&'static str);
+
+impl std::fmt::Display for Illegal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the device responded with \"illegal {}\"", self.0)
+    }
+}
+
+pub enum Port {
+    Network(Address, ModbusProto),
+    Serial(String, SerialMode),
+}
+
+impl Port {
+    pub fn of(settings: &ModbusSource) -> Result<Port> {
+        let network =
+            |scheme, proto| Ok(Port::Network(Address::parse(&settings.url, Scheme(scheme, 502, 502))?, proto));
+        match settings.url.split_once("://") {
+            Some(("tcp", _)) => network("tcp", ModbusProto::TcpUdp),
+            Some(("rtu+tcp", _)) => network("rtu+tcp", ModbusProto::Rtu),
+            Some(("rtu", path)) => {
+                let mode = mode(settings.serial.as_deref().unwrap_or("19200 8E1"));
+                Ok(Port::Serial(path.to_owned(), mode.context("`serial` must have the form \"9600 8N1\"")?))
+            }
+            _ => bail!("the address must start with tcp://, rtu:// or rtu+tcp://"),
+        }
+    }
+}
+
+fn mode(text: &str) -> Option<SerialMode> {
+    let (baud, frame) = text.split_once(' ')?;
+    let [b'8', parity @ (b'N' | b'E' | b'O'), stop @ (b'1' | b'2')] = *frame.to_uppercase().as_bytes() else {
+        return None;
+    };
+    let baud = baud.parse().ok().filter(|baud| *baud > 0)?;
+    Some(SerialMode { baud, even_parity: (parity != b'N').then_some(parity == b'E'), two_stop_bits: stop == b'2' })
+}
+
+pub struct Device {
+    pub env: Env,
+    pub settings: ModbusSource,
+    pub bus: SharedBus,
+}
+
+type Generate<'a> = &'a (dyn Fn(&mut ModbusRequest, &mut Vec<u8>) -> Result<(), ErrorKind> + Sync);
+
+impl Device {
+    /// Returns `count` words. A bit is a word that is 0 or 1.
+    pub async fn read(&self, table: RegisterTable, first: u16, count: u16) -> Result<Vec<u16>> {
+        let generate: Generate<'_> = &|request, out| match table {
+            RegisterTable::Holding => request.generate_get_holdings(first, count, out),
+            RegisterTable::Input => request.generate_get_inputs(first, count, out),
+            RegisterTable::Coil => request.generate_get_coils(first, count, out),
+            RegisterTable::Discrete => request.generate_get_discretes(first, count, out),
+        };
+        let (request, response) = match self.exchange(generate).await {
+            // Devices close idle connections, and lines have noise. Unlike a write, a read can be repeated.
+            Err(error) if !error.is::<Illegal>() => self.exchange(generate).await?,
+            result => result?,
+        };
+        words(&request, &response, table)
+    }
+
+    pub async fn write(&self, table: RegisterTable, first: u16, words: &[u16]) -> Result<()> {
+        // This renews a connection that the device has closed. Some registers cannot be read.
+        let _ = self.read(table, first, words.len() as u16).await;
+        let generate: Generate<'_> = &|request, out| match words {
+            [bit] if has_bits(table) => request.generate_set_coil(first, *bit != 0, out),
+            [word] => request.generate_set_holding(first, *word, out),
+            _ => request.generate_set_holdings_bulk(first, words, out),
+        };
+        self.exchange(generate).await.map(drop)
+    }
+
+    /// After a failure the connection is closed, so that a late response is not taken for the next one.
+    async fn exchange(&self, generate: Generate<'_>) -> Result<(ModbusRequest, Vec<u8>)> {
+        let (env, port, mut bus) = (&self.env, Port::of(&self.settings)?, self.bus.lock().await);
+        let (mut stream, last) = match (bus.take(), &port) {
+            (Some(open), _) => open,
+            (None, Port::Network(address, _)) => (address.connect_plain(env).await?.1, 0),
+            (None, Port::Serial(path, mode)) => {
+                (env.net.serial(path, *mode).with_context(|| format!("cannot open {path}"))?, 0)
+            }
+        };
+        let proto = if let Port::Network(_, proto) = port { proto } else { ModbusProto::Rtu };
+        let (mut request, mut frame) = (ModbusRequest::new(self.settings.unit_id, proto), Vec::new());
+        request.tr_id = last.wrapping_add(1);
+        generate(&mut request, &mut frame)?;
+        let exchange = async {
+            if proto == ModbusProto::Rtu {
+                // Frames have no numbers. They are separated by 3.5 characters of silence, and stray bytes are dropped.
+                let baud = if let Port::Serial(_, mode) = port { mode.baud } else { 19_200 };
+                let silence = Span::from_millis(2 + 38_500 / i64::from(baud));
+                while let Ok(Ok(1..)) = env.timeout(silence, stream.read(&mut [0; 256])).await {}
+            }
+            stream.write_all(&frame).await?;
+            let start = if proto == ModbusProto::Rtu { 3 } else { 6 };
+            let mut response = vec![0; start];
+            stream.read_exact(&mut response).await.context("the device closed the connection")?;
+            let length = match response[..] {
+                [_, _, 0, 0, 0, length] => start + usize::from(length),
+                _ => rmodbus::guess_response_frame_len(&response, proto)
+                    .ok()
+                    .context("the response is not Modbus")?
+                    .into(),
+            };
+            response.resize(length, 0);
+            stream.read_exact(&mut response[start..]).await?;
+            Ok(response)
+        };
+        let response = within(env, self.settings.timeout, exchange).await?;
+        let illegal = match request.parse_ok(&response) {
+            Ok(()) => None,
+            Err(ErrorKind::IllegalFunction) => Some("function"),
+            Err(ErrorKind::IllegalDataAddress) => Some("data address"),
+            Err(ErrorKind::IllegalDataValue) => Some("data value"),
+            Err(error) => bail!("the request failed: {}", error.to_string().to_lowercase()),
+        };
+        *bus = Some((stream, request.tr_id));
+        illegal.map_or(Ok((request, response)), |what| Err(anyhow!(Illegal(what))))
+    }
+}
+
+fn words(request: &ModbusRequest, response: &[u8], table: RegisterTable) -> Result<Vec<u16>> {
+    let (data, count) = (request.parse_slice(response)?, usize::from(request.count));
+    let expected = if has_bits(table) { count.div_ceil(8) } else { 2 * count };
+    ensure!(data.len() == expected, "the response has {} bytes of values instead of {expected}", data.len());
+    Ok(match has_bits(table) {
+        true => (0..count).map(|at| u16::from(data[at / 8] >> (at % 8) & 1)).collect(),
+        false => data.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect(),
+    })
+}
+
+pub fn decode_any(bytes: &[u8]) {
+    for proto in [ModbusProto::TcpUdp, ModbusProto::Rtu] {
+        let _ = words(&ModbusRequest { count: 9, ..ModbusRequest::new(1, proto) }, bytes, RegisterTable::Coil);
+    }
+}

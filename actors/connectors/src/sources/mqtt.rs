@@ -1,0 +1,48 @@
+//! Subscribes to another broker.
+
+use std::{convert::Infallible, sync::Arc};
+
+use anyhow::Result;
+use async_trait::async_trait;
+use millpond_actors::config::sources::MqttSource;
+use millpond_core::admission::Sender;
+use millpond_gateway::mqtt::Topics;
+
+use super::intake::Intake;
+use crate::{
+    Node,
+    mqtt::{Client, Session},
+    supervisor::{Connector, Status},
+};
+
+pub struct Subscriber(pub Arc<Node>, pub MqttSource);
+
+#[async_trait]
+impl Connector for Subscriber {
+    async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
+        let Subscriber(node, MqttSource { name, url, login, client_id, topics }) = self;
+        let client_id = client_id.clone().unwrap_or_else(|| format!("millpond-{}-{name}", node.config.node.name));
+        let mut client =
+            Client::open(&node.env, url, login, Session { client_id, is_persistent: true, will: None }).await?;
+        let (topics, mut intake) = (Topics::new(topics), Intake::new(node, "mqtt", name));
+        intake.source.sender = Some(Sender::default());
+        client.subscribe(&topics.filters());
+        loop {
+            let messages = client.messages().await?;
+            // Retained messages are old, and come again with each subscription.
+            for message in messages.iter().filter(|message| !message.retain && !message.payload.is_empty()) {
+                if let Some(address) = topics.address(&message.topic, name, name) {
+                    intake.payload(
+                        &message.payload,
+                        address.device.as_deref(),
+                        address.metric.as_deref(),
+                        address.zone.as_ref(),
+                    );
+                }
+            }
+            intake.store().await?;
+            messages.iter().for_each(|message| client.acknowledge(message));
+            status.up().await;
+        }
+    }
+}

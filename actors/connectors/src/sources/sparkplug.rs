@@ -1,0 +1,75 @@
+//! A host application for Sparkplug B.
+
+pub mod host;
+
+use std::{convert::Infallible, sync::Arc};
+
+use anyhow::Result;
+use async_trait::async_trait;
+use millpond_actors::config::sources::SparkplugSource;
+use millpond_core::dead_letter::Reason;
+use millpond_gateway::{backend::Json, payload::Datum};
+use prost::Message;
+use serde_json::json;
+
+use self::host::{Effect, Host};
+use super::intake::Intake;
+use crate::{
+    Node,
+    mqtt::{Client, Session, will},
+    sparkplug::{Metric, NAMESPACE, Payload, REBIRTH},
+    supervisor::{Connector, Status},
+};
+
+pub struct Sparkplug(pub Arc<Node>, pub SparkplugSource);
+
+#[async_trait]
+impl Connector for Sparkplug {
+    async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
+        let Sparkplug(node, SparkplugSource { name, url, login, groups }) = self;
+        let (env, state_topic) = (&node.env, format!("{NAMESPACE}/STATE/{name}"));
+        let since = env.wall().as_millis();
+        let state = |online: bool| json!({ "online": online, "timestamp": since }).to_string();
+        let (client_id, will) =
+            (format!("millpond-{}-{name}", node.config.node.name), will(&state_topic, state(false).into(), true));
+        let mut client = Client::open(env, url, login, Session { client_id, is_persistent: false, will }).await?;
+        client.subscribe(&match &groups[..] {
+            [] => vec![format!("{NAMESPACE}/#")],
+            groups => {
+                groups.iter().map(|group| format!("{NAMESPACE}/{group}/#")).chain([state_topic.clone()]).collect()
+            }
+        });
+        client.publish(&state_topic, state(true).into(), Some(1), true);
+        let (mut host, mut intake) = (Host::default(), Intake::new(node, "sparkplug", name));
+        loop {
+            for message in client.messages().await? {
+                client.acknowledge(&message);
+                if message.retain {
+                    continue;
+                }
+                // The will of an earlier connection can come late.
+                if *message.topic == state_topic
+                    && serde_json::from_slice(&message.payload).is_ok_and(|state: Json| state["online"] == false)
+                {
+                    client.publish(&state_topic, state(true).into(), Some(2), true);
+                }
+                for effect in host.receive(&message.topic, &message.payload, env.now()) {
+                    match effect {
+                        Effect::Store(device, readings) => intake.readings(&device, &readings),
+                        Effect::Reject(device, why) => {
+                            intake.reject(&device, Reason::Malformed, why.into(), &message.payload)
+                        }
+                        Effect::Rebirth(topic) => {
+                            let now = env.wall().as_millis() as u64;
+                            let metrics = vec![Metric::new(REBIRTH, Datum::Bool(true), now)];
+                            let request = Payload { timestamp: Some(now), metrics, ..Payload::default() };
+                            client.publish(&topic, request.encode_to_vec().into(), None, false);
+                        }
+                    }
+                }
+            }
+            intake.submit().await?;
+            status.up().await;
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! The parts of Sparkplug B's payload that the node uses. Data sets and templates are ignored.
+
+use millpond_core::value::Quality;
+use millpond_gateway::payload::Datum;
+use prost::Message;
+
+pub const NAMESPACE: &str = "spBv1.0";
+pub const REBIRTH: &str = "Node Control/Rebirth";
+/// The number of an edge node's connection, in its birth and its death.
+pub const SESSION: &str = "bdSeq";
+
+/// Numbers of data types.
+pub mod kind {
+    pub const INT8: u32 = 1;
+    pub const INT16: u32 = 2;
+    pub const INT32: u32 = 3;
+    pub const INT64: u32 = 4;
+    pub const UINT64: u32 = 8;
+    pub const DOUBLE: u32 = 10;
+    pub const BOOLEAN: u32 = 11;
+    pub const STRING: u32 = 12;
+    pub const BYTES: u32 = 17;
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Payload {
+    #[prost(uint64, optional, tag = "1")]
+    pub timestamp: Option<u64>,
+    #[prost(message, repeated, tag = "2")]
+    pub metrics: Vec<Metric>,
+    #[prost(uint64, optional, tag = "3")]
+    pub seq: Option<u64>,
+    #[prost(string, optional, tag = "4")]
+    pub uuid: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Metric {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(uint64, optional, tag = "2")]
+    pub alias: Option<u64>,
+    #[prost(uint64, optional, tag = "3")]
+    pub timestamp: Option<u64>,
+    #[prost(uint32, tag = "4")]
+    pub datatype: u32,
+    #[prost(bool, tag = "7")]
+    pub is_null: bool,
+    #[prost(message, optional, tag = "9")]
+    pub properties: Option<PropertySet>,
+    #[prost(oneof = "Value", tags = "10, 11, 12, 13, 14, 15, 16")]
+    pub value: Option<Value>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum Value {
+    #[prost(uint32, tag = "10")]
+    Int(u32),
+    #[prost(uint64, tag = "11")]
+    Long(u64),
+    #[prost(float, tag = "12")]
+    Float(f32),
+    #[prost(double, tag = "13")]
+    Double(f64),
+    #[prost(bool, tag = "14")]
+    Bool(bool),
+    #[prost(string, tag = "15")]
+    Text(String),
+    #[prost(bytes, tag = "16")]
+    Bytes(Vec<u8>),
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct PropertySet {
+    #[prost(string, repeated, tag = "1")]
+    keys: Vec<String>,
+    #[prost(message, repeated, tag = "2")]
+    values: Vec<Property>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Property {
+    #[prost(uint32, tag = "1")]
+    datatype: u32,
+    #[prost(uint32, optional, tag = "3")]
+    int: Option<u32>,
+    #[prost(string, optional, tag = "8")]
+    text: Option<String>,
+}
+
+impl Metric {
+    pub fn new(name: &str, value: Datum, at_ms: u64) -> Metric {
+        let (datatype, value) = match value {
+            Datum::Float(x) => (kind::DOUBLE, Value::Double(x)),
+            Datum::Signed(n) => (kind::INT64, Value::Long(n as u64)),
+            Datum::Unsigned(n) => (kind::UINT64, Value::Long(n)),
+            Datum::Bool(b) => (kind::BOOLEAN, Value::Bool(b)),
+            Datum::Text(text) => (kind::STRING, Value::Text(text)),
+            Datum::Bytes(bytes) => (kind::BYTES, Value::Bytes(bytes)),
+        };
+        Metric { name: name.to_owned(), timestamp: Some(at_ms), datatype, value: Some(value), ..Metric::default() }
+    }
+
+    pub fn described(mut self, unit: &str, quality: Quality) -> Metric {
+        let mut add = |key: &str, datatype, int, text| {
+            let set = self.properties.get_or_insert_default();
+            set.keys.push(key.to_owned());
+            set.values.push(Property { datatype, int, text });
+        };
+        if !unit.is_empty() {
+            add("engUnit", kind::STRING, None, Some(unit.to_owned()));
+        }
+        if quality != Quality::Good {
+            add("Quality", kind::INT32, Some(if quality == Quality::Bad { 0 } else { 500 }), None);
+        }
+        self
+    }
+
+    /// Only the data type shows whether an integer has a sign.
+    pub fn datum(&self, datatype: u32) -> Option<Datum> {
+        let integer = |n: u64| match datatype {
+            kind::INT8 => Datum::Signed((n as i8).into()),
+            kind::INT16 => Datum::Signed((n as i16).into()),
+            kind::INT32 => Datum::Signed((n as i32).into()),
+            kind::INT64 => Datum::Signed(n as i64),
+            _ => Datum::Unsigned(n),
+        };
+        Some(match self.value.clone().filter(|_| !self.is_null)? {
+            Value::Int(n) => integer(n.into()),
+            Value::Long(n) => integer(n),
+            Value::Float(x) => Datum::Float(x.into()),
+            Value::Double(x) => Datum::Float(x),
+            Value::Bool(b) => Datum::Bool(b),
+            Value::Text(text) => Datum::Text(text),
+            Value::Bytes(bytes) => Datum::Bytes(bytes),
+        })
+    }
+
+    pub fn unit(&self) -> Option<&str> {
+        self.property("engUnit")?.text.as_deref()
+    }
+
+    pub fn quality(&self) -> Quality {
+        match self.property("Quality").and_then(|property| property.int) {
+            None | Some(192..=255) => Quality::Good,
+            Some(64..=127 | 500) => Quality::Uncertain,
+            Some(_) => Quality::Bad,
+        }
+    }
+
+    fn property(&self, key: &str) -> Option<&Property> {
+        let set = self.properties.as_ref()?;
+        set.values.get(set.keys.iter().position(|name| name.eq_ignore_ascii_case(key))?)
+    }
+}

@@ -1,0 +1,183 @@
+//! Runs connectors, restarts them after a failure, and raises one alert for each outage.
+
+use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc};
+
+use anyhow::Result;
+use async_trait::async_trait;
+use futures_util::FutureExt;
+use millpond_core::{limits::LIST_LINES_MAX, rule::Severity, time::Span};
+use millpond_env::{Mono, StdRng};
+use millpond_gateway::{
+    api::notifications::NewAlert,
+    backend::{AlertAction, AlertsAsked, AskError},
+};
+use prometheus::{IntCounter, IntGauge};
+use rand::Rng;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+
+use crate::Node;
+
+const PAUSE_MIN: Span = Span::from_millis(250);
+const PAUSE_MAX: Span = Span::from_secs(30);
+/// Shorter outages raise no alert.
+const ALERT_AFTER: Span = Span::from_secs(5);
+/// Stands in alerts in place of an operator.
+const BY: &str = "node";
+
+#[async_trait]
+pub(crate) trait Connector: Send + 'static {
+    /// Works until something fails, and calls [`Status::up`] whenever it has worked.
+    async fn run(&mut self, status: &mut Status) -> Result<Infallible>;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Source,
+    Sink,
+}
+
+impl Role {
+    fn name(self) -> &'static str {
+        ["source", "sink"][self as usize]
+    }
+
+    fn rule(self) -> String {
+        format!("millpond-{}-down", self.name())
+    }
+}
+
+/// The running connectors of a node. They end when this is dropped.
+pub struct Connectors {
+    pub(crate) node: Arc<Node>,
+    stop: CancellationToken,
+    started: Vec<(Role, String, oneshot::Receiver<()>)>,
+}
+
+impl Connectors {
+    pub(crate) fn new(node: Arc<Node>) -> Connectors {
+        Connectors { node, stop: CancellationToken::new(), started: Vec::new() }
+    }
+
+    pub(crate) fn start(&mut self, role: Role, name: &str, mut connector: Box<dyn Connector>) {
+        let (mut status, stop) = (Status::new(&self.node, role, name), self.stop.clone());
+        let (running, ended) = oneshot::channel();
+        self.started.push((role, name.to_owned(), ended));
+        self.node.env.spawn(async move {
+            stop.run_until_cancelled(async move {
+                loop {
+                    let why = match AssertUnwindSafe(connector.run(&mut status)).catch_unwind().await {
+                        Ok(Err(error)) => format!("{error:#}"),
+                        Err(_) => "internal error".to_owned(),
+                    };
+                    status.failed(&why).await;
+                }
+            })
+            .await;
+            drop(running);
+        });
+    }
+
+    /// Ends the alerts of connectors that are no longer configured.
+    pub(crate) fn end_alerts_of_removed(&self) {
+        let known: Vec<(Role, String)> = self.started.iter().map(|(role, name, _)| (*role, name.clone())).collect();
+        let node = self.node.clone();
+        self.node.env.spawn(async move {
+            for role in [Role::Source, Role::Sink] {
+                let _ = resolve(&node, role, &|name| !known.contains(&(role, name.to_owned()))).await;
+            }
+        });
+    }
+
+    /// Sinks repeat an unfinished delivery after the next start.
+    pub async fn stop(mut self) {
+        self.stop.cancel();
+        for (.., ended) in self.started.drain(..) {
+            let _ = ended.await;
+        }
+    }
+}
+
+impl Drop for Connectors {
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
+}
+
+/// Whether a connector works.
+pub(crate) struct Status {
+    node: Arc<Node>,
+    role: Role,
+    name: String,
+    up: IntGauge,
+    failures: IntCounter,
+    jitter: StdRng,
+    outage: Option<Outage>,
+    /// An alert may fire, possibly since before the node started.
+    may_fire: bool,
+}
+
+struct Outage {
+    since: Mono,
+    pause: Span,
+    why: String,
+    is_reported: bool,
+}
+
+impl Status {
+    fn new(node: &Arc<Node>, role: Role, name: &str) -> Status {
+        let (up, failures) = match role {
+            Role::Source => (&node.metrics.source_up, &node.metrics.source_failures),
+            Role::Sink => (&node.metrics.sink_up, &node.metrics.sink_failures),
+        };
+        let (up, failures) = (up.with_label_values(&[name]), failures.with_label_values(&[name]));
+        let jitter = node.env.rng(&format!("{}/{name}", role.name()));
+        Status { node: node.clone(), role, name: name.to_owned(), up, failures, jitter, outage: None, may_fire: true }
+    }
+
+    pub async fn up(&mut self) {
+        self.up.set(1);
+        if self.outage.take().is_some() {
+            tracing::info!(name = self.name, "the {} works again", self.role.name());
+        }
+        if self.may_fire {
+            self.may_fire = resolve(&self.node, self.role, &|name| name == self.name).await.is_err();
+        }
+    }
+
+    /// Reports a failure, and waits until the next attempt is due.
+    pub async fn failed(&mut self, why: &str) {
+        self.up.set(0);
+        self.failures.inc();
+        let (now, role, name) = (self.node.env.now(), self.role.name(), &self.name);
+        let outage =
+            self.outage.get_or_insert(Outage { since: now, pause: PAUSE_MIN, why: String::new(), is_reported: false });
+        if outage.why != why {
+            tracing::warn!(name, why, "the {role} failed; retrying");
+            why.clone_into(&mut outage.why);
+        }
+        if !outage.is_reported && now.since(outage.since) >= ALERT_AFTER {
+            let message = format!("the {role} {name} is down: {why}").chars().take(1000).collect();
+            let alert =
+                NewAlert { device_id: name.clone(), rule: self.role.rule(), message, severity: Severity::Warning };
+            self.may_fire = true;
+            outage.is_reported = self.node.backend.report_alert(alert, BY).await.is_ok();
+        }
+        let half = outage.pause.0 / 2;
+        outage.pause = (outage.pause + outage.pause).min(PAUSE_MAX);
+        self.node.env.sleep(Span(half + (self.jitter.next_u64() % half as u64) as i64)).await;
+    }
+}
+
+async fn resolve(node: &Node, role: Role, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), AskError> {
+    let (state, rule) = (Some("firing".to_owned()), Some(role.rule()));
+    let alerts = node.backend.alerts(AlertsAsked { state, rule, limit: LIST_LINES_MAX, ..AlertsAsked::default() });
+    for alert in alerts.await?.iter().filter(|alert| chosen(&alert.key)) {
+        match node.backend.alert_action(&alert.id, AlertAction::Resolve, BY).await {
+            // The list also has the alerts of peers.
+            Ok(_) | Err(AskError::NotFound(_) | AskError::Invalid(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,160 @@
+//! `millpond export`.
+
+use std::{io::IsTerminal, process::ExitCode, sync::Arc};
+
+use indicatif::ProgressBar;
+use millpond_core::{limits::QUERY_POINTS_MAX, schema::Pattern, value::EXACT_MAX};
+use millpond_gateway::client::http::query_string;
+use millpond_lake::export::{Export, Point};
+use serde_json::Value;
+
+use crate::{
+    commands::{remote::Remote, table, table_file::count},
+    exit::{self, Told},
+    world::World,
+};
+
+/// Write the values of many devices to stdout, as Parquet or Avro
+///
+/// Each value is a row with the columns device, metric, time, value and text. Booleans are 0 and 1. Integers that a double cannot hold are also
+/// in `text`. The number of rows is unlimited. Times are RFC 3339 or epoch milliseconds.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  millpond export temperature force --where 'device=press-*' --start 2026-11-01T00:00:00Z > presses.parquet
+  millpond export power --start 2026-01-01T00:00:00Z --aggregate mean --step 1h --format avro > power.avro")]
+pub struct Args {
+    /// Names of the metrics
+    #[arg(required = true, value_name = "METRIC")]
+    metrics: Vec<String>,
+    /// Only some devices: device=PATTERN or type=PATTERN, where * stands for any characters
+    #[arg(long = "where", value_name = "CONDITION", value_parser = condition)]
+    conditions: Vec<(&'static str, Pattern)>,
+    /// Start of the range
+    #[arg(long, value_name = "TIME")]
+    start: String,
+    /// End of the range, exclusive. Default: now
+    #[arg(long, value_name = "TIME")]
+    end: Option<String>,
+    /// One aggregate per step: count, sum, min, max, mean, first or last
+    #[arg(long, requires = "step", value_name = "NAME")]
+    aggregate: Option<String>,
+    /// Length of a step, such as 30s or 5m
+    #[arg(long, requires = "aggregate", value_name = "DURATION")]
+    step: Option<String>,
+    /// On a cloud node: tenant that owns the devices. Default: the user's tenant, or `default`
+    #[arg(long, value_name = "TENANT")]
+    tenant: Option<String>,
+    /// Format of the file
+    #[arg(long, value_enum, default_value = "parquet")]
+    format: Format,
+    #[command(flatten)]
+    remote: Remote,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Format {
+    Parquet,
+    Avro,
+}
+
+const GROUP_ROWS: usize = 200_000;
+
+/// A key of a device, and the pattern for it.
+fn condition(text: &str) -> Result<(&'static str, Pattern), &'static str> {
+    match text.split_once('=').map(|(key, pattern)| (key.trim(), Pattern::new(pattern.trim()))) {
+        Some(("device", pattern)) => Ok(("device_id", pattern)),
+        Some(("type", pattern)) => Ok(("type", pattern)),
+        _ => Err("expected device=PATTERN or type=PATTERN"),
+    }
+}
+
+pub async fn run(mut args: Args) -> anyhow::Result<ExitCode> {
+    let out = Box::new(std::io::stdout());
+    if out.is_terminal() {
+        return Err(Told::new("the output is not text").hint("redirect it to a file: > values.parquet").into());
+    }
+    args.end.get_or_insert_with(|| World::client().wall().to_string());
+    let devices = devices(&args).await?;
+    let mut export = match args.format {
+        Format::Parquet => Export::parquet(out)?,
+        Format::Avro => Export::avro(out)?,
+    };
+    let (progress, mut points, mut rows) = (ProgressBar::new(devices.len() as u64), Vec::new(), 0);
+    for device in &devices {
+        for metric in &args.metrics {
+            let mut next = Some(args.start.clone());
+            while let Some(start) = next {
+                next = page(&args, device, &metric.as_str().into(), start, &mut points).await?;
+                if points.len() >= GROUP_ROWS {
+                    rows += points.len();
+                    export.write(&std::mem::take(&mut points))?;
+                }
+            }
+        }
+        progress.inc(1);
+    }
+    export.write(&points)?;
+    export.finish()?;
+    progress.finish_and_clear();
+    eprintln!("{} of {}", count((rows + points.len()) as u64, "value"), count(devices.len() as u64, "device"));
+    Ok(exit::OK)
+}
+
+async fn devices(args: &Args) -> anyhow::Result<Vec<Arc<str>>> {
+    let (mut devices, mut after) = (Vec::new(), None);
+    loop {
+        let query = query_string(&[("limit", Some("5000".into())), ("after", after), ("tenant", args.tenant.clone())]);
+        let page = args.remote.get(&format!("/v1/devices{query}")).await?;
+        let fits = |device: &&Value| {
+            args.conditions.iter().all(|(key, pattern)| pattern.matches(device[key].as_str().unwrap_or_default()))
+        };
+        devices.extend(
+            table::items(&page).iter().filter(fits).filter_map(|device| device["device_id"].as_str()).map(Arc::from),
+        );
+        after = table::items(&page).last().and_then(|device| device["device_id"].as_str()).map(Into::into);
+        if after.is_none() {
+            return Ok(devices);
+        }
+    }
+}
+
+/// Adds the points of one response, and returns the start of the next.
+async fn page(
+    args: &Args,
+    device: &Arc<str>,
+    metric: &Arc<str>,
+    start: String,
+    out: &mut Vec<Point>,
+) -> anyhow::Result<Option<String>> {
+    let query = query_string(&[
+        ("device_id", Some(device.to_string())),
+        ("metric", Some(metric.to_string())),
+        ("start", Some(start)),
+        ("limit", Some(QUERY_POINTS_MAX.to_string())),
+        ("end", args.end.clone()),
+        ("aggregate", args.aggregate.clone()),
+        ("step", args.step.clone()),
+        ("tenant", args.tenant.clone()),
+    ]);
+    let response = args.remote.get(&format!("/v1/query{query}")).await?;
+    let (points, ms) = (response["points"].as_array().map_or(&[][..], Vec::as_slice), |point: &Value| {
+        point[0].as_f64().unwrap_or_default()
+    });
+    // The last millisecond may have more points, so the next response starts with it.
+    let next = points.last().filter(|_| response["truncated"] == true).map(|last| ms(last).floor());
+    let complete = &points[..points.partition_point(|point| next.is_none_or(|next| ms(point) < next))];
+    anyhow::ensure!(next.is_none() || !complete.is_empty(), "{device} has too many values in one millisecond");
+    out.extend(complete.iter().map(|point| {
+        Point {
+            device: device.clone(),
+            metric: metric.clone(),
+            time_us: (ms(point) * 1000.0).round() as i64,
+            value: point[1].as_f64().or(point[1].as_bool().map(f64::from)),
+            text: point[1]
+                .as_str()
+                .map(Into::into)
+                .or(point[1].as_i64().filter(|n| n.unsigned_abs() > EXACT_MAX).map(|n| n.to_string())),
+        }
+    }));
+    Ok(next.map(|next| next.to_string()))
+}

@@ -1,0 +1,89 @@
+"""Kafka, NATS and mosquitto."""
+
+import json
+import urllib.parse
+from typing import Any
+
+import confluent_kafka
+from servers import Kafka, Mosquitto, Nats
+from support import ALL, RAW, START, Case, Node, Process, browse, free_port, interrupt, run, sink, until
+
+
+def numbers(messages: list[Any]) -> list[int]:
+    """Of each key once."""
+    return sorted(n for _, n in {(item["key"], item["item"]["metrics"]["n"]) for item in map(json.loads, messages)})
+
+
+class Brokers(Case):
+    def test_kafka_gets_every_event_in_the_partition_of_its_device(self) -> None:
+        kafka = Kafka(self)
+        node = Node(self, sink("kafka", kafka.url, RAW + 'headers = { line = "7" }'))
+        interrupt(node, kafka.kill, kafka.start)
+        until("all events", lambda: numbers([message["payload"] for message in kafka.read("millpond.raw")]) == ALL)
+        ours = kafka.read("millpond.raw")
+        assert ours[0]["headers"] == ["line", "7", "millpond-key", json.loads(ours[0]["payload"])["key"]]
+        for device, partition in {(message["key"], message["partition"]) for message in ours}:
+            assert partition == confluent_kafka.murmur2(device.encode(), 4)
+
+    def test_kafka_gets_all_compressions(self) -> None:
+        kafka, names = Kafka(self), ["none", "gzip", "zstd"]
+        node = Node(self, "".join(sink("kafka", kafka.url, f'compression = "{name}"\ntopic = "{name}"\nacks = "leader"', name) for name in names))
+        node.send(range(100))
+        until("the deliveries", lambda: node.metric("sink_items_total") == 300)
+        for name in names:
+            assert numbers([message["payload"] for message in kafka.read(name)]) == ALL[:100]
+
+    def test_jetstream_has_each_event_once(self) -> None:
+        server = Nats(self)
+        server.stream(lambda js: js.add_stream(name="plant", subjects=["millpond.raw.*"], max_msg_size=2000, duplicate_window=3600))
+        node = Node(self, sink("nats", server.url, RAW + 'login.password = "secret"'))
+        interrupt(node, server.kill, server.start)
+        node.call("/v1/telemetry", {"device": "a b.c", "text": "x" * 3000})
+        until("the event that is too large", lambda: node.metric("sink_rejected_items_total") == 1)
+
+        async def read(js: Any) -> list[bytes]:
+            count = (await js.stream_info("plant")).state.messages
+            return [(await js.get_msg("plant", at + 1)).data for at in range(count)]
+
+        messages = server.stream(read)
+        assert (len(messages), numbers(messages)) == (len(ALL), ALL)
+
+    def subscriber(self, broker: Mosquitto, *more: str) -> Process:
+        command = [*"mosquitto_sub -h 127.0.0.1 -c -i reader -q 1 -t # -p".split(), broker.port, *more]
+        run(*command, "-E")
+        return Process(self, command, None)
+
+    def test_another_broker_gets_every_event_with_a_client_certificate(self) -> None:
+        (certificate, key), port = self.certificate(), free_port()
+        broker = Mosquitto(self, f"listener {port} 127.0.0.1\ncafile {certificate}\ncertfile {certificate}\nkeyfile {key}\nrequire_certificate true")
+        reader = self.subscriber(broker)
+        login = f'login = {{ ca = "{certificate}", certificate = "{certificate}", key = "{key}" }}\npreset = "aws_iot_core"'
+        interrupt(Node(self, sink("mqtt", f"mqtt+tls://127.0.0.1:{port}", RAW + login)), broker.stop, broker.start)
+        until("all events", lambda: numbers(reader.log.read_text().split("\n")[:-1]) == ALL)
+
+    def test_the_topic_for_azure_has_the_key(self) -> None:
+        broker = Mosquitto(self)
+        reader = self.subscriber(broker, "-v")
+        Node(self, sink("mqtt", broker.url, 'preset = "azure_iot_hub"\nclient_id = "hall"')).send(range(1))
+        topic, payload = until("the event", reader.log.read_text).split()
+        assert urllib.parse.parse_qs(topic.removeprefix("devices/hall/messages/events/"))["$.mid"] == [json.loads(payload)["key"]]
+
+    def test_messages_of_another_broker_are_stored_once(self) -> None:
+        broker = Mosquitto(self)
+        node = Node(self, f'[[sources.mqtt]]\nname = "old"\nurl = "{broker.url}"\ntopics = [{{ pattern = "plant/{{device}}" }}]')
+        until("the subscription", lambda: node.metric("source_up"))
+
+        def publish(some: list[int]) -> None:
+            lines = "".join(json.dumps({"ts": START + n, "n": n}) + "\n" for n in some)
+            run(*"mosquitto_pub -h 127.0.0.1 -l -r -q 1 -t plant/oven -p".split(), broker.port, input=lines)
+
+        publish(ALL[:1000])
+        node.kill()
+        publish(ALL[1000:2000])
+        node.start()
+        broker.stop()
+        broker.start()
+        publish(ALL[2000:])
+        until("the last event", lambda: ALL[-1] in node.values("oven", "n"))
+        self.assertEqual(node.values("oven", "n"), ALL)
+        assert [row["topic"] for row in until("a topic", lambda: browse(broker.url, "--wait=200ms"))] == ["plant/oven"]

@@ -1,0 +1,56 @@
+"""PostgreSQL, Prometheus, VictoriaMetrics and InfluxDB."""
+
+import json
+import signal
+
+from servers import Influx, Postgres, Prometheus
+from support import ALL, RAW, START, Case, Node, interrupt, request, sink, until
+
+TEXT = "a\"b\\u0000 c,d=e'); --"
+ODD = {"device": "a b,c=d", "ts": START, "oil temp": 1.5, "on": True, "note": TEXT}
+
+
+class Databases(Case):
+    def test_postgres_has_each_event_once(self) -> None:
+        server = Postgres(self)
+        more = f'table = "public.Mill; --"\nlogin = {{ password_file = "{self.folder}/password", ca = "{server.ca}" }}'
+        node = Node(self, sink("postgres", server.url.replace("://", "+tls://"), RAW + more))
+        interrupt(node, server.kill, server.start)
+        node.call("/v1/telemetry", ODD | {"note": TEXT + "\0", "quality": "bad"})
+        query = """SELECT device, (extract(epoch FROM time) * 1000)::bigint, data->>'note' FROM "Mill; --" WHERE quality = 'bad'"""
+        assert until("the last event", lambda: server.sql(query)) == [f"a b,c=d|{START}|{TEXT}\ufffd"]
+        assert sorted(map(json.loads, server.sql("""SELECT data->'n' FROM "Mill; --" WHERE data ? 'n'"""))) == ALL
+
+    def has_all(self, node: Node, server: Prometheus) -> None:
+        node.call("/v1/telemetry", ODD | {"disk{device=sda}": 2})
+        [disk] = until("the last event", lambda: server.series("disk"))
+        assert disk["metric"] == {"__name__": "disk", "device": "a b,c=d", "exported_device": "sda", "site": "mill"}
+        assert until("its other metric", lambda: server.series("oil_temp"))[0]["metric"]["metric"] == "oil temp"
+        until("all events", lambda: sorted(float(n) for series in server.series("n") for _, n in series["values"]) == ALL)
+
+    def test_prometheus_gets_the_new_samples_among_those_that_it_rejects(self) -> None:
+        server = Prometheus(self)
+        node = Node(self, sink("prometheus", f"{server.url}/api/v1/write"))
+        interrupt(node, server.kill, server.start)
+        self.has_all(node, server)
+        assert node.metric("sink_rejected_items_total") > 0
+
+    def test_victoria_metrics_gets_every_event(self) -> None:
+        server = Prometheus(self, is_victoria=True)
+        node = Node(self, sink("prometheus", f"{server.url}/api/v1/write"))
+        # When it is killed, it loses samples that it has acknowledged.
+        interrupt(node, lambda: server.kill(signal.SIGTERM), server.start)
+        request(f"{server.url}/internal/force_flush")
+        self.has_all(node, server)
+
+    def test_influxdb_has_each_event_once(self) -> None:
+        server = Influx(self)
+        node = Node(self, sink("influxdb", f"{server.url}/write?db=plant") + sink("influxdb", f"{server.url}/write", name="wrong"))
+        interrupt(node, server.kill, server.start)
+        node.call("/v1/telemetry", [{"device": "other", "ts": START, "n": "text"}, ODD])
+        odd = until("the last event", lambda: server.query('SELECT device, "oil temp", "on", note FROM millpond'))
+        assert odd == [["a b,c=d", 1.5, True, TEXT]]
+        assert server.query("SELECT n FROM millpond") == [[n] for n in ALL]
+        # An address without a database gets the same status as an invalid event, but nothing is skipped for it.
+        until("an alert", lambda: ("millpond-sink-down", "wrong", "firing") in node.alerts())
+        assert until("the event of another type", lambda: node.metric("sink_rejected_items_total")) == 1

@@ -1,0 +1,99 @@
+"""The archive of a cloud as an Iceberg table, read by pyiceberg, DuckDB and Spark."""
+
+import json
+import os
+import pathlib
+import shutil
+import sys
+import sysconfig
+from typing import Any
+
+import duckdb
+import pyarrow.dataset
+from pyiceberg.catalog.rest import RestCatalog
+from pyiceberg.table import StaticTable
+from servers import Seaweed
+from support import ALL, MILLPOND, ROOT, START, Case, Node, request, run, until
+
+WINDOW = '[[windows]]\nname = "minute"\nsize = "1m"\nby = "node"\nidle_after = "1s"\nlateness = "1h"\nmetrics = ["n"]\n'
+WINDOW += 'aggregates = ["count", "sum", "min", "max", "mean"]\n'
+
+
+def sql(query: str) -> Any:
+    extensions = pathlib.Path(sysconfig.get_path("purelib"), "duckdb_ext/extensions")
+    database = duckdb.connect(config={"extension_directory": str(extensions), "autoinstall_known_extensions": False})
+    return database.execute(f"LOAD avro; LOAD iceberg; {query}").fetchone()
+
+
+def numbers(table: Any, **scan: Any) -> list[int]:
+    return sorted(row["n"] for row in table.scan(**scan).to_arrow().to_pylist() if row.get("n") is not None)
+
+
+class Iceberg(Case):
+    def start(self, more: str = "") -> None:
+        self.cloud = Node(self, f'cloud.archive_every = "1s"\n{more}\n{WINDOW}', "cloud", role="cloud")
+        self.table = self.cloud.data / "lake/iceberg/default"
+
+    def site(self, name: str) -> Node:
+        node = Node(self, WINDOW, name, in_site=True)
+        run(MILLPOND, "site", "trust", node.data / "identity/site.crt", "--data", self.cloud.data)
+        run(MILLPOND, "site", "trust", self.cloud.data / "identity/site.crt", "--uplink", self.cloud.site, "--data", node.data)
+        return node
+
+    def load(self) -> Any:
+        return StaticTable.from_metadata(str(self.table))
+
+    def test_three_readers_agree_with_the_cloud(self) -> None:
+        self.start()
+        mill, forge = self.site("mill"), self.site("forge")
+        mill.call("/v1/telemetry", {"device": "odd", "ts": START * 10**6 + 1, "seq": 1, "n": "text", "oil.temp": 1.5, "site": True})
+        mill.send(range(0, 3000, 2))
+        until("a snapshot", self.load)
+        forge.send(range(1, 3000, 2))
+        self.cloud.restart()
+        until("all events", lambda: numbers(self.load()) == ALL)
+        [odd] = self.load().scan(row_filter="device = 'odd'").to_arrow().to_pylist()
+        assert (odd["n_text"], odd["oil.temp"], odd["metric:site"], odd["site"]) == ("text", 1.5, True, "mill")
+        assert numbers(self.load(), row_filter=f"time >= {(START + 299_900) * 1000}") == [2999]
+
+        def panes() -> dict[int, Any]:
+            return {pane["start"]: pane["metrics"]["n"] for pane in self.cloud.call("/v1/windows/minute")["panes"]}
+
+        until("the cloud's windows", lambda: sum(pane["count"] for pane in panes().values()) == len(ALL))
+        assert sql(f"SELECT count(n), sum(n) FROM iceberg_scan('{self.table}')") == (len(ALL), sum(pane["sum"] for pane in panes().values()))
+        local = os.environ | {"SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_SUBMIT_ARGS": "--master local[1] -c spark.ui.enabled=false pyspark-shell"}
+        lines = run(sys.executable, ROOT / "deploy/scale/global_windows.py", self.table, "n", env=local, cwd=self.folder)
+        self.assertEqual({row.pop("start"): row for row in map(json.loads, lines.splitlines())}, panes())
+
+        # Merging files and forgetting a device are commits.
+        self.cloud.call("/v1/cloud/archive", b"")
+        run(MILLPOND, "device", "forget", "press-3", "--url", self.cloud.url, "--data", self.cloud.data)
+        until("the deletion", lambda: numbers(self.load()) == [n for n in ALL if n % 10 != 3])
+
+    def test_a_catalog_gets_new_files_and_columns(self) -> None:
+        server = Seaweed(self, with_login=False)
+        create = {"X-Amz-Target": "S3Tables.CreateTableBucket", "Content-Type": "application/x-amz-json-1.1"}
+        until("a warehouse", lambda: request(server.url, {"name": "warehouse"}, headers=create))
+        self.start(f'cloud.iceberg.catalog = "{server.catalog}"')
+        mill, catalog = self.site("mill"), RestCatalog("test", uri=server.catalog)
+        mill.call("/v1/telemetry", {"device": "first", "other": 1})
+        until("the table", lambda: catalog.table_exists("millpond.default") and catalog.load_table("millpond.default").snapshots())
+        server.kill()
+        mill.send(range(3000))
+        until("a failure", lambda: self.cloud.metric("sink_failures_total"))
+        self.cloud.restart()
+        server.start()
+        until("all events", lambda: numbers(catalog.load_table("millpond.default")) == ALL)
+        assert len(catalog.load_table("millpond.default").snapshots()) == 1
+
+    def test_the_archive_of_an_earlier_version_is_a_table(self) -> None:
+        shutil.copytree(ROOT / "tests/golden/lake", self.folder / "old")
+        self.start(f'cloud.lake = "{self.folder}/old"')
+        files = self.cloud.call("/v1/cloud/lake")["files"]
+        assert files
+        for tenant in {file["tenant"] for file in files}:
+            self.table = self.folder / "old/iceberg" / tenant
+            paths = [self.folder / "old" / file["path"] for file in files if file["tenant"] == tenant]
+            expected = sorted(pyarrow.dataset.dataset(paths).to_table(["device"])["device"].to_pylist())
+            assert sorted(until("the table", self.load).scan().to_arrow()["device"].to_pylist()) == expected
+            assert sql(f"SELECT list(device ORDER BY device), count(time) FROM iceberg_scan('{self.table}')") == (expected, len(expected))

@@ -1,0 +1,89 @@
+"""Sparkplug B, with pysparkplug as the edge node and as the host."""
+
+import json
+import socket
+from typing import Any
+
+import pysparkplug as sp
+from paho.mqtt.client import Client
+from servers import Mosquitto
+from support import START, Case, Node, sink, until
+
+DEVICE = "plant.gateway.press"
+
+
+def count(n: int) -> Any:
+    return sp.Metric(START + n, "Line/Count", sp.DataType.INT32, value=n - 5)
+
+
+class Sparkplug(Case):
+    def setUp(self) -> None:
+        super().setUp()
+        self.broker, self.client = Mosquitto(self), Client()
+        self.seen: list[Any] = []
+        self.subscriptions: list[Any] = []
+        self.client.on_connect = lambda *_: self.client.subscribe("spBv1.0/#")
+        self.client.on_subscribe = lambda *granted: self.subscriptions.append(granted)
+        self.client.on_message = lambda _client, _data, message: self.seen.append(message)
+        self.client.connect("127.0.0.1", self.broker.port)
+        self.client.loop_start()
+        self.addCleanup(self.client.loop_stop)
+        until("the subscription", lambda: self.subscriptions)
+
+    def payloads(self, kind: str) -> list[bytes]:
+        return [message.payload for message in self.seen if f"/{kind}/" in message.topic]
+
+    def test_the_host_follows_an_edge_node(self) -> None:
+        node = Node(self, f'[[sources.sparkplug]]\nname = "host"\nurl = "{self.broker.url}"')
+
+        def states() -> list[bool]:
+            return [json.loads(state)["online"] for state in self.payloads("STATE")]
+
+        until("the host", states)
+        requests: list[Any] = []
+        edge = sp.EdgeNode("plant", "gateway", [], cmd_callback=lambda _, message: requests.append(message))
+        edge.register(sp.Device("press", [count(0)]))
+        edge.connect("127.0.0.1", port=self.broker.port)
+        self.addCleanup(edge.disconnect)
+
+        def publish(first: int, births: int) -> None:
+            until("the birth", lambda: node.values(DEVICE, "sparkplug.online").count(True) == births)
+            for n in range(first, first + 300):
+                edge.update_device("press", [count(n)])
+            until("the last value", lambda: n - 5 in node.values(DEVICE, "Line.Count"))
+            self.assertEqual(node.values(DEVICE, "Line.Count"), list(range(-5, n - 4)))
+
+        publish(1, births=1)
+        assert not requests
+        node.restart()
+        until("the host's death and birth", lambda: states() == [True, False, True])
+        edge.update_device("press", [count(301)])
+        assert until("a request", lambda: requests)[0].payload.metrics[0].name == "Node Control/Rebirth"
+        edge.disconnect()
+        self.broker.restart()
+        until("the host", lambda: len(self.subscriptions) == 2 and len(states()) > 3 and states()[-1])
+        edge.connect("127.0.0.1", port=self.broker.port)
+        publish(302, births=2)
+        # When pysparkplug disconnects, its death has the number of the next connection. The will has the right one.
+        edge._client._client.loop_stop()
+        edge._client._client.socket().shutdown(socket.SHUT_RDWR)
+        until("the death", lambda: node.values(DEVICE, "sparkplug.online")[-1] is False)
+
+    def test_the_node_is_an_edge_node(self) -> None:
+        node = Node(self, sink("sparkplug", self.broker.url, 'topic = "plant/hall"'))
+
+        def events() -> list[Any]:
+            return [sp.DData.decode(message.payload) for message in self.seen if "/hall/" in message.topic]
+
+        node.send(range(300))
+        until("all events", lambda: len(events()) == 300)
+        assert [event.seq for event in events()] == [n % 256 for n in range(1, 301)]
+        assert len(self.payloads("DBIRTH")) == 10
+        request = sp.NCmd(START, (sp.Metric(START, "Node Control/Rebirth", sp.DataType.BOOLEAN, value=True),))
+        self.client.publish("spBv1.0/plant/NCMD/hall", request.encode(include_dtypes=True))
+        until("the rebirth", lambda: len(self.payloads("DBIRTH")) == 20)
+        node.send(range(300, 600))
+        node.restart()
+        death = sp.NDeath.decode(until("the death", lambda: self.payloads("NDEATH"))[0])
+        assert death.bd_seq_metric.value == sp.NBirth.decode(self.payloads("NBIRTH")[0]).metrics[0].value
+        until("all events", lambda: {event.metrics[0].value for event in events()} == set(range(600)))
