@@ -1,4 +1,4 @@
-"""Computes tumbling windows over all sites with Spark, as a cloud node does for a window with `by = "node"`.
+"""Computes tumbling windows over all sites with Spark, as a cloud node does for a device type that has all devices.
 
     spark-submit global_windows.py /var/lib/millpond/lake/iceberg/default temperature
 
@@ -36,7 +36,9 @@ session = SparkSession.builder.appName("millpond-global-windows").getOrCreate()
 start = (int(time.time()) - 86_400) // args.seconds * args.seconds
 events = from_folder(session, args.table, args.metric, start) if "/" in args.table else session.table(args.table)
 value = f.col("`" + args.metric.replace("`", "``") + "`")
-counted = events.where((f.col("time") >= f.timestamp_seconds(f.lit(start))) & ~f.col("quality").eqNullSafe("bad") & (f.abs(value) < float("inf")))
+counted = events.where(
+    (f.col("time") >= f.timestamp_seconds(f.lit(start))) & ~f.col("quality").eqNullSafe("bad") & (f.abs(value) < float("inf"))
+)
 windows = counted.groupBy(f.unix_millis(f.window("time", f"{args.seconds} seconds").start).alias("start"))
 panes = windows.agg(*(getattr(f, name)(value).alias(name) for name in ("count", "sum", "min", "max", "mean")))
 for row in panes.orderBy("start").select(f.to_json(f.struct("*"))).collect():

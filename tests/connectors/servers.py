@@ -80,7 +80,13 @@ class Postgres(Process):
         data.mkdir()
         for path in (data, key) if user else ():
             shutil.chown(path, "postgres")
-        run(programs / "initdb", *"-N -E UTF8 -U millpond -A scram-sha-256 --pwfile".split(), case.write("password", "secret"), data, user=user)
+        run(
+            programs / "initdb",
+            *"-N -E UTF8 -U millpond -A scram-sha-256 --pwfile".split(),
+            case.write("password", "secret"),
+            data,
+            user=user,
+        )
         self.url = f"postgres://127.0.0.1:{port}/postgres"
         self.psql = ["psql", "-qAt", f"{self.url}?user=millpond&password=secret&sslmode=disable", "-c"]
         tls = ["--ssl=on", f"--ssl_cert_file={self.ca}", f"--ssl_key_file={key}"]
@@ -101,7 +107,13 @@ class Prometheus(Process):
     def __init__(self, case: Case, is_victoria: bool = False) -> None:
         port = free_port()
         self.url = f"http://127.0.0.1:{port}"
-        command = ["prometheus", "--config.file=/dev/null", "--storage.tsdb.path=prometheus", "--web.enable-remote-write-receiver", f"--web.listen-address=127.0.0.1:{port}"]
+        command = [
+            "prometheus",
+            "--config.file=/dev/null",
+            "--storage.tsdb.path=prometheus",
+            "--web.enable-remote-write-receiver",
+            f"--web.listen-address=127.0.0.1:{port}",
+        ]
         if is_victoria:
             command = ["victoria-metrics", "-storageDataPath=victoria", "-dedup.minScrapeInterval=1ms", f"-httpListenAddr=127.0.0.1:{port}"]
         super().__init__(case, command, port)
@@ -145,12 +157,16 @@ class Seaweed(Process):
         self.url, self.catalog = (f"http://127.0.0.1:{ports[name]}" for name in ("s3.port", "s3.port.iceberg"))
         user = {"name": "node", "credentials": [{"accessKey": "access", "secretKey": "secret"}], "actions": ["Admin"]}
         login = [f"-s3.config={case.write('s3.json', json.dumps({'identities': [user]}))}"] if with_login else []
-        command = "weed server -s3 -ip=127.0.0.1 -dir=. -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=1000 -volume.max=30"
+        command = (
+            "weed server -s3 -ip=127.0.0.1 -dir=. -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=1000 -volume.max=30"
+        )
         sockets = [f"-{part}.localSocket={case.folder}/{part}.sock" for part in ("s3", "filer")]
         super().__init__(case, [*command.split(), *login, *sockets, *(f"-{name}={port}" for name, port in ports.items())], ports["s3.port"])
         if with_login:
             os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-            self.files = pyarrow.fs.S3FileSystem(access_key="access", secret_key="secret", region="us-east-1", endpoint_override=self.url, allow_bucket_creation=True)
+            self.files = pyarrow.fs.S3FileSystem(
+                access_key="access", secret_key="secret", region="us-east-1", endpoint_override=self.url, allow_bucket_creation=True
+            )
             until("a bucket", lambda: self.files.create_dir("plant") is None)
 
     def objects(self, prefix: str) -> list[bytes]:

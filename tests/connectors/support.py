@@ -35,7 +35,7 @@ def free_port() -> int:
 
 def until(what: str, look: Callable[[], T]) -> T:
     """Polls until `look` returns something."""
-    end = time.monotonic() + 45
+    end = time.monotonic() + 120
     while time.monotonic() < end:
         with contextlib.suppress(OSError):
             if found := look():

@@ -27,7 +27,9 @@ class Brokers(Case):
 
     def test_kafka_gets_all_compressions(self) -> None:
         kafka, names = Kafka(self), ["none", "gzip", "zstd"]
-        node = Node(self, "".join(sink("kafka", kafka.url, f'compression = "{name}"\ntopic = "{name}"\nacks = "leader"', name) for name in names))
+        node = Node(
+            self, "".join(sink("kafka", kafka.url, f'compression = "{name}"\ntopic = "{name}"\nacks = "leader"', name) for name in names)
+        )
         node.send(range(100))
         until("the deliveries", lambda: node.metric("sink_items_total") == 300)
         for name in names:
@@ -55,7 +57,9 @@ class Brokers(Case):
 
     def test_another_broker_gets_every_event_with_a_client_certificate(self) -> None:
         (certificate, key), port = self.certificate(), free_port()
-        broker = Mosquitto(self, f"listener {port} 127.0.0.1\ncafile {certificate}\ncertfile {certificate}\nkeyfile {key}\nrequire_certificate true")
+        broker = Mosquitto(
+            self, f"listener {port} 127.0.0.1\ncafile {certificate}\ncertfile {certificate}\nkeyfile {key}\nrequire_certificate true"
+        )
         reader = self.subscriber(broker)
         login = f'login = {{ ca = "{certificate}", certificate = "{certificate}", key = "{key}" }}\npreset = "aws_iot_core"'
         interrupt(Node(self, sink("mqtt", f"mqtt+tls://127.0.0.1:{port}", RAW + login)), broker.stop, broker.start)

@@ -15,7 +15,9 @@ class Coap(Case):
         super().setUp()
         made = subprocess.run([MILLPOND, "token", "new", "valve"], capture_output=True, text=True, check=True)
         self.token, self.port, user = made.stdout.strip(), free_port(), made.stderr.split("\n\n")[0]
-        self.node = Node(self, f'http.anonymous = true\n[[sources.coap]]\nname = "radio"\nlisten = "127.0.0.1:{self.port}"\n{user}', in_site=True)
+        self.node = Node(
+            self, f'http.anonymous = true\n[[sources.coap]]\nname = "radio"\nlisten = "127.0.0.1:{self.port}"\n{user}', in_site=True
+        )
         until("the listener", lambda: self.node.metric("source_up"))
 
     def url(self, path: str, device: str = "valve") -> str:
@@ -65,7 +67,9 @@ class Coap(Case):
         assert self.node.values("valve", "n") == [1]
 
     def test_a_device_observes_its_commands_and_its_desired_state(self) -> None:
-        delta, commands = (Process(self, ["coap-client-notls", "-s", 600, "-w", self.url(path)], None).log for path in ("twin/delta", "commands"))
+        delta, commands = (
+            Process(self, ["coap-client-notls", "-s", 600, "-w", self.url(path)], None).log for path in ("twin/delta", "commands")
+        )
         until("the first responses", lambda: "{}" in delta.read_text() and "[]" in commands.read_text())
         desired = {"plan": "ab" * 1000}
         self.node.call("/v1/devices/valve/twin/desired", desired, "PATCH")

@@ -15,8 +15,8 @@ from pyiceberg.table import StaticTable
 from servers import Seaweed
 from support import ALL, MILLPOND, ROOT, START, Case, Node, request, run, until
 
-WINDOW = '[[windows]]\nname = "minute"\nsize = "1m"\nby = "node"\nidle_after = "1s"\nlateness = "1h"\nmetrics = ["n"]\n'
-WINDOW += 'aggregates = ["count", "sum", "min", "max", "mean"]\n'
+WINDOW = '[[windows]]\nname = "minute"\nsize = "1m"\nby = "type"\nidle_after = "1s"\nlateness = "1h"\nmetrics = ["n"]\n'
+WINDOW += 'aggregates = ["count", "sum", "min", "max", "mean"]\n[[device_types]]\nname = "press"\ndevices = ["*"]\n'
 
 
 def sql(query: str) -> Any:
@@ -60,8 +60,14 @@ class Iceberg(Case):
             return {pane["start"]: pane["metrics"]["n"] for pane in self.cloud.call("/v1/windows/minute")["panes"]}
 
         until("the cloud's windows", lambda: sum(pane["count"] for pane in panes().values()) == len(ALL))
-        assert sql(f"SELECT count(n), sum(n) FROM iceberg_scan('{self.table}')") == (len(ALL), sum(pane["sum"] for pane in panes().values()))
-        local = os.environ | {"SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_SUBMIT_ARGS": "--master local[1] -c spark.ui.enabled=false pyspark-shell"}
+        assert sql(f"SELECT count(n), sum(n) FROM iceberg_scan('{self.table}')") == (
+            len(ALL),
+            sum(pane["sum"] for pane in panes().values()),
+        )
+        local = os.environ | {
+            "SPARK_LOCAL_IP": "127.0.0.1",
+            "PYSPARK_SUBMIT_ARGS": "--master local[1] -c spark.ui.enabled=false pyspark-shell",
+        }
         lines = run(sys.executable, ROOT / "deploy/scale/global_windows.py", self.table, "n", env=local, cwd=self.folder)
         self.assertEqual({row.pop("start"): row for row in map(json.loads, lines.splitlines())}, panes())
 

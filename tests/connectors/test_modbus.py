@@ -47,7 +47,12 @@ class Modbus(Case):
         assert "writable" in node.order("meter", "write", {"count": 1})["error"]
         assert "cannot hold" in node.order("meter", "write", {"pump": False, "oil": 4000})["error"]
         # A client can publish on the topic, but that is no command.
-        run(*"mosquitto_pub -h 127.0.0.1 -q 1 -t devices/meter/commands/1 -p".split(), node.mqtt, "-m", '{"id":"1","name":"write","body":{"pump":false}}')
+        run(
+            *"mosquitto_pub -h 127.0.0.1 -q 1 -t devices/meter/commands/1 -p".split(),
+            node.mqtt,
+            "-m",
+            '{"id":"1","name":"write","body":{"pump":false}}',
+        )
         assert node.order("meter", "write", {"flow": 3.25, "oil": 60.1})["status"] == "delivered"
         until("the written values", lambda: latest() == [3.25, 60.1, True, False])
         node.order("meter", "write", {"pump": False})

@@ -104,7 +104,9 @@ class Objects(Case):
     def test_a_configuration_of_vector_runs(self) -> None:
         server, port = Seaweed(self), free_port()
         Process(self, ["prometheus-node-exporter", "--collector.disable-defaults", f"--web.listen-address=127.0.0.1:{port}"], port)
-        done = subprocess.run([MILLPOND, "import", "vector", "-"], input=VECTOR.format(port=port, url=server.url), capture_output=True, text=True, check=True)
+        done = subprocess.run(
+            [MILLPOND, "import", "vector", "-"], input=VECTOR.format(port=port, url=server.url), capture_output=True, text=True, check=True
+        )
         assert "transforms.parse (remap) is not" in done.stderr and "sinks.bucket.buffer.type is not" in done.stderr
         Node(self, done.stdout)
         assert until("an object", lambda: lines(server.objects("vector")))[0]["item"]["metrics"]["go_goroutines"] > 0
@@ -118,7 +120,9 @@ class Objects(Case):
             mask_key = "sixteen characters"
         """
         node = Node(self, DEFINITIONS + sink("file", "out.jsonl", more))
-        node.call("/v1/telemetry", [{"device": name, "ts": START, "n": 7, "operator": "badge-17", "recipe": 1} for name in ("oven", "press-1")])
+        node.call(
+            "/v1/telemetry", [{"device": name, "ts": START, "n": 7, "operator": "badge-17", "recipe": 1} for name in ("oven", "press-1")]
+        )
         file = node.data / "out.jsonl"
         until("all classes", lambda: all(f'"class":"{name}"' in file.read_text() for name in ("raw", "pane", "alert")))
         assert not any(word in file.read_text() for word in ("oven", "press", "badge", "recipe"))
@@ -133,7 +137,9 @@ class Objects(Case):
         node.call("/v1/telemetry", [{"device": name, "ts": START, "note": "grün"} for name in ("oven", "press-2")])
 
         def export(*more: str) -> io.BytesIO:
-            return io.BytesIO(subprocess.check_output([MILLPOND, "export", f"--url={node.url}", f"--data={node.data}", f"--start={START}", *more]))
+            return io.BytesIO(
+                subprocess.check_output([MILLPOND, "export", f"--url={node.url}", f"--data={node.data}", f"--start={START}", *more])
+            )
 
         table = pyarrow.parquet.read_table(export("n", "note", "--where=type=press"))
         assert sorted(table["value"].drop_null().to_pylist()) == list(range(count))

@@ -44,7 +44,7 @@ class Sparkplug(Case):
         edge = sp.EdgeNode("plant", "gateway", [], cmd_callback=lambda _, message: requests.append(message))
         edge.register(sp.Device("press", [count(0)]))
         edge.connect("127.0.0.1", port=self.broker.port)
-        self.addCleanup(edge.disconnect)
+        self.addCleanup(edge._client._client.loop_stop)
 
         def publish(first: int, births: int) -> None:
             until("the birth", lambda: node.values(DEVICE, "sparkplug.online").count(True) == births)
