@@ -93,7 +93,8 @@ class Process:
 
     def start(self) -> None:
         with self.log.open("a") as log:
-            self.child = subprocess.Popen(self.command, **{"stdout": log, "stderr": log} | self.options)
+            options: dict[str, Any] = {"stdout": log, "stderr": log} | self.options
+            self.child = subprocess.Popen(self.command, **options)
         until(self.command[0], self.is_ready)
 
     def is_ready(self) -> bool:
