@@ -66,6 +66,8 @@ def browse(*arguments: Any) -> list[Any]:
 
 class Case(unittest.TestCase):
     def setUp(self) -> None:
+        # The usual message for two long lists takes minutes to compute.
+        self.addTypeEqualityFunc(list, lambda a, b, msg=None: self.assertTrue(a == b, f"{a} != {b}"))
         self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.folder.chmod(0o755)
 

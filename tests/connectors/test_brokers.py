@@ -72,14 +72,15 @@ class Brokers(Case):
         topic, payload = until("the event", reader.log.read_text).split()
         assert urllib.parse.parse_qs(topic.removeprefix("devices/hall/messages/events/"))["$.mid"] == [json.loads(payload)["key"]]
 
-    def test_messages_of_another_broker_are_stored_once(self) -> None:
+    def test_no_message_of_another_broker_is_lost_and_numbered_ones_are_stored_once(self) -> None:
         broker = Mosquitto(self)
         node = Node(self, f'[[sources.mqtt]]\nname = "old"\nurl = "{broker.url}"\ntopics = [{{ pattern = "plant/{{device}}" }}]')
         until("the subscription", lambda: node.metric("source_up"))
 
         def publish(some: list[int]) -> None:
-            lines = "".join(json.dumps({"ts": START + n, "n": n}) + "\n" for n in some)
-            run(*"mosquitto_pub -h 127.0.0.1 -l -r -q 1 -t plant/oven -p".split(), broker.port, input=lines)
+            for device, key in [("kiln", "other"), ("oven", "seq")]:
+                lines = "".join(json.dumps({"ts": START + n, "n": n, key: n}) + "\n" for n in some)
+                run(*f"mosquitto_pub -h 127.0.0.1 -l -r -q 1 -t plant/{device} -p".split(), broker.port, input=lines)
 
         publish(ALL[:1000])
         node.kill()
@@ -88,6 +89,6 @@ class Brokers(Case):
         broker.stop()
         broker.start()
         publish(ALL[2000:])
-        until("the last event", lambda: ALL[-1] in node.values("oven", "n"))
-        self.assertEqual(node.values("oven", "n"), ALL)
-        assert [row["topic"] for row in until("a topic", lambda: browse(broker.url, "--wait=200ms"))] == ["plant/oven"]
+        until("all events", lambda: set(node.values("kiln", "n")) == set(node.values("oven", "n")) == set(ALL))
+        assert node.values("oven", "n") == ALL
+        until("the topics", lambda: [row["topic"] for row in browse(broker.url, "--wait=200ms")] == ["plant/kiln", "plant/oven"])
