@@ -1,24 +1,12 @@
-//! The identity of a node: an origin, and a certificate of its site's authority that contains it.
+//! The identity of this node: its files, the enrollment protocol, and certificates for listeners.
 //!
-//! A site has one authority: a key that is stored on the node that founded the site, and a certificate that every node
-//! knows. The authority issues each node one certificate for the node's own key. The certificate contains the node's
-//! origin as the DNS name `<32 hex digits>.node.millpond`, the node's name as the common name, and the site's name as
-//! the organization. A peer is identified by this certificate alone.
-//!
-//! All keys are Ed25519. Its signatures depend only on key and message, so that a simulated run can be repeated.
+//! [`millpond_proto::identity`] defines certificates and decides who gets one.
 
-mod authority;
-mod certificate;
-mod enrollment;
 mod enrollment_server;
 pub mod files;
-mod key;
-mod pem;
-mod revocation;
 #[cfg(test)]
 mod tests;
 pub mod tls;
-mod token;
 mod trusted;
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
@@ -33,23 +21,19 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer},
 };
 
-use self::authority::BACKDATED;
 pub(crate) use self::trusted::{load_revoked_of, save_revoked_of};
 pub use self::{
-    authority::{Authority, Order, VALID},
-    certificate::{BadCertificate, Subject, fingerprint, read_origin},
-    enrollment::{Answer, Ask, Effect, Enrolment, Member, NAME_BYTES_MAX, Refusal, is_name},
     enrollment_server::{EnrolError, EnrollmentServer, Newcomer, accept, found, invite, renew, renew_founder},
     files::IdentityError,
-    key::Key,
-    revocation::{REVOKED_MAX, Revocations},
-    token::{ADDRESSES_MAX, BadToken, Token},
-    trusted::{Trusted, draw_secret, is_address, is_file_name, load_trusted, remove_trusted, save_trusted},
+    trusted::{load_trusted, remove_trusted, save_trusted},
 };
 use crate::quic::Identity;
-pub use millpond_proto::sites::{
-    mask::{How, Mask, Masks},
-    policy::SharingPolicy,
+pub use millpond_proto::{
+    identity::*,
+    sites::{
+        mask::{How, Mask, Masks},
+        policy::SharingPolicy,
+    },
 };
 
 /// The cryptography for production. A simulation provides its own, with random numbers from its seed.

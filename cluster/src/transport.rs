@@ -14,7 +14,6 @@
 
 mod config;
 mod dial;
-mod dialect;
 mod frame;
 mod handshake;
 mod join;
@@ -49,8 +48,9 @@ use rustls::{crypto::CryptoProvider, pki_types::CertificateDer, time_provider::T
 use tokio::sync::mpsc;
 
 use self::{config::Configs, handshake::Mark, lanes::Lanes};
+pub use millpond_proto::wire::Dialect;
+
 pub use self::{
-    dialect::Dialect,
     frame::LinkError,
     join::{JoinError, join},
     link::{Link, LinkId},

@@ -8,6 +8,7 @@ pub mod definitions;
 pub mod devices;
 pub mod documents;
 pub mod failover;
+pub mod identity;
 pub mod lineage;
 pub mod links;
 pub mod membership;

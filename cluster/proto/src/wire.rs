@@ -10,6 +10,8 @@
 //! Everything here may come from an untrusted node until a certificate was checked, and from a faulty peer afterwards.
 //! Decoding has limits and never panics.
 
+mod dialect;
+
 use core::net::SocketAddr;
 
 use bytes::Bytes;
@@ -21,6 +23,7 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+pub use self::dialect::Dialect;
 use crate::lineage::Stamp;
 
 /// The ALPN protocol of a connection between members of a site.

@@ -10,7 +10,6 @@
 //! 1. Sites are sent only what is on disk, so that after a crash the cloud wants the same definitions as before.
 
 mod api;
-mod definition_set;
 mod site_stream;
 
 use std::{

@@ -17,13 +17,9 @@ use rustls::{
 };
 
 use super::{
-    NodeIdentity,
-    authority::{Authority, Order},
-    certificate::{Subject, fingerprint},
-    enrollment::{Answer, Ask, Enrolment, Member, Refusal, ask_renewal},
+    Answer, Ask, Authority, Enrolment, Key, Member, NodeIdentity, Order, Refusal, Subject, Token, ask_renewal,
     files::{self, IdentityError, Membership},
-    key::Key,
-    token::{Token, hash_secret},
+    fingerprint, hash_secret,
 };
 use crate::{
     quic::Peers,

@@ -35,15 +35,7 @@ use millpond_core::{
 use millpond_env::Disk;
 use rustls::pki_types::CertificateDer;
 
-use super::{
-    NodeIdentity,
-    authority::Authority,
-    certificate::{BadCertificate, read_origin},
-    enrollment::{Effect, Enrolment, Member},
-    key::Key,
-    pem,
-    revocation::Revocations,
-};
+use super::{Authority, BadCertificate, Effect, Enrolment, Key, Member, NodeIdentity, Revocations, pem, read_origin};
 
 const SITE: &str = "identity/site.crt";
 const NODE: &str = "identity/node.crt";

@@ -9,10 +9,7 @@ use rcgen::{
     PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 
-use super::{
-    authority::{BACKDATED, since_1970},
-    pem,
-};
+use super::{BACKDATED, pem, since_1970};
 
 /// Validity of the authority's certificate.
 const AUTHORITY_VALID: Span = Span::from_secs(40 * 365 * 86_400);

@@ -1,150 +1,14 @@
-//! Other sites with which this one exchanges records: `identity/trusted/NAME.toml`.
-//!
-//! ```toml
-//! site = "plant-8"
-//! classes = ["alert", "pane"]         # which records of this site its nodes may fetch
-//! devices = ["press-*", "oven-*"]     # from which devices; default: all
-//! addresses = ["10.1.0.5:7800"]       # where this node fetches that site's records; default: nowhere
-//! take = ["alert", "pane"]            # which classes it fetches; default: all that the other site permits
-//! uplink = ["10.9.0.5:7800"]          # where this node delivers its site's records, if the other one is a cloud
-//! authority = """-----BEGIN CERTIFICATE-----…"""
-//! secret = "9f2c…"                    # key for tokens: 64 hexadecimal digits that must stay secret
-//!
-//! [budget]                            # bandwidth limits of the uplink; default: none
-//! rate = 50_000                       # bytes per second
-//! per_day = 500_000_000               # bytes per day; after that only alerts and state are delivered
-//! metered = 2.0                       # factor by which each byte is counted
-//! schedule = ["22:00-05:30"]          # when older events are delivered; `offset` is the clock's offset from UTC
-//!
-//! [[mask]]                            # masks some of the permitted values; any number of these
-//! devices = ["press-*"]               # default: all
-//! metrics = ["operator*"]
-//! how = "token"                       # or "drop", or "round" with `digits` after the decimal point
-//! device = true                       # also replaces the names of these devices; default: false
-//! ```
-//!
-//! [`mask`](millpond_proto::sites::mask) explains the masks. Nodes of one site create the same tokens only if they have
-//! the same secret.
+//! The files of trusted sites: `identity/trusted/NAME.toml`, and the nodes that each site has revoked.
 
-use millpond_core::{budget::BudgetSpec, record::Class};
 use millpond_env::Disk;
-use millpond_proto::sites::{
-    mask::{Mask, Masks},
-    policy::{ALL_DEVICES, SharingPolicy},
-};
-use rand::{Rng, rngs::StdRng};
-use rustls::pki_types::CertificateDer;
-use serde::{Deserialize, Serialize};
 
 use super::{
-    certificate::site_of,
-    enrollment::is_name,
+    BadTrust, Revocations, Trusted,
     files::{IdentityError, damaged, failed},
-    pem,
-    revocation::Revocations,
+    is_file_name,
 };
 
 const TRUSTED: &str = "identity/trusted";
-/// Stands for a missing secret.
-const NO_SECRET: [u8; 32] = [0; 32];
-
-/// A trusted site, and what is exchanged with it.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Trusted {
-    pub site: String,
-    /// The certificate of its authority.
-    pub authority: CertificateDer<'static>,
-    /// The sharing policy for its nodes.
-    pub terms: SharingPolicy,
-    /// Nodes of the site from which records are fetched, as `host:port`.
-    pub addresses: Vec<String>,
-    /// The classes that are fetched.
-    pub take: Vec<Class>,
-    /// Nodes to which this site's records are delivered within the sharing policy, as `host:port`. The first one that
-    /// can be reached is used.
-    pub uplink: Vec<String>,
-    /// The bandwidth limits for the uplink.
-    pub budget: Option<BudgetSpec>,
-}
-
-/// The format of the file.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct File {
-    site: String,
-    classes: Vec<Class>,
-    #[serde(default = "all_devices")]
-    devices: Vec<String>,
-    #[serde(default)]
-    addresses: Vec<String>,
-    #[serde(default = "all_classes")]
-    take: Vec<Class>,
-    #[serde(default)]
-    uplink: Vec<String>,
-    authority: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    secret: Option<String>,
-    /// TOML requires tables after the other values.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    budget: Option<BudgetSpec>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    mask: Vec<Mask>,
-}
-
-fn all_devices() -> Vec<String> {
-    vec![ALL_DEVICES.to_owned()]
-}
-
-fn all_classes() -> Vec<Class> {
-    Class::ALL.to_vec()
-}
-
-impl Trusted {
-    /// Creates an entry from a site's certificate in PEM. Nothing is fetched from the site yet.
-    ///
-    /// # Errors
-    /// When the certificate does not belong to an authority, or the site's name cannot be a file name.
-    pub fn new(authority: &str, terms: SharingPolicy) -> Result<Trusted, IdentityError> {
-        let bad = || damaged(TRUSTED, "not the certificate of a site's authority in PEM");
-        let authority = pem::certificate(authority.as_bytes()).ok_or_else(bad)?;
-        let site = site_of(&authority).map_err(|_| bad())?;
-        if !is_file_name(&site) {
-            return Err(damaged(TRUSTED, format!("{site:?} cannot be used as a file name")));
-        }
-        Ok(Trusted {
-            site,
-            authority,
-            terms,
-            addresses: Vec::new(),
-            take: all_classes(),
-            uplink: Vec::new(),
-            budget: None,
-        })
-    }
-}
-
-/// Draws the secret for tokens if the masks need one and have none. A site that already has a secret in `known` keeps
-/// it, so that its tokens stay the same.
-pub fn draw_secret(masks: &mut Masks, known: Option<&Masks>, rng: &mut StdRng) {
-    masks.secret = known.map_or(NO_SECRET, |known| known.secret);
-    if masks.has_tokens() && masks.secret == NO_SECRET {
-        rng.fill_bytes(&mut masks.secret);
-    }
-}
-
-/// Whether this consists of letters, digits, `-`, `_` and `.`, and does not start with a dot.
-pub fn is_file_name(name: &str) -> bool {
-    is_name(name)
-        && !name.starts_with('.')
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'))
-}
-
-/// Whether this has the form of a node's address, `host:port`.
-pub fn is_address(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && !host.contains(char::is_whitespace) && port.parse::<u16>().is_ok_and(|port| port > 0)
-    })
-}
 
 fn path_of(site: &str) -> String {
     format!("{TRUSTED}/{site}.toml")
@@ -159,7 +23,7 @@ fn path_of_revoked(site: &str) -> String {
 /// # Errors
 /// When the file cannot be written.
 pub fn save_trusted(disk: &dyn Disk, trusted: &Trusted) -> Result<(), IdentityError> {
-    let text = written(trusted)?;
+    let text = trusted.to_toml().map_err(invalid)?;
     disk.write(&path_of(&trusted.site), text.as_bytes()).map_err(failed(TRUSTED))
 }
 
@@ -183,56 +47,9 @@ pub fn load_trusted(disk: &dyn Disk) -> Result<Vec<Trusted>, IdentityError> {
     let mut all = Vec::new();
     for name in disk.list(TRUSTED).map_err(failed(TRUSTED))?.iter().filter(|name| name.ends_with(".toml")) {
         let Some(bytes) = disk.read(&format!("{TRUSTED}/{name}")).map_err(failed(TRUSTED))? else { continue };
-        all.push(parse(name, &bytes)?);
+        all.push(Trusted::parse(name, &bytes).map_err(invalid)?);
     }
     Ok(all)
-}
-
-fn written(trusted: &Trusted) -> Result<String, IdentityError> {
-    let Trusted { site, authority, terms, addresses, take, uplink, budget } = trusted.clone();
-    let authority = pem::encode(pem::CERTIFICATE, &authority);
-    let SharingPolicy { classes, devices, masks: Masks { masks: mask, secret } } = terms;
-    let secret = (secret != NO_SECRET).then(|| secret.iter().map(|byte| format!("{byte:02x}")).collect());
-    let file = File { classes, devices, addresses, take, uplink, authority, site, secret, budget, mask };
-    toml::to_string(&file).map_err(|error| damaged(TRUSTED, error.to_string()))
-}
-
-fn parse(name: &str, bytes: &[u8]) -> Result<Trusted, IdentityError> {
-    let wrong = |why: String| damaged(TRUSTED, format!("{name}: {why}"));
-    let text = std::str::from_utf8(bytes).map_err(|_| wrong("not UTF-8 text".to_owned()))?;
-    let file: File = toml::from_str(text).map_err(|error| wrong(error.to_string()))?;
-    if let Some(problem) = file.mask.iter().find_map(Mask::problem) {
-        return Err(wrong(problem));
-    }
-    let secret = match &file.secret {
-        Some(text) => secret_of(text).ok_or_else(|| wrong("`secret` is not 64 hexadecimal digits".to_owned()))?,
-        None => NO_SECRET,
-    };
-    let masks = Masks { masks: file.mask, secret };
-    // Without a secret, anyone could create the tokens of guessed values and compare them.
-    if masks.has_tokens() && secret == NO_SECRET {
-        return Err(wrong("a mask with how = \"token\" needs a `secret`; `millpond site trust` makes one".to_owned()));
-    }
-    let trusted = Trusted::new(&file.authority, SharingPolicy { classes: file.classes, devices: file.devices, masks })?;
-    if trusted.site != file.site || format!("{}.toml", file.site) != name {
-        return Err(wrong(format!("the certificate belongs to {}", trusted.site)));
-    }
-    if let Some(address) = file.addresses.iter().chain(&file.uplink).find(|address| !is_address(address)) {
-        return Err(wrong(format!("{address:?} is not host:port, such as 10.1.0.5:7800")));
-    }
-    if let Some(problem) = file.budget.iter().flat_map(BudgetSpec::problems).next() {
-        return Err(wrong(format!("budget: {problem}")));
-    }
-    let File { addresses, take, uplink, budget, .. } = file;
-    Ok(Trusted { addresses, take, uplink, budget, ..trusted })
-}
-
-fn secret_of(text: &str) -> Option<[u8; 32]> {
-    if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    let bytes = text.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
-    bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()
 }
 
 /// The longest list of revoked nodes that the site's authority has signed and that has arrived here. Blocks.
@@ -249,93 +66,6 @@ pub(crate) fn save_revoked_of(disk: &dyn Disk, site: &str, list: &Revocations) -
     disk.write(&path_of_revoked(site), &list.encode()).map_err(failed(TRUSTED))
 }
 
-#[cfg(test)]
-mod tests {
-    use millpond_core::time::Timestamp;
-    use millpond_proto::sites::mask::How;
-    use rand::SeedableRng;
-
-    use super::*;
-    use crate::identity::{Authority, Key};
-
-    fn bakery() -> Trusted {
-        let authority = Authority::found("bakery", &Key::new([1; 32]), Timestamp(1_800_000_000_000_000_000));
-        let mask = |how, digits| Mask {
-            devices: vec!["oven-1*".to_owned()],
-            metrics: vec!["operator*".to_owned()],
-            how,
-            digits,
-            device: how == How::Token,
-        };
-        let masks = Masks { masks: vec![mask(How::Token, None), mask(How::Round, Some(-1))], secret: [0xa5; 32] };
-        let terms = SharingPolicy { classes: vec![Class::Pane], devices: vec!["oven-*".to_owned()], masks };
-        let (authority, addresses) = (authority.certificate().clone(), vec!["oven.example:7800".to_owned()]);
-        Trusted {
-            site: "bakery".to_owned(),
-            authority,
-            terms,
-            addresses,
-            take: vec![Class::Alert],
-            uplink: vec!["10.9.0.5:7800".to_owned()],
-            budget: Some(BudgetSpec {
-                per_day: Some(500_000_000),
-                schedule: vec!["22:00-05:30".to_owned()],
-                ..BudgetSpec::default()
-            }),
-        }
-    }
-
-    #[test]
-    fn a_trust_file_is_read_as_it_was_written() {
-        let text = written(&bakery()).unwrap();
-        assert_eq!(parse("bakery.toml", text.as_bytes()).unwrap(), bakery());
-    }
-
-    #[test]
-    fn a_file_of_a_site_and_its_classes_alone_means_all_devices_and_nothing_fetched() {
-        let text = written(&bakery()).unwrap();
-        let lines =
-            text.lines().filter(|line| !["devices", "addresses", "take"].iter().any(|key| line.starts_with(key)));
-        let read = parse("bakery.toml", lines.collect::<Vec<_>>().join("\n").as_bytes()).unwrap();
-        assert!(read.terms.has_all_devices() && read.addresses.is_empty());
-        assert_eq!(read.take, Class::ALL);
-    }
-
-    #[test]
-    fn tokens_need_a_secret_and_keep_it() {
-        let text = written(&bakery()).unwrap();
-        let secret = |text: &str| text.replace(&"a5".repeat(32), "");
-        let error = |text: &str| parse("bakery.toml", text.as_bytes()).unwrap_err().to_string();
-        assert!(error(&secret(&text)).contains("64 hexadecimal digits"));
-        assert!(error(&secret(&text).replace("secret = \"\"", "")).contains("needs a `secret`"));
-        assert!(error(&text.replace("digits = -1", "digits = 99")).contains("from -12 to 12"));
-        let (mut rng, mut drawn) = (StdRng::seed_from_u64(1), bakery().terms.masks);
-        draw_secret(&mut drawn, None, &mut rng);
-        assert_ne!(drawn.secret, NO_SECRET);
-        let (mut again, known) = (bakery().terms.masks, drawn);
-        draw_secret(&mut again, Some(&known), &mut rng);
-        assert_eq!(again.secret, known.secret);
-        let mut none = Masks::default();
-        draw_secret(&mut none, None, &mut rng);
-        assert_eq!(none, Masks::default());
-    }
-
-    #[test]
-    fn a_file_that_says_something_else_is_not_believed() {
-        let text = written(&bakery()).unwrap();
-        let check = |name: &str, text: &str, words: &str| {
-            let error = parse(name, text.as_bytes()).unwrap_err().to_string();
-            assert!(error.contains(words), "{error}");
-        };
-        check("mill.toml", &text, "the certificate belongs to bakery");
-        check(
-            "bakery.toml",
-            &text.replace("site = \"bakery\"", "site = \"mill\""),
-            "the certificate belongs to bakery",
-        );
-        check("bakery.toml", &text.replace("oven.example:7800", "oven.example"), "is not host:port");
-        check("bakery.toml", &text.replace("classes", "clases"), "clases");
-        check("bakery.toml", &text.replace("pane", "panes"), "panes");
-        check("bakery.toml", &text.replace("BEGIN CERTIFICATE", "BEGIN LETTER"), "not the certificate");
-    }
+fn invalid(error: BadTrust) -> IdentityError {
+    damaged(TRUSTED, error.to_string())
 }

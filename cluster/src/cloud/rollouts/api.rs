@@ -13,11 +13,11 @@ use millpond_gateway::{
     backend::AskError,
 };
 use millpond_proto::uplink::{
-    cloud_definitions::{Shadow, State, Text, head_of},
+    cloud_definitions::{Shadow, State, Text, definition_set, head_of},
     rollout::{Begun, Canary, Plan, Rollout, Rollouts, Step, UndoError},
 };
 
-use super::{Control, FOLDER, definition_set};
+use super::{Control, FOLDER};
 use crate::cloud::Cloud;
 
 /// Maximum number of site patterns in one rollout.
@@ -102,7 +102,7 @@ impl Control {
             (base.map(summary), before)
         };
         let texts = texts.into_iter().map(|CloudDefinition { kind, name, text }| Text { kind, name, text }).collect();
-        let texts = definition_set::head(texts, &before).map_err(|problems| AskError::Invalid(problems.join("\n")))?;
+        let texts = definition_set(texts, &before).map_err(|problems| AskError::Invalid(problems.join("\n")))?;
         let head = head_of(&texts);
         let (watch_ms, patience_ms) = (watch.as_millis(), patience.as_millis());
         let plan = Plan {

@@ -19,7 +19,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use ring::signature::{ED25519, UnparsedPublicKey};
-use rustls::pki_types::CertificateDer;
+use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -8,8 +8,9 @@
 //! ```
 
 use bytes::Bytes;
-use millpond_proto::wire;
 use serde::{Deserialize, Serialize};
+
+use crate::wire;
 
 /// The protocol versions of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,10 +70,10 @@ mod tests {
         ids::{Incarnation, Origin, Seq},
         record::Track,
     };
-    use millpond_proto::wire::{Held, Hello, Message, Reply, Request, Run, Stored, decode, encode};
     use proptest::prelude::*;
 
     use super::*;
+    use crate::wire::{Held, Hello, Message, Reply, Request, Run, Stored, decode, encode};
 
     const ORIGIN: Origin = Origin([7; 16]);
     const INCARNATION: Incarnation = Incarnation(3);

@@ -11,7 +11,7 @@ use rcgen::{
     PKCS_ED25519, PublicKeyData, SanType, SerialNumber, SignatureAlgorithm, date_time_ymd,
 };
 use ring::digest;
-use rustls::pki_types::CertificateDer;
+use rustls_pki_types::CertificateDer;
 
 use super::{
     certificate::{self, BadCertificate},
@@ -23,7 +23,7 @@ const DAY: Span = Span::from_secs(86_400);
 pub const VALID: Span = Span::from_secs(365 * 86_400);
 const AUTHORITY_VALID: Span = Span::from_secs(40 * 365 * 86_400);
 /// How far a node's clock may be behind the clock of the authority.
-pub(super) const BACKDATED: Span = DAY;
+pub const BACKDATED: Span = DAY;
 
 /// The key of a site and its certificate.
 pub struct Authority {
@@ -116,7 +116,7 @@ fn params(site: &str, node: &str, now: Timestamp, valid: Span, public_key: &[u8;
 }
 
 /// Whole seconds, because certificates have no finer resolution. Times before 1970 count as 1970.
-pub(super) fn since_1970(time: Timestamp) -> Duration {
+pub fn since_1970(time: Timestamp) -> Duration {
     Duration::from_secs((time.as_millis() / 1000).max(0) as u64)
 }
 

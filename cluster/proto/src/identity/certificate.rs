@@ -5,7 +5,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use ring::digest;
-use rustls::pki_types::CertificateDer;
+use rustls_pki_types::CertificateDer;
 use x509_parser::{
     extensions::GeneralName,
     oid_registry::OID_SIG_ED25519,

@@ -8,7 +8,8 @@
 //! The secret admits one node, once, until the invitation expires. The fingerprint of the authority lets that node
 //! verify the inviting node. The hash distinguishes an incompletely copied token from a refused one.
 
-use std::{fmt, net::SocketAddr, str::FromStr};
+use core::net::SocketAddr;
+use std::{fmt, str::FromStr};
 
 use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_core::{record, time::Timestamp};

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record};
 use ring::signature::{ED25519, UnparsedPublicKey};
-use rustls::pki_types::CertificateDer;
+use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
 use super::{certificate::public_key_of, key::Key};

@@ -5,11 +5,15 @@ use millpond_core::{
     definitions::{DefinitionKind, DefinitionSet, Named},
     rule::SHADOW,
 };
-use millpond_gateway::backend::Json;
-use millpond_proto::uplink::cloud_definitions::{KINDS, Order, TEXTS_BYTES_MAX, TEXTS_MAX, Text};
+use serde_json::Value as Json;
+
+use super::{KINDS, Order, TEXTS_BYTES_MAX, TEXTS_MAX, Text};
 
 /// Returns the definitions of the set, or all problems. `base` is the current set of the same sites.
-pub(super) fn head(texts: Vec<Text>, base: &[Text]) -> Result<Vec<Text>, Vec<String>> {
+///
+/// # Errors
+/// When a definition is invalid, alone or together with the others.
+pub fn definition_set(texts: Vec<Text>, base: &[Text]) -> Result<Vec<Text>, Vec<String>> {
     let mut problems = Vec::new();
     let mut head: Vec<Text> = Vec::new();
     for text in texts {
@@ -67,9 +71,7 @@ fn plain(text: &Text) -> Result<Text, String> {
 
 #[cfg(test)]
 mod tests {
-    use millpond_proto::uplink::cloud_definitions::head_of;
-
-    use super::*;
+    use super::{super::head_of, *};
 
     fn rule(name: &str, text: &str) -> Text {
         let when = "when = { type = \"threshold\", metric = \"t\", op = \">\", value = 1.0 }\n";
@@ -78,21 +80,23 @@ mod tests {
 
     #[test]
     fn texts_that_say_the_same_have_the_same_head() {
-        let one = head(vec![rule("hot", "name = \"hot\" # a comment\nfor = \"5s\"")], &[]).expect("good");
+        let one = definition_set(vec![rule("hot", "name = \"hot\" # a comment\nfor = \"5s\"")], &[]).expect("good");
         let json = r#"{"for":"5s","name":"hot","when":{"value":1.0,"op":">","metric":"t","type":"threshold"}}"#;
-        let other = head(vec![Text { text: json.into(), ..rule("hot", "") }], &[]).expect("good");
+        let other = definition_set(vec![Text { text: json.into(), ..rule("hot", "") }], &[]).expect("good");
         assert_eq!(head_of(&one), head_of(&other));
     }
 
     #[test]
     fn a_rule_in_the_shadow_stands_beside_the_one_that_was_there() {
-        let base = head(vec![rule("hot", "name = \"hot\"")], &[]).expect("good");
-        let with = head(vec![rule("hot", "name = \"hot\"\nshadow = true\nfor = \"1m\"")], &base).expect("good");
+        let base = definition_set(vec![rule("hot", "name = \"hot\"")], &[]).expect("good");
+        let with =
+            definition_set(vec![rule("hot", "name = \"hot\"\nshadow = true\nfor = \"1m\"")], &base).expect("good");
         assert_eq!(with.iter().map(|text| text.name.as_str()).collect::<Vec<_>>(), ["hot", "hot--shadow"]);
         assert_eq!(with[0], base[0]);
         assert!(with[1].text.contains("name = \"hot--shadow\""), "{}", with[1].text);
         // The same definitions again change nothing.
-        let again = head(vec![rule("hot", "name = \"hot\"\nshadow = true\nfor = \"1m\"")], &with).expect("good");
+        let again =
+            definition_set(vec![rule("hot", "name = \"hot\"\nshadow = true\nfor = \"1m\"")], &with).expect("good");
         assert_eq!(again, with);
     }
 
@@ -100,13 +104,14 @@ mod tests {
     fn everything_is_judged_together() {
         let on = "name = \"slow\"\nwhen = { type = \"window\", window = \"ten\", metric = \"t\", aggregate = \"mean\", op = \">\", value = 1.0 }";
         let on = Text { kind: "rules".into(), name: "slow".into(), text: on.into() };
-        let problems = head(vec![on.clone(), rule("bad", "nmae = 1")], &[]).expect_err("no such window, no such key");
+        let problems =
+            definition_set(vec![on.clone(), rule("bad", "nmae = 1")], &[]).expect_err("no such window, no such key");
         assert!(problems[0].contains("rules bad") && problems[0].contains("nmae"), "{problems:?}");
-        let problems = head(vec![on.clone()], &[]).expect_err("no such window");
+        let problems = definition_set(vec![on.clone()], &[]).expect_err("no such window");
         assert_eq!(problems, ["rules slow, when.window: there is no window `ten`"]);
         let window = Text { kind: "windows".into(), name: "ten".into(), text: "size = \"10s\"".into() };
-        assert!(head(vec![on.clone(), window.clone()], &[]).is_ok());
-        assert!(head(vec![window.clone(), window], &[]).is_err(), "twice");
-        assert!(head(vec![Text { kind: "users".into(), ..on }], &[]).is_err(), "no such kind");
+        assert!(definition_set(vec![on.clone(), window.clone()], &[]).is_ok());
+        assert!(definition_set(vec![window.clone(), window], &[]).is_err(), "twice");
+        assert!(definition_set(vec![Text { kind: "users".into(), ..on }], &[]).is_err(), "no such kind");
     }
 }

@@ -2,10 +2,9 @@
 
 use std::fmt;
 
-use millpond_env::StdRng;
 use rand::Rng;
 use ring::signature::{Ed25519KeyPair, KeyPair};
-use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls_pki_types::PrivatePkcs8KeyDer;
 
 /// The PKCS #8 encoding of an Ed25519 key, up to the 32 bytes of the key (RFC 8410).
 const PKCS8: [u8; 16] =
@@ -20,7 +19,7 @@ impl Key {
         Key(secret)
     }
 
-    pub fn random(rng: &mut StdRng) -> Key {
+    pub fn random(rng: &mut impl Rng) -> Key {
         let mut secret = [0; 32];
         rng.fill_bytes(&mut secret);
         Key(secret)

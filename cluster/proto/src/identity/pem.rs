@@ -1,12 +1,12 @@
 //! Certificates and keys as text (RFC 7468).
 
 use base64ct::{Base64, Encoding};
-use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, pem::PemObject};
+use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer, pem::PemObject};
 
-pub(super) const CERTIFICATE: &str = "CERTIFICATE";
-pub(super) const PRIVATE_KEY: &str = "PRIVATE KEY";
+pub const CERTIFICATE: &str = "CERTIFICATE";
+pub const PRIVATE_KEY: &str = "PRIVATE KEY";
 
-pub(super) fn encode(label: &str, der: &[u8]) -> String {
+pub fn encode(label: &str, der: &[u8]) -> String {
     let base64 = Base64::encode_string(der);
     let mut text = format!("-----BEGIN {label}-----\n");
     for start in (0..base64.len()).step_by(64) {
@@ -17,11 +17,11 @@ pub(super) fn encode(label: &str, der: &[u8]) -> String {
 }
 
 /// The first certificate in the text.
-pub(super) fn certificate(pem: &[u8]) -> Option<CertificateDer<'static>> {
+pub fn certificate(pem: &[u8]) -> Option<CertificateDer<'static>> {
     CertificateDer::from_pem_slice(pem).ok()
 }
 
 /// The first key in the text.
-pub(super) fn private_key(pem: &[u8]) -> Option<PrivatePkcs8KeyDer<'static>> {
+pub fn private_key(pem: &[u8]) -> Option<PrivatePkcs8KeyDer<'static>> {
     PrivatePkcs8KeyDer::from_pem_slice(pem).ok()
 }

@@ -1,0 +1,29 @@
+//! The identity of a node: an origin, and a certificate of its site's authority that contains it.
+//!
+//! A site has one authority: a key that is stored on the node that founded the site, and a certificate that every node
+//! knows. The authority issues each node one certificate for the node's own key. The certificate contains the node's
+//! origin as the DNS name `<32 hex digits>.node.millpond`, the node's name as the common name, and the site's name as
+//! the organization. A peer is identified by this certificate alone.
+//!
+//! All keys are Ed25519. Its signatures depend only on key and message, so that a simulated run can be repeated.
+
+mod authority;
+mod certificate;
+mod enrollment;
+mod key;
+pub mod pem;
+mod revocation;
+#[cfg(test)]
+mod tests;
+mod token;
+mod trusted;
+
+pub use self::{
+    authority::{Authority, BACKDATED, Order, VALID, since_1970},
+    certificate::{BadCertificate, Subject, fingerprint, read_origin},
+    enrollment::{Answer, Ask, Effect, Enrolment, Member, NAME_BYTES_MAX, Refusal, ask_renewal, is_name},
+    key::Key,
+    revocation::{REVOKED_MAX, Revocations},
+    token::{ADDRESSES_MAX, BadToken, Token, hash_secret},
+    trusted::{BadTrust, Trusted, draw_secret, is_address, is_file_name},
+};
