@@ -97,6 +97,5 @@ fn retention_of(settings: &settings::RetentionSettings) -> Retention {
         floor_bytes: class.floor_bytes,
         max_age_ms: class.max_age.as_millis(),
     };
-    // In the order of `Class`.
-    Retention { rules: [rule(&settings.alert), rule(&settings.state), rule(&settings.pane), rule(&settings.raw)] }
+    Retention { rules: millpond_core::record::Class::ALL.map(|class| rule(settings.of(class))) }
 }

@@ -9,6 +9,7 @@ use millpond_core::{
     admission::Policy,
     alert::AlertSettings,
     ids::{Incarnation, Origin},
+    record::Class,
     rule::RuleSpec,
     schema::{DeviceTypeSpec, SchemaSpec},
     time::Span,
@@ -194,6 +195,12 @@ pub struct RetentionSettings {
     pub pane: ClassRetention,
     /// Events as the devices sent them. Default: 4 GiB, 30 days, floor 8 MiB.
     pub raw: ClassRetention,
+}
+
+impl RetentionSettings {
+    pub fn of(&self, class: Class) -> &ClassRetention {
+        [&self.alert, &self.state, &self.pane, &self.raw][class as usize]
+    }
 }
 
 impl Default for RetentionSettings {

@@ -65,7 +65,6 @@ use self::{
 };
 pub(crate) use self::{
     actor::{Mesh, MeshMsg, call},
-    definitions::CloudStatus,
     replicas::OnOffer,
 };
 use crate::{

@@ -22,7 +22,6 @@ mod cloud_definitions;
 mod delivery;
 mod firmware_links;
 mod metrics;
-mod offline_time;
 mod pull;
 mod replica_store;
 mod serve;
@@ -38,7 +37,7 @@ use millpond_actors::{
     settings::Current,
 };
 use millpond_core::{ids::Origin, record::Track};
-use millpond_env::{Env, Mono};
+use millpond_env::Env;
 use millpond_gateway::{
     api::{
         members::LedgerRow,
@@ -47,7 +46,13 @@ use millpond_gateway::{
     backend::{AskError, Json},
     catalog::Register,
 };
-use millpond_proto::{RangeSet, replication::JournalId, sites, uplink::cloud_definitions::Outcome, wire};
+use millpond_proto::{
+    RangeSet,
+    replication::JournalId,
+    sites,
+    uplink::{cloud_definitions::Outcome, progress::Progress},
+    wire,
+};
 use millpond_store::Reader;
 use prometheus::Registry;
 use ractor::ActorRef;
@@ -100,7 +105,7 @@ pub(crate) struct Inner {
     cloud: OnceLock<Cloud>,
     firmware: OnceLock<Weak<dyn Responder>>,
     /// The remaining bandwidth for each cloud.
-    lines: Mutex<BTreeMap<String, bandwidth::Line>>,
+    lines: Mutex<BTreeMap<String, bandwidth::Bandwidth>>,
     state: Mutex<State>,
 }
 
@@ -135,42 +140,12 @@ struct Upward {
     why: String,
     /// Whether it has been connected since the start.
     known: bool,
-    /// The number of own records that the cloud does not have, by track, and when it was measured.
-    left: [(u64, Mono); 2],
-    /// Records delivered per second, by track, as a moving average.
-    rate: [f64; 2],
+    progress: Progress,
     /// What the cloud has of each journal known here: the journal, its node's name, the node that delivers it, and the
     /// number of records here that the cloud lacks, by track.
     journals: Vec<(JournalId, String, Option<Origin>, [u64; 2])>,
     /// The last definitions that the cloud sent, and the result of applying them.
     order: Option<Outcome>,
-    /// Records that the cloud lacks, of all journals that this node delivers, by track.
-    undelivered: [u64; 2],
-    /// The last record of the journal when that was measured.
-    head: u64,
-}
-
-impl Upward {
-    fn left(&mut self, track: Track, left: u64, now: Mono) {
-        let (before, at) = self.left[track as usize];
-        let seconds = now.since(at).as_secs_f64();
-        if seconds > 0.0 {
-            let rate = before.saturating_sub(left) as f64 / seconds;
-            let known = &mut self.rate[track as usize];
-            *known = if *known == 0.0 { rate } else { *known * 0.7 + rate * 0.3 };
-        }
-        self.left[track as usize] = (left, now);
-    }
-
-    /// Seconds until everything is delivered at the present rate. `None` when the number of records does not decrease.
-    fn eta(&self) -> Option<f64> {
-        let of_track = |track: usize| match (self.left[track].0, self.rate[track]) {
-            (0, _) => Some(0.0),
-            (left, rate) if rate > 0.0 => Some(left as f64 / rate),
-            _ => None,
-        };
-        Some(of_track(0)?.max(of_track(1)?))
-    }
 }
 
 struct Entry {
@@ -263,8 +238,8 @@ impl Sites {
             cloud: cloud.clone(),
             connected: upward.connected.clone(),
             why: upward.why.clone(),
-            left: Left { results: upward.left[0].0, raw: upward.left[1].0 },
-            eta_s: upward.eta(),
+            left: Left { results: upward.progress.left()[0], raw: upward.progress.left()[1] },
+            eta_s: upward.progress.eta(),
             order: upward.order.as_ref().map(cloud_definitions::shown),
             journals: upward.journals.iter().map(journal).collect(),
         };

@@ -20,11 +20,18 @@
 //! 2. A delivered range contains every record of it that the sharing policy permits, and lists the others.
 
 pub mod account;
+pub mod bandwidth;
 pub mod budget;
+pub mod causal_order;
 pub mod cloud_definitions;
 pub mod feed;
+pub mod intake;
+pub mod offline_time;
 pub mod pace;
+pub mod progress;
+pub mod reports;
 pub mod rollout;
+pub mod takeover;
 #[cfg(test)]
 mod tests;
 

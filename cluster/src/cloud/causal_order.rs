@@ -1,18 +1,14 @@
-//! Applies results in causal order. The results of each journal are applied in the order of their sequence numbers.
-//! Results that a node published on behalf of another node are applied after the records of that node from which they
-//! were computed.
+//! Reads the results of a site, and passes them to the consumers in [causal order](millpond_proto::uplink::causal_order).
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
-use millpond_core::{
-    ids::Seq,
-    planted::{self, Bug},
-    record::{Class, DropRange, RecordKind},
-    time::Span,
-    window::decode_panes,
+use millpond_core::{ids::Seq, record::Class, time::Span};
+use millpond_proto::{
+    replication::JournalId,
+    uplink::causal_order::{Applied, select},
+    wire::Record,
 };
-use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader, RecordRef};
 use ractor::ActorRef;
 use tokio::sync::{Notify, oneshot};
@@ -32,12 +28,6 @@ pub(super) struct Due {
     pub applied: BTreeMap<JournalId, Seq>,
 }
 
-pub(super) struct Done {
-    pub through: Seq,
-    pub dropped: Vec<DropRange>,
-    pub unreadable: u64,
-}
-
 pub(super) async fn apply(cloud: Arc<Inner>, site: String, actor: ActorRef<SiteMsg>, wake: Arc<Notify>) {
     loop {
         let (reply, answer) = oneshot::channel();
@@ -49,7 +39,7 @@ pub(super) async fn apply(cloud: Arc<Inner>, site: String, actor: ActorRef<SiteM
         for (journal_id, reader, first, through) in journals {
             let known = applied.clone();
             let read = cloud.env.unblock(move || read(&reader, first, through, &known)).await;
-            let read = match read {
+            let (records, done) = match read {
                 Some(Ok(read)) => read,
                 Some(Err(error)) => {
                     tracing::warn!(site, origin = %journal_id.origin, %error, "results could not be read");
@@ -57,15 +47,14 @@ pub(super) async fn apply(cloud: Arc<Inner>, site: String, actor: ActorRef<SiteM
                 }
                 None => return,
             };
-            if read.through < first {
+            if done.through < first {
                 continue;
             }
             for consumer in &cloud.consumers {
-                consumer.apply(&site, journal_id, &read.records).await;
+                consumer.apply(&site, journal_id, &records).await;
             }
             progress = true;
-            applied.insert(journal_id, read.through);
-            let done = Done { through: read.through, dropped: read.dropped, unreadable: read.unreadable };
+            applied.insert(journal_id, done.through);
             if actor.cast(SiteMsg::Applied(journal_id, done)).is_err() {
                 return;
             }
@@ -80,58 +69,30 @@ pub(super) async fn apply(cloud: Arc<Inner>, site: String, actor: ActorRef<SiteM
     }
 }
 
-#[derive(Default)]
-struct Read {
-    records: Vec<Record>,
-    /// The last record that can be applied. It is before the first one when the first one has to wait.
-    through: Seq,
-    dropped: Vec<DropRange>,
-    unreadable: u64,
-}
-
-fn read(reader: &Reader, first: Seq, through: Seq, applied: &BTreeMap<JournalId, Seq>) -> Result<Read, ReadError> {
-    let mut read = Read { through, ..Read::default() };
+fn read(
+    reader: &Reader,
+    first: Seq,
+    mut through: Seq,
+    applied: &BTreeMap<JournalId, Seq>,
+) -> Result<(Vec<Record>, Applied), ReadError> {
+    let mut records = Vec::new();
     for class in [Class::Alert, Class::State, Class::Pane] {
         let mut bytes = 0;
         reader.scan(class, first, |row| {
-            if row.seq > read.through {
+            if row.seq > through {
                 return ControlFlow::Break(());
             }
             if bytes > BYTES_MAX {
-                read.through = Seq(row.seq.0 - 1);
+                through = Seq(row.seq.0 - 1);
                 return ControlFlow::Break(());
             }
             bytes += row.payload.len();
-            read.records.push(copied(&row));
+            records.push(copied(&row));
             ControlFlow::Continue(())
         })?;
     }
-    read.records.sort_by_key(|record| record.seq);
-    let waits = read.records.iter().find(|record| has_to_wait(record, applied)).map(|record| record.seq);
-    if let Some(waits) = waits.filter(|seq| *seq <= read.through) {
-        read.through = Seq(waits.0 - 1);
-    }
-    read.records.retain(|record| record.seq <= read.through);
-    for record in read.records.iter().filter(|record| record.kind == RecordKind::DropRange) {
-        match DropRange::decode(&record.payload) {
-            Ok(range) if !planted::is(Bug::ForgetDropRanges) => read.dropped.push(range),
-            Ok(_) => {}
-            Err(_) => read.unreadable += 1,
-        }
-    }
-    Ok(read)
-}
-
-/// A pane that was published on behalf of another node names the last record of that node that was known.
-fn has_to_wait(record: &Record, applied: &BTreeMap<JournalId, Seq>) -> bool {
-    if record.kind != RecordKind::Panes || planted::is(Bug::ApplyBeforeAfter) {
-        return false;
-    }
-    let panes = decode_panes(&record.payload).unwrap_or_default();
-    panes.iter().filter_map(|pane| pane.of.as_ref()).any(|of| {
-        let journal_id = JournalId { origin: of.origin, incarnation: of.incarnation };
-        applied.get(&journal_id).is_none_or(|applied| *applied < of.through)
-    })
+    let done = select(&mut records, through, applied);
+    Ok((records, done))
 }
 
 fn copied(row: &RecordRef<'_>) -> Record {

@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::{
     Cloud,
-    site::{Arrived, Begin, SiteMsg},
+    site::{Arrived, Begin, Sender, SiteMsg},
 };
 use crate::{
     delivery_spans::DeliverySpans,
@@ -73,7 +73,12 @@ pub(super) async fn answer(
                 if let Delivery::Sent(sent) = &delivery {
                     spans.receive(sent);
                 }
-                let arrived = Arrived { journal_id, lane, delivery, _credit: credit, receipts: receipts.clone() };
+                let arrived = Arrived {
+                    journal_id,
+                    lane,
+                    delivery,
+                    sender: Sender { _credit: credit, receipts: receipts.clone() },
+                };
                 actor.cast(SiteMsg::Arrived(Box::new(arrived))).is_ok()
             });
             tokio::select! {

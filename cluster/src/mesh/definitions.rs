@@ -8,20 +8,10 @@ use millpond_proto::{
     definitions::{self, Heads, kind_of},
     documents::Kind,
     mesh::Input,
-    uplink::cloud_definitions::Order,
+    uplink::cloud_definitions::{CloudStatus, Order},
 };
 
 use super::{MeshMsg, actor::Mesh, data_plane_port::DataPlanePort, journal_writer::Reply};
-
-/// How far the site has applied a cloud's definitions.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct CloudStatus {
-    /// The site has exactly the definitions of the cloud.
-    pub in_place: bool,
-    /// The data plane has applied the definitions of the site, or has rejected them.
-    pub settled: bool,
-    pub problems: Vec<String>,
-}
 
 #[async_trait]
 impl api::DefinitionApi for DataPlanePort {

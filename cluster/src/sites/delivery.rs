@@ -7,9 +7,7 @@
 //!                   delivers
 //! ```
 //!
-//! Each node delivers its own records. If the cloud has not heard from a node for [`TAKE_OVER_MS`], a node with its
-//! replica delivers for it: the first one that queries the cloud, which knows who is delivering. When that node has had
-//! nothing left to deliver for as long, it stops, because another node may have the records that are still missing.
+//! [`takeover`] decides which journals a node delivers.
 
 mod choice;
 mod progress;
@@ -34,7 +32,14 @@ use millpond_proto::{
         Answer, Question, VERSION, WINDOWS_MAX,
         policy::{ByDevice, Filter},
     },
-    uplink::{Brought, Delivery, Head, Lane, Receipt, Sent, feed::Feed, pace::Pace},
+    uplink::{
+        Brought, Delivery, Head, Lane, Receipt, Sent,
+        feed::Feed,
+        offline_time::{Endurance, Stock},
+        pace::Pace,
+        reports::Reports,
+        takeover::{self, Finished, TAKEN_OVER_MAX},
+    },
     wire,
 };
 use millpond_store::Reader;
@@ -45,14 +50,13 @@ use super::{
     Inner, Own,
     bandwidth::{self, Meter},
     cloud_definitions,
-    offline_time::Endurance,
 };
 use crate::{
     delivery_spans::DeliverySpans,
     identity::Trusted,
     lineage,
     mesh::{
-        MeshMsg, OnOffer,
+        MeshMsg,
         record_reader::{self, Source},
     },
     transport::{Replies, ReplyFrames, SiteLink},
@@ -64,10 +68,6 @@ const PATIENCE: Span = Span::from_secs(20);
 const LOOK_EVERY: Span = Span::from_secs(2);
 /// The pause after such a query is at least this many times as long as the response took.
 const LOOK_SHARE: i64 = 20;
-/// The records of a node that has not delivered for this long are delivered by another one.
-pub(super) const TAKE_OVER_MS: u64 = 10_000;
-/// Maximum number of other nodes' journals that one node delivers concurrently.
-const TAKEN_OVER_MAX: usize = 3;
 /// How often the remaining time without the cloud is estimated.
 const WATCH_EVERY: Span = Span::from_secs(10);
 const BACK_OFF: Span = Span::from_millis(500);
@@ -132,21 +132,20 @@ pub(super) async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: Cance
         let Some(Ok(usage)) = sites.env.unblock(move || reader.stats()).await else { continue };
         sites.show_unreached(&trusted.site);
         let head = own.site.head().0;
-        let known = sites.state().upward.get(&trusted.site).filter(|upward| upward.known).map(|upward| {
-            // Records since the last contact with the cloud are not delivered either.
-            let since = if planted::is(Bug::TellTimeAsOfLastContact) { 0 } else { head.saturating_sub(upward.head) };
-            upward.left.map(|(left, _)| left + since)
-        });
-        let share = |class: Class| {
-            let class_usage = usage.class(class);
-            let came = class_usage.records + class_usage.dropped.iter().map(|dropped| dropped.records).sum::<u64>();
-            let left = known.map_or(head, |left| left[class.track() as usize]) as f64;
-            // Record numbers are shared by all classes.
-            left * came as f64 / head.max(1) as f64 / class_usage.records.max(1) as f64
+        let left = sites.state().upward.get(&trusted.site).filter(|up| up.known).map(|up| up.progress.left_at(head));
+        let retention = &sites.settings.now().retention;
+        let stock = |class: Class| {
+            let (held, rule) = (usage.class(class), retention.of(class));
+            let deleted = held.dropped.iter().map(|dropped| dropped.records).sum();
+            Stock {
+                records: held.records,
+                bytes: held.bytes,
+                deleted,
+                max_bytes: rule.max_bytes,
+                max_age: rule.max_age,
+            }
         };
-        let settings = sites.settings.now();
-        let shares = Class::ALL.map(share);
-        let hours = endurance.look(sites.env.now(), &usage, &settings.retention, shares);
+        let hours = endurance.look(sites.env.now(), Class::ALL.map(stock), head, left);
         for class in Class::ALL {
             let labels = [trusted.site.as_str(), class.name()];
             sites.measures.endurance.with_label_values(&labels).set(hours[class as usize]);
@@ -171,7 +170,7 @@ async fn deliver_to(
     let mut known: Option<Vec<Brought>> = None;
     let mut feeding: BTreeMap<JournalId, Arc<Feeding>> = BTreeMap::new();
     sites.env.spawn(cloud_definitions::obey(sites.clone(), trusted.clone(), link.clone(), session.child_token()));
-    let mut dry: BTreeMap<JournalId, Mono> = BTreeMap::new();
+    let mut dry: BTreeMap<JournalId, Finished> = BTreeMap::new();
     let least = bandwidth::unhurried(trusted, LOOK_EVERY);
     loop {
         let (begun, heard) = (sites.env.now(), link.received());
@@ -211,7 +210,7 @@ async fn deliver_to(
                 continue;
             }
             let brought = by(offer.journal_id);
-            if offer.journal_id != own.journal_id && !is_orphan(&offer, brought) {
+            if offer.journal_id != own.journal_id && !takeover::is_orphan(&offer.ranges, brought) {
                 continue;
             }
             let held = |track| brought.map(|brought| brought.held(track)).unwrap_or_default();
@@ -237,7 +236,12 @@ async fn deliver_to(
             }
             feeding.insert(offer.journal_id, feed);
         }
-        release(&feeding, &mut dry, own.journal_id, sites.env.now());
+        dry.retain(|journal_id, _| feeding.contains_key(journal_id));
+        for (journal_id, feed) in feeding.iter().filter(|(journal_id, _)| **journal_id != own.journal_id) {
+            if dry.entry(*journal_id).or_default().is_over(sites.env.now(), feed.left()) {
+                feed.ended.cancel();
+            }
+        }
         sites.show_progress(&trusted.site, &feeding);
         tokio::select! {
             biased;
@@ -278,34 +282,6 @@ async fn compare(sites: &Inner, link: &SiteLink, own: &Own, brought: &[Brought])
         let _ = mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.succeed(common, newest))));
     }
     Err("this node was restored from an earlier state of its disk".to_owned())
-}
-
-/// Stops delivering other nodes' journals of which nothing has been left to deliver for a while. `dry` has the time
-/// since when.
-fn release(
-    feeding: &BTreeMap<JournalId, Arc<Feeding>>,
-    dry: &mut BTreeMap<JournalId, Mono>,
-    own: JournalId,
-    now: Mono,
-) {
-    dry.retain(|journal_id, _| feeding.contains_key(journal_id));
-    for (journal_id, feed) in feeding.iter().filter(|(journal_id, _)| **journal_id != own) {
-        if feed.left() != [0, 0] {
-            dry.remove(journal_id);
-        } else if now.since(*dry.entry(*journal_id).or_insert(now)) >= Span::from_millis(TAKE_OVER_MS as i64) {
-            feed.ended.cancel();
-        }
-    }
-}
-
-/// Whether no node delivers this journal, while this node has records of it that the cloud lacks.
-fn is_orphan(offer: &OnOffer, brought: Option<&Brought>) -> bool {
-    let Some(brought) = brought else { return true };
-    let lacks = |track: Track| {
-        let held = brought.held(track);
-        offer.ranges[track as usize].iter().any(|(first, last)| !held.covers(first, last))
-    };
-    brought.by.is_none() && brought.idle_ms >= TAKE_OVER_MS && Track::ALL.into_iter().any(lacks)
 }
 
 async fn ask(sites: &Inner, link: &SiteLink) -> Result<Vec<Brought>, String> {
@@ -450,17 +426,13 @@ impl Feeding {
     ) -> Result<(), String> {
         let own = self.sites.own.get().filter(|own| own.journal_id == self.journal_id);
         let moved = own.map(|own| own.site.listen()).unwrap_or_default();
-        let (mut told, mut told_at): (Option<Head>, Mono) = (None, self.sites.env.now());
-        let head_every = bandwidth::unhurried(&self.trusted, HEAD_EVERY);
-        let (mut quiet_since, quiet_every) = (None, bandwidth::unhurried(&self.trusted, IDLE));
+        let every = |least| bandwidth::unhurried(&self.trusted, least);
+        let mut reports = Reports::new(every(HEAD_EVERY), every(IDLE), self.trusted.budget.is_some());
         let live_pause = bandwidth::unhurried(&self.trusted, Span::ZERO).min(LIVE_PAUSE_MAX);
         loop {
             if lane == Lane::Results {
                 let head = self.head();
-                let due = self.sites.env.now().since(told_at) >= head_every;
-                let changed = told.is_none_or(|told| (told.head, told.settled) != (head.head, head.settled));
-                if due || changed && (told.is_none() || self.trusted.budget.is_none()) {
-                    (told, told_at) = (Some(head), self.sites.env.now());
+                if reports.sends_head(self.now(), head) {
                     send(&mut out, &Delivery::Head(head)).await?;
                 }
             }
@@ -487,11 +459,9 @@ impl Feeding {
                     return Err(why);
                 }
             };
-            // A run without records only reports that there are none. That can wait, so that one message covers more
-            // numbers.
-            let now = self.sites.env.now();
-            let waits = quiet_since.map_or(Span::ZERO, |since| Span(quiet_every.0 - now.since(since).0));
-            if lane == Lane::Results && sent.run.records.is_empty() && waits > Span::ZERO {
+            if lane == Lane::Results
+                && let Some(waits) = reports.delay(self.now(), sent.run.records.is_empty())
+            {
                 self.book().unsent(lane, (first, last));
                 tokio::select! {
                     biased;
@@ -500,7 +470,6 @@ impl Feeding {
                 }
                 continue;
             }
-            quiet_since = sent.run.records.is_empty().then_some(now);
             let (through, bytes) = (sent.run.last, sent.run.bytes() + 64);
             self.book().sent(lane, (first, through), last, bytes);
             let counts_as = bandwidth::lane_of(lane, &sent);

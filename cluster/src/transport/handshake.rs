@@ -1,4 +1,4 @@
-//! The exchange that starts a connection, and the choice between two connections of the same pair of nodes.
+//! The exchange that starts a connection.
 //!
 //! The dialing node opens a bidirectional stream and sends the data that identifies the connection ([`Mark`]). The
 //! dialed node checks the certificate and its existing connections. Then it responds with a welcome, or closes the
@@ -9,51 +9,16 @@
 //! GREETING (u8) boot (u64) dial (u64)   ──►
 //!                                       ◄── WELCOME (u8) boot (u64)
 //! ```
-//!
-//! A pair of nodes keeps one connection. If both have dialed, they keep the one dialed by the node with the smaller
-//! origin. Of two connections dialed by the same node they keep the later one. So each node makes the same choice, in
-//! whatever order it learns of the connections. A connection to an earlier boot of a node is dead, although it may take
-//! long until that is detected. Any other connection replaces it.
 
 use std::net::SocketAddr;
 
-use millpond_core::ids::Origin;
+pub(super) use millpond_proto::links::connection::Mark;
 use quinn::{Connection, VarInt};
 
 use super::{DUPLICATE, Link, MALFORMED, MEETING, REFUSED, Shared, frame::LinkError};
 
 const GREETING: u8 = 0xf0;
 const WELCOME: u8 = 0xf1;
-
-/// Identifies a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Mark {
-    /// The node that dialed.
-    pub dialler: Origin,
-    /// A random number that the dialing node draws when its transport opens.
-    pub boot: u64,
-    /// The number of the dial since then.
-    pub dial: u64,
-    /// The boot of the dialed node.
-    pub answered: u64,
-}
-
-impl Mark {
-    /// Whether both nodes keep this connection instead of `other`, which this node already has to `peer`.
-    pub fn replaces(&self, other: &Mark, peer: Origin) -> bool {
-        if self.boot_of(peer) != other.boot_of(peer) {
-            return true;
-        }
-        if self.dialler != other.dialler {
-            return self.dialler < other.dialler;
-        }
-        self.boot != other.boot || self.dial > other.dial
-    }
-
-    fn boot_of(&self, peer: Origin) -> u64 {
-        if self.dialler == peer { self.boot } else { self.answered }
-    }
-}
 
 /// Sends the greeting over a connection that this node has dialed, and notes the boot of the other node.
 pub(super) async fn greet(connection: &Connection, mark: &mut Mark) -> Result<(), LinkError> {
@@ -118,34 +83,6 @@ pub(super) fn name_of(addr: SocketAddr) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn both_sides_keep_the_same_connection_in_whatever_order_they_learn_of_them() {
-        let mark = |dialler: u8, dial| {
-            let boots = if dialler == 1 { (7, 9) } else { (9, 7) };
-            Mark { dialler: Origin([dialler; 16]), boot: boots.0, dial, answered: boots.1 }
-        };
-        let all = [mark(1, 1), mark(1, 2), mark(2, 5), mark(2, 6)];
-        for a in &all {
-            for b in all.iter().filter(|b| *b != a) {
-                for peer in [Origin([1; 16]), Origin([2; 16])] {
-                    assert_ne!(a.replaces(b, peer), b.replaces(a, peer), "{a:?} {b:?}");
-                }
-            }
-        }
-        let peer = Origin([2; 16]);
-        assert!(all[0].replaces(&all[2], peer) && all[1].replaces(&all[0], peer));
-    }
-
-    #[test]
-    fn who_has_started_anew_is_believed_that_the_old_connection_is_gone() {
-        let (smaller, greater) = (Origin([1; 16]), Origin([2; 16]));
-        let mark = |dialler, boot, answered| Mark { dialler, boot, dial: 1, answered };
-        assert!(mark(smaller, 2, 9).replaces(&mark(smaller, 1, 9), smaller));
-        // This includes a connection that the other node had dialed and would otherwise keep.
-        assert!(mark(greater, 6, 1).replaces(&mark(smaller, 1, 5), greater));
-        assert!(!mark(greater, 5, 1).replaces(&mark(smaller, 1, 5), greater));
-    }
 
     #[test]
     fn the_name_of_an_address_is_one_that_tls_takes() {

@@ -5,13 +5,17 @@
 //! order counts. An order that is already in effect changes nothing, so the cloud can send it again to every node that
 //! connects.
 
+mod applying;
 mod set;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::set::definition_set;
+pub use self::{
+    applying::{Action, Applying, CloudStatus},
+    set::definition_set,
+};
 
 /// Maximum number of definitions in one order.
 pub const TEXTS_MAX: usize = 1024;

@@ -2,11 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::{
-    ids::Origin,
-    planted::{self, Bug},
-    record::Track,
-};
+use millpond_core::{ids::Origin, record::Track};
 use millpond_proto::{
     replication::JournalId,
     uplink::{Brought, Lane},
@@ -27,32 +23,24 @@ impl Inner {
     }
 
     pub(super) fn show_progress(&self, cloud: &str, feeding: &BTreeMap<JournalId, Arc<Feeding>>) {
-        let own = self.own.get().map(|own| own.journal_id);
-        for track in Track::ALL {
-            let left = |feed: &Arc<Feeding>| feed.left()[track as usize];
-            let own_left = feeding.iter().filter(|(id, _)| Some(**id) == own).map(|(_, feed)| left(feed)).sum();
-            let all: u64 = feeding.values().map(left).sum();
-            let labels = [cloud, track.name()];
-            self.measures.undelivered.with_label_values(&labels).set(all as i64);
-            let now = self.env.now();
-            self.show_upward(cloud, |upward| {
-                upward.left(track, own_left, now);
-                upward.undelivered[track as usize] = all;
-            });
-        }
-        let head = self.own.get().map_or(0, |own| own.site.head().0);
-        self.show_upward(cloud, |upward| upward.head = head);
+        let Some(own) = self.own.get() else { return };
+        let own_left = feeding.get(&own.journal_id).map_or([0, 0], |feed| feed.left());
+        let all = feeding.values().map(|feed| feed.left()).fold([0, 0], |a, b| [a[0] + b[0], a[1] + b[1]]);
+        self.show_undelivered(cloud, all);
+        self.show_upward(cloud, |upward| upward.progress.measured(self.env.now(), own.site.head().0, own_left, all));
     }
 
     /// While the cloud cannot be reached, records since the last contact also count as undelivered.
     pub(super) fn show_unreached(&self, cloud: &str) {
         let head = self.own.get().map_or(0, |own| own.site.head().0);
-        let state = self.state();
-        let Some(upward) = state.upward.get(cloud).filter(|upward| upward.connected.is_none()) else { return };
-        let since = if planted::is(Bug::TellTimeAsOfLastContact) { 0 } else { head.saturating_sub(upward.head) };
+        if let Some(upward) = self.state().upward.get(cloud).filter(|upward| upward.connected.is_none()) {
+            self.show_undelivered(cloud, upward.progress.undelivered_at(head));
+        }
+    }
+
+    fn show_undelivered(&self, cloud: &str, records: [u64; 2]) {
         for track in Track::ALL {
-            let left = upward.undelivered[track as usize] + since;
-            self.measures.undelivered.with_label_values(&[cloud, track.name()]).set(left as i64);
+            self.measures.undelivered.with_label_values(&[cloud, track.name()]).set(records[track as usize] as i64);
         }
     }
 
@@ -62,10 +50,7 @@ impl Inner {
             |origin: Origin| on_offer.iter().find(|offer| offer.journal_id.origin == origin).map(|o| o.name.clone());
         let row = |brought: &Brought| {
             let offer = on_offer.iter().find(|offer| offer.journal_id == brought.journal_id());
-            let left = Track::ALL.map(|track| {
-                let here = offer.map(|offer| offer.ranges[track as usize].clone()).unwrap_or_default();
-                here.count() - here.intersection(&brought.held(track)).count()
-            });
+            let left = offer.map_or([0, 0], |offer| brought.lacks(&offer.ranges));
             (brought.journal_id(), name(brought.origin).unwrap_or_else(|| brought.origin.short()), brought.by, left)
         };
         self.show_upward(cloud, |upward| upward.journals = brought.iter().map(row).collect());

@@ -1,0 +1,275 @@
+//! What a cloud node decides about the deliveries of one journal: which node may deliver it, what a commit contains, and
+//! which deliveries are acknowledged.
+//!
+//! Deliveries wait while a commit runs. The next commit takes all of them, together with the account of the journal.
+//!
+//! Invariants
+//! 1. A delivery is acknowledged only when its whole range is on disk.
+//! 2. A sequence number counts once in the account, however often it is delivered.
+//! 3. At most one commit runs.
+//!
+//! Clock: monotonic.
+
+use std::collections::BTreeMap;
+
+use millpond_core::{
+    ids::{Origin, Seq},
+    record::{Class, Track},
+    time::{Mono, Span},
+};
+
+use super::{Brought, Delivery, Lane, RANGES_MAX, Receipt, Sent, account::Account, causal_order::Applied};
+use crate::{
+    RangeSet,
+    replication::{JournalId, RunKey},
+    sites::policy::class_of,
+    wire::{Run, Stored},
+};
+
+/// How often archived records that are old enough are deleted from a replica.
+const RETAIN_EVERY: Span = Span::from_secs(60);
+/// When a node has not delivered its records itself for this long, the archive treats its events as final.
+const ABSENCE: Span = Span::from_secs(86_400);
+
+/// The deliveries of one journal. `S` is the sender of a delivery, which waits for the result.
+#[derive(Debug)]
+pub struct Intake<S> {
+    journal_id: JournalId,
+    account: Account,
+    /// The ranges on disk, by track.
+    covered: [RangeSet; 2],
+    queue: Vec<(Delivery, S)>,
+    /// The account differs from the one on disk.
+    unsaved: bool,
+    committing: Option<Committing<S>>,
+    /// The number of open streams of each node.
+    streams: BTreeMap<Origin, usize>,
+    idle_since: Mono,
+    /// The archive has all events up to here, so retention may delete them.
+    archived: Seq,
+    retained_at: Mono,
+}
+
+#[derive(Debug)]
+struct Committing<S> {
+    waiting: Vec<Waiting<S>>,
+    before: Account,
+}
+
+/// The sender of a delivery, and its acknowledgement. Only deliveries with a run get one.
+pub type Waiting<S> = (Option<Stored>, S);
+
+/// What to do with the waiting deliveries.
+#[derive(Debug, PartialEq)]
+pub enum Next<S> {
+    Wait,
+    /// They are already on disk.
+    Acknowledge(Vec<Waiting<S>>),
+    /// Write the runs and the [account](Intake::account) together. `retains`: also delete old events that are archived.
+    Commit {
+        runs: Vec<Run>,
+        retains: bool,
+    },
+}
+
+impl<S> Intake<S> {
+    pub fn new(journal_id: JournalId, now: Mono) -> Intake<S> {
+        Intake {
+            journal_id,
+            account: Account::default(),
+            covered: Default::default(),
+            queue: Vec::new(),
+            unsaved: false,
+            committing: None,
+            streams: BTreeMap::new(),
+            idle_since: now,
+            archived: Seq(0),
+            retained_at: now,
+        }
+    }
+
+    /// Takes the state of the replica. Call it before [`next`](Self::next).
+    pub fn opened(&mut self, account: Account, covered: [RangeSet; 2]) {
+        // The name from the first request is newer than the one in the file.
+        let name = std::mem::replace(&mut self.account, account).name;
+        self.rename(name);
+        self.covered = covered;
+    }
+
+    /// The senders of deliveries that cannot be stored, because the replica could not be opened.
+    pub fn abandon(self) -> impl Iterator<Item = S> {
+        self.queue.into_iter().map(|(_, sender)| sender)
+    }
+
+    /// Opens a stream of a node. The node that wrote the journal has priority over other nodes.
+    ///
+    /// # Errors
+    /// When another node delivers the journal.
+    pub fn begin(&mut self, from: Origin, name: String) -> Result<(), Receipt> {
+        if from != self.journal_id.origin && self.delivered_by().is_some_and(|by| by != from) {
+            return Err(Receipt::Taken { retry_ms: 2_000 });
+        }
+        self.rename(name);
+        *self.streams.entry(from).or_default() += 1;
+        Ok(())
+    }
+
+    /// Closes a stream of a node.
+    pub fn end(&mut self, now: Mono, from: Origin) {
+        self.streams.entry(from).and_modify(|streams| *streams -= 1);
+        self.streams.retain(|_, streams| *streams > 0);
+        if self.streams.is_empty() {
+            self.idle_since = now;
+        }
+    }
+
+    /// Whether a delivery is valid, and belongs to this journal and its lane.
+    pub fn accepts(&self, lane: Lane, delivery: &Delivery) -> bool {
+        let Delivery::Sent(sent) = delivery else { return true };
+        let key = RunKey::of(&sent.run);
+        key.journal_id == self.journal_id && key.track == lane.track() && sent.is_sound()
+    }
+
+    /// Adds an accepted delivery, which must be unpacked. Records of the classes `kept_out` must not be stored in this
+    /// region, and count as kept at the site.
+    pub fn push(&mut self, mut delivery: Delivery, kept_out: &[Class], sender: S) {
+        if let Delivery::Sent(sent) = &mut delivery
+            && !kept_out.is_empty()
+        {
+            let removed = sent.run.records.extract_if(.., |record| kept_out.contains(&class_of(record.kind)));
+            let passed: RangeSet =
+                removed.map(|record| (record.seq.0, record.seq.0)).chain(sent.passed.iter().copied()).collect();
+            sent.passed = passed.iter().collect();
+        }
+        self.queue.push((delivery, sender));
+    }
+
+    /// Takes the waiting deliveries, unless a commit runs.
+    pub fn next(&mut self, now: Mono, wall_ms: i64) -> Next<S> {
+        if self.committing.is_some() || (self.queue.is_empty() && !self.unsaved) {
+            return Next::Wait;
+        }
+        let before = self.account.clone();
+        let (mut runs, mut waiting, mut covered) = (Vec::new(), Vec::new(), self.covered.clone());
+        for (delivery, sender) in std::mem::take(&mut self.queue) {
+            match delivery {
+                Delivery::Packed(_) => {}
+                Delivery::Head(head) => {
+                    self.account.heard(head, wall_ms);
+                    waiting.push((None, sender));
+                }
+                Delivery::Sent(sent) => {
+                    let (covered, first, last) =
+                        (&mut covered[sent.run.track as usize], sent.run.first.0, sent.run.last.0);
+                    let fresh: RangeSet = covered.gaps(first, last).into_iter().collect();
+                    self.account.passed += fresh.intersection(&sent.passed.iter().copied().collect()).count();
+                    covered.insert(first, last);
+                    waiting.push((Some(sent.stored()), sender));
+                    if !fresh.is_empty() || !sent.run.records.is_empty() {
+                        runs.push(sent.run);
+                    }
+                }
+            }
+        }
+        self.account.settle(covered[Track::Results as usize].prefix_end());
+        if runs.is_empty() && self.account == before && !self.unsaved {
+            return Next::Acknowledge(waiting);
+        }
+        self.unsaved = false;
+        self.committing = Some(Committing { waiting, before });
+        let retains = self.archived > Seq(0) && now.since(self.retained_at) >= RETAIN_EVERY;
+        if retains {
+            self.retained_at = now;
+        }
+        Next::Commit { runs, retains }
+    }
+
+    /// The commit is on disk, and has newly covered these ranges. Returns the deliveries to acknowledge.
+    pub fn committed(&mut self, covered: &[(Track, Seq, Seq)]) -> Vec<Waiting<S>> {
+        for (track, first, last) in covered {
+            self.covered[*track as usize].insert(first.0, last.0);
+        }
+        self.committing.take().map(|commit| commit.waiting).unwrap_or_default()
+    }
+
+    /// The commit has failed. Returns the deliveries to refuse. The next delivery causes another commit.
+    pub fn failed(&mut self) -> Vec<Waiting<S>> {
+        let Some(Committing { waiting, before }) = self.committing.take() else { return Vec::new() };
+        (self.account, self.unsaved) = (before, true);
+        waiting
+    }
+
+    /// Notes results that were applied. After a crash, those since the last commit are applied again.
+    pub fn applied(&mut self, applied: &Applied) {
+        self.account.applied = self.account.applied.max(applied.through);
+        applied.dropped.iter().for_each(|range| self.account.dropped(range));
+        self.account.quarantined += applied.unreadable;
+        self.unsaved = true;
+    }
+
+    /// The first and last result that have arrived without gaps and are not applied.
+    pub fn unapplied(&self) -> Option<(Seq, Seq)> {
+        let through = Seq(self.covered[Track::Results as usize].prefix_end());
+        (self.account.applied < through).then(|| (self.account.applied.next(), through))
+    }
+
+    /// The events that the archive may take: none of them will be excluded any more.
+    pub fn final_events(&self, now: Mono) -> RangeSet {
+        let is_absent = self.delivered_by() != Some(self.journal_id.origin) && now.since(self.idle_since) >= ABSENCE;
+        let through = if is_absent { u64::MAX - 1 } else { self.account.settled.0 };
+        let all: RangeSet = [(1, through)].into_iter().filter(|(first, last)| first <= last).collect();
+        self.covered[Track::Raw as usize].intersection(&all)
+    }
+
+    /// Events up to here are final and have no gaps, so that sinks can forward them.
+    pub fn forwardable(&self) -> Seq {
+        Seq(self.covered[Track::Raw as usize].prefix_end().min(self.account.settled.0))
+    }
+
+    /// Notes that the archive has all events up to a record.
+    pub fn set_archived(&mut self, through: Seq) {
+        self.archived = self.archived.max(through);
+    }
+
+    pub fn archived(&self) -> Seq {
+        self.archived
+    }
+
+    pub fn account(&self) -> &Account {
+        &self.account
+    }
+
+    pub fn covered(&self) -> [&RangeSet; 2] {
+        self.covered.each_ref()
+    }
+
+    pub fn delivered_by(&self) -> Option<Origin> {
+        let own = self.streams.contains_key(&self.journal_id.origin).then_some(self.journal_id.origin);
+        own.or_else(|| self.streams.keys().next().copied())
+    }
+
+    /// What the nodes of the site get to know.
+    pub fn brought(&self, now: Mono) -> Brought {
+        let newest = |covered: &RangeSet| covered.iter().skip(covered.len().saturating_sub(RANGES_MAX)).collect();
+        let (JournalId { origin, incarnation }, by) = (self.journal_id, self.delivered_by());
+        let idle_ms = if by.is_some() { 0 } else { now.since(self.idle_since).as_millis() as u64 };
+        Brought { origin, incarnation, ranges: self.covered.each_ref().map(newest), by, idle_ms }
+    }
+
+    fn rename(&mut self, name: String) {
+        if !name.is_empty() && self.account.name != name {
+            (self.account.name, self.unsaved) = (name, true);
+        }
+    }
+}
+
+impl Sent {
+    /// The acknowledgement of this delivery.
+    pub fn stored(&self) -> Stored {
+        let Run { origin, incarnation, track, first, last, .. } = self.run;
+        Stored { origin, incarnation, track, first, last }
+    }
+}
+
+#[cfg(test)]
+mod tests;

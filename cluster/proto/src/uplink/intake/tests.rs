@@ -1,0 +1,97 @@
+use millpond_core::{
+    ids::Incarnation,
+    record::{Hlc, RecordKind},
+    time::Timestamp,
+};
+
+use super::*;
+use crate::{uplink::Head, wire::Record};
+
+const JOURNAL: JournalId = JournalId { origin: Origin([1; 16]), incarnation: Incarnation(1) };
+const START: Mono = Mono(0);
+
+/// Events from `first` to `last`, except those that stay at the site.
+fn events(first: u64, last: u64, passed: &[u64]) -> Delivery {
+    let record = |seq| Record {
+        seq: Seq(seq),
+        kind: RecordKind::Events,
+        hlc: Hlc(seq),
+        rows: 1,
+        min_time: Timestamp(0),
+        max_time: Timestamp(0),
+        payload: Default::default(),
+    };
+    let records = (first..=last).filter(|seq| !passed.contains(seq)).map(record).collect();
+    let (JournalId { origin, incarnation }, first, last) = (JOURNAL, Seq(first), Seq(last));
+    let run = Run { origin, incarnation, track: Track::Raw, first, last, records };
+    Delivery::Sent(Sent { run, passed: passed.iter().map(|seq| (*seq, *seq)).collect(), traces: Vec::new() })
+}
+
+fn senders(waiting: Vec<Waiting<char>>) -> String {
+    waiting.into_iter().map(|(_, sender)| sender).collect()
+}
+
+fn commit(intake: &mut Intake<char>) -> String {
+    let Next::Commit { runs, .. } = intake.next(START, 0) else { panic!("no commit") };
+    let covered: Vec<_> = runs.iter().map(|run| (run.track, run.first, run.last)).collect();
+    senders(intake.committed(&covered))
+}
+
+#[test]
+fn deliveries_wait_for_the_running_commit_and_share_the_next() {
+    let mut intake = Intake::new(JOURNAL, START);
+    intake.push(events(1, 2, &[]), &[], 'a');
+    assert!(matches!(intake.next(START, 0), Next::Commit { .. }));
+    intake.push(events(3, 4, &[]), &[], 'b');
+    intake.push(events(5, 6, &[]), &[], 'c');
+    assert_eq!(intake.next(START, 0), Next::Wait);
+    assert!(intake.brought(START).held(Track::Raw).is_empty());
+    assert_eq!(senders(intake.committed(&[(Track::Raw, Seq(1), Seq(2))])), "a");
+    assert_eq!(commit(&mut intake), "bc");
+    assert!(intake.brought(START).held(Track::Raw).covers(1, 6));
+}
+
+#[test]
+fn records_that_stay_at_the_site_count_once() {
+    let mut intake = Intake::new(JOURNAL, START);
+    intake.push(events(1, 4, &[2, 3]), &[], 'a');
+    assert!(matches!(intake.next(START, 0), Next::Commit { .. }));
+    assert_eq!((senders(intake.failed()), intake.account().passed), ("a".to_owned(), 0));
+    intake.push(events(1, 4, &[2, 3]), &[], 'b');
+    intake.push(events(3, 5, &[3]), &[Class::Raw], 'c');
+    assert_eq!((commit(&mut intake), intake.account().passed), ("bc".to_owned(), 3));
+    intake.push(events(2, 3, &[2, 3]), &[], 'd');
+    assert!(matches!(intake.next(START, 0), Next::Acknowledge(waiting) if waiting.len() == 1));
+}
+
+#[test]
+fn a_run_of_another_lane_or_journal_is_not_accepted() {
+    let other = Intake::<char>::new(JournalId { incarnation: Incarnation(2), ..JOURNAL }, START);
+    let intake = Intake::<char>::new(JOURNAL, START);
+    assert!(intake.accepts(Lane::Backlog, &events(1, 2, &[])));
+    assert!(!intake.accepts(Lane::Results, &events(1, 2, &[])) && !other.accepts(Lane::Live, &events(1, 2, &[])));
+}
+
+#[test]
+fn one_peer_delivers_until_the_writer_returns() {
+    let (mut intake, first, second) = (Intake::<char>::new(JOURNAL, START), Origin([2; 16]), Origin([3; 16]));
+    assert_eq!([first, first].map(|from| intake.begin(from, String::new())), [Ok(()), Ok(())]);
+    intake.end(START, first);
+    assert!(matches!(intake.begin(second, String::new()), Err(Receipt::Taken { .. })));
+    assert_eq!(intake.begin(JOURNAL.origin, "north".to_owned()), Ok(()));
+    assert_eq!(intake.delivered_by(), Some(JOURNAL.origin));
+    intake.opened(Account { name: "old".to_owned(), ..Account::default() }, Default::default());
+    assert_eq!(intake.account().name, "north");
+    [first, JOURNAL.origin].into_iter().for_each(|from| intake.end(Mono(1_000_000), from));
+    assert_eq!(intake.brought(Mono(8_000_000)).idle_ms, 7);
+}
+
+#[test]
+fn events_are_final_when_their_node_reports_it_or_stays_away() {
+    let mut intake = Intake::new(JOURNAL, START);
+    intake.opened(Account::default(), [[(1, 9)].into_iter().collect(), [(1, 9)].into_iter().collect()]);
+    intake.push(Delivery::Head(Head { head: Seq(9), settled: Seq(4), wall_ms: 0 }), &[], 'a');
+    commit(&mut intake);
+    assert_eq!((intake.final_events(START).last(), intake.forwardable()), (4, Seq(4)));
+    assert_eq!(intake.final_events(START.after(ABSENCE)).last(), 9);
+}
