@@ -100,6 +100,11 @@ impl Complete {
         })
     }
 
+    /// Starts to load the slots of some rows. Another core has written them, and columns are read with large steps.
+    pub(super) fn prefetch(&self, rows: Range<usize>) {
+        crate::simd::prefetch(&self.slots[rows.start * self.names.len()..rows.end * self.names.len()]);
+    }
+
     /// Whether slots and squares contain everything.
     pub(super) fn is_plain(&self) -> bool {
         self.extras.is_empty()

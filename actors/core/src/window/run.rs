@@ -33,6 +33,11 @@ impl Run {
     /// [`vectorized`](crate::simd::vectorized).
     #[inline(always)]
     pub fn of(values: &[f64], wants_squares: bool) -> Option<Run> {
+        // With short windows, most runs have one value.
+        if let ([value], false) = (values, wants_squares) {
+            let slot = Slot { high: *value, low: 0.0, min: *value, max: *value, count: 1 };
+            return value.is_finite().then_some(Run { slot, squares: None });
+        }
         // Most values are about as large as the first one. Guessing that saves a pass.
         let size = exponent(*values.first()?).clamp(1, SIZE_MAX);
         let halves = Halves::at(size - 1);
@@ -185,6 +190,8 @@ mod tests {
             let (splitter, halves) = (splitter(least), Some(Halves::at(least)));
             assert_eq!(pass(values, splitter, halves), portable_pass(values, splitter, halves), "all processors agree");
         }
+        let plain = Run::of(values, false).expect("finite").slot;
+        assert_eq!((plain.sum(), plain.min, plain.max), (slot.sum(), slot.min, slot.max));
         let (mut sum, mut exact) = (Wide::default(), Wide::default());
         for value in values {
             sum.add(*value);

@@ -152,6 +152,7 @@ impl Packer {
             return false;
         }
         let first = self.len() as i64;
+        windows.prefetch(rows.clone());
         for row in &windows.rows()[rows.clone()] {
             self.begin(&row.key, row.start, row.end, 0, if shares { SHARE } else { 0 });
         }
