@@ -95,7 +95,8 @@ fn is_fraction(text: &str, has_whole: bool) -> bool {
 }
 
 /// Restores the digits that were measured. A 32-bit float of 21.3 that was converted to 64 bits arrives as
-/// 21.299999237060547. Numbers that use more than 17 and at most 24 bits are treated as such floats.
+/// 21.299999237060547. Numbers that use more than 17 and at most 24 bits are treated as such floats, unless they are
+/// sixteenths: a meter that sends 3570579.75 means these digits.
 #[inline]
 pub(super) fn as_measured(x: f64) -> f64 {
     const BITS_OF_CONVERTERS: u32 = 17;
@@ -109,6 +110,9 @@ pub(super) fn as_measured(x: f64) -> f64 {
 /// The decimal number with the fewest digits that is `narrow` as a 32-bit float.
 #[cold]
 fn fewest_digits(x: f64, narrow: f32) -> f64 {
+    if (x * 16.0).fract() == 0.0 {
+        return x;
+    }
     const SCALES: [f64; 12] = [1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12];
     // When both integers are exact as floats, their quotient is the float nearest to the decimal number.
     let rounded = SCALES.iter().map(|scale| (x * scale).round() / scale);
@@ -148,6 +152,9 @@ mod tests {
         // These stay unchanged: integers, values of converters with up to 16 bits, and 64-bit floats.
         for x in [0.0, 20.0, 16_777_215.0, 1234.0 / 4096.0, 0.1, 20.013, f64::MAX, f64::INFINITY] {
             check(x, x);
+        }
+        for hundredths in (100_000_000..800_000_000).step_by(25 * 1001) {
+            check(f64::from(hundredths) / 100.0, f64::from(hundredths) / 100.0);
         }
     }
 
