@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod devices;
+mod journal;
 mod notifications;
 mod preview;
 mod series;
@@ -22,7 +23,7 @@ use millpond_core::{
     alert::{Alert, AlertEffect, AlertFilter, AlertState, Alerts},
     ids::Seq,
     problem::did_you_mean,
-    record::{self, Class, DropRange, RecordKind},
+    record::{self, Class, RecordKind},
     time::{Span, Timestamp},
     window::{LateEvent, Pane, WindowSpec},
 };
@@ -37,7 +38,6 @@ use millpond_gateway::{
         definitions::DefinitionApi,
         devices::{Deleted, Device},
         firmware::FirmwareApi,
-        journal::{ClassUsage, DroppedRecords, Journal},
         overview::Activity,
         rules::Preview,
     },
@@ -47,7 +47,7 @@ use millpond_gateway::{
     },
     payload::Conventions,
 };
-use millpond_store::{Dropped, Opened, ReadError, Reader, RecordRef};
+use millpond_store::{Opened, ReadError, Reader, RecordRef};
 use prometheus::{Registry, TextEncoder};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -413,49 +413,6 @@ impl Backend for Api {
             }
         }
         Ok(Replayed { events, remaining: tried - replayed, replayed, tried })
-    }
-
-    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
-        self.read(move |reader| {
-            let mut found = Vec::new();
-            newest(reader, Class::State, |row| {
-                if row.kind == RecordKind::DropRange
-                    && let Ok(range) = record::decode::<DropRange>(row.payload)
-                {
-                    found.push(DroppedRecords { at: row.hlc.wall_ms(), range: range.into(), seq: row.seq.0 });
-                }
-                found.len() < limit
-            })?;
-            Ok(found)
-        })
-        .await
-    }
-
-    async fn journal(&self) -> Result<Journal, AskError> {
-        let usage = self.read(|reader| reader.stats().map_err(unreadable)).await?;
-        let class = |class: &Class| {
-            let of = usage.class(*class);
-            let dropped = |part: fn(&Dropped) -> u64| of.dropped.iter().map(part).sum();
-            let usage = ClassUsage {
-                bytes: of.bytes,
-                dropped_events: dropped(|dropped| dropped.events),
-                dropped_records: dropped(|dropped| dropped.records),
-                events: of.events,
-                first_seq: of.first_seq.0,
-                last_seq: of.last_seq.0,
-                records: of.records,
-            };
-            (class.name(), usage)
-        };
-        Ok(Journal {
-            classes: Class::ALL.iter().map(class).collect(),
-            dead_letters: usage.dead_letters.count,
-            dead_letters_dropped: usage.dead_letters.dropped,
-            file_bytes: usage.file_bytes,
-            in_flight_bytes: self.front.in_flight_bytes(),
-            incarnation: self.opened.incarnation.0,
-            origin: self.opened.origin.to_string(),
-        })
     }
 
     fn name(&self) -> String {

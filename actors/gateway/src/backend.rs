@@ -29,7 +29,7 @@ use crate::{
         definitions::DefinitionApi,
         devices::{Deleted, Device},
         firmware::FirmwareApi,
-        journal::{DroppedRecords, Journal},
+        journal::JournalApi,
         notifications::NotificationApi,
         overview::Activity,
         rules::Preview,
@@ -310,7 +310,7 @@ pub type Json = serde_json::Value;
 
 /// The node as its listeners see it. All responses reflect committed state only.
 #[async_trait]
-pub trait Backend: NotificationApi + SeriesApi {
+pub trait Backend: JournalApi + NotificationApi + SeriesApi {
     /// Waits until the node has capacity for `bytes` more in flight. Listeners take credit before they read on: this is
     /// the back-pressure.
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit>;
@@ -355,10 +355,6 @@ pub trait Backend: NotificationApi + SeriesApi {
     async fn dead_letters(&self, asked: DeadLettersAsked) -> Result<Vec<DeadLetter>, AskError>;
     /// Resubmits dead letters. Those that are accepted are deleted from the store, the others get their new reason.
     async fn replay_dead_letters(&self, wanted: Replay) -> Result<Replayed, AskError>;
-    /// Drop ranges: records that were deleted, with the reasons.
-    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, AskError>;
-    /// Sequence numbers, sizes, cursors and quotas of the journal.
-    async fn journal(&self) -> Result<Journal, AskError>;
     /// The definitions of the site, or of a node without one.
     fn definitions(&self) -> Result<Arc<dyn DefinitionApi>, AskError> {
         Ok(self.site()?)

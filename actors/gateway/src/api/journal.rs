@@ -4,11 +4,26 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
 use millpond_core::record::{self, Class, DropReason};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::http::{Access::Viewer, LIMIT, Limited, Route, endpoint};
+use crate::{
+    backend::AskError,
+    http::{Access::Viewer, LIMIT, Limited, Route, endpoint},
+};
+
+#[async_trait]
+pub trait JournalApi: Send + Sync {
+    async fn journal(&self) -> Result<Journal, AskError> {
+        Err(AskError::Unavailable)
+    }
+
+    async fn drop_ranges(&self, _limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
+        Err(AskError::Unavailable)
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Journal {

@@ -18,7 +18,7 @@ use crate::{
         cloud::CloudApi,
         dead_letters::{DeadLetter, Replay, Replayed},
         devices::Device,
-        journal::{DroppedRecords, Journal},
+        journal::{DroppedRecords, JournalApi},
         notifications::NotificationApi,
         series::SeriesApi,
         windows::{LateEvent, Pane},
@@ -77,6 +77,14 @@ impl MemoryBackend {
 
 impl NotificationApi for MemoryBackend {}
 impl SeriesApi for MemoryBackend {}
+
+#[async_trait]
+impl JournalApi for MemoryBackend {
+    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
+        self.called(format!("drops {limit}"));
+        Ok(vec![])
+    }
+}
 
 #[async_trait]
 impl Backend for MemoryBackend {
@@ -199,15 +207,6 @@ impl Backend for MemoryBackend {
         let Replay { ids, reason } = wanted;
         self.called(format!("replay {ids:?} {reason:?}"));
         Ok(Replayed { events: 0, remaining: 0, replayed: 0, tried: 0 })
-    }
-
-    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
-        self.called(format!("drops {limit}"));
-        Ok(vec![])
-    }
-
-    async fn journal(&self) -> Result<Journal, AskError> {
-        Err(AskError::Unavailable)
     }
 
     fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String> {

@@ -17,7 +17,7 @@ use crate::{
         dead_letters::{DeadLetter, Replay, Replayed},
         definitions::DefinitionApi,
         devices::{Device, DeviceApi},
-        journal::{DroppedRecords, Journal},
+        journal::JournalApi,
         members::MemberApi,
         notifications::NotificationApi,
         other_sites::OtherSiteApi,
@@ -103,6 +103,7 @@ impl OtherSiteApi for FakeSite {}
 
 impl NotificationApi for FakeBackend {}
 impl SeriesApi for FakeBackend {}
+impl JournalApi for FakeBackend {}
 
 #[async_trait]
 impl Backend for FakeBackend {
@@ -171,12 +172,6 @@ impl Backend for FakeBackend {
         Err(AskError::Unavailable)
     }
     async fn replay_dead_letters(&self, _: Replay) -> Result<Replayed, AskError> {
-        Err(AskError::Unavailable)
-    }
-    async fn drop_ranges(&self, _: usize) -> Result<Vec<DroppedRecords>, AskError> {
-        Err(AskError::Unavailable)
-    }
-    async fn journal(&self) -> Result<Journal, AskError> {
         Err(AskError::Unavailable)
     }
     async fn health(&self) -> Health {
