@@ -65,9 +65,14 @@ impl Ages {
         self.read().is_steady(span)
     }
 
+    /// By how much the age of records is uncertain.
+    pub fn unproven(&self) -> Span {
+        self.read().unproven()
+    }
+
     /// Disables retention by age for records whose age is uncertain.
     pub fn spare(&self, mut retention: Retention) -> Retention {
-        let unproven = self.read().unproven().as_millis();
+        let unproven = self.unproven().as_millis();
         for rule in &mut retention.rules {
             rule.max_age_ms = rule.max_age_ms.saturating_add(unproven);
         }

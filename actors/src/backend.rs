@@ -421,11 +421,10 @@ impl Backend for Api {
 
     async fn activity(&self) -> Result<Activity, AskError> {
         let retention = &self.settings.now().retention;
-        let classes = [&retention.alert, &retention.state, &retention.pane, &retention.raw];
         Ok(Activity {
             events: self.metrics.shards.accepted.get(),
             devices: self.count_devices().await?,
-            quota_bytes: classes.map(|class| class.max_bytes).iter().sum(),
+            quota_bytes: retention.max_bytes(),
         })
     }
 

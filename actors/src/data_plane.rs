@@ -43,6 +43,7 @@ use crate::{
     settings::{Ack, Current, Settings},
     shard::ShardMsg,
     site::Site,
+    summarizer::Summarizer,
     window::WindowMsg,
 };
 
@@ -158,6 +159,19 @@ impl DataPlane {
         let _ = root.cast(RootMsg::Refs(refs_tx));
         let refs = refs.await.map_err(|_| StartError::Tree("the root supervisor has stopped".into()))?;
         let writer = JournalWriter::new(refs.journal.clone());
+        // After summaries were turned off, the summarizer deletes them.
+        if settings.retention.summaries.max_bytes > 0 || matches!(reader.summarized(), Ok(Some(_))) {
+            let summarizer = Summarizer {
+                env: env.clone(),
+                retention: settings.retention.clone(),
+                reader: reader.clone(),
+                writer: writer.clone(),
+                ages: ages.clone(),
+                front: front.clone(),
+                metrics: metrics.summaries.clone(),
+            };
+            env.spawn(summarizer.run());
+        }
         let handover = settings.membership.map(|_| Arc::new(Handover::new(refs.journal.clone())));
         let api = Arc::new(Api {
             env,

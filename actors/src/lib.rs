@@ -41,6 +41,7 @@ mod root;
 pub mod schemas;
 mod shard;
 pub mod site_windows;
+mod summarizer;
 mod supervision;
 pub mod traces;
 mod window;

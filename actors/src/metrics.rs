@@ -11,7 +11,9 @@ use millpond_core::{
 };
 use millpond_gateway::{broker::Broker, catalog::Register, http::HttpMetrics, mqtt::MqttMetrics};
 use millpond_store::Committed;
-use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, core::Collector};
+use prometheus::{
+    Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector,
+};
 
 use crate::supervision::{Branch, TREE};
 
@@ -22,6 +24,7 @@ pub struct Metrics {
     pub alerts: AlertMetrics,
     pub notifier: NotifierMetrics,
     pub devices: DeviceMetrics,
+    pub summaries: SummaryMetrics,
     fired: IntCounterVec,
     late: IntCounterVec,
     restarts: IntCounterVec,
@@ -80,6 +83,13 @@ pub struct ClockMetrics {
 }
 
 #[derive(Clone, Debug)]
+pub struct SummaryMetrics {
+    pub bytes: IntGaugeVec,
+    pub limit_bytes: IntGauge,
+    pub deleted: IntCounter,
+}
+
+#[derive(Clone, Debug)]
 pub struct DeviceMetrics {
     pub active: IntGauge,
 }
@@ -98,6 +108,7 @@ impl Metrics {
                 .buckets(seconds);
         let units = vec![1.0, 2.0, 5.0, 10.0, 50.0, 200.0, 1000.0];
         let commit_units = HistogramOpts::new("millpond_journal_commit_units", "Units in one commit.").buckets(units);
+        let summary_bytes = Opts::new("millpond_summaries_bytes", "Size of the summaries of events, by resolution.");
         let metrics = Metrics {
             journal: JournalMetrics {
                 commit_seconds: add(registry, Histogram::with_opts(commit_seconds)?)?,
@@ -177,6 +188,14 @@ impl Metrics {
                         "millpond_clock_last_jump_seconds",
                         "Size of the last jump of the wall clock; negative when it was set back.",
                     )?,
+                )?,
+            },
+            summaries: SummaryMetrics {
+                bytes: add(registry, IntGaugeVec::new(summary_bytes, &["resolution"])?)?,
+                limit_bytes: gauge("millpond_summaries_limit_bytes", "The value of `retention.summaries.max_bytes`.")?,
+                deleted: counter(
+                    "millpond_summaries_deleted_total",
+                    "Summaries that were deleted for their size or age.",
                 )?,
             },
             store_bytes: gauge("millpond_store_bytes", "Size of the store's file.")?,

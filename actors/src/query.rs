@@ -5,6 +5,7 @@
 
 mod events;
 pub mod series;
+mod summaries;
 pub mod totals;
 
 use std::{
@@ -20,12 +21,13 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_gateway::backend::{AskError, Json, Query, QueryAggregate, QueryAnswer, WHOLE_EVENTS};
+use millpond_gateway::backend::{AskError, Json, Query, QueryAggregate, QueryAnswer, Summarized, WHOLE_EVENTS};
 use millpond_store::Reader;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use self::events::{Event, Wanted, each_event};
+use self::summaries::{Coarse, Summaries, widen};
 
 /// Maximum number of points that a query without steps finds in a journal.
 const POINTS_HELD_MAX: usize = 4_000_000;
@@ -39,6 +41,22 @@ pub enum Found {
     Steps(BTreeMap<i64, Step>),
     /// The values of many devices.
     Rows(series::Rows),
+    /// Points or steps of which some come from summaries.
+    Coarse(Box<Found>, Coarse),
+}
+
+impl Found {
+    /// The values, and where they come from summaries.
+    pub fn split(self) -> (Found, Coarse) {
+        match self {
+            Found::Coarse(found, coarse) => (*found, coarse),
+            found => (found, Coarse::new()),
+        }
+    }
+
+    fn with(self, coarse: Coarse) -> Found {
+        if coarse.is_empty() { self } else { Found::Coarse(Box::new(self), coarse) }
+    }
 }
 
 /// The aggregated values of one step; times in ns.
@@ -101,22 +119,27 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, AskError> {
     if let Some(sought) = series::sought(query) {
         return series::find(journals, query, &sought);
     }
-    match (query.aggregate, query.step) {
-        (None, Some(_)) => Err(AskError::Invalid("`step` needs an `aggregate`".into())),
-        (None, None) => {
-            Ok(Found::Points(journals.iter().map(|journal| points(journal, query)).collect::<Result<_, _>>()?))
-        }
-        (Some(_), _) => {
-            let mut steps = BTreeMap::new();
-            journals.iter().try_for_each(|journal| add_steps(journal, query, &mut steps))?;
-            Ok(Found::Steps(steps))
+    if query.aggregate.is_none() && query.step.is_some() {
+        return Err(AskError::Invalid("`step` needs an `aggregate`".into()));
+    }
+    let (mut all, mut steps, mut coarse) = (Vec::new(), BTreeMap::new(), Coarse::new());
+    for journal in journals {
+        let summaries = Summaries::of(&journal.reader, query.start, query.end)?;
+        summaries.describe(query, &mut coarse);
+        match query.aggregate {
+            None => all.push(points(journal, &summaries, query)?),
+            Some(_) => add_steps(journal, &summaries, query, &mut steps)?,
         }
     }
+    Ok(if query.aggregate.is_none() { Found::Points(all) } else { Found::Steps(steps) }.with(coarse))
 }
 
 /// Adds the results of other nodes. Those that do not match the query are ignored.
 pub fn join(found: &mut Found, more: Found) {
-    match (found, more) {
+    let (mut values, mut coarse) = std::mem::replace(found, Found::Points(Vec::new())).split();
+    let (more, more_coarse) = more.split();
+    more_coarse.into_iter().for_each(|(resolution, times)| widen(&mut coarse, resolution, times));
+    match (&mut values, more) {
         (Found::Points(points), Found::Points(more)) => points.extend(more),
         (Found::Steps(steps), Found::Steps(more)) => {
             for (at, step) in more {
@@ -126,19 +149,27 @@ pub fn join(found: &mut Found, more: Found) {
         (Found::Rows(rows), Found::Rows(more)) => rows.merge(more),
         _ => {}
     }
+    *found = values.with(coarse);
 }
 
 /// Sorts and limits the result.
 pub fn answer(query: &Query, found: Found) -> QueryAnswer {
+    let (found, coarse) = found.split();
     let points = match found {
         Found::Points(journals) => in_order(journals),
         Found::Steps(steps) => steps.into_iter().map(|(at, step)| shaped(query, at, &step)).collect(),
         // These have an answer of their own.
-        Found::Rows(_) => Vec::new(),
+        Found::Rows(_) | Found::Coarse(..) => Vec::new(),
     };
     let truncated = points.len() > query.limit;
     let points = points.into_iter().take(query.limit).collect();
-    QueryAnswer { device_id: query.device_id.clone(), metric: query.metric.clone(), points, truncated }
+    let summarized = |(resolution, (start, end)): (_, (Timestamp, Timestamp))| Summarized {
+        resolution,
+        start: start.as_millis(),
+        end: end.as_millis(),
+    };
+    let summarized = coarse.into_iter().rev().map(summarized).collect();
+    QueryAnswer { device_id: query.device_id.clone(), metric: query.metric.clone(), points, truncated, summarized }
 }
 
 /// A value that several journals contain is returned once: its device got no acknowledgement and resent it to another
@@ -155,13 +186,13 @@ fn in_order(journals: Vec<Vec<(i64, Json)>>) -> Vec<(f64, Json)> {
     points.into_iter().map(|(time, _, value)| (epoch_ms(Timestamp(time)), value)).collect()
 }
 
-fn points(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, AskError> {
+fn points(journal: &Journal, summaries: &Summaries<'_>, query: &Query) -> Result<Vec<(i64, Json)>, AskError> {
     if query.metric == WHOLE_EVENTS {
         return whole_events(journal, query);
     }
     // Records are in order of arrival, so the last one may have the earliest points.
     let (most, mut points, mut end) = (query.limit.saturating_add(1).min(POINTS_HELD_MAX), Vec::new(), i64::MAX);
-    each(journal, query, |time, value| {
+    let mut add = |time: Timestamp, value: Value<'_>| {
         if time.0 < end {
             points.push((time.0, json_of(value)));
         }
@@ -170,8 +201,13 @@ fn points(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, AskError
             points.truncate(most);
             end = points[most - 1].0;
         }
-        true
+    };
+    summaries.each(query, &mut |device, time, step| {
+        if device == query.device_id {
+            add(time, Value::F64(step.first.1));
+        }
     })?;
+    each(journal, query, add)?;
     Ok(points)
 }
 
@@ -195,11 +231,14 @@ fn whole_events(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, As
     Ok(events)
 }
 
-fn add_steps(journal: &Journal, query: &Query, steps: &mut BTreeMap<i64, Step>) -> Result<(), AskError> {
+fn add_steps(
+    journal: &Journal,
+    summaries: &Summaries<'_>,
+    query: &Query,
+    steps: &mut BTreeMap<i64, Step>,
+) -> Result<(), AskError> {
     let length = step_length(query);
-    each(journal, query, |time, value| {
-        let Some(v) = value.as_f64().filter(|v| !v.is_nan()) else { return true };
-        let step = Step::of(time.0, v);
+    let mut add = |time: Timestamp, step: Step| {
         // Without steps, the whole range has the number of the step in which it begins.
         let at = if query.step.is_some() { time.0 } else { query.start.0 };
         steps.entry(at.div_euclid(length)).and_modify(|held| held.merge(&step)).or_insert(step);
@@ -207,7 +246,16 @@ fn add_steps(journal: &Journal, query: &Query, steps: &mut BTreeMap<i64, Step>) 
         if steps.len() > query.limit.saturating_add(1) {
             steps.pop_last();
         }
-        true
+    };
+    summaries.each(query, &mut |device, time, step| {
+        if device == query.device_id {
+            add(time, step);
+        }
+    })?;
+    each(journal, query, |time, value| {
+        if let Some(v) = value.as_f64().filter(|v| !v.is_nan()) {
+            add(time, Step::of(time.0, v));
+        }
     })
 }
 
@@ -231,20 +279,19 @@ fn shaped(query: &Query, number: i64, step: &Step) -> (f64, Json) {
     (epoch_ms(start), json!(value))
 }
 
-/// Calls `f` for each value in the range that counts in this journal, in the journal's order, until it returns `false`.
+/// Calls `f` for each value in the range that counts in this journal, in the journal's order.
 /// Bad readings are returned, but are not part of aggregates.
-fn each(journal: &Journal, query: &Query, mut f: impl FnMut(Timestamp, Value<'_>) -> bool) -> Result<(), AskError> {
+fn each(journal: &Journal, query: &Query, mut f: impl FnMut(Timestamp, Value<'_>)) -> Result<(), AskError> {
     let left_out = left_out(&journal.reader, &query.device_id)?;
     let mut damaged = None;
-    let mut go_on = true;
     let scanned = journal.reader.scan_series(query.start, query.end, device_hash(&query.device_id), |row| {
         if row.kind != RecordKind::Events || journal.without.contains(row.seq.0) {
             return ControlFlow::Continue(());
         }
         let mut point = |time, quality, value: Value<'_>| {
             let counts = query.aggregate.is_none() || quality != Quality::Bad;
-            if go_on && counts && query.start <= time && time < query.end {
-                go_on = f(time, value);
+            if counts && query.start <= time && time < query.end {
+                f(time, value);
             }
         };
         let read = match left_out.get(&row.seq) {
@@ -255,7 +302,7 @@ fn each(journal: &Journal, query: &Query, mut f: impl FnMut(Timestamp, Value<'_>
             damaged = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
             return ControlFlow::Break(());
         }
-        if go_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        ControlFlow::Continue(())
     });
     scanned.map_err(crate::backend::unreadable)?;
     damaged.map_or(Ok(()), Err)
@@ -334,7 +381,7 @@ fn left_out(reader: &Reader, device: &str) -> Result<BTreeMap<Seq, RangeSet>, As
     Ok(all)
 }
 
-fn each_left_out(reader: &Reader, mut each: impl FnMut(LeftOut)) -> Result<(), AskError> {
+pub(crate) fn each_left_out(reader: &Reader, mut each: impl FnMut(LeftOut)) -> Result<(), AskError> {
     let scanned = reader.scan(Class::State, Seq(0), |row| {
         if row.kind == RecordKind::LeftOut {
             record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default().into_iter().for_each(&mut each);

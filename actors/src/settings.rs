@@ -12,6 +12,7 @@ use millpond_core::{
     record::Class,
     rule::RuleSpec,
     schema::{DeviceTypeSpec, SchemaSpec},
+    summary::Limits,
     time::Span,
     window::WindowSpec,
 };
@@ -195,11 +196,35 @@ pub struct RetentionSettings {
     pub pane: ClassRetention,
     /// Events as the devices sent them. Default: 4 GiB, 30 days, floor 8 MiB.
     pub raw: ClassRetention,
+    /// What remains of deleted events: minimum, maximum, sum and count for each second and minute.
+    pub summaries: SummaryRetention,
+}
+
+/// Limits for the summaries of events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct SummaryRetention {
+    /// Size in bytes beyond which summaries lose their seconds, then their sums and counts, and then their extremes, the
+    /// oldest first. With 0 the node writes none, and deletes those that it has. Otherwise at least 1048576 (1 MiB).
+    /// Default: 0.
+    pub max_bytes: u64,
+    /// Age beyond which summaries are deleted; at least `retention.raw.max_age`. Default: unset, which means that age.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_age: Option<Span>,
 }
 
 impl RetentionSettings {
     pub fn of(&self, class: Class) -> &ClassRetention {
         [&self.alert, &self.state, &self.pane, &self.raw][class as usize]
+    }
+
+    /// The sum of all limits on size.
+    pub fn max_bytes(&self) -> u64 {
+        Class::ALL.iter().fold(self.summaries.max_bytes, |sum, class| sum.saturating_add(self.of(*class).max_bytes))
+    }
+
+    pub fn of_summaries(&self) -> Limits {
+        Limits { max_bytes: self.summaries.max_bytes, max_age: self.summaries.max_age.unwrap_or(self.raw.max_age) }
     }
 }
 
@@ -215,6 +240,7 @@ impl Default for RetentionSettings {
             state: class(64, 400, 16),
             pane: class(1024, 90, 64),
             raw: class(4096, 30, 8),
+            summaries: SummaryRetention::default(),
         }
     }
 }

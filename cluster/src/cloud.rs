@@ -28,6 +28,7 @@ mod root;
 mod site;
 #[cfg(feature = "sql")]
 mod sql;
+mod summaries;
 
 use std::sync::{Arc, Mutex, Weak};
 

@@ -95,10 +95,11 @@ impl Succession {
     }
 }
 
-/// Whether the new journal keeps a row. It does not keep rows that refer to record numbers: checkpoints, cursors, and
-/// records that are skipped.
+/// Whether the new journal keeps a row. It does not keep rows that refer to record numbers: checkpoints, cursors,
+/// summaries, and records that are skipped.
 fn stays(table: Table, key: &[u8]) -> bool {
-    !matches!(table, Table::Checkpoints | Table::Cursors) && !millpond_actors::names_a_record(table, key)
+    !matches!(table, Table::Checkpoints | Table::Cursors | Table::Summaries)
+        && !millpond_actors::names_a_record(table, key)
 }
 
 fn device(disk: &Arc<dyn Disk>, path: &str) -> OpenDevice {

@@ -4,6 +4,7 @@
 //! | checker | holds against each other |
 //! |---|---|
 //! | `nothing_lost` | acknowledged readings; journal, dead letters and receipts |
+//! | `thinned_not_lost` | deleted readings; summaries |
 //! | `messages_arrive` | acknowledged messages; what subscribers got |
 //! | `nothing_twice` | the journal and itself |
 //! | `panes_agree` | journaled panes and late events; a model that keeps every window apart and counts by hand |
@@ -51,6 +52,7 @@ mod stays_bounded;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod thinned_not_lost;
 
 use std::collections::BTreeSet;
 
@@ -156,6 +158,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut Found) -> Ve
             (Promise::HealthIsHonest, _) => health_is_honest::check(node, evidence, &mut said),
             (_, Err(_)) => {}
             (Promise::NothingLost, Ok((journal, _))) => nothing_lost::check(node, journal, evidence, &mut said),
+            (Promise::ThinnedNotLost, Ok((journal, _))) => thinned_not_lost::check(node, journal, evidence, &mut said),
             (Promise::NothingTwice, Ok((journal, panes))) => nothing_twice::check(journal, panes, &mut said),
             (Promise::PanesAgree, Ok((journal, panes))) => {
                 found.panes_compared += panes_agree::check(node, journal, panes, evidence, &mut said);

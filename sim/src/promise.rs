@@ -24,10 +24,11 @@ pub enum Promise {
     OnceInTheLake,
     CanaryFirst,
     MessagesArrive,
+    ThinnedNotLost,
 }
 
 impl Promise {
-    pub const ALL: [Promise; 18] = [
+    pub const ALL: [Promise; 19] = [
         Promise::NothingLost,
         Promise::NothingTwice,
         Promise::PanesAgree,
@@ -46,6 +47,7 @@ impl Promise {
         Promise::OnceInTheLake,
         Promise::CanaryFirst,
         Promise::MessagesArrive,
+        Promise::ThinnedNotLost,
     ];
 
     pub fn all() -> Vec<Promise> {
@@ -72,6 +74,7 @@ impl Promise {
             Promise::OnceInTheLake => "once_in_the_lake",
             Promise::CanaryFirst => "canary_first",
             Promise::MessagesArrive => "messages_arrive",
+            Promise::ThinnedNotLost => "thinned_not_lost",
         }
     }
 
@@ -151,6 +154,10 @@ impl Promise {
             Promise::MessagesArrive => {
                 "each MQTT message that a node acknowledged reaches every client that had subscribed before it was \
                  sent with a session that outlives its connection"
+            }
+            Promise::ThinnedNotLost => {
+                "a node with `retention.summaries` has the extremes of each minute in which it deleted acknowledged \
+                 readings, and its totals count no reading twice; not checked on nodes with peers"
             }
         }
     }

@@ -118,6 +118,18 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             eprintln!("hint: the newest event of the device is of {}: set --start", time(&device["last_time"]));
         }
     }
+    for range in answer["summarized"].as_array().into_iter().flatten() {
+        let remains = match range["resolution"].as_str() {
+            Some("1s") => "values per second",
+            Some("1m") => "values per minute",
+            _ => "the minimum and maximum of each minute",
+        };
+        eprintln!(
+            "note: events from {} to {} were deleted; {remains} remain",
+            time(&range["start"]),
+            time(&range["end"])
+        );
+    }
     if answer["truncated"] == true {
         eprintln!("hint: there are more points; raise --limit, or set --start to the last time");
     }

@@ -137,6 +137,14 @@ fn retention(config: &Config, found: &mut Vec<SpecProblem>) {
             found.push(SpecProblem::new(place("max_age"), format!("{max_age} is too short")).hint("use 1m or more"));
         }
     }
+    if (1..1 << 20).contains(&all.summaries.max_bytes) {
+        found.push(SpecProblem::new("retention.summaries.max_bytes", "must be 0, or at least 1048576 (1 MiB)"));
+    }
+    if all.of_summaries().max_age < all.raw.max_age {
+        let message =
+            format!("must be at least `retention.raw.max_age` ({}): summaries replace deleted events", all.raw.max_age);
+        found.push(SpecProblem::new("retention.summaries.max_age", message));
+    }
 }
 
 fn site(config: &Config, found: &mut Vec<SpecProblem>) {

@@ -27,6 +27,7 @@ pub mod replay;
 pub mod rule;
 pub mod schema;
 mod simd;
+pub mod summary;
 pub mod time;
 pub mod trace;
 pub mod value;

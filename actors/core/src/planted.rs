@@ -62,10 +62,12 @@ pub enum Bug {
     NumbersAgainAfterRestore,
     /// Acknowledges MQTT messages before they are on disk for absent subscribers.
     AckBeforeSessions,
+    /// Skips records between two summaries.
+    SummariesLeaveGaps,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 28] = [
+    pub const ALL: [Bug; 29] = [
         Bug::AckBeforeCommit,
         Bug::CursorOutsideTransaction,
         Bug::ForgetCheckpoint,
@@ -94,6 +96,7 @@ impl Bug {
         Bug::AgeByWallClock,
         Bug::NumbersAgainAfterRestore,
         Bug::AckBeforeSessions,
+        Bug::SummariesLeaveGaps,
     ];
 }
 

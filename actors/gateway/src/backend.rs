@@ -12,6 +12,7 @@ use millpond_core::{
     admission::Sender,
     batch::Batch,
     dead_letter::{self, Reason},
+    summary::Resolution,
     time::{Span, Timestamp},
     trace::TraceContext,
 };
@@ -185,6 +186,17 @@ pub struct QueryAnswer {
     pub points: Vec<(f64, serde_json::Value)>,
     /// The range has more points than `limit`.
     pub truncated: bool,
+    /// Where points come from summaries, because the events were deleted; the coarsest first.
+    pub summarized: Vec<Summarized>,
+}
+
+/// A range of time in which events were deleted, and what remains of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Summarized {
+    pub resolution: Resolution,
+    /// Epoch milliseconds, both inclusive.
+    pub start: i64,
+    pub end: i64,
 }
 
 /// The tenant of sites and users that name none.

@@ -150,7 +150,7 @@ impl Api {
                 });
                 for (series, found) in found.collect::<Vec<_>>() {
                     let found = found.await.unwrap_or(Some(Err(AskError::Unavailable)));
-                    if let Some(Found::Steps(steps)) = found.transpose()? {
+                    if let Some((Found::Steps(steps), _)) = found.transpose()?.map(Found::split) {
                         rows.add_steps(series, &steps);
                     }
                 }

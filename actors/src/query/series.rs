@@ -25,7 +25,7 @@ use millpond_gateway::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Found, Journal, Step, each_left_out, step_length};
+use super::{Found, Journal, Step, Summaries, each_left_out, step_length};
 
 /// What a peer needs to know of a query over many devices, in addition to [`Query`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -421,11 +421,29 @@ impl<'a> Scan<'a> {
     }
 
     fn read(&mut self, journal: &Journal) -> Result<(), AskError> {
+        self.read_summaries(journal)?;
         self.rows_of_devices.forget_tables();
         let (metric, are_named) = (self.query.metric.clone(), !self.classes.is_all());
         each_block(journal, &metric, are_named, (self.query.start, self.query.end), |_, readings, left_out| {
             readings.map_or(Ok(()), |readings| self.add_readings(readings, left_out)).map(ControlFlow::Continue)
         })
+    }
+
+    fn read_summaries(&mut self, journal: &Journal) -> Result<(), AskError> {
+        let (query, mut last) = (self.query, (String::new(), Ok(NO_ROW)));
+        Summaries::of(&journal.reader, query.start, query.end)?.each(query, &mut |device, time, step| {
+            if last.0 != device && last.1.is_ok() {
+                last = (device.to_owned(), self.row(device));
+            }
+            if let Ok(row) = last.1
+                && row != NO_ROW
+                && self.values <= self.values_max
+            {
+                let cell = Cell::of_step(self.aggregate, self.step_of(time), &step);
+                self.values += self.rows[row as usize].add(self.aggregate, cell, query.limit.saturating_add(1));
+            }
+        })?;
+        last.1.and_then(|_| self.check_size())
     }
 
     fn add_readings(&mut self, readings: &Readings, left_out: Option<&LeftOutOf>) -> Result<(), AskError> {
@@ -467,6 +485,10 @@ impl<'a> Scan<'a> {
             }
             self.rows_of_devices = rows;
         }
+        self.check_size()
+    }
+
+    fn check_size(&self) -> Result<(), AskError> {
         if self.values > self.values_max {
             return Err(AskError::Invalid(
                 "the query would return too many values: use a longer step, a shorter range or fewer devices".into(),

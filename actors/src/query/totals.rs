@@ -12,7 +12,7 @@ use millpond_gateway::{
 };
 
 use super::{
-    Journal,
+    Journal, Summaries,
     series::{Classes, LeftOutOf, Numbers, Sought, counts, each_block, left_out_in},
 };
 
@@ -22,12 +22,15 @@ const NOTHING: Total = Total { count: 0, sum: 0.0, min: f64::INFINITY, max: f64:
 /// Stands for devices that are not selected.
 const NO_ROW: u32 = u32::MAX;
 
-/// Combines the devices of one journal; `None` when that would need too much memory.
+/// Combines the devices of one journal; `None` when that would need too much memory, or summaries.
 ///
 /// # Errors
 /// When the journal cannot be read.
 pub fn find(journal: &Journal, query: &TotalsQuery, types: Vec<TypePatterns>) -> Result<Option<Vec<Totals>>, AskError> {
     let (start, end) = span(query);
+    if !Summaries::of(&journal.reader, start, end)?.is_empty() {
+        return Ok(None);
+    }
     let mut groups = journal.reader.earliest_times(start, end).map_err(crate::backend::unreadable)?;
     // For each group of records, the earliest time in it and in all later ones.
     let mut earliest = Timestamp::MAX;

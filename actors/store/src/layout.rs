@@ -57,6 +57,11 @@ pub struct RecordRef<'a> {
 }
 
 impl RecordRef<'_> {
+    /// Its size in the journal, if its value has no other record.
+    pub fn stored_bytes(&self) -> u64 {
+        (VALUE_HEADER + RECORD_HEADER + self.payload.len()) as u64
+    }
+
     /// The node's wall clock when the record was committed, accurate to a second if it had been set back.
     pub fn committed_at(&self) -> Timestamp {
         self.hlc.committed_at(self.behind_s)

@@ -50,6 +50,7 @@ mod retention;
 mod salvage;
 mod store;
 mod succession;
+pub mod summaries;
 mod tables;
 mod transaction;
 mod usage;

@@ -39,10 +39,12 @@ pub enum Table {
     Sessions = 12,
     /// Firmware images, their rollouts, and what devices have reported.
     Firmware = 13,
+    /// What remains of deleted events: see [`summaries`](crate::summaries).
+    Summaries = 14,
 }
 
 impl Table {
-    pub const ALL: [Table; 13] = [
+    pub const ALL: [Table; 14] = [
         Table::Meta,
         Table::Cursors,
         Table::Checkpoints,
@@ -56,6 +58,7 @@ impl Table {
         Table::Commands,
         Table::Sessions,
         Table::Firmware,
+        Table::Summaries,
     ];
 
     pub fn name(self) -> &'static str {
@@ -73,6 +76,7 @@ impl Table {
             Table::Commands => "commands",
             Table::Sessions => "sessions",
             Table::Firmware => "firmware",
+            Table::Summaries => "summaries",
         }
     }
 

@@ -39,6 +39,7 @@ use bytes::Bytes;
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{Track, Undecodable},
+    summary::Summary,
     trace::TraceContext,
 };
 use serde::{Deserialize, Serialize};
@@ -104,6 +105,9 @@ pub struct Sent {
     /// The spans of this delivery, one for each traced input among its records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub traces: Vec<TraceContext>,
+    /// What remains of the run's events, if all of them are deleted. Earlier versions ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<Box<Summary>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -161,6 +165,12 @@ const UNPACKED_MAX: usize = FRAME_BYTES_MAX;
 const PACK_FROM: usize = 256;
 
 impl Sent {
+    /// The size of its records and its summary.
+    pub fn bytes(&self) -> usize {
+        let layers = self.summary.iter().flat_map(|summary| &summary.layers);
+        self.run.bytes() + layers.map(|layer| layer.bytes() as usize).sum::<usize>()
+    }
+
     /// The delivery for this run. Results are compressed, blocks of events are not, because they are already dense.
     pub fn into_delivery(self) -> Delivery {
         if self.run.track == Track::Raw || self.run.bytes() < PACK_FROM {
@@ -184,6 +194,8 @@ impl Sent {
             |(first, last): &(u64, u64)| self.run.first.0 <= *first && first <= last && *last <= self.run.last.0;
         let passed: RangeSet = self.passed.iter().copied().filter(inside).collect();
         self.run.is_sound()
+            && (self.summary.is_none()
+                || self.run.track == Track::Raw && self.run.records.is_empty() && passed.is_empty())
             && self.passed.iter().all(inside)
             && !self.run.records.iter().any(|record| passed.contains(record.seq.0))
     }

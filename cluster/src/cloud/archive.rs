@@ -274,11 +274,13 @@ impl Archive {
             if self.settings.site(&site).tenant != tenant {
                 continue;
             }
-            let (reply, purged) = oneshot::channel();
+            let (failures, mut failed) = tokio::sync::mpsc::unbounded_channel();
             if let Some(actor) = cloud.site(&site).await {
-                let _ = actor.cast(SiteMsg::Purge(reply));
+                let _ = actor.cast(SiteMsg::Purge(device.to_owned(), failures));
                 // The sender is dropped when all replicas are done.
-                let _ = purged.await;
+                if let Some(why) = failed.recv().await {
+                    return Err(format!("the summaries of {site} still have {device}: {why}"));
+                }
             }
         }
         let _writing = self.writing.lock().await;

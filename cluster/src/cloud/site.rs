@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, PoisonError},
 };
 
 use async_trait::async_trait;
@@ -30,7 +30,7 @@ use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, Retention, Ta
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
-use super::{Inner, JournalLine, archive::Archivable, causal_order};
+use super::{Inner, JournalLine, archive::Archivable, causal_order, summaries};
 use crate::mesh::replicas;
 
 /// The row of the account in the replica's [`Table::Meta`].
@@ -55,8 +55,9 @@ pub(super) enum SiteMsg {
     Archived(JournalId, Seq),
     /// The last records of each journal that can be forwarded to sinks.
     Ready(oneshot::Sender<Vec<Ready>>),
-    /// Deletes all archived events from the replicas. The sender is dropped when that is done.
-    Purge(oneshot::Sender<()>),
+    /// Deletes all archived events from the replicas, and a device from their summaries. The sender gets the failures, and
+    /// is dropped when that is done.
+    Purge(String, mpsc::UnboundedSender<String>),
 }
 
 /// A node wants to deliver a lane of a journal.
@@ -157,7 +158,7 @@ impl Actor for Site {
             SiteMsg::ToArchive(reply) => drop(reply.send(state.to_archive())),
             SiteMsg::Archived(journal_id, through) => state.archived(journal_id, through),
             SiteMsg::Ready(reply) => drop(reply.send(state.ready())),
-            SiteMsg::Purge(reply) => state.purge(reply),
+            SiteMsg::Purge(device, failures) => state.purge(&device, &failures),
         }
         Ok(())
     }
@@ -275,15 +276,18 @@ impl State {
         let (env, ages) = (&self.cloud.env, &self.cloud.ages);
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
         let Some(open) = &entry.open else { return };
-        let (runs, retains) = match entry.intake.next(env.now(), env.wall().as_millis()) {
+        let (runs, summaries, retains) = match entry.intake.next(env.now(), env.wall().as_millis()) {
             Next::Wait => return,
             Next::Acknowledge(waiting) => return acknowledge(waiting),
-            Next::Commit { runs, retains } => (runs, retains),
+            Next::Commit { runs, summaries, retains } => (runs, summaries, retains),
         };
         let account = record::encode(entry.intake.account());
-        let commit = ReplicaCommit {
+        let mut puts = vec![Put { table: Table::Meta, key: ACCOUNT.to_vec(), value: Some(account.into()) }];
+        puts.extend(summaries.iter().flat_map(millpond_store::summaries::insert));
+        let expired_ms = retains.then(|| ages.calendar().saturating_sub(self.cloud.settings.cold).as_millis());
+        let mut commit = ReplicaCommit {
             runs: runs.into_iter().map(replicas::replica_run).collect(),
-            puts: vec![Put { table: Table::Meta, key: ACCOUNT.to_vec(), value: Some(account.into()) }],
+            puts,
             retain: retains.then(|| ages.spare(self.cloud.retention)),
             keep_from: Some(entry.intake.archived().next()),
             now_ms: ages.stamp_ms(),
@@ -292,6 +296,10 @@ impl State {
         let (replica, me) = (open.replica.clone(), self.me.clone());
         entry.worker.run(Box::new(move || {
             let mut replica = replica.lock().unwrap_or_else(PoisonError::into_inner);
+            // Queries report summaries that cannot be read.
+            commit
+                .puts
+                .extend(expired_ms.and_then(|ms| summaries::expired(&replica.reader(), ms).ok()).unwrap_or_default());
             let result = replica.commit(&commit).map_err(|error| error.to_string());
             let result = result.map(|committed| (committed, replica.usage()));
             drop(replica);
@@ -356,27 +364,26 @@ impl State {
     }
 
     /// Each replica is purged by its own worker, after its pending commits.
-    fn purge(&self, reply: oneshot::Sender<()>) {
-        let done = Arc::new(Mutex::new(Some(reply)));
+    fn purge(&self, device: &str, failures: &mpsc::UnboundedSender<String>) {
         let mut retention = Retention::default();
         // Deletes every record, whatever its timestamp.
         retention.rules[Class::Raw as usize].max_age_ms = i64::MIN + 1;
         let now_ms = self.cloud.ages.stamp_ms();
-        for entry in self.journals.values().filter(|entry| entry.intake.archived() > Seq(0)) {
+        for entry in self.journals.values() {
             let Some(open) = &entry.open else { continue };
-            let (replica, done) = (open.replica.clone(), done.clone());
+            let (replica, device, failures) = (open.replica.clone(), device.to_owned(), failures.clone());
             let (retain, keep_from) = (Some(retention), Some(entry.intake.archived().next()));
             let commit = ReplicaCommit { retain, keep_from, now_ms, ..ReplicaCommit::default() };
             entry.worker.run(Box::new(move || {
-                let purged = replica.lock().unwrap_or_else(PoisonError::into_inner).commit(&commit);
-                if let Err(error) = purged {
+                let mut replica = replica.lock().unwrap_or_else(PoisonError::into_inner);
+                if let Err(error) = replica.commit(&commit) {
                     tracing::warn!(%error, "archived events could not be deleted from a replica");
                 }
-                // The last worker drops the sender, which completes the request.
-                drop(done);
+                if let Err(why) = summaries::forget(&mut replica, &device) {
+                    let _ = failures.send(why);
+                }
             }));
         }
-        drop(done);
     }
 
     fn due(&self) -> causal_order::Due {

@@ -11,6 +11,7 @@
 
 mod choice;
 mod progress;
+mod read;
 
 use std::{
     collections::BTreeMap,
@@ -55,10 +56,7 @@ use crate::{
     delivery_spans::DeliverySpans,
     identity::Trusted,
     lineage,
-    mesh::{
-        MeshMsg,
-        record_reader::{self, Source},
-    },
+    mesh::{MeshMsg, record_reader::Source},
     transport::{Replies, ReplyFrames, SiteLink},
 };
 
@@ -470,7 +468,7 @@ impl Feeding {
                 }
                 continue;
             }
-            let (through, bytes) = (sent.run.last, sent.run.bytes() + 64);
+            let (through, bytes) = (sent.run.last, sent.bytes() + 64);
             self.book().sent(lane, (first, through), last, bytes);
             let counts_as = bandwidth::lane_of(lane, &sent);
             spans.send(&mut sent);
@@ -510,16 +508,7 @@ impl Feeding {
         let settings = self.sites.settings.now();
         let filter = Filter::new(&self.trusted.terms, &Class::ALL, ByDevice::of(&settings.windows, &settings.rules));
         let reader = self.reader.clone();
-        let read = self.sites.env.unblock(move || {
-            let mut filter = filter;
-            let run = record_reader::read_one(&reader, source, first, last, bytes_max)?;
-            let before: Vec<Seq> = run.records.iter().map(|record| record.seq).collect();
-            let run = filter.run(run);
-            let left: RangeSet = run.records.iter().map(|record| (record.seq.0, record.seq.0)).collect();
-            let stays = before.iter().filter(|seq| !left.contains(seq.0)).map(|seq| (seq.0, seq.0));
-            let passed: RangeSet = stays.collect();
-            Ok::<_, millpond_store::ReadError>(Sent { run, passed: passed.iter().collect(), traces: Vec::new() })
-        });
+        let read = self.sites.env.unblock(move || read::next(&reader, source, (first, last), bytes_max, filter));
         read.await.ok_or("the node is stopping")?.map_err(|error| error.to_string())
     }
 }

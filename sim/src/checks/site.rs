@@ -92,7 +92,8 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut Found) -> Vec<Broken> 
             | Promise::BudgetIsTrue
             | Promise::OnceInTheLake
             | Promise::CanaryFirst
-            | Promise::MessagesArrive => {}
+            | Promise::MessagesArrive
+            | Promise::ThinnedNotLost => {}
         }
         broken.extend(said.finish());
     }

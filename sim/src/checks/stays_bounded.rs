@@ -21,7 +21,7 @@ const COMMIT_BYTES: u64 = 1 << 20;
 pub fn check(node: &NodeEvidence, journal: Option<&Journal>, evidence: &Evidence, said: &mut Findings) {
     let spec = evidence.scenario.nodes.iter().find(|spec| spec.name == node.name);
     let disk_bytes = spec.map_or(u64::MAX, |spec| spec.disk.bytes);
-    let kept: u64 = Class::ALL.iter().fold(0u64, |sum, class| sum.saturating_add(limit(node, *class)));
+    let kept = node.config.retention.max_bytes();
     let file_bytes = (kept as f64 * FILE_SHARE) as u64 + FILE_BYTES;
     let in_flight = node.config.node.in_flight_bytes;
     let connections = connections(node, evidence);
@@ -55,13 +55,7 @@ pub fn check(node: &NodeEvidence, journal: Option<&Journal>, evidence: &Evidence
 }
 
 fn limit(node: &NodeEvidence, class: Class) -> u64 {
-    let retention = &node.config.retention;
-    match class {
-        Class::Alert => retention.alert.max_bytes,
-        Class::State => retention.state.max_bytes,
-        Class::Pane => retention.pane.max_bytes,
-        Class::Raw => retention.raw.max_bytes,
-    }
+    node.config.retention.of(class).max_bytes
 }
 
 /// Connections that the fleets of the node need, and those that turn to it.

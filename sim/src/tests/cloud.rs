@@ -264,3 +264,14 @@ down = "3s"
         assert!(report.kept(), "seed {seed}: {:#?}", report.broken);
     }
 }
+
+#[test]
+fn summaries_of_a_long_outage_close_the_ledger() {
+    let config = ", retention = { raw = { max_bytes = 262144, max_age = \"1d\", floor_bytes = 65536 }, summaries = { max_bytes = 8388608 } }";
+    let faults = "[[fault]]\nat = \"20s\"\nkind = \"partition\"\nnode = \"above\"\nlasts = \"15m\"\n\
+        [[fault]]\nevery = [\"1m\", \"4m\"]\nkind = \"power_loss\"\nnode = \"north\"\nmid_commit = true";
+    let promises = "watch = \"10s\"\npromises = [\"ledger_closes\", \"thinned_not_lost\"]\nexpect = { drops = 1 }";
+    let text = text(config, "", faults).replace("120s", "17m").replace("watch = \"2s\"", promises);
+    let report = run(&text, 1).report;
+    assert!(report.kept(), "{:#?}", report.broken);
+}

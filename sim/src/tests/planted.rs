@@ -194,3 +194,10 @@ node = "edge"
     }
     assert!(repaired, "no run needed a repair that lost records");
 }
+
+#[test]
+fn gaps_between_summaries_are_found() {
+    let config = r#"config.retention.raw = { max_bytes = 16384, max_age = "1d", floor_bytes = 4096 }
+config.retention.summaries.max_bytes = 8388608"#;
+    hunt(Bug::SummariesLeaveGaps, &[Promise::ThinnedNotLost], config, "", POWER_LOSSES);
+}

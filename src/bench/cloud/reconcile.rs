@@ -146,7 +146,13 @@ async fn deliver(
                 .collect();
             let (first, last) = (Seq(seq + 1), Seq(seq + records.len() as u64));
             let run = Run { origin, incarnation, track: Track::Raw, first, last, records };
-            out.send(wire::encode(&Delivery::Sent(Sent { run, passed: Vec::new(), traces: Vec::new() }))).await?;
+            out.send(wire::encode(&Delivery::Sent(Sent {
+                run,
+                passed: Vec::new(),
+                traces: Vec::new(),
+                summary: None,
+            })))
+            .await?;
             (seq, under_way) = (last.0, under_way + 1);
         }
         if under_way == 0 {

@@ -177,6 +177,13 @@ fn schemas() -> Map<String, Value> {
                     "description": "For several devices, in place of `device_id` and `points`.",
                     "items": {"type": "object", "properties": {"name": {"type": "string"}, "points": {"type": "array"}}},
                 },
+                "summarized": {
+                    "type": "array",
+                    "description": "For one device: ranges in which events were deleted, and points come from summaries.",
+                    "items": {"type": "object", "properties": {
+                        "resolution": {"enum": ["1s", "1m", "extremes"]}, "start": {"type": "integer"}, "end": {"type": "integer"},
+                    }},
+                },
                 "truncated": {"type": "boolean", "description": "The range has more points than `limit`. For one \
                     device only present when it is true."},
             },

@@ -116,7 +116,13 @@ pub(super) async fn query(
     } else if let Some(site) = site {
         let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
         let found = server.node.site()?.query_other_site(&site, Question::Query { query }).await?;
-        QueryAnswer { device_id, metric, points: points_of(&found), truncated: found["truncated"] == true }
+        QueryAnswer {
+            device_id,
+            metric,
+            points: points_of(&found),
+            truncated: found["truncated"] == true,
+            summarized: Vec::new(),
+        }
     } else {
         server.node.query(query).await?
     };
@@ -139,7 +145,7 @@ fn points_of(found: &Value) -> Vec<(f64, Value)> {
 }
 
 fn table(answer: QueryAnswer, zone: TimeZone) -> Table {
-    let QueryAnswer { device_id, metric, points, truncated } = answer;
+    let QueryAnswer { device_id, metric, points, truncated, .. } = answer;
     let is_whole = metric == WHOLE_EVENTS;
     let title = if is_whole { vec![device_id] } else { vec![device_id, metric.clone()] };
     let columns = if is_whole { Table::columns_of_events(points) } else { vec![(metric, points)] };
@@ -242,6 +248,8 @@ struct Answer<'a> {
     points: Points<'a>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     truncated: bool,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    summarized: &'a [crate::backend::Summarized],
 }
 
 impl<'a> Answer<'a> {
@@ -251,6 +259,7 @@ impl<'a> Answer<'a> {
             metric: &answer.metric,
             points: Points(&answer.points),
             truncated: answer.truncated,
+            summarized: &answer.summarized,
         }
     }
 }

@@ -20,6 +20,7 @@ use millpond_core::{
     record::{self, Class, Home, LeftOut, RecordKind, Track},
     rule::{Condition, RuleSpec},
     schema::Pattern,
+    summary::Summary,
     window::{GroupBy, LateEvent, Pane, WindowSpec},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -174,6 +175,19 @@ impl Filter {
     /// The permitted part of a run.
     pub fn run(&mut self, run: Run) -> Run {
         Run { records: run.records.into_iter().filter_map(|record| self.record(record)).collect(), ..run }
+    }
+
+    /// The permitted part of a summary. Masks cannot be applied to aggregates, so a policy with masks permits none.
+    pub fn summary(&self, mut summary: Summary) -> Option<Summary> {
+        if !self.classes.contains(&Class::Raw) || self.masking.is_some() {
+            return None;
+        }
+        if let Some(devices) = &self.devices {
+            for layer in &mut summary.layers {
+                layer.retain(&|name| devices.iter().any(|pattern| pattern.matches(name)));
+            }
+        }
+        Some(summary)
     }
 
     /// The permitted part of a record, if any.

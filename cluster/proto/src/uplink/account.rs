@@ -28,7 +28,7 @@ pub struct Account {
     /// Events up to the first number are final once the results up to the second number have arrived.
     #[serde(default)]
     pub settles: Option<(Seq, Seq)>,
-    /// The number of records that the sharing policy keeps at the site.
+    /// The number of records that the sharing policy keeps at the site, or that summaries replace.
     pub passed: u64,
     /// The number of records that the site has deleted, delivered or not, by reason.
     pub dropped: BTreeMap<String, u64>,
@@ -48,7 +48,7 @@ pub struct Line {
     /// All known records of the journal.
     pub records: u64,
     pub delivered: u64,
-    /// Kept at the site by the sharing policy. Only results computed from them are delivered.
+    /// Kept at the site by the sharing policy, or replaced by summaries. Only results computed from them are delivered.
     pub aggregated: u64,
     /// Deleted at the site before they could be delivered, by reason.
     pub expired: BTreeMap<String, u64>,

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use millpond_core::{
     ids::{Origin, Seq},
     record::{Class, Track},
+    summary::Summary,
     time::{Mono, Span},
 };
 
@@ -30,6 +31,9 @@ use crate::{
 const RETAIN_EVERY: Span = Span::from_secs(60);
 /// When a node has not delivered its records itself for this long, the archive treats its events as final.
 const ABSENCE: Span = Span::from_secs(86_400);
+
+/// Maximum number of separate ranges for which one summary is stored.
+const PARTS_MAX: usize = 4;
 
 /// The deliveries of one journal. `S` is the sender of a delivery, which waits for the result.
 #[derive(Debug)]
@@ -65,9 +69,10 @@ pub enum Next<S> {
     Wait,
     /// They are already on disk.
     Acknowledge(Vec<Waiting<S>>),
-    /// Write the runs and the [account](Intake::account) together. `retains`: also delete old events that are archived.
+    /// Write the runs, the summaries and the [account](Intake::account) together. `retains`: also delete old events that are archived.
     Commit {
         runs: Vec<Run>,
+        summaries: Vec<Summary>,
         retains: bool,
     },
 }
@@ -140,6 +145,7 @@ impl<S> Intake<S> {
             let passed: RangeSet =
                 removed.map(|record| (record.seq.0, record.seq.0)).chain(sent.passed.iter().copied()).collect();
             sent.passed = passed.iter().collect();
+            sent.summary.take_if(|_| kept_out.contains(&Class::Raw));
         }
         self.queue.push((delivery, sender));
     }
@@ -151,6 +157,7 @@ impl<S> Intake<S> {
         }
         let before = self.account.clone();
         let (mut runs, mut waiting, mut covered) = (Vec::new(), Vec::new(), self.covered.clone());
+        let mut summaries = Vec::new();
         for (delivery, sender) in std::mem::take(&mut self.queue) {
             match delivery {
                 Delivery::Packed(_) => {}
@@ -164,6 +171,15 @@ impl<S> Intake<S> {
                     let fresh: RangeSet = covered.gaps(first, last).into_iter().collect();
                     self.account.passed += fresh.intersection(&sent.passed.iter().copied().collect()).count();
                     covered.insert(first, last);
+                    // It replaces only records that no other delivery has brought.
+                    for (summary, numbers) in
+                        sent.summary.iter().flat_map(|one| fresh.iter().take(PARTS_MAX).map(move |part| (one, part)))
+                    {
+                        let mut summary = (**summary).clone();
+                        summary.head.replaces = Some(numbers);
+                        self.account.passed += summary.head.records_within(numbers);
+                        summaries.push(summary);
+                    }
                     waiting.push((Some(sent.stored()), sender));
                     if !fresh.is_empty() || !sent.run.records.is_empty() {
                         runs.push(sent.run);
@@ -181,7 +197,7 @@ impl<S> Intake<S> {
         if retains {
             self.retained_at = now;
         }
-        Next::Commit { runs, retains }
+        Next::Commit { runs, summaries, retains }
     }
 
     /// The commit is on disk, and has newly covered these ranges. Returns the deliveries to acknowledge.

@@ -132,8 +132,12 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Copy, tallie
     if line.missing > 0 {
         wrong(format!("{} of {} records are missing", line.missing, line.records));
     }
-    if line.aggregated > 0 {
-        wrong(format!("{} records are said to stay by the terms", line.aggregated));
+    let summarized: u64 = match copy.reader.replacing() {
+        Ok(all) => all.iter().map(|(head, numbers)| head.records_within(*numbers)).sum(),
+        Err(error) => return wrong(error.to_string()),
+    };
+    if line.aggregated > summarized {
+        wrong(format!("{} records count as aggregated, and summaries replace {summarized}", line.aggregated));
     }
     // What no node has that delivers cannot come any more.
     let offer = delivered.on_offer(journal_id);
@@ -144,7 +148,7 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Copy, tallie
         wrong(format!("{} of {} records are said to be at the site, at most {beyond} are", line.at_site, line.records));
     }
     if let Some((_, journal)) = delivered.site.journals.get(&journal_id) {
-        expired(&line.expired.values().sum::<u64>(), (copy, gone), journal, &mut wrong);
+        expired(&(line.expired.values().sum::<u64>() + line.aggregated), (copy, gone), journal, &mut wrong);
     }
 }
 

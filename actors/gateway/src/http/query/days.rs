@@ -20,10 +20,10 @@ const PART: Span = Span::from_secs(900);
 
 pub async fn ask(server: &Server, query: Query, calendar: &Calendar) -> Result<QueryAnswer, Problem> {
     let aggregate = query.aggregate.unwrap_or(QueryAggregate::Count);
-    let (mut truncated, mut found) = (false, Vec::new());
+    let (mut truncated, mut found, mut summarized) = (false, Vec::new(), Vec::new());
     for aggregate in parts_of(aggregate) {
         let answer = server.node.query(in_parts(&query, *aggregate)).await?;
-        truncated |= answer.truncated;
+        (truncated, summarized) = (truncated || answer.truncated, answer.summarized);
         let points = answer.points.iter().filter_map(|(ms, value)| Some((*ms, value.as_f64()?)));
         found.push(joined(points, *aggregate, calendar));
     }
@@ -31,7 +31,7 @@ pub async fn ask(server: &Server, query: Query, calendar: &Calendar) -> Result<Q
     truncated |= points.len() > query.limit;
     let points = points.into_iter().take(query.limit);
     let points = points.map(|(at, value)| (Timestamp(at).as_millis() as f64, json!(value))).collect();
-    Ok(QueryAnswer { device_id: query.device_id, metric: query.metric, points, truncated })
+    Ok(QueryAnswer { device_id: query.device_id, metric: query.metric, points, truncated, summarized })
 }
 
 /// The same for many devices.

@@ -1,6 +1,7 @@
 use millpond_core::{
     ids::Incarnation,
     record::{Hlc, RecordKind},
+    summary::{self, Resolution, Segment},
     time::Timestamp,
 };
 
@@ -24,7 +25,12 @@ fn events(first: u64, last: u64, passed: &[u64]) -> Delivery {
     let records = (first..=last).filter(|seq| !passed.contains(seq)).map(record).collect();
     let (JournalId { origin, incarnation }, first, last) = (JOURNAL, Seq(first), Seq(last));
     let run = Run { origin, incarnation, track: Track::Raw, first, last, records };
-    Delivery::Sent(Sent { run, passed: passed.iter().map(|seq| (*seq, *seq)).collect(), traces: Vec::new() })
+    Delivery::Sent(Sent {
+        run,
+        passed: passed.iter().map(|seq| (*seq, *seq)).collect(),
+        traces: Vec::new(),
+        summary: None,
+    })
 }
 
 fn senders(waiting: Vec<Waiting<char>>) -> String {
@@ -94,4 +100,31 @@ fn events_are_final_when_their_node_reports_it_or_stays_away() {
     commit(&mut intake);
     assert_eq!((intake.final_events(START).last(), intake.forwardable()), (4, Seq(4)));
     assert_eq!(intake.final_events(START.after(ABSENCE)).last(), 9);
+}
+
+#[test]
+fn a_summary_replaces_only_records_that_the_cloud_lacks() {
+    let segments =
+        [(1, 2), (3, 4), (5, 6)].map(|(first, last)| Segment(first, last, 2, Timestamp(0), Timestamp(0))).into();
+    let head = summary::Head {
+        segments,
+        resolution: Resolution::Minute,
+        written_ms: 0,
+        raw_bytes: 0,
+        bytes: [0; 4],
+        replaces: None,
+    };
+    let Delivery::Sent(mut sent) = events(1, 6, &[]) else { panic!("not a run") };
+    sent.summary = Some(Box::new(Summary { head, layers: Default::default() }));
+    assert!(!sent.is_sound(), "its events would count twice");
+    sent.run.records.clear();
+    let check = |kept_out: &[Class]| {
+        let mut intake = Intake::new(JOURNAL, START);
+        intake.push(events(1, 2, &[]), &[], 'a');
+        ['b', 'c'].into_iter().for_each(|sender| intake.push(Delivery::Sent(sent.clone()), kept_out, sender));
+        let Next::Commit { summaries, .. } = intake.next(START, 0) else { panic!("no commit") };
+        (summaries.iter().map(|summary| summary.head.replaces).collect::<Vec<_>>(), intake.account().passed)
+    };
+    assert_eq!(check(&[]), (vec![Some((3, 6))], 4));
+    assert_eq!(check(&[Class::Raw]), (Vec::new(), 0));
 }

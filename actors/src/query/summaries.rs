@@ -1,0 +1,87 @@
+//! Reads the summaries of events that a journal no longer has.
+
+use std::collections::BTreeMap;
+
+use millpond_core::{
+    summary::{Head, Layer, Resolution},
+    time::Timestamp,
+};
+use millpond_gateway::backend::{AskError, Query, QueryAggregate};
+use millpond_store::Reader;
+
+use super::Step;
+use crate::backend::unreadable;
+
+/// For each resolution, the earliest and the latest time at which a result has no finer one.
+pub type Coarse = BTreeMap<Resolution, (Timestamp, Timestamp)>;
+
+/// The summaries that replace events in a range of time.
+pub struct Summaries<'a> {
+    reader: &'a Reader,
+    /// Each with the first and last record that it replaces.
+    heads: Vec<(Head, (u64, u64))>,
+}
+
+impl<'a> Summaries<'a> {
+    /// Call it before reading the events, so that those that are deleted in between do not count twice.
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub fn of(reader: &'a Reader, start: Timestamp, end: Timestamp) -> Result<Summaries<'a>, AskError> {
+        let mut heads = reader.replacing().map_err(unreadable)?;
+        heads.retain(|(head, numbers)| {
+            let (min, max) = head.times_of(*numbers);
+            start <= max && min.saturating_sub(Layer::Totals.step()) < end
+        });
+        Ok(Summaries { reader, heads })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.heads.is_empty()
+    }
+
+    /// Notes which parts of the query's range have which resolution.
+    pub fn describe(&self, query: &Query, coarse: &mut Coarse) {
+        for (head, numbers) in &self.heads {
+            let (min, max) = head.times_of(*numbers);
+            if min < query.end {
+                widen(coarse, head.resolution, (min.max(query.start), max.min(query.end)));
+            }
+        }
+    }
+
+    /// Calls `see` with the device, the start and the values of each second or minute that starts in the query's range.
+    /// Only the values for the query's aggregate are valid. The first and the last value are the mean.
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub fn each(&self, query: &Query, see: &mut dyn FnMut(&str, Timestamp, Step)) -> Result<(), AskError> {
+        let are_extremes = matches!(query.aggregate, Some(QueryAggregate::Min | QueryAggregate::Max));
+        let [by_minute, by_second] =
+            if are_extremes { [Layer::Extremes, Layer::SecondExtremes] } else { [Layer::Totals, Layer::SecondTotals] };
+        let borders = [query.start.0, query.end.0, query.step.map_or(0, |step| step.0)];
+        let needs_seconds = query.aggregate.is_none() || borders.iter().any(|at| at % by_minute.step().0 != 0);
+        for (head, numbers) in self.heads.iter().filter(|(head, _)| head.has(by_minute)) {
+            let layer = if needs_seconds && head.has(by_second) { by_second } else { by_minute };
+            let within = head.totals_within(*numbers);
+            let pairs = self.reader.layer(head, layer).map_err(unreadable)?;
+            let read = pairs.read(&query.metric, &mut |device, time, a, b| {
+                if time < query.start || time >= query.end {
+                    return;
+                }
+                if are_extremes {
+                    see(device, time, Step { min: a, max: b, ..Step::of(time.0, a) });
+                } else if within.start <= time && time.saturating_add(layer.step()) <= within.end {
+                    see(device, time, Step { sum: a, count: u64::from(b as u32), ..Step::of(time.0, a / b) });
+                }
+            });
+            let damaged = |error| format!("the summary up to record {} is damaged (MP0402): {error}", head.last());
+            read.map_err(|error| AskError::Failed(damaged(error)))?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn widen(coarse: &mut Coarse, resolution: Resolution, (start, end): (Timestamp, Timestamp)) {
+    coarse.entry(resolution).and_modify(|held| *held = (held.0.min(start), held.1.max(end))).or_insert((start, end));
+}

@@ -1,0 +1,24 @@
+//! Deletes from the summaries that a site has delivered. They stay in its replicas, and are not archived.
+
+use millpond_store::{Put, ReadError, Reader, Replica, ReplicaCommit, summaries};
+
+/// Deletes the summaries whose events are all older than `before_ms`.
+pub(super) fn expired(reader: &Reader, before_ms: i64) -> Result<Vec<Put>, ReadError> {
+    let all = reader.replacing()?;
+    let old = all.iter().filter(|(head, numbers)| head.times_of(*numbers).1.as_millis() < before_ms);
+    Ok(old.flat_map(|(head, _)| summaries::remove(head)).collect())
+}
+
+/// Removes a device from all summaries. Blocks.
+pub(super) fn forget(replica: &mut Replica, device: &str) -> Result<(), String> {
+    let reader = replica.reader();
+    for (head, _) in reader.replacing().map_err(|error| error.to_string())? {
+        let mut summary = reader.summary(head).map_err(|error| error.to_string())?;
+        let changed = summary.layers.each_mut().map(|layer| layer.retain(&|name| name != device));
+        if changed.contains(&true) {
+            let commit = ReplicaCommit { puts: summaries::insert(&summary), ..ReplicaCommit::default() };
+            replica.commit(&commit).map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
+}

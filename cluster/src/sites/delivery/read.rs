@@ -1,0 +1,50 @@
+//! Reads the next delivery of a journal: a run of records, or the summary of deleted ones.
+
+use std::ops::ControlFlow;
+
+use millpond_core::{ids::Seq, record::Track, summary::Head};
+use millpond_proto::{RangeSet, sites::policy::Filter, uplink::Sent, wire::FRAME_BYTES_MAX};
+use millpond_store::{ReadError, Reader};
+
+use crate::mesh::record_reader::{self, Source};
+
+/// Reads one delivery from `first` on, filtered by the sharing policy. Blocks.
+pub(super) fn next(
+    reader: &Reader,
+    source: Source,
+    (first, last): (Seq, Seq),
+    bytes_max: usize,
+    mut filter: Filter,
+) -> Result<Sent, ReadError> {
+    let mut run = record_reader::read_one(reader, source, first, last, bytes_max)?;
+    let mut summary = None;
+    // The numbers before the first record belong to deleted events, or to the other track.
+    let deleted_until = run.records.first().map_or(run.last.0, |record| record.seq.0 - 1);
+    if source.track == Track::Raw
+        && let Some(head) = first_summary(reader, first)?
+        && let Some((from, to)) =
+            head.replaced(reader.oldest_event()?).filter(|(from, to)| first.0.max(*from) <= deleted_until.min(*to))
+    {
+        // The numbers before the summary are delivered separately, so that the next delivery can cover all of it.
+        run.last = Seq(if first.0 < from { from - 1 } else { to.min(deleted_until) });
+        run.records.clear();
+        if first.0 >= from && head.kept_bytes() < FRAME_BYTES_MAX as u64 / 2 {
+            summary = filter.summary(reader.summary(head)?).map(Box::new);
+        }
+    }
+    let before: Vec<Seq> = run.records.iter().map(|record| record.seq).collect();
+    let run = filter.run(run);
+    let left: RangeSet = run.records.iter().map(|record| (record.seq.0, record.seq.0)).collect();
+    let passed: RangeSet = before.iter().filter(|seq| !left.contains(seq.0)).map(|seq| (seq.0, seq.0)).collect();
+    Ok(Sent { run, passed: passed.iter().collect(), traces: Vec::new(), summary })
+}
+
+/// The first summary that ends with this record or later.
+fn first_summary(reader: &Reader, from: Seq) -> Result<Option<Head>, ReadError> {
+    let mut found = None;
+    reader.summaries(from.0, |head| {
+        found = Some(head);
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
+}
