@@ -1,14 +1,22 @@
 //! The size of the journal, and what it deletes.
 
 use async_trait::async_trait;
-use millpond_core::record::{self, Class, DropRange, RecordKind};
+use millpond_core::{
+    record::{self, Class, DropRange, RecordKind},
+    summary::{Head, Limits, Resolution, forecast},
+};
 use millpond_gateway::{
-    api::journal::{ClassUsage, DroppedRecords, Journal, JournalApi},
+    api::journal::{Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, ResolutionBudget},
     backend::AskError,
 };
-use millpond_store::Dropped;
+use millpond_store::{Dropped, Usage};
 
 use super::{Api, newest, unreadable};
+use crate::{settings::RetentionSettings, summarizer::bytes_of};
+
+const DAY_MS: f64 = 86_400_000.0;
+/// Number of the newest summaries from which their size is estimated.
+const SAMPLE: usize = 32;
 
 #[async_trait]
 impl JournalApi for Api {
@@ -26,6 +34,11 @@ impl JournalApi for Api {
             Ok(found)
         })
         .await
+    }
+
+    async fn budget(&self, change: BudgetChange) -> Result<Budget, AskError> {
+        let (_, heads, usage) = self.read(crate::summarizer::load).await?;
+        Ok(estimate(&self.settings.now().retention, change, &usage, &heads))
     }
 
     async fn journal(&self) -> Result<Journal, AskError> {
@@ -54,4 +67,34 @@ impl JournalApi for Api {
             origin: self.opened.origin.to_string(),
         })
     }
+}
+
+/// Estimates how long the node keeps its events at each resolution.
+fn estimate(retention: &RetentionSettings, change: BudgetChange, usage: &Usage, heads: &[Head]) -> Budget {
+    let raw = usage.class(Class::Raw);
+    let raw_bytes = change.raw_bytes.unwrap_or(retention.raw.max_bytes);
+    let limits = retention.of_summaries();
+    let limits = Limits { max_bytes: change.summary_bytes.unwrap_or(limits.max_bytes), ..limits };
+    let raw_per_day =
+        (raw.newest_ms > raw.oldest_ms).then(|| raw.bytes as f64 * DAY_MS / (raw.newest_ms - raw.oldest_ms) as f64);
+    let newest = &heads[heads.len().saturating_sub(SAMPLE)..];
+    let summarized: u64 = newest.iter().map(|head| head.raw_bytes).sum();
+    let per_day = raw_per_day.filter(|_| summarized > 0).map(|raw_per_day| {
+        let bytes = |resolution| newest.iter().map(|head| head.bytes_of(resolution)).sum::<u64>();
+        Resolution::ALL.map(|resolution| raw_per_day * bytes(resolution) as f64 / summarized as f64)
+    });
+    let mut resolutions = vec![ResolutionBudget {
+        bytes: raw.bytes,
+        bytes_per_day: raw_per_day.map(|bytes| bytes as u64),
+        days: raw_per_day
+            .map(|per_day| (raw_bytes as f64 / per_day).min(retention.raw.max_age.as_millis() as f64 / DAY_MS)),
+        resolution: "raw",
+    }];
+    resolutions.extend(Resolution::ALL.map(|resolution| ResolutionBudget {
+        bytes: bytes_of(heads, resolution),
+        bytes_per_day: per_day.map(|per_day| per_day[resolution as usize] as u64),
+        days: per_day.map(|per_day| forecast(per_day, limits)[resolution as usize]),
+        resolution: resolution.name(),
+    }));
+    Budget { raw_bytes, resolutions, summary_bytes: limits.max_bytes }
 }

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use millpond_core::record::{self, Class, DropReason};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     backend::AskError,
-    http::{Access::Viewer, LIMIT, Limited, Route, endpoint},
+    http::{Access::Viewer, LIMIT, Limited, Route, endpoint, param},
 };
 
 #[async_trait]
@@ -21,6 +21,10 @@ pub trait JournalApi: Send + Sync {
     }
 
     async fn drop_ranges(&self, _limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
+        Err(AskError::Unavailable)
+    }
+
+    async fn budget(&self, _change: BudgetChange) -> Result<Budget, AskError> {
         Err(AskError::Unavailable)
     }
 }
@@ -50,6 +54,36 @@ pub struct ClassUsage {
     pub first_seq: u64,
     pub last_seq: u64,
     pub records: u64,
+}
+
+/// How long the node keeps its events at the present rate.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Budget {
+    /// The limits that the estimate assumes.
+    pub raw_bytes: u64,
+    /// From fine to coarse.
+    pub resolutions: Vec<ResolutionBudget>,
+    pub summary_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct ResolutionBudget {
+    /// The present size, without that of coarser resolutions.
+    pub bytes: u64,
+    /// `null` while it is unknown.
+    pub bytes_per_day: Option<u64>,
+    /// How long the node will keep this resolution.
+    pub days: Option<f64>,
+    /// `raw`, `1s`, `1m` or `extremes`.
+    pub resolution: &'static str,
+}
+
+/// Limits that replace those of the configuration in an estimate.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BudgetChange {
+    pub raw_bytes: Option<u64>,
+    pub summary_bytes: Option<u64>,
 }
 
 /// Ranges of deleted records, newest first.
@@ -88,6 +122,21 @@ impl From<record::DropRange> for DropRange {
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
+        endpoint(
+            "get",
+            "/v1/budget",
+            Viewer,
+            "Estimates how long events and their summaries are kept.",
+            |call| async move { Ok(call.node().budget(call.params()?).await?) },
+        )
+        .params(
+            const {
+                &[
+                    param("raw_bytes", "Estimates with this `retention.raw.max_bytes`."),
+                    param("summary_bytes", "Estimates with this `retention.summaries.max_bytes`."),
+                ]
+            },
+        ),
         endpoint("get", "/v1/drops", Viewer, "Lists ranges of deleted records, with the reasons.", |call| async move {
             let asked: Limited = call.params()?;
             Ok(Drops { drops: call.node().drop_ranges(asked.limit()).await? })
