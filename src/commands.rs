@@ -8,6 +8,7 @@ pub mod auth;
 pub mod backup;
 pub mod bench;
 pub mod browse;
+pub mod budget;
 pub mod certificate;
 pub mod clients;
 pub mod cloud;

@@ -92,3 +92,8 @@ fn registry() {
 fn learned() {
     python("test_learned");
 }
+
+#[test]
+fn summaries() {
+    python("test_summaries");
+}

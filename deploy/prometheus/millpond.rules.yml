@@ -16,6 +16,12 @@ groups:
         expr: sum by (instance, class) (rate(millpond_journal_dropped_records_total{class!="raw"}[10m])) > 0
         annotations:
           summary: "{{ $labels.instance }} deletes records of class {{ $labels.class }}"
+      - alert: MillpondSummariesLoseDetail
+        expr: >
+          sum without (resolution) (millpond_summaries_bytes) > 0.9 * millpond_summaries_limit_bytes
+          unless sum without (resolution) (millpond_summaries_bytes offset 1d) > 0.9 * millpond_summaries_limit_bytes
+        annotations:
+          summary: "{{ $labels.instance }}: summaries of events are near their limit, and the oldest will lose detail; see millpond budget"
       - alert: MillpondWindowsFallBehind
         expr: millpond_windows_in_flight_bytes > 0.8 * millpond_windows_in_flight_limit_bytes
         for: 5m

@@ -1,0 +1,62 @@
+//! `millpond budget`.
+
+use std::process::ExitCode;
+
+use serde_json::{Value, json};
+
+use crate::{
+    commands::{
+        remote::Remote,
+        table::{self, Column},
+    },
+    exit,
+};
+
+/// Show how long the node keeps events and their summaries at the present rate
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  millpond budget
+  millpond budget --raw-bytes 700000000 --summary-bytes 1000000000
+
+When events exceed `retention.raw`, their summaries remain: per second (1s), then per minute (1m), then only the minimum and maximum of each minute (extremes).")]
+pub struct Args {
+    /// Estimate with this value of `retention.raw.max_bytes`. It changes nothing on the node
+    #[arg(long, value_name = "BYTES")]
+    raw_bytes: Option<u64>,
+    /// Estimate with this value of `retention.summaries.max_bytes`
+    #[arg(long, value_name = "BYTES")]
+    summary_bytes: Option<u64>,
+    #[command(flatten)]
+    remote: Remote,
+}
+
+pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
+    let changes = [("raw_bytes", args.raw_bytes), ("summary_bytes", args.summary_bytes)];
+    let changes: Vec<String> = changes.iter().filter_map(|(key, bytes)| Some(format!("{key}={}", (*bytes)?))).collect();
+    let answer = args.remote.get(&format!("/v1/budget?{}", changes.join("&"))).await?;
+    let rows = table::items(&answer);
+    if args.remote.json {
+        table::print_json(rows)?;
+        return Ok(exit::OK);
+    }
+    let rounded = |number: &Value, unit: f64| number.as_f64().map(|number| (number / unit * 10.0).round() / 10.0);
+    let shown = |row: &Value| {
+        let (used, per_day) = (rounded(&row["bytes"], 1e6), rounded(&row["bytes_per_day"], 1e6));
+        json!({ "resolution": row["resolution"], "used": used, "per_day": per_day, "days": rounded(&row["days"], 1.0) })
+    };
+    let columns = [
+        Column("RESOLUTION", "resolution"),
+        Column("MB", "used"),
+        Column("MB PER DAY", "per_day"),
+        Column("LASTS DAYS", "days"),
+    ];
+    table::print(&columns, &rows.iter().map(shown).collect::<Vec<_>>())?;
+    if answer["summary_bytes"] == 0 {
+        eprintln!("hint: deleted events leave no summaries; set `retention.summaries.max_bytes` to keep them");
+    } else if rows.iter().any(|row| row["days"].is_null()) {
+        eprintln!(
+            "hint: the estimate needs a first summary, which a node with `retention.summaries` writes within an hour"
+        );
+    }
+    Ok(exit::OK)
+}
