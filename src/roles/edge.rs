@@ -12,7 +12,10 @@ use millpond_cluster::{
     transport,
 };
 use millpond_connectors::{Cloud, Connectors};
+use millpond_core::time::Span;
+use millpond_env::Env;
 use millpond_store::OpenError;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     commands::edge::Role,
@@ -22,11 +25,14 @@ use crate::{
     world::{World, os},
 };
 
+const TRIM_EVERY: Span = Span::from_secs(30);
+
 /// A node with open listeners, and one of a site if it is enrolled.
 pub struct Edge {
     node: Node,
     connectors: Connectors,
-    firmware: tokio_util::sync::DropGuard,
+    firmware: DropGuard,
+    _trimming: DropGuard,
     data: PathBuf,
 }
 
@@ -73,7 +79,7 @@ impl Edge {
             ))
         };
         match started.await {
-            Ok((firmware, connectors)) => Ok(Edge { node, connectors, firmware, data }),
+            Ok((firmware, connectors)) => Ok(Edge { node, connectors, firmware, _trimming: trim_memory(&env), data }),
             Err(error) => {
                 node.close().await;
                 Err(Told::new("the node could not be started").code("MP0502").because(error).into())
@@ -106,6 +112,18 @@ impl Edge {
         drop(self.firmware);
         self.node.close().await;
     }
+}
+
+/// Returns free memory to the system periodically. The allocator would otherwise keep as much as the largest burst needed.
+fn trim_memory(env: &Env) -> DropGuard {
+    let stop = CancellationToken::new();
+    let (inside, stopped) = (env.clone(), stop.clone());
+    env.spawn(async move {
+        while inside.timeout(TRIM_EVERY, stopped.cancelled()).await.is_err() {
+            inside.unblock(os::return_free_memory).await;
+        }
+    });
+    stop.drop_guard()
 }
 
 impl Deref for Edge {

@@ -20,7 +20,10 @@ WINDOWS = {
     "10s": f'size = "10s"\n{PLAIN}',
     "sliding": f'kind = "sliding"\nsize = "5m"\nslide = "30s"\n{PLAIN}',
     "1s": f'size = "1s"\n{PLAIN}',
+    "each": f'size = "1s"\n{PLAIN}',
 }
+# With a reading per second, each event has a window of its own.
+FLAGS = {"each": ["--period", "1s"]}
 LOAD = ["bench", "ingest", "--json", "--format", "block", "--connections", "4", "--in-flight", "8", "--batch", "16"]
 
 
@@ -55,7 +58,7 @@ args, more = parser.parse_known_args()
 found: dict[str, list[dict[str, float]]] = {row: [] for row in args.rows.split(",")}
 for _ in range(args.runs):
     for row, runs in found.items():
-        runs.append(measure(args.program, WINDOWS[row], ["--devices", args.devices, *more]))
+        runs.append(measure(args.program, WINDOWS[row], ["--devices", args.devices, *FLAGS.get(row, []), *more]))
 print("| windows | events/s | CPU per event | peak memory | bytes per event: files | journal | ack p99 |")
 for row, runs in found.items():
     print(line(row, runs))

@@ -1,0 +1,38 @@
+"""A node's memory during 30 minutes with windows of one second: python memory_over_time.py MILLPOND
+
+Prints the median of the node's anonymous memory in each minute. Needs Linux.
+"""
+
+import pathlib
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+
+LOAD = "bench ingest --format block --connections 4 --in-flight 8 --batch 16 --rate 400000 --period 359ms --duration 30m"
+WINDOW = '[[windows]]\nname = "all"\nsize = "1s"\naggregates = ["count", "min", "max", "mean"]\n'
+
+
+def anonymous_mib(pid: str) -> float:
+    status = pathlib.Path(f"/proc/{pid}/status").read_text()
+    return int(status.split("RssAnon:")[1].split()[0]) / 1024
+
+
+with tempfile.TemporaryDirectory() as folder:
+    config = pathlib.Path(folder, "edge.toml")
+    config.write_text(WINDOW)
+    with subprocess.Popen([sys.argv[1], *LOAD.split(), "--config", str(config)], stderr=subprocess.PIPE, text=True) as bench:
+        assert bench.stderr
+        samples: dict[int, list[float]] = {}
+        began, node = 0.0, ""
+        # The benchmark prints its rate every two seconds.
+        for line in bench.stderr:
+            if line.rstrip().endswith("events/s") and line.split()[1] == "s":
+                if not node:
+                    children = pathlib.Path(f"/proc/{bench.pid}/task").glob("*/children")
+                    began, node = time.monotonic(), "".join(path.read_text() for path in children).split()[0]
+                minute = int(time.monotonic() - began) // 60 + 1
+                samples.setdefault(minute, []).append(anonymous_mib(node))
+    print("MiB by minute:", *(f"{statistics.median(values):.0f}" for values in samples.values()))
+    sys.exit(bench.returncode)
