@@ -202,12 +202,12 @@ fn points(journal: &Journal, summaries: &Summaries<'_>, query: &Query) -> Result
             end = points[most - 1].0;
         }
     };
+    each(journal, query, &mut add)?;
     summaries.each(query, &mut |device, time, step| {
         if device == query.device_id {
             add(time, Value::F64(step.first.1));
         }
     })?;
-    each(journal, query, add)?;
     Ok(points)
 }
 
@@ -247,14 +247,14 @@ fn add_steps(
             steps.pop_last();
         }
     };
-    summaries.each(query, &mut |device, time, step| {
-        if device == query.device_id {
-            add(time, step);
-        }
-    })?;
     each(journal, query, |time, value| {
         if let Some(v) = value.as_f64().filter(|v| !v.is_nan()) {
             add(time, Step::of(time.0, v));
+        }
+    })?;
+    summaries.each(query, &mut |device, time, step| {
+        if device == query.device_id {
+            add(time, step);
         }
     })
 }

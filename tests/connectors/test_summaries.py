@@ -67,9 +67,14 @@ class Summaries(Case):
 
         cloud = Node(self, 'cloud.archive_every = "1s"', "cloud", role="cloud")
         node.deliver_to(cloud)
-        until("the deliveries", lambda: any(site["delivered"] and not site["at_site"] for site in cloud.call("/v1/cloud/sites")["sites"]))
-        ledger = json.loads(cloud.cli("ledger", "mill", "--json").splitlines()[0])
-        assert ledger["missing"] == 0 and ledger["aggregated"] > sum(ledger["expired"].values()), ledger
+
+        def ledger() -> Any:
+            lines = [json.loads(line) for line in cloud.cli("ledger", "mill", "--json").splitlines()]
+            return next((line for line in lines if line["delivered"] and line["at_site"] == line["missing"] == 0), None)
+
+        until("the site", lambda: any(site["delivered"] for site in cloud.call("/v1/cloud/sites")["sites"]))
+        closed = until("a closed ledger", ledger)
+        assert closed["aggregated"] > sum(closed["expired"].values()), closed
         check(cloud)
 
         cloud.cli("device", "forget", "press-0")

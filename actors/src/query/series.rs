@@ -421,17 +421,18 @@ impl<'a> Scan<'a> {
     }
 
     fn read(&mut self, journal: &Journal) -> Result<(), AskError> {
-        self.read_summaries(journal)?;
+        let summaries = Summaries::of(&journal.reader, self.query.start, self.query.end)?;
         self.rows_of_devices.forget_tables();
         let (metric, are_named) = (self.query.metric.clone(), !self.classes.is_all());
         each_block(journal, &metric, are_named, (self.query.start, self.query.end), |_, readings, left_out| {
             readings.map_or(Ok(()), |readings| self.add_readings(readings, left_out)).map(ControlFlow::Continue)
-        })
+        })?;
+        self.add_summaries(&summaries)
     }
 
-    fn read_summaries(&mut self, journal: &Journal) -> Result<(), AskError> {
+    fn add_summaries(&mut self, summaries: &Summaries<'_>) -> Result<(), AskError> {
         let (query, mut last) = (self.query, (String::new(), Ok(NO_ROW)));
-        Summaries::of(&journal.reader, query.start, query.end)?.each(query, &mut |device, time, step| {
+        summaries.each(query, &mut |device, time, step| {
             if last.0 != device && last.1.is_ok() {
                 last = (device.to_owned(), self.row(device));
             }

@@ -23,7 +23,7 @@ pub struct Summaries<'a> {
 }
 
 impl<'a> Summaries<'a> {
-    /// Call it before reading the events, so that those that are deleted in between do not count twice.
+    /// Call it directly before reading the events: those that are deleted in between are missing from the result.
     ///
     /// # Errors
     /// When the journal cannot be read.
