@@ -1,6 +1,7 @@
 """A node's memory during 30 minutes with windows of one second: python memory_over_time.py MILLPOND
 
-Prints the median of the node's anonymous memory in each minute. Needs Linux.
+Prints the median of the node's anonymous memory in each minute. Needs Linux. The quotas are small, so that the node deletes records from
+the first minute on: that fills its cache of pages once.
 """
 
 import pathlib
@@ -12,6 +13,7 @@ import time
 
 LOAD = "bench ingest --format block --connections 4 --in-flight 8 --batch 16 --rate 400000 --period 359ms --duration 30m"
 WINDOW = '[[windows]]\nname = "all"\nsize = "1s"\naggregates = ["count", "min", "max", "mean"]\n'
+QUOTAS = "".join(f'retention.{name} = {{ max_bytes = 50_000_000, max_age = "1d", floor_bytes = 0 }}\n' for name in ("raw", "pane"))
 
 
 def anonymous_mib(pid: str) -> float:
@@ -21,7 +23,7 @@ def anonymous_mib(pid: str) -> float:
 
 with tempfile.TemporaryDirectory() as folder:
     config = pathlib.Path(folder, "edge.toml")
-    config.write_text(WINDOW)
+    config.write_text(QUOTAS + WINDOW)
     with subprocess.Popen([sys.argv[1], *LOAD.split(), "--config", str(config)], stderr=subprocess.PIPE, text=True) as bench:
         assert bench.stderr
         samples: dict[int, list[float]] = {}
