@@ -1,5 +1,6 @@
 """Sparkplug B, with pysparkplug as the edge node and as the host."""
 
+import dataclasses
 import json
 import socket
 from typing import Any
@@ -68,6 +69,30 @@ class Sparkplug(Case):
         edge._client._client.loop_stop()
         edge._client._client.socket().shutdown(socket.SHUT_RDWR)
         until("the death", lambda: node.values(DEVICE, "sparkplug.online")[-1] is False)
+
+    def test_values_that_an_edge_node_resends_after_an_outage_are_stored_once(self) -> None:
+        node = Node(self, f'[[sources.sparkplug]]\nname = "host"\nurl = "{self.broker.url}"')
+        until("the host", lambda: self.payloads("STATE"))
+        edge = sp.EdgeNode("plant", "gateway", [])
+        edge.register(sp.Device("press", [count(0)]))
+        edge.connect("127.0.0.1", port=self.broker.port)
+        self.addCleanup(edge._client._client.loop_stop)
+        until("the birth", lambda: node.values(DEVICE, "Line.Count"))
+        for first, victim in [(1, node), (601, self.broker)]:
+            for n in range(first, first + 600):
+                edge.update_device("press", [count(n)])
+                if n == first + 300:
+                    victim.kill()
+            edge.disconnect()
+            self.seen.clear()
+            victim.start()
+            until("the host", lambda: any(json.loads(state)["online"] for state in self.payloads("STATE")))
+            births = node.values(DEVICE, "sparkplug.online").count(True)
+            edge.connect("127.0.0.1", port=self.broker.port)
+            until("the birth", lambda births=births: node.values(DEVICE, "sparkplug.online").count(True) > births)  # type: ignore[misc]
+            for part in range(first, first + 600, 100):
+                edge.update_device("press", [dataclasses.replace(count(n), is_historical=True) for n in range(part, part + 100)])
+            until("all values", lambda last=first + 595: node.values(DEVICE, "Line.Count") == list(range(-5, last)))  # type: ignore[misc]
 
     def test_the_node_is_an_edge_node(self) -> None:
         node = Node(self, sink("sparkplug", self.broker.url, 'topic = "plant/hall"'))

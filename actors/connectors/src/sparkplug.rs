@@ -44,6 +44,8 @@ pub struct Metric {
     pub timestamp: Option<u64>,
     #[prost(uint32, tag = "4")]
     pub datatype: u32,
+    #[prost(bool, tag = "5")]
+    pub is_historical: bool,
     #[prost(bool, tag = "7")]
     pub is_null: bool,
     #[prost(message, optional, tag = "9")]

@@ -1,6 +1,7 @@
 //! A host application for Sparkplug B.
 
 pub mod host;
+mod repeats;
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -12,7 +13,10 @@ use millpond_gateway::{backend::Json, payload::Datum};
 use prost::Message;
 use serde_json::json;
 
-use self::host::{Effect, Host};
+use self::{
+    host::{Effect, Host},
+    repeats::Repeats,
+};
 use super::intake::Intake;
 use crate::{
     Node,
@@ -42,6 +46,7 @@ impl Connector for Sparkplug {
         client.publish(&state_topic, state(true).into(), Some(1), true);
         let (mut host, mut intake) = (Host::default(), Intake::new(node, "sparkplug", name));
         loop {
+            let mut repeats = Repeats::default();
             for message in client.messages().await? {
                 client.acknowledge(&message);
                 if message.retain {
@@ -56,6 +61,7 @@ impl Connector for Sparkplug {
                 for effect in host.receive(&message.topic, &message.payload, env.now()) {
                     match effect {
                         Effect::Store(device, readings) => intake.readings(&device, &readings),
+                        Effect::StoreOnce(device, readings) => repeats.add(&device, readings),
                         Effect::Reject(device, why) => {
                             intake.reject(&device, Reason::Malformed, why.into(), &message.payload)
                         }
@@ -68,6 +74,7 @@ impl Connector for Sparkplug {
                     }
                 }
             }
+            repeats.add_missing(node, &mut intake).await?;
             intake.submit().await?;
             status.up().await;
         }

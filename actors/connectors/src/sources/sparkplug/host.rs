@@ -20,6 +20,8 @@ const REMEMBERED_MAX: usize = 64 << 20;
 #[derive(Debug, PartialEq)]
 pub enum Effect {
     Store(String, Vec<Reading>),
+    /// Values that the edge node may have sent before: those of a birth, and those from its buffer.
+    StoreOnce(String, Vec<Reading>),
     Reject(String, &'static str),
     /// With the topic of the request.
     Rebirth(String),
@@ -104,7 +106,12 @@ impl Host {
                     "the name or type of a metric is in a birth that the node has not received",
                 )
             }));
-            effects.push(Effect::Store(device, readings));
+            let may_repeat = kind.ends_with("BIRTH") || payload.metrics.iter().any(|metric| metric.is_historical);
+            effects.push(if may_repeat {
+                Effect::StoreOnce(device, readings)
+            } else {
+                Effect::Store(device, readings)
+            });
         }
         if needs_births && node.requested.is_none_or(|at| now.since(at) >= REBIRTH_EVERY) {
             node.requested = Some(now);

@@ -1,0 +1,74 @@
+//! An edge node cannot know which values reached its host before an outage, so it resends some that are stored already.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use millpond_core::{
+    batch::UNTIMED,
+    limits::QUERY_POINTS_MAX,
+    time::{Span, Timestamp},
+};
+use millpond_gateway::{
+    backend::{AskError, Query},
+    payload::Reading,
+};
+
+use crate::{Node, sources::intake::Intake};
+
+/// Values that may be stored already, by device and metric. Two are the same if they have the same millisecond.
+#[derive(Default)]
+pub struct Repeats(BTreeMap<String, BTreeMap<String, Vec<Reading>>>);
+
+impl Repeats {
+    pub fn add(&mut self, device: &str, readings: Vec<Reading>) {
+        let metrics = self.0.entry(device.to_owned()).or_default();
+        for reading in readings {
+            metrics.entry(reading.name.clone()).or_default().push(reading);
+        }
+    }
+
+    pub async fn add_missing(self, node: &Node, intake: &mut Intake) -> Result<()> {
+        if !self.0.is_empty() {
+            // Queries see only what is committed.
+            intake.store().await?;
+        }
+        for (device, metrics) in self.0 {
+            let mut missing = Vec::new();
+            for (name, readings) in metrics {
+                let times = readings.iter().map(|reading| reading.time).filter(|time| *time != UNTIMED);
+                let mut known = match times.clone().min().zip(times.max()) {
+                    Some((first, last)) => stored_millis(node, &device, &name, first, last).await?,
+                    None => BTreeSet::new(),
+                };
+                missing
+                    .extend(readings.into_iter().filter(|of| of.time == UNTIMED || known.insert(of.time.as_millis())));
+            }
+            intake.readings(&device, &missing);
+        }
+        Ok(())
+    }
+}
+
+async fn stored_millis(
+    node: &Node,
+    device: &str,
+    name: &str,
+    first: Timestamp,
+    last: Timestamp,
+) -> Result<BTreeSet<i64>> {
+    let query = Query {
+        device_id: device.to_owned(),
+        metric: Reading::metric(name).into_owned(),
+        tenant: None,
+        many: None,
+        start: first,
+        end: last.saturating_add(Span::from_millis(1)),
+        aggregate: None,
+        step: None,
+        limit: QUERY_POINTS_MAX,
+    };
+    match node.backend.query(query).await {
+        Err(AskError::NotFound(_) | AskError::Invalid(_)) => Ok(BTreeSet::new()),
+        found => Ok(found?.points.iter().map(|(ms, _)| ms.round() as i64).collect()),
+    }
+}
