@@ -10,6 +10,7 @@ pub mod node;
 mod plan;
 pub mod process;
 mod report;
+pub mod sink;
 mod supply;
 
 use anyhow::{Context, bail};

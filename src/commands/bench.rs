@@ -10,8 +10,8 @@ use millpond_gateway::webhook::Trust;
 
 use crate::{
     bench::{self, Format, Plan, Target, node::Launch},
-    commands::out,
-    exit, tables,
+    commands::{out, styled},
+    config, exit, tables,
     world::{World, os},
 };
 
@@ -33,6 +33,23 @@ enum What {
     Idle(Idle),
     Mesh(Mesh),
     Cloud(Cloud),
+    Sink(Sink),
+}
+
+/// Measure how many events per second the destination of a sink accepts
+///
+/// Sends prepared events of the devices `bench-0` to `bench-9999` with the sink's client, without a journal. They stay at the destination, so
+/// choose a topic, table or bucket for tests.
+#[derive(Debug, Parser)]
+struct Sink {
+    /// Name of the sink
+    name: String,
+    /// Configuration file that has the sink
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Number of events; they take about 300 bytes of memory each
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    events: u32,
 }
 
 /// Measure replication, failover and catch-up between the nodes of a site
@@ -247,6 +264,16 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             out(if args.json { format!("{}\n", serde_json::to_string(&report)?) } else { report.to_string() })?;
             Ok(exit::OK)
         }
+        What::Sink(Sink { name, config, events }) => match config::load(&env, Some(&config), &[]) {
+            Ok(loaded) => {
+                out(format!("{:.0} events/s\n", bench::sink::run(&loaded.config, &name, events).await?))?;
+                Ok(exit::OK)
+            }
+            Err(problems) => {
+                eprintln!("{}", problems.render(styled()));
+                Ok(ExitCode::from(exit::Failure::BadConfig as u8))
+            }
+        },
         What::Idle(args) => {
             let report = bench::idle(&env, args.node.launch()?, args.settle).await?;
             out(if args.json { format!("{}\n", serde_json::to_string(&report)?) } else { report.to_string() })?;

@@ -30,7 +30,7 @@ const TRIM_EVERY: Span = Span::from_secs(30);
 /// A node with open listeners, and one of a site if it is enrolled.
 pub struct Edge {
     node: Node,
-    connectors: Connectors,
+    pub connectors: Connectors,
     firmware: DropGuard,
     _trimming: DropGuard,
     data: PathBuf,

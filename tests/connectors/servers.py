@@ -70,10 +70,13 @@ class Mosquitto(Process):
         self.url = f"mqtt://127.0.0.1:{port}"
         config = "user root\nallow_anonymous true\npersistence true\nmax_queued_messages 100000\nset_tcp_nodelay true\n"
         super().__init__(case, ["mosquitto", "-c", case.write("mosquitto.conf", f"{config}listener {port} 127.0.0.1\n{more}")], port)
+        self.database = case.folder / "mosquitto.db"
 
-    def stop(self) -> None:
-        """When it is killed, mosquitto itself loses messages that it has acknowledged."""
-        self.kill(signal.SIGTERM)
+    def save(self) -> None:
+        """mosquitto acknowledges messages that it has only in memory."""
+        self.database.unlink(missing_ok=True)
+        self.child.send_signal(signal.SIGUSR1)
+        until("mosquitto's file", self.database.exists)
 
 
 class Postgres(Process):

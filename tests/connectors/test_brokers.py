@@ -1,13 +1,12 @@
 """Kafka, NATS and mosquitto."""
 
 import json
-import signal
 import urllib.parse
 from typing import Any
 
 import confluent_kafka
 from servers import Kafka, Mosquitto, Nats
-from support import ALL, RAW, START, Case, Node, Process, browse, free_port, interrupt, run, sink, until
+from support import ALL, MILLPOND, RAW, START, Case, Node, Process, browse, free_port, interrupt, run, sink, until
 
 
 def numbers(messages: list[Any]) -> list[int]:
@@ -63,8 +62,7 @@ class Brokers(Case):
         )
         reader = self.subscriber(broker)
         login = f'login = {{ ca = "{certificate}", certificate = "{certificate}", key = "{key}" }}\npreset = "aws_iot_core"'
-        broker.child.send_signal(signal.SIGUSR1)
-        until("the saved subscription", (self.folder / "mosquitto.db").exists)
+        broker.save()
 
         def kill() -> None:
             """mosquitto acknowledges messages that it has only in memory."""
@@ -73,6 +71,20 @@ class Brokers(Case):
 
         interrupt(Node(self, sink("mqtt", f"mqtt+tls://127.0.0.1:{port}", RAW + login)), kill, broker.start)
         until("all events", lambda: numbers(reader.log.read_text().split("\n")[:-1]) == ALL)
+
+    def test_messages_can_be_arrays_of_items(self) -> None:
+        broker = Mosquitto(self)
+        reader = self.subscriber(broker)
+        node = Node(self, sink("mqtt", broker.url, RAW + 'topic = "plant"\nitems_per_message = 7'))
+
+        def arrays() -> list[Any]:
+            return [json.loads(line) for line in reader.log.read_text().split("\n")[:-1]]
+
+        node.send(range(300))
+        until("all events", lambda: sorted(item["item"]["metrics"]["n"] for array in arrays() for item in array) == ALL[:300])
+        assert max(map(len, arrays())) == 7
+        assert run(MILLPOND, "bench", "sink", "out", "--config", node.config, "--events", 500).endswith(" events/s\n")
+        until("the events of the benchmark", lambda: sum(map(len, arrays())) == 800)
 
     def test_the_topic_for_azure_has_the_key(self) -> None:
         broker = Mosquitto(self)
@@ -94,9 +106,10 @@ class Brokers(Case):
         publish(ALL[:1000])
         node.kill()
         publish(ALL[1000:2000])
+        broker.save()
         node.start()
-        broker.stop()
-        broker.start()
+        until("a part of the backlog", lambda: node.metric("source_events_total"))
+        broker.restart()
         publish(ALL[2000:])
         until("all events", lambda: set(node.values("kiln", "n")) == set(node.values("oven", "n")) == set(ALL))
         assert node.values("oven", "n") == ALL

@@ -320,12 +320,15 @@ impl Check {
         sink.batch_wait.inspect(|wait| self.interval("batch_wait", *wait));
         let has_key = sink.mask_key.as_ref().is_some_and(|key| key.len() >= 16);
         self.that(has_key || sink.mask.is_empty(), "mask", "needs a `mask_key` of at least 16 characters", "");
-        let only: [(&str, bool, &[SinkKind]); 8] = [
+        let is_json = sink.format == Format::Json;
+        self.that(is_json || sink.items_per_message.is_none(), "items_per_message", "needs the format `json`", "");
+        let only: [(&str, bool, &[SinkKind]); 9] = [
             ("format", sink.format != Format::Json, &[Kafka, Nats, Mqtt, S3]),
             ("topic", sink.topic.is_some(), &[Kafka, Nats, Mqtt, Sparkplug]),
             ("table", sink.table.is_some(), &[Postgres]),
             ("region", sink.region.is_some(), &[S3]),
             ("preset", sink.preset.is_some(), &[Mqtt]),
+            ("items_per_message", sink.items_per_message.is_some(), &[Mqtt]),
             ("acks", sink.acks != Acks::All, &[Kafka]),
             ("sasl", sink.sasl != Sasl::Plain, &[Kafka]),
             (

@@ -6,6 +6,7 @@
 //! 3. The cursor is saved after the other system has confirmed a load. What waits is in the journal, not in memory.
 //! 4. An item is skipped only when the other system can never accept it. That is counted and logged.
 
+mod bench;
 pub(crate) mod cursors;
 mod file;
 mod format;
@@ -110,6 +111,11 @@ impl Setup {
         })
     }
 
+    fn batch_bytes(&self) -> usize {
+        let default = if self.settings.kind == SinkKind::S3 { 32 << 20 } else { 1 << 20 };
+        self.settings.batch_bytes.unwrap_or(default) as usize
+    }
+
     fn client_id(&self) -> String {
         let own = || format!("millpond-{}-{}", self.node.config.node.name, self.settings.name);
         self.settings.client_id.clone().unwrap_or_else(own)
@@ -144,8 +150,8 @@ impl Connector for Forwarder {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (env, settings) = (&self.setup.node.env, &self.setup.settings);
         let (path, is_s3) = (format!("sinks/{}", settings.name), settings.kind == SinkKind::S3);
-        let (bytes, wait) = if is_s3 { (32 << 20, Span::from_secs(300)) } else { (1 << 20, Span::from_millis(500)) };
-        let (bytes, wait) = (settings.batch_bytes.unwrap_or(bytes) as usize, settings.batch_wait.unwrap_or(wait));
+        let wait = if is_s3 { Span::from_secs(300) } else { Span::from_millis(500) };
+        let (bytes, wait) = (self.setup.batch_bytes(), settings.batch_wait.unwrap_or(wait));
         let mut sink = self.setup.open()?;
         let mut saved = cursors::load(env, &path).await?;
         let mut reader = Reader::new(&self.setup, self.scope, saved.clone());

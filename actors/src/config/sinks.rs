@@ -73,6 +73,11 @@ pub struct SinkSettings {
     /// For `mqtt`: a service whose limits and conventions the node follows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preset: Option<MqttService>,
+    /// For `mqtt` with the format `json`: each message is an array of at most this many items with the same topic. Default:
+    /// each item is a message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10_000))]
+    pub items_per_message: Option<u16>,
     /// For `kafka`: the replicas that must have a message. Only with `all` the producer is idempotent. Default: `all`.
     #[serde(default)]
     pub acks: Acks,

@@ -1,9 +1,10 @@
 //! Publishes to another broker with QoS 1.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use anyhow::Result;
 use async_trait::async_trait;
+use bytes::Bytes;
 use millpond_actors::config::sinks::{Format, MqttService};
 use millpond_gateway::{client::http::escape, mqtt::codec::Packet};
 
@@ -29,18 +30,26 @@ impl Sink for Mqtt {
             Some(MqttService::AzureIotHub) => (16, 255_000),
             None => (2048, usize::MAX),
         };
-        let (mut next, mut in_flight, mut rejected) = (0, VecDeque::new(), Rejected::default());
-        let setup = &self.0;
+        let (setup, mut rejected) = (&self.0, Rejected::default());
+        let fitting = load.messages().filter(|message| {
+            let fits = message.body.len() + "[]".len() <= bytes_max;
+            if !fits {
+                rejected.add(message.key, format!("it has more than {bytes_max} bytes"));
+            }
+            fits
+        });
+        let messages = match setup.settings.items_per_message {
+            Some(items_max) => arrays(setup, fitting, items_max.into(), bytes_max),
+            None => fitting.map(|message| (topic(setup, &message), message.body)).collect(),
+        };
+        let (mut messages, mut in_flight) = (messages.into_iter().enumerate(), VecDeque::new());
         let publish = async {
-            while next < load.len() || !in_flight.is_empty() {
-                if next < load.len() && in_flight.len() < in_flight_max {
-                    let (message, id) = (load.message(next), (next % 60_000 + 1) as u16);
-                    next += 1;
-                    if message.body.len() > bytes_max {
-                        rejected.add(message.key, format!("it has more than {bytes_max} bytes"));
-                        continue;
-                    }
-                    client.publish(&topic(setup, &message), message.body, Some(id), false);
+            while messages.len() > 0 || !in_flight.is_empty() {
+                if in_flight.len() < in_flight_max
+                    && let Some((at, (topic, body))) = messages.next()
+                {
+                    let id = (at % 60_000 + 1) as u16;
+                    client.publish(&topic, body, Some(id), false);
                     in_flight.push_back(id);
                 } else if let Packet::PubAck(ack) = client.next().await?
                     && let Some(at) = in_flight.iter().position(|id| *id == ack.id)
@@ -73,6 +82,34 @@ async fn connect(setup: &Setup) -> Result<Client> {
     }
     Client::open(&setup.node.env, &settings.target, &login, Session { client_id, is_persistent: false, will: None })
         .await
+}
+
+/// Joins the items of each topic to JSON arrays, in their order.
+fn arrays<'a>(
+    setup: &Setup,
+    messages: impl Iterator<Item = Message<'a>>,
+    items_max: usize,
+    bytes_max: usize,
+) -> Vec<(String, Bytes)> {
+    let is_azure = setup.settings.preset == Some(MqttService::AzureIotHub);
+    let mut arrays: Vec<(String, Vec<u8>, usize)> = Vec::new();
+    let mut open = BTreeMap::<String, usize>::new();
+    for message in messages {
+        // For Azure, the topic has the key of the first item.
+        let group = if is_azure { message.class.name().to_owned() } else { topic(setup, &message) };
+        match open.get(&group).map(|at| &mut arrays[*at]) {
+            Some((_, body, items)) if *items < items_max && body.len() + message.body.len() + 2 <= bytes_max => {
+                body.push(b',');
+                body.extend_from_slice(&message.body);
+                *items += 1;
+            }
+            _ => {
+                open.insert(group, arrays.len());
+                arrays.push((topic(setup, &message), [b"[", &message.body[..]].concat(), 1));
+            }
+        }
+    }
+    arrays.into_iter().map(|(topic, body, _)| (topic, [&body[..], b"]"].concat().into())).collect()
 }
 
 fn topic(setup: &Setup, message: &Message<'_>) -> String {

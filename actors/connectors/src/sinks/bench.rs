@@ -1,0 +1,59 @@
+//! A sink's client as a plain producer: no journal, selection or cursor.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use millpond_actors::config::sinks::SinkSettings;
+use millpond_core::{
+    batch::Metric,
+    record::Class,
+    time::Span,
+    value::{Quality, Value, ValueType},
+};
+
+use super::{Setup, format, item::Item, load::Load};
+use crate::Connectors;
+
+const DEVICES: usize = 10_000;
+
+impl Connectors {
+    /// Sends events of the devices `bench-N` to a destination, and returns how long that took. They are encoded before.
+    ///
+    /// # Errors
+    /// When a delivery fails, or the destination rejects an event.
+    pub async fn produce(&self, settings: &SinkSettings, events: usize) -> Result<Span> {
+        let setup = Setup { node: self.node.clone(), settings: Arc::new(settings.clone()) };
+        let (mut sink, loads, env) = (setup.open()?, loads(&setup, events), &self.node.env);
+        let began = env.now();
+        for load in &loads {
+            let rejected = sink.deliver(load).await?;
+            ensure!(rejected.count == 0, "the destination rejected {}", rejected.example);
+        }
+        Ok(env.now().since(began))
+    }
+}
+
+fn loads(setup: &Setup, events: usize) -> Vec<Load> {
+    let metric = Metric { name: "force".into(), value_type: ValueType::F64, unit: "".into() };
+    let (start, encode) = (setup.node.env.wall(), format::of(&setup.settings));
+    let (mut loads, mut load) = (Vec::new(), Load::default());
+    for n in 0..events {
+        let (round, device) = (n / DEVICES, n % DEVICES);
+        let item = Item {
+            key: &format!("{:032}/{}/{round}/{device}", 0, start.as_millis()),
+            site: "bench",
+            class: Class::Raw,
+            device: &format!("bench-{device}"),
+            time: start.saturating_add(Span::from_millis(round as i64)),
+            seq: None,
+            quality: Quality::Good,
+            cells: &[(&metric, Value::F64((6500 + n % 997) as f64 / 100.0))],
+            document: None,
+        };
+        load.add(&item, encode);
+        if load.bodies.len() >= setup.batch_bytes() || n + 1 == events {
+            loads.push(std::mem::take(&mut load).finish());
+        }
+    }
+    loads
+}
