@@ -1,5 +1,6 @@
 """Sparkplug B, with pysparkplug as the edge node and as the host."""
 
+import contextlib
 import dataclasses
 import json
 import socket
@@ -80,10 +81,13 @@ class Sparkplug(Case):
         until("the birth", lambda: node.values(DEVICE, "Line.Count"))
         for first, victim in [(1, node), (601, self.broker)]:
             for n in range(first, first + 600):
-                edge.update_device("press", [count(n)])
+                with contextlib.suppress(sp.MQTTError):
+                    edge.update_device("press", [count(n)])
                 if n == first + 300:
                     victim.kill()
-            edge.disconnect()
+            with contextlib.suppress(sp.MQTTError):
+                edge.disconnect()
+            edge._client._client.loop_stop()
             self.seen.clear()
             victim.start()
             until("the host", lambda: any(json.loads(state)["online"] for state in self.payloads("STATE")))
