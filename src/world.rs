@@ -9,12 +9,15 @@ mod neighbours;
 mod net;
 pub mod onnx;
 pub mod os;
+mod tasks;
 
 use std::{io, path::Path, sync::Arc};
 
-use millpond_env::{Entropy, Env, Spawner, Trace};
+use millpond_env::{Entropy, Env, Trace};
 use rand::{TryRng, rngs::SysRng};
 use tokio::runtime::Handle;
+
+pub use self::tasks::runtime;
 
 /// Makes the outside of nodes and of commands.
 #[derive(Clone, Copy, Debug)]
@@ -45,19 +48,11 @@ impl World {
             net: Arc::new(net::Tcp),
             disk: Arc::new(files::Directory::new(data_dir)),
             entropy: Arc::new(SystemEntropy),
-            spawner: Arc::new(RuntimeSpawner(runtime.clone())),
+            spawner: Arc::new(tasks::Executors { foreground: runtime.clone() }),
             blocking: Arc::new(blocking::Threads::new(runtime)),
             trace: Arc::new(Untraced),
         }
     }
-}
-
-/// The executor of the program: at most four threads, because the work of a node is done in few, large steps.
-///
-/// # Errors
-/// When the operating system gives no threads.
-pub fn runtime() -> io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(os::cores().min(4)).enable_all().build()
 }
 
 #[derive(Debug)]
@@ -70,15 +65,6 @@ impl Entropy for SystemEntropy {
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed).expect("the operating system gives randomness");
         seed
-    }
-}
-
-#[derive(Debug)]
-struct RuntimeSpawner(Handle);
-
-impl Spawner for RuntimeSpawner {
-    fn spawn(&self, task: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>) {
-        self.0.spawn(task);
     }
 }
 

@@ -3,14 +3,27 @@
 
 use std::process::Command;
 
-use crate::support::{MILLPOND, not_here, run};
+use crate::support::{MILLPOND, has, not_here, run};
+
+/// Runs a command as root of its own network and mounts.
+const UNSHARE: [&str; 5] = ["unshare", "--user", "--map-root-user", "--net", "--mount"];
 
 fn python(module: &str) {
+    python_in(&["env"], module);
+}
+
+fn python_in(wrapper: &[&str], module: &str) {
     let Some(python) = std::env::var_os("MILLPOND_PYTHON") else {
         return not_here(&format!("{module}, because MILLPOND_PYTHON is not set"));
     };
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/connectors");
-    run(Command::new(python).args(["-B", "-m", "unittest", module]).env("MILLPOND", MILLPOND).current_dir(folder));
+    let mut command = Command::new(wrapper[0]);
+    run(command
+        .args(&wrapper[1..])
+        .arg(python)
+        .args(["-B", "-m", "unittest", module])
+        .env("MILLPOND", MILLPOND)
+        .current_dir(folder));
 }
 
 #[test]
@@ -96,4 +109,18 @@ fn learned() {
 #[test]
 fn summaries() {
     python("test_summaries");
+}
+
+#[test]
+fn pressure() {
+    python("test_pressure");
+}
+
+#[test]
+fn namespaces() {
+    let cable = ["ip", "link", "add", "one", "type", "veth", "peer", "name", "other"];
+    if !has(UNSHARE[0], &[&UNSHARE[1..], &cable[..]].concat()) {
+        return not_here("redundant networks, because this machine has no `ip`, or no veth in a namespace");
+    }
+    python_in(&UNSHARE, "test_namespaces");
 }

@@ -22,6 +22,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::{
     ages::Ages,
+    alerted::Alerted,
     definition_version::Defined,
     journal::{JournalMsg, Unit, Verdict, Work},
     metrics::AlertMetrics,
@@ -54,6 +55,7 @@ pub struct Arguments {
     pub settings: Arc<Settings>,
     pub generation: u64,
     pub alerts: Alerts,
+    pub alerted: Alerted,
     pub defined: Defined,
     /// Whether these are the definitions that the site agreed on.
     pub agreed: bool,
@@ -89,6 +91,7 @@ impl Actor for AlertActor {
         let senders = args.settings.shards + args.settings.windows.len();
         let is_firing = |alert: &&Alert| alert.state == AlertState::Firing;
         let firing = args.alerts.open().filter(is_firing).map(|alert| alert.id.clone()).collect();
+        args.alerts.open().for_each(|alert| args.alerted.changed(alert));
         let (alignment, in_flight) = (Alignment::new(senders), VecDeque::new());
         let mut state = State { args, alignment, in_flight, next_no: 1, firing };
         if state.args.agreed && state.args.defined.agree(&state.args.settings) {
@@ -161,6 +164,7 @@ impl State {
             match effect {
                 AlertEffect::Changed(alert) => {
                     self.args.metrics.changed(&alert);
+                    self.args.alerted.changed(&alert);
                     if alert.state != AlertState::Firing {
                         self.firing.remove(&alert.id);
                     } else if self.firing.insert(alert.id.clone()) {

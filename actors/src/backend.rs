@@ -42,8 +42,8 @@ use millpond_gateway::{
         rules::Preview,
     },
     backend::{
-        AlertAction, AlertsAsked, AskError, Backend, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Query,
-        QueryAnswer, Submission,
+        AlertAction, AlertsAsked, AskError, Backend, Claimant, DeadLettersAsked, DevicesAsked, Health, PanesAsked,
+        Query, QueryAnswer, Submission,
     },
     payload::Conventions,
 };
@@ -111,7 +111,16 @@ impl Backend for Api {
     }
 
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        self.front.credit(bytes).await
+        self.front.listeners().take(bytes).await
+    }
+
+    async fn credit_for(&self, claimant: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let is_critical = || self.is_critical(claimant.device.unwrap_or(claimant.client));
+        self.front.listeners().take_for(self.env.now(), claimant, is_critical, bytes).await
+    }
+
+    fn is_critical(&self, device: &str) -> bool {
+        self.settings.importances().is_critical(device)
     }
 
     fn submit(&self, mut submission: Submission) {
@@ -425,6 +434,7 @@ impl Backend for Api {
             events: self.metrics.shards.accepted.get(),
             devices: self.count_devices().await?,
             quota_bytes: retention.max_bytes(),
+            clock: self.env.clock.synchronization(),
         })
     }
 
@@ -432,6 +442,12 @@ impl Backend for Api {
         let (mut health, wall) = (self.pulse.health(self.env.now()), self.env.wall());
         if wall < EARLIEST {
             health.reasons.push(format!("the clock shows {wall}: events without a time get this one"));
+        }
+        if let Some(clock) = self.env.clock.synchronization().filter(|clock| clock.ignored != Span::ZERO) {
+            let by = Span::from_millis(clock.ignored.as_millis());
+            health
+                .reasons
+                .push(format!("the system's clock was set by {by} without a time server: the node ignores that"));
         }
         health.reasons.extend(self.backups.get().and_then(|backups| backups.problem()));
         if health.status == "ok" && !health.reasons.is_empty() {
@@ -444,6 +460,7 @@ impl Backend for Api {
         self.metrics.in_flight_bytes.set(self.front.in_flight_bytes() as i64);
         self.metrics.windows_in_flight_bytes.set(self.front.windows().used() as i64);
         self.metrics.windows_in_flight_limit_bytes.set(self.front.windows().limit() as i64);
+        self.env.clock.synchronization().inspect(|clock| self.metrics.clock.show(clock));
         if let Ok(usage) = self.reader.stats() {
             self.metrics.store_bytes.set(usage.file_bytes as i64);
         }

@@ -24,8 +24,16 @@ impl Credits {
 
     /// Waits for capacity. A request larger than the limit takes all of it. `None` when the node is stopping.
     pub async fn take(&self, bytes: usize) -> Option<Credit> {
-        let permits = bytes.div_ceil(UNIT).clamp(1, self.most) as u32;
-        self.permits.clone().acquire_many_owned(permits).await.ok()
+        self.permits.clone().acquire_many_owned(self.permits_for(bytes)).await.ok()
+    }
+
+    /// The same without waiting.
+    pub fn try_take(&self, bytes: usize) -> Option<Credit> {
+        self.permits.clone().try_acquire_many_owned(self.permits_for(bytes)).ok()
+    }
+
+    fn permits_for(&self, bytes: usize) -> u32 {
+        bytes.div_ceil(UNIT).clamp(1, self.most) as u32
     }
 
     /// Releases the credit beyond `bytes`.

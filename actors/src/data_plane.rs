@@ -164,6 +164,8 @@ impl DataPlane {
             let summarizer = Summarizer {
                 env: env.clone(),
                 retention: settings.retention.clone(),
+                settings: current.clone(),
+                site: site.clone(),
                 reader: reader.clone(),
                 writer: writer.clone(),
                 ages: ages.clone(),

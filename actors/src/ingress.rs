@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     credits::{Credit, Credits},
+    fair_shares::FairShares,
     pipeline::Pipeline,
     shard::{Part, ShardMsg, gather::Counts},
 };
@@ -91,7 +92,7 @@ enum Way {
 #[derive(Debug)]
 pub struct Ingress {
     /// Limit for the bytes between the sockets and the journal.
-    doors: Credits,
+    listeners: FairShares,
     /// Limit for the results of windows that are not journaled yet.
     windows: Arc<Credits>,
     way: RwLock<Way>,
@@ -100,20 +101,19 @@ pub struct Ingress {
 impl Ingress {
     pub fn new(in_flight_bytes: usize) -> Ingress {
         Ingress {
-            doors: Credits::new(in_flight_bytes.max(limits::PAYLOAD_BYTES_MAX)),
+            listeners: FairShares::new(in_flight_bytes.max(limits::PAYLOAD_BYTES_MAX)),
             windows: Arc::new(Credits::new(in_flight_bytes)),
             way: RwLock::new(Way::Waiting(Vec::new())),
         }
     }
 
-    /// Waits for capacity; `None` when the node is stopping.
-    pub async fn credit(&self, bytes: usize) -> Option<Credit> {
-        self.doors.take(bytes).await
+    pub fn listeners(&self) -> &FairShares {
+        &self.listeners
     }
 
     /// Number of bytes between the sockets and the journal.
     pub fn in_flight_bytes(&self) -> usize {
-        self.doors.used()
+        self.listeners.used()
     }
 
     pub fn windows(&self) -> &Arc<Credits> {
@@ -148,7 +148,7 @@ impl Ingress {
     /// Refuses all further submissions.
     pub fn close(&self) {
         *self.way.write().unwrap_or_else(PoisonError::into_inner) = Way::Closed;
-        self.doors.close();
+        self.listeners.close();
     }
 
     pub fn is_closed(&self) -> bool {

@@ -6,6 +6,7 @@
 //! Windows and alerts wait for the barrier from all their senders. When all parts have arrived, they are written in one
 //! commit, together with the cursor at which they are valid.
 
+mod delivered;
 pub mod group;
 pub mod saved;
 mod unit;
@@ -19,6 +20,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::{
     age,
+    clock::ClockState,
     ids::Seq,
     planted::{self, Bug},
     record::{Class, Hlc},
@@ -37,6 +39,7 @@ use crate::{
     settings::Settings,
     site::Site,
 };
+use delivered::Delivered;
 use group::{Group, Next, Room};
 use saved::{CheckpointRow, Saved, part_key};
 use unit::give_back;
@@ -133,6 +136,7 @@ pub struct State {
     drains: Vec<oneshot::Sender<()>>,
     checkpoints: Checkpoints,
     saved: Saved,
+    delivered: Delivered,
     retained_at: Mono,
     /// The last record at that time.
     retained_head: Seq,
@@ -191,6 +195,7 @@ impl Actor for Journal {
             drains: Vec::new(),
             checkpoints: Checkpoints { made_at: args.env.now(), behind: args.replayed, ..Checkpoints::default() },
             saved: Saved::read(&reader)?,
+            delivered: Delivered::restore(&reader, &args.site)?,
             retained_at: Mono(0),
             retained_head: Seq(0),
             env: args.env,
@@ -266,6 +271,7 @@ impl State {
             unit.lend(&mut commit);
         }
         commit.behind_s = self.hlc.ahead_of(wall_ms);
+        commit.clock = ClockState::of(self.env.clock.synchronization());
         let at = self.hlc.committed_at(commit.behind_s);
         let now = self.env.now();
         if give_way || now.since(self.retained_at) >= RETAIN_EVERY {
@@ -279,9 +285,11 @@ impl State {
             }
             self.retained_head = self.committed;
             commit.retain = Some(retention);
+            commit.puts.extend(self.delivered.to_save(now, self.site.delivered()));
         }
         let bytes: usize = units.iter().map(|unit| unit.bytes).sum();
-        commit.shed = give_way.then(|| Shed::when_full((2 * bytes as u64).max(SHED_BYTES_MIN)));
+        commit.shed = give_way
+            .then(|| Shed { elsewhere: self.elsewhere(), ..Shed::when_full((2 * bytes as u64).max(SHED_BYTES_MIN)) });
         let clock_saved = self.ages.to_save().map(|(saved, put)| {
             commit.puts.push(put);
             saved
@@ -297,6 +305,13 @@ impl State {
             }
             let _ = me.cast(JournalMsg::Done(Outcome { units, gave_way: give_way, result, took, at, clock_saved }));
         }));
+    }
+
+    /// By track, the last record that the cloud or the replicas have.
+    fn elsewhere(&self) -> [Seq; 2] {
+        let has_replicas = self.settings.membership.is_some_and(|membership| membership.replicas > 0);
+        let replicated = if has_replicas { self.site.confirmed() } else { Seq(0) };
+        self.site.delivered().map(|delivered| delivered.max(replicated))
     }
 
     fn done(&mut self, outcome: Outcome, me: &ActorRef<JournalMsg>) {
@@ -398,7 +413,7 @@ impl State {
     fn space(&mut self, free: u64, total: u64) {
         let reserve = DiskSpace { free, total }.reserve(self.settings.store.min_free_bytes);
         self.metrics.disk_free.set(free as i64);
-        self.group.space(self.env.now(), free >= reserve);
+        self.group.space(self.env.now(), free, reserve);
         self.show_room();
     }
 

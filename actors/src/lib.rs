@@ -18,6 +18,7 @@ pub mod ages;
 pub mod failover;
 
 mod alert;
+mod alerted;
 mod backend;
 mod broker_store;
 pub mod cross_site_windows;
@@ -25,6 +26,7 @@ mod data_plane;
 mod dead_letters;
 mod definition_version;
 mod device;
+mod fair_shares;
 mod firing;
 mod handover;
 mod health;

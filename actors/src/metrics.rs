@@ -6,13 +6,14 @@ use millpond_core::time::Span;
 use millpond_core::{
     admission::Admitted,
     alert::{Alert, AlertState},
+    clock::Synchronization,
     dead_letter::{DeadLetter, Reason},
     record::Class,
 };
 use millpond_gateway::{broker::Broker, catalog::Register, http::HttpMetrics, mqtt::MqttMetrics};
 use millpond_store::Committed;
 use prometheus::{
-    Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector,
+    Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector,
 };
 
 use crate::supervision::{Branch, TREE};
@@ -56,6 +57,8 @@ pub struct ShardMetrics {
     pub accepted: IntCounter,
     pub duplicates: IntCounter,
     pub rejected: IntCounterVec,
+    pub skipped: IntCounter,
+    pub noisy: GaugeVec,
 }
 
 #[derive(Clone, Debug)]
@@ -80,12 +83,16 @@ pub struct NotifierMetrics {
 pub struct ClockMetrics {
     jumps: IntCounter,
     last_jump: Gauge,
+    synchronized: IntGauge,
+    offset: Gauge,
+    error_max: Gauge,
 }
 
 #[derive(Clone, Debug)]
 pub struct SummaryMetrics {
     pub bytes: IntGaugeVec,
     pub limit_bytes: IntGauge,
+    pub waiting_bytes: IntGauge,
     pub deleted: IntCounter,
 }
 
@@ -109,6 +116,11 @@ impl Metrics {
         let units = vec![1.0, 2.0, 5.0, 10.0, 50.0, 200.0, 1000.0];
         let commit_units = HistogramOpts::new("millpond_journal_commit_units", "Units in one commit.").buckets(units);
         let summary_bytes = Opts::new("millpond_summaries_bytes", "Size of the summaries of events, by resolution.");
+        let noisy = Opts::new(
+            "millpond_noisy_device_events_per_second",
+            "Rates of the devices that send at least 100 times their usual rate; at most ten for each shard.",
+        );
+        let float = |name: &str, help: &str| add(registry, Gauge::new(name, help)?);
         let metrics = Metrics {
             journal: JournalMetrics {
                 commit_seconds: add(registry, Histogram::with_opts(commit_seconds)?)?,
@@ -153,6 +165,11 @@ impl Metrics {
                     "Dead letters: rejected events by device, and payloads that cannot be read.",
                     "reason",
                 )?,
+                skipped: counter(
+                    "millpond_sampling_skipped_values_total",
+                    "Acknowledged values that sampling did not store.",
+                )?,
+                noisy: add(registry, GaugeVec::new(noisy, &["device"])?)?,
             },
             alerts: AlertMetrics {
                 changes: counters("millpond_alert_changes_total", "Changes of alerts, by new state.", "state")?,
@@ -182,6 +199,12 @@ impl Metrics {
             )?,
             clock: ClockMetrics {
                 jumps: counter("millpond_clock_jumps_total", "Jumps of the node's wall clock by a second or more.")?,
+                synchronized: gauge("millpond_clock_synchronized", "1 while NTP or PTP synchronizes the clock.")?,
+                offset: float(
+                    "millpond_clock_offset_seconds",
+                    "Measured offset of the clock that is not corrected yet.",
+                )?,
+                error_max: float("millpond_clock_error_max_seconds", "Limit for the error of a synchronized clock.")?,
                 last_jump: add(
                     registry,
                     Gauge::new(
@@ -193,6 +216,10 @@ impl Metrics {
             summaries: SummaryMetrics {
                 bytes: add(registry, IntGaugeVec::new(summary_bytes, &["resolution"])?)?,
                 limit_bytes: gauge("millpond_summaries_limit_bytes", "The value of `retention.summaries.max_bytes`.")?,
+                waiting_bytes: gauge(
+                    "millpond_summaries_waiting_bytes",
+                    "Size of the events that have no summary yet.",
+                )?,
                 deleted: counter(
                     "millpond_summaries_deleted_total",
                     "Summaries that were deleted for their size or age.",
@@ -272,6 +299,12 @@ impl JournalMetrics {
 }
 
 impl ClockMetrics {
+    pub fn show(&self, clock: &Synchronization) {
+        self.synchronized.set(clock.is_synchronized.into());
+        self.offset.set(clock.offset.as_secs_f64());
+        self.error_max.set(clock.error_max.as_secs_f64());
+    }
+
     pub fn jumped(&self, by: Span) {
         self.jumps.inc();
         self.last_jump.set(by.as_secs_f64());

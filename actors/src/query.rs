@@ -125,7 +125,7 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, AskError> {
     let (mut all, mut steps, mut coarse) = (Vec::new(), BTreeMap::new(), Coarse::new());
     for journal in journals {
         let summaries = Summaries::of(&journal.reader, query.start, query.end)?;
-        summaries.describe(query, &mut coarse);
+        summaries.describe(query, &mut coarse)?;
         match query.aggregate {
             None => all.push(points(journal, &summaries, query)?),
             Some(_) => add_steps(journal, &summaries, query, &mut steps)?,

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use crate::{
     ages::Ages,
     alert::{self, AlertActor},
+    alerted::Alerted,
     device::{self, Directory, DirectoryMsg, quarantine_put},
     health::Pulse,
     ingress::Ingress,
@@ -258,11 +259,13 @@ impl State {
         let (args, generation) = (&self.args, self.generation);
         let (records, events) = (recovered.records, recovered.events);
         let mut members: Vec<ActorCell> = Vec::new();
+        let alerted = Alerted::default();
         let arguments = alert::Arguments {
             env: args.env.clone(),
             settings: args.settings.clone(),
             generation,
             alerts: recovered.alerts,
+            alerted: alerted.clone(),
             defined: recovered.defined,
             agreed: self.agreed,
             backlog: recovered.signals,
@@ -303,6 +306,7 @@ impl State {
                 journal: self.journal.clone(),
                 windows: windows.clone(),
                 alerts: alerts.clone(),
+                alerted: alerted.clone(),
                 tap: args.tap.clone(),
                 site: args.site.clone(),
                 credits: args.front.windows().clone(),

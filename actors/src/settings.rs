@@ -11,7 +11,7 @@ use millpond_core::{
     ids::{Incarnation, Origin},
     record::Class,
     rule::RuleSpec,
-    schema::{DeviceTypeSpec, SchemaSpec},
+    schema::{DeviceTypeSpec, Importances, SchemaSpec},
     summary::Limits,
     time::Span,
     window::WindowSpec,
@@ -52,12 +52,12 @@ pub struct Settings {
 
 /// The present settings: a site may change rules, windows and schemas while the node runs.
 #[derive(Clone, Debug)]
-pub struct Current(Arc<RwLock<(Arc<Settings>, Arc<Conventions>)>>);
+pub struct Current(Arc<RwLock<(Arc<Settings>, Arc<Conventions>, Arc<Importances>)>>);
 
 impl Current {
     pub fn new(settings: Arc<Settings>) -> Current {
-        let conventions = Arc::new(settings.conventions());
-        Current(Arc::new(RwLock::new((settings, conventions))))
+        let (conventions, importances) = (Arc::new(settings.conventions()), Arc::new(settings.importances()));
+        Current(Arc::new(RwLock::new((settings, conventions, importances))))
     }
 
     pub fn now(&self) -> Arc<Settings> {
@@ -69,14 +69,22 @@ impl Current {
         self.0.read().unwrap_or_else(PoisonError::into_inner).1.clone()
     }
 
+    pub fn importances(&self) -> Arc<Importances> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).2.clone()
+    }
+
     pub(crate) fn set(&self, settings: Arc<Settings>) {
         let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let conventions = settings.conventions().remembering(&current.1);
-        *current = (settings, Arc::new(conventions));
+        *current = (settings.clone(), Arc::new(conventions), Arc::new(settings.importances()));
     }
 }
 
 impl Settings {
+    pub fn importances(&self) -> Importances {
+        Importances::new(&self.device_types, &self.schemas)
+    }
+
     fn conventions(&self) -> Conventions {
         Conventions::new(&self.ingest, &self.device_types, &self.schemas)
     }
@@ -120,6 +128,19 @@ pub struct SiteSettings {
     /// Maximum size in bytes of the replica of one other node's events; beyond it the oldest are deleted. At least
     /// 1048576 (1 MiB). Default: 1073741824 (1 GiB).
     pub replica_max_bytes: u64,
+    /// This node's addresses in two to four separate networks, such as `["10.1.0.5/24", "10.2.0.5/24"]`. The node sends
+    /// everything for its peers over all of them. Each node needs the same host number in each network, and the same order
+    /// of networks. Default: empty.
+    pub paths: Vec<String>,
+    /// DSCP from 1 to 63 for alerts to peers, which then also travel over a connection of their own. Default: unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 63))]
+    pub alert_dscp: Option<u8>,
+    /// The same with a socket priority (`SO_PRIORITY`) from 1 to 6, which `taprio` and VLAN interfaces map to a traffic
+    /// class. Default: unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 6))]
+    pub alert_priority: Option<u8>,
 }
 
 impl SiteSettings {
@@ -136,6 +157,9 @@ impl Default for SiteSettings {
             replicas: 1,
             ack: Ack::Local,
             replica_max_bytes: 1 << 30,
+            paths: Vec::new(),
+            alert_dscp: None,
+            alert_priority: None,
         }
     }
 }

@@ -8,7 +8,7 @@
 //! Invariants
 //! 1. A ticket is reported as `stored` only after the verdict on the unit that contains its rows.
 //! 2. When a unit is refused, its changes to the gate are undone, and events that counted as duplicates of its events
-//!    are not acknowledged.
+//!    or were skipped in their favor are not acknowledged.
 //! 3. A checkpoint's state contains exactly the units with a verdict before its barrier.
 //!
 //! A batch that makes the gate panic becomes a dead letter, and its devices are quarantined. The shard then fails, and
@@ -16,6 +16,7 @@
 
 pub mod core;
 pub mod gather;
+mod noisy;
 
 use std::{
     collections::VecDeque,
@@ -26,7 +27,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::{
-    admission::{Admitted, Gate, Known, RowVerdict},
+    admission::{Admitted, Gate, Known},
     age,
     batch::Batch,
     block,
@@ -35,6 +36,8 @@ use millpond_core::{
     limits,
     planted::{self, Bug},
     record::{self, Class, Hlc, RecordKind},
+    sampling::Sampler,
+    schema::Importances,
     time::{Span, Timestamp},
     trace::TraceContext,
     window::Change,
@@ -51,10 +54,12 @@ use tokio::sync::oneshot;
 use self::{
     core::{Outputs, ShardCore, Trips},
     gather::{Counts, Gather, Piece},
+    noisy::NoisyDevices,
 };
 use crate::{
     ages::Ages,
     alert::AlertMsg,
+    alerted::Alerted,
     credits::{Credit, Credits},
     dead_letters,
     device::quarantine_put,
@@ -119,6 +124,7 @@ pub struct Arguments {
     pub journal: ActorRef<JournalMsg>,
     pub windows: Vec<ActorRef<WindowMsg>>,
     pub alerts: ActorRef<AlertMsg>,
+    pub alerted: Alerted,
     pub tap: Arc<Tap>,
     pub site: Arc<Site>,
     pub credits: Arc<Credits>,
@@ -128,6 +134,9 @@ pub struct Arguments {
 
 pub struct State {
     args: Arguments,
+    importances: Importances,
+    sampler: Sampler,
+    noisy: NoisyDevices,
     gather: Gather,
     flush_sent: bool,
     in_flight: VecDeque<InFlight>,
@@ -149,7 +158,6 @@ struct InFlight {
     pieces: Vec<Piece>,
     admissions: Vec<(Arc<Batch>, Admitted)>,
     tickets: Vec<(Arc<Ticket>, Counts)>,
-    duplicates: u64,
 }
 
 #[async_trait]
@@ -161,7 +169,11 @@ impl Actor for Shard {
     async fn pre_start(&self, me: ActorRef<ShardMsg>, args: Arguments) -> Result<State, ActorProcessingErr> {
         crate::every(&args.env, TICK, me, || ShardMsg::Tick);
         let clocks = (args.env.now(), args.env.wall());
+        let importances = args.settings.importances();
         Ok(State {
+            sampler: Sampler::new(&args.settings.device_types, importances.clone(), &args.settings.rules),
+            importances,
+            noisy: NoisyDevices::new(clocks.0, args.metrics.noisy.clone()),
             args,
             gather: Gather::default(),
             flush_sent: false,
@@ -179,8 +191,14 @@ impl Actor for Shard {
         state.args.env.schedule_point().await;
         match msg {
             ShardMsg::Events(part) => {
+                let is_critical = state.is_critical(&part);
+                if is_critical {
+                    // Other events must not get the reserves of critical ones.
+                    state.flush();
+                    state.gather.is_urgent = true;
+                }
                 state.events(part)?;
-                if state.gather.bytes >= GATHER_BYTES_MAX {
+                if is_critical || state.gather.bytes >= GATHER_BYTES_MAX {
                     state.flush();
                 } else if !state.flush_sent {
                     state.flush_sent = true;
@@ -219,6 +237,7 @@ impl Actor for Shard {
                 }
                 state.args.core.tick(state.applied_until, &mut out);
                 state.send(out);
+                state.noisy.tick(clocks.0, &state.args.core.gate);
             }
         }
         Ok(())
@@ -226,6 +245,21 @@ impl Actor for Shard {
 }
 
 impl State {
+    fn is_critical(&self, part: &Part) -> bool {
+        let is_critical = |batch: &Batch| {
+            let gate = &self.args.core.gate;
+            batch.runs().iter().map(|run| batch.device(run)).any(|name| match gate.find(name) {
+                Some(index) => {
+                    gate.device(index).device_type.is_some_and(|of| self.importances.is_critical_type(of as usize))
+                }
+                None => self.importances.is_critical(name),
+            })
+        };
+        self.importances.has_critical()
+            && !planted::is(Bug::NothingIsCritical)
+            && part.batches.iter().any(|inbound| is_critical(&inbound.batch))
+    }
+
     fn events(&mut self, part: Part) -> Result<(), ActorProcessingErr> {
         let Part { batches, dead_letters, source, received, ticket, traces } = part;
         let mut counts = Counts { rejected: dead_letters.len() as u64, ..Counts::default() };
@@ -249,17 +283,16 @@ impl State {
             counts.duplicates += u64::from(admitted.duplicates);
             counts.rejected += u64::from(admitted.rejected);
             self.args.metrics.admitted(&admitted);
-            self.take(Arc::new(batch), block, admitted, &source, received);
+            counts.skipped += self.take(Arc::new(batch), block, admitted, &source, received);
         }
         if counts.accepted > 0 {
             self.gather.traces.extend(traces);
         }
-        self.gather.duplicates += counts.duplicates;
         self.gather.tickets.push((ticket, counts));
         Ok(())
     }
 
-    /// Adds the rows of a checked batch to the current unit.
+    /// Adds the rows of a checked batch to the current unit. Returns the number of values that sampling skipped.
     fn take(
         &mut self,
         batch: Arc<Batch>,
@@ -267,8 +300,9 @@ impl State {
         admitted: Admitted,
         source: &Source,
         received: Timestamp,
-    ) {
-        let Some(rows) = &admitted.rows else {
+    ) -> u64 {
+        let is_sampled = self.sampler.applies_to(&admitted);
+        if admitted.rows.is_none() && !is_sampled {
             match block.filter(|_| !admitted.altered) {
                 Some(block) => {
                     self.gather.bytes += block.len();
@@ -281,23 +315,32 @@ impl State {
                 }
             }
             self.gather.admissions.push((batch, admitted));
-            return;
-        };
-        let mut accepted = Batch::empty(batch.shape.clone());
-        for run in batch.runs() {
-            for row in run.rows().filter(|row| matches!(rows[*row], RowVerdict::Accept)) {
-                accepted.push_row_of(&batch, batch.device(run), row);
-            }
+            return 0;
         }
+        let (accepted, skipped) = if is_sampled {
+            let sampled = self.sampler.sample(&batch, &admitted, &|key| self.args.alerted.has(key));
+            self.args.metrics.skipped.inc_by(sampled.skipped_values);
+            (sampled.batch, sampled.skipped_values)
+        } else {
+            let mut accepted = Batch::empty(batch.shape.clone());
+            for run in batch.runs() {
+                for row in run.rows().filter(|row| admitted.is_accepted(*row)) {
+                    accepted.push_row_of(&batch, batch.device(run), row);
+                }
+            }
+            (accepted, 0)
+        };
         if accepted.rows() > 0 {
             self.gather.bytes += accepted.weight();
             self.gather.loose.push(Arc::new(accepted));
         }
-        let rejected = dead_letters::of_rejected(&batch, rows, source, received);
+        let rejected = admitted.rows.as_ref().map(|rows| dead_letters::of_rejected(&batch, rows, source, received));
+        let rejected = rejected.unwrap_or_default();
         self.gather.bytes += rejected.iter().map(|letter| letter.payload.len()).sum::<usize>();
         self.args.metrics.rejected(&rejected);
         self.gather.dead_letters.extend(rejected);
         self.gather.admissions.push((batch, admitted));
+        skipped
     }
 
     /// Sends the current unit to the journal.
@@ -316,13 +359,13 @@ impl State {
         if planted::is(Bug::AckBeforeCommit) {
             gather.tickets.drain(..).for_each(|(ticket, counts)| ticket.stored(counts));
         }
-        let unit = Unit::new(Party::Shard(self.args.index), self.next_no, self.args.generation, Class::Raw, work);
+        let mut unit = Unit::new(Party::Shard(self.args.index), self.next_no, self.args.generation, Class::Raw, work);
+        unit.is_urgent = gather.is_urgent;
         self.in_flight.push_back(InFlight {
             no: self.next_no,
             pieces: gather.pieces,
             admissions: gather.admissions,
             tickets: gather.tickets,
-            duplicates: gather.duplicates,
         });
         self.next_no += 1;
         let _ = self.args.journal.cast(JournalMsg::Append(unit));
@@ -355,10 +398,10 @@ impl State {
         for no in verdict.units {
             let Some(unit) = self.in_flight.pop_front() else { continue };
             assert_eq!(unit.no, no, "verdicts come in the order of the units");
-            let tainted = unit.duplicates > 0 && unit.no <= self.refused_through;
+            let tainted = unit.no <= self.refused_through;
             let credits: Vec<_> = unit.tickets.iter().map(|(ticket, _)| ticket.credit()).collect();
             for (ticket, counts) in unit.tickets {
-                if tainted && counts.duplicates > 0 {
+                if tainted && counts.relies_on_others() {
                     ticket.refused(self.refused_for);
                 }
                 self.args.site.stored(verdict.through, ticket, counts);
@@ -404,8 +447,9 @@ impl State {
         self.refused_through = self.next_no;
         self.refused_for = if verdict.disk_fails { Refusal::DiskFailed } else { Refusal::Full };
         let why = self.refused_for;
+        self.sampler.forget();
         self.gather.tickets.retain(|(ticket, counts)| {
-            if counts.duplicates > 0 {
+            if counts.relies_on_others() {
                 ticket.refused(why);
             }
             true

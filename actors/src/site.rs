@@ -15,7 +15,7 @@ use bytes::Bytes;
 use millpond_core::{
     admission::Known,
     ids::{Incarnation, Origin, Seq},
-    record::Home,
+    record::{Home, Track},
     rule::Tally,
     time::Span,
 };
@@ -94,6 +94,8 @@ pub struct Site {
     waiting: Mutex<Waiting>,
     /// Deduplication is final up to this record.
     settled: AtomicU64,
+    /// By track: a cloud has all records up to this one.
+    delivered: [AtomicU64; 2],
     /// The last record that excludes events.
     left_out: AtomicU64,
     /// The definitions of windows, or their excluded events, are about to change.
@@ -130,6 +132,7 @@ impl Site {
             listeners: Mutex::default(),
             waiting: Mutex::default(),
             settled: AtomicU64::new(settled.0),
+            delivered: Default::default(),
             left_out: AtomicU64::new(0),
             doubtful: AtomicBool::new(false),
             unverified: AtomicU64::new(0),
@@ -241,6 +244,15 @@ impl Site {
     /// The required number of other nodes has all records up to this one.
     pub fn confirmed(&self) -> Seq {
         self.waiting().confirmed
+    }
+
+    /// By track: a cloud has all records up to this one, with nothing filtered or masked.
+    pub fn delivered(&self) -> [Seq; 2] {
+        self.delivered.each_ref().map(|last| Seq(last.load(Ordering::Acquire)))
+    }
+
+    pub fn set_delivered(&self, track: Track, last: Seq) {
+        self.delivered[track as usize].fetch_max(last.0, Ordering::AcqRel);
     }
 
     pub(crate) fn unverified(&self, devices: usize) {

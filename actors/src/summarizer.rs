@@ -7,7 +7,8 @@ use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
     ranges::RangeSet,
-    record::{Class, DropReason},
+    record::{Class, DropReason, Track},
+    schema::Importances,
     summary::{self, Builder, Head, Limits, Resolution, Summary},
     time::Span,
     value::Quality,
@@ -17,8 +18,14 @@ use millpond_gateway::backend::AskError;
 use millpond_store::{Put, Reader, Usage, summaries};
 
 use crate::{
-    JournalWriter, ages::Ages, backend::unreadable, ingress::Ingress, metrics::SummaryMetrics, query::each_left_out,
-    settings::RetentionSettings,
+    JournalWriter,
+    ages::Ages,
+    backend::unreadable,
+    ingress::Ingress,
+    metrics::SummaryMetrics,
+    query::each_left_out,
+    settings::{Current, RetentionSettings},
+    site::Site,
 };
 
 const LOOK_EVERY: Span = Span::from_secs(1);
@@ -31,6 +38,8 @@ const WAIT_MAX: Span = Span::from_secs(3600);
 pub(crate) struct Summarizer {
     pub env: Env,
     pub retention: RetentionSettings,
+    pub settings: Current,
+    pub site: Arc<Site>,
     pub reader: Reader,
     pub writer: JournalWriter,
     pub ages: Arc<Ages>,
@@ -61,13 +70,15 @@ impl Summarizer {
             self.shrink(&mut heads, self.limits(&before, &usage)).await?;
             before = usage;
             let (waiting, bytes_max) = (waiting_bytes(&usage, cursor), self.raw_bytes());
+            self.metrics.waiting_bytes.set(waiting as i64);
+            let importances = self.settings.importances();
             let is_due = waiting >= bytes_max || waiting > 0 && self.env.now() >= due;
             if waiting == 0 || is_due {
                 due = self.env.now().after(WAIT_MAX.min(Span(self.retention.raw.max_age.0 / 4)));
             }
             if is_due
                 && self.retention.summaries.max_bytes > 0
-                && let Some(summary) = self.read(move |reader| build(reader, cursor, bytes_max)).await?
+                && let Some(summary) = self.read(move |reader| build(reader, cursor, bytes_max, &importances)).await?
             {
                 cursor = summary.head.last();
                 let mut puts = vec![summaries::set_cursor(cursor)];
@@ -104,7 +115,8 @@ impl Summarizer {
             let bytes: u64 = heads.iter().map(Head::kept_bytes).sum();
             limits.max_bytes = limits.max_bytes.min(bytes - bytes / 16);
         }
-        let (coarser, removed) = summary::shrink(heads, limits, self.ages.stamp_ms());
+        let delivered = self.site.delivered()[Track::Raw as usize];
+        let (coarser, removed) = summary::shrink(heads, limits, self.ages.stamp_ms(), delivered.0);
         let puts: Vec<Put> =
             coarser.iter().flat_map(summaries::coarsen).chain(removed.iter().flat_map(summaries::remove)).collect();
         if !puts.is_empty() {
@@ -112,7 +124,7 @@ impl Summarizer {
             self.metrics.deleted.inc_by(removed.len() as u64);
         }
         for resolution in Resolution::ALL {
-            let bytes = bytes_of(heads, resolution);
+            let bytes: u64 = heads.iter().flat_map(|head| &head.parts).map(|part| part.kept_bytes_of(resolution)).sum();
             self.metrics.bytes.with_label_values(&[resolution.name()]).set(bytes as i64);
         }
         Ok(())
@@ -130,11 +142,6 @@ impl Summarizer {
         let is_stored = self.writer.write(class, Vec::new(), puts).await;
         is_stored.then_some(()).ok_or_else(|| AskError::Failed("the disk is full or has failed".into()))
     }
-}
-
-/// The size of the layers that a resolution adds to the next coarser one.
-pub(crate) fn bytes_of(heads: &[Head], resolution: Resolution) -> u64 {
-    heads.iter().filter(|head| head.resolution <= resolution).map(|head| head.bytes_of(resolution)).sum()
 }
 
 /// The last summarized record, the summaries, and the usage of the store.
@@ -155,7 +162,7 @@ fn waiting_bytes(usage: &Usage, cursor: u64) -> u64 {
 }
 
 /// Summarizes the records after `cursor`, without events that count in another journal.
-fn build(reader: &Reader, cursor: u64, bytes_max: u64) -> Result<Option<Summary>, AskError> {
+fn build(reader: &Reader, cursor: u64, bytes_max: u64, importances: &Importances) -> Result<Option<Summary>, AskError> {
     let mut excluded: BTreeMap<u64, BTreeMap<String, RangeSet>> = BTreeMap::new();
     each_left_out(reader, |left| {
         if left.record > cursor {
@@ -185,5 +192,5 @@ fn build(reader: &Reader, cursor: u64, bytes_max: u64) -> Result<Option<Summary>
         ControlFlow::Continue(())
     });
     scanned.map_err(unreadable)?;
-    Ok(builder.finish())
+    Ok(builder.finish(importances))
 }

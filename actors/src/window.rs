@@ -164,7 +164,10 @@ impl Actor for Window {
             WindowMsg::Pipeline(plane) => state.plane = Some(plane),
             WindowMsg::Tick => {
                 let mut effects = Vec::new();
-                state.args.core.panes.tick(state.args.env.wall(), &mut effects);
+                // A window closes by the clock only when it has certainly ended.
+                let error = state.args.env.clock.synchronization().and_then(|clock| clock.uncertainty());
+                let passed = state.args.env.wall().saturating_sub(error.unwrap_or_default());
+                state.args.core.panes.tick(passed, &mut effects);
                 state.carry_out(effects, None);
                 let standing = state.args.core.rules.standing().collect();
                 state.signal(standing);

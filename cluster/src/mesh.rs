@@ -19,6 +19,7 @@
 //! 3. The ranges that a replica reports as stored are on disk.
 
 mod actor;
+mod alerts;
 mod commands;
 mod credentials;
 mod data_plane;
@@ -81,6 +82,7 @@ use crate::{
 /// When a name is registered twice.
 pub fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error> {
     metrics::MeshMetrics::new(catalog)?;
+    metrics::path_datagrams(catalog)?;
     crate::sites::describe_metrics(catalog)
 }
 
@@ -127,7 +129,8 @@ impl MeshHandle {
         options: RehearsalOptions,
     ) -> Result<MeshHandle, MeshError> {
         let port = Options { listen: config.site.listen, identity: identity.clone(), provider: provider.clone() };
-        let (transport, mut events) = Transport::open(&env, port).await?;
+        let (transport, mut events) =
+            Transport::open_on(&env, port, links::network(config, &running.registry)?).await?;
         transport.set_dialect(options.dialect);
         let advertised = links::advertised(config, transport.local_addr());
         let disk = env.disk.clone();

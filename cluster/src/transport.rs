@@ -1,4 +1,5 @@
-//! Connections between nodes: one UDP port per node, one QUIC connection per pair of nodes, mutual TLS 1.3.
+//! Connections between nodes: one UDP port per node, one QUIC connection per pair of nodes, mutual TLS 1.3. A node can also
+//! use redundant networks ([`paths`]), and marked connections for alerts ([`express`]).
 //!
 //! A connection carries data in three ways. *Datagrams* carry membership. *Pushes* use one long-lived unidirectional
 //! stream per class, with priorities and bounded queues. The sender does not wait, and records that do not fit into a
@@ -14,11 +15,13 @@
 
 mod config;
 mod dial;
+mod express;
 mod frame;
 mod handshake;
 mod join;
 mod lanes;
 mod link;
+mod paths;
 mod receive;
 mod request;
 mod site_link;
@@ -40,20 +43,25 @@ use millpond_core::{
     record::Class,
     time::Span,
 };
-use millpond_env::Env;
-use millpond_proto::wire;
+use millpond_env::{Env, Marks};
+use millpond_proto::{paths::Paths, wire};
 use quinn::{ClientConfig, ConnectError, Connecting, Connection, Endpoint, Incoming, VarInt};
 use rand::RngExt;
 use rustls::{crypto::CryptoProvider, pki_types::CertificateDer, time_provider::TimeProvider};
 use tokio::sync::mpsc;
 
-use self::{config::Configs, handshake::Mark, lanes::Lanes};
+use self::{
+    config::Configs,
+    handshake::{Mark, Welcomed},
+    lanes::Lanes,
+};
 pub use millpond_proto::wire::Dialect;
 
 pub use self::{
     frame::LinkError,
     join::{JoinError, join},
     link::{Link, LinkId},
+    paths::Network,
     receive::Credit,
     request::{Replies, ReplyFrames},
     site_link::{OtherSite, SiteLink},
@@ -162,6 +170,9 @@ pub struct Transport {
 pub(crate) struct Shared {
     env: Env,
     endpoint: Endpoint,
+    /// Has the marks for alerts, if there are any.
+    express: Option<Endpoint>,
+    paths: Paths,
     provider: Arc<CryptoProvider>,
     events: mpsc::Sender<Event>,
     boot: u64,
@@ -192,11 +203,28 @@ impl Transport {
     /// # Errors
     /// When the address is in use, or the identity is invalid.
     pub async fn open(env: &Env, options: Options) -> Result<(Transport, mpsc::Receiver<Event>), OpenError> {
+        Transport::open_on(env, options, Network::default()).await
+    }
+
+    /// The same with redundant networks or marks.
+    ///
+    /// # Errors
+    /// As for [`open`](Self::open).
+    pub async fn open_on(
+        env: &Env,
+        options: Options,
+        network: Network,
+    ) -> Result<(Transport, mpsc::Receiver<Event>), OpenError> {
         let Options { listen, identity, provider } = options;
         let Configs { server, client, peers } = config::configs(env, "link", &provider, &identity, &[])?;
-        let socket = env.net.bind(listen).await.map_err(|error| OpenError::Listen(error, listen))?;
-        let endpoint = quic::endpoint(env, "link", socket, Some((server, &identity.tls())));
-        let endpoint = endpoint.map_err(|error| OpenError::Listen(error, listen))?;
+        let failed = |error| OpenError::Listen(error, listen);
+        let socket = paths::bind(env, listen, &network, Marks::default()).await.map_err(failed)?;
+        let endpoint = quic::endpoint(env, "link", socket, Some((server, &identity.tls()))).map_err(failed)?;
+        let mut express = None;
+        if network.alert_marks != Marks::default() {
+            let socket = paths::bind(env, SocketAddr::new(listen.ip(), 0), &network, network.alert_marks).await;
+            express = Some(socket.and_then(|socket| quic::endpoint(env, "express", socket, None)).map_err(failed)?);
+        }
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let state = State {
             origin: identity.origin,
@@ -213,6 +241,8 @@ impl Transport {
         let shared = Arc::new(Shared {
             env: env.clone(),
             endpoint,
+            express,
+            paths: network.paths,
             provider,
             events,
             boot: env.rng("link/boot").random(),
@@ -331,10 +361,12 @@ async fn handshake(shared: Arc<Shared>, incoming: Incoming) {
             Err(why) => connection.close(VarInt::from_u32(REFUSED), why.as_bytes()),
         };
     }
-    let admitted = handshake::welcome(&shared, connection).await;
+    let admitted = handshake::welcome(&shared, &connection).await;
     shared.state().strangers -= 1;
-    if let Some(link) = admitted {
-        shared.run(link).await;
+    match admitted {
+        Some(Welcomed::Link(link)) => shared.run(link).await,
+        Some(Welcomed::Express(link)) => receive::express(&shared, &link, connection).await,
+        None => {}
     }
 }
 
@@ -372,7 +404,7 @@ impl Shared {
     }
 
     fn connect(&self, addr: SocketAddr) -> Result<Connecting, ConnectError> {
-        let client = self.state().client.clone();
+        let (client, addr) = (self.state().client.clone(), self.paths.canonical(addr));
         self.endpoint.connect_with(client, addr, &handshake::name_of(addr))
     }
 
@@ -428,6 +460,9 @@ impl Shared {
             return link.end(GOODBYE, "goodbye");
         }
         receive::start(self, &link);
+        if let Some(endpoint) = &self.express {
+            self.env.spawn(express::maintain(self.clone(), endpoint.clone(), link.clone()));
+        }
         for class in Class::ALL {
             let (shared, link) = (self.clone(), link.clone());
             self.env.spawn(async move {
@@ -443,6 +478,7 @@ impl Shared {
                 closed.map_or_else(|_| "another connection took over".to_owned(), |closed| closed.to_string())
             }
         };
+        link.set_peer_express(None);
         {
             let mut state = self.state();
             if state.links.get(&link.peer()).is_some_and(|current| current.id() == link.id()) {

@@ -49,6 +49,21 @@ groups:
         expr: increase(millpond_clock_jumps_total[1h]) > 0
         annotations:
           summary: "{{ $labels.instance }}: the wall clock jumped; events without a time of their own may have a wrong one"
+      - alert: MillpondClockLostSynchronization
+        expr: millpond_clock_synchronized == 0 and max_over_time(millpond_clock_synchronized[1d]) == 1
+        for: 10m
+        annotations:
+          summary: "{{ $labels.instance }}: no time server synchronizes the clock any more"
+      - alert: MillpondNoisyDevice
+        expr: millpond_noisy_device_events_per_second > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $labels.device }} sends at least 100 times its usual number of events"
+      - alert: MillpondPathDown
+        expr: rate(millpond_site_path_datagrams_total[2m]) == 0 and on (instance) millpond_site_links > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} receives nothing over the network of {{ $labels.path }}"
       - alert: MillpondActorsFail
         expr: increase(millpond_actor_failures_total[10m]) > 0
         annotations:

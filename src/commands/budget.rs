@@ -42,10 +42,12 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let rounded = |number: &Value, unit: f64| number.as_f64().map(|number| (number / unit * 10.0).round() / 10.0);
     let shown = |row: &Value| {
         let (used, per_day) = (rounded(&row["bytes"], 1e6), rounded(&row["bytes_per_day"], 1e6));
-        json!({ "resolution": row["resolution"], "used": used, "per_day": per_day, "days": rounded(&row["days"], 1.0) })
+        let (resolution, importance, days) = (&row["resolution"], &row["importance"], rounded(&row["days"], 1.0));
+        json!({ "resolution": resolution, "importance": importance, "used": used, "per_day": per_day, "days": days })
     };
     let columns = [
         Column("RESOLUTION", "resolution"),
+        Column("IMPORTANCE", "importance"),
         Column("MB", "used"),
         Column("MB PER DAY", "per_day"),
         Column("LASTS DAYS", "days"),

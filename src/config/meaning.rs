@@ -168,6 +168,15 @@ fn site(config: &Config, found: &mut Vec<SpecProblem>) {
             found.push(SpecProblem::new(format!("site.seeds[{at}]"), message).hint(hint));
         }
     }
+    match millpond_proto::paths::Paths::parse(&site.paths) {
+        Err(why) => {
+            found.push(SpecProblem::new("site.paths", why).hint("for example [\"10.1.0.5/24\", \"10.2.0.5/24\"]"))
+        }
+        Ok(paths) if paths.own().any(|own| own.is_ipv4() != site.listen.is_ipv4()) => {
+            found.push(SpecProblem::new("site.paths", "must have the same IP version as `site.listen`"));
+        }
+        Ok(_) => {}
+    }
     if site.replicas == 0 && site.ack == Ack::Site {
         let message = "`ack = \"site\"` needs at least one replica";
         found.push(SpecProblem::new("site.replicas", message).hint("use 1 or more, or `ack = \"local\"`"));

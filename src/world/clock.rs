@@ -3,20 +3,44 @@
 
 use std::{
     pin::Pin,
+    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant, SystemTime},
 };
 
-use millpond_core::time::Timestamp;
+use millpond_core::{
+    clock::{Holdover, Synchronization},
+    time::{Span, Timestamp},
+};
 use millpond_env::{Clock, Mono};
+
+const PAUSE_MAX: Span = Span::from_millis(100);
 
 #[derive(Debug)]
 pub struct SystemClock {
     start: Instant,
+    holdover: Mutex<Holdover>,
+    may_ask: bool,
 }
 
 impl SystemClock {
     pub fn start() -> SystemClock {
-        SystemClock { start: Instant::now() }
+        SystemClock { start: Instant::now(), holdover: Mutex::default(), may_ask: super::os::may_call("adjtimex") }
+    }
+
+    fn read(&self) -> (Timestamp, MutexGuard<'_, Holdover>) {
+        let mut holdover = self.holdover.lock().unwrap_or_else(PoisonError::into_inner);
+        let nanos = |d: Duration| i64::try_from(d.as_nanos()).unwrap_or(i64::MAX);
+        loop {
+            let now = self.now();
+            let wall = match SystemTime::now().duration_since(SystemTime::UNIX_EPOCH) {
+                Ok(after) => Timestamp(nanos(after)),
+                Err(before) => Timestamp(-nanos(before.duration())),
+            };
+            // A pause between the two readings would look like a jump.
+            if self.now().since(now) < PAUSE_MAX {
+                return (holdover.read(now, wall, || self.may_ask.then(super::os::clock_synchronization)?), holdover);
+            }
+        }
     }
 }
 
@@ -26,11 +50,11 @@ impl Clock for SystemClock {
     }
 
     fn wall(&self) -> Timestamp {
-        let nanos = |d: Duration| i64::try_from(d.as_nanos()).unwrap_or(i64::MAX);
-        match SystemTime::now().duration_since(SystemTime::UNIX_EPOCH) {
-            Ok(after) => Timestamp(nanos(after)),
-            Err(before) => Timestamp(-nanos(before.duration())),
-        }
+        self.read().0
+    }
+
+    fn synchronization(&self) -> Option<Synchronization> {
+        self.read().1.synchronization()
     }
 
     fn timer(&self, at: Mono) -> Pin<Box<dyn Future<Output = ()> + Send>> {

@@ -3,13 +3,14 @@
 
 use std::{
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     task::{Context, Poll},
 };
 
 use async_trait::async_trait;
-use millpond_env::{Datagrams, Listener, Neighbours, Net, Stream};
+use millpond_env::{Datagrams, Listener, Marks, Neighbours, Net, Stream};
+use socket2::{Domain, SockRef, Socket, Type};
 use tokio::{
     io::ReadBuf,
     net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
@@ -37,6 +38,35 @@ impl Net for Tcp {
         let socket = UdpSocket::bind(addr).await?;
         let local = socket.local_addr()?;
         Ok(Arc::new(Udp { socket, local }))
+    }
+
+    async fn bind_all(&self, addr: SocketAddr, more: &[IpAddr], marks: Marks) -> io::Result<Vec<Arc<dyn Datagrams>>> {
+        let mut sockets = vec![UdpSocket::bind(addr).await?];
+        // The port can be shared only until all of these have it.
+        SockRef::from(&sockets[0]).set_reuse_address(!more.is_empty())?;
+        for ip in more {
+            let addr = SocketAddr::new(*ip, sockets[0].local_addr()?.port());
+            let socket = Socket::new(Domain::for_address(addr), Type::DGRAM.nonblocking(), None)?;
+            socket.set_reuse_address(true)?;
+            // A network whose cable is unplugged may have no address.
+            socket.set_freebind_v4(true)?;
+            socket.bind(&addr.into())?;
+            sockets.push(UdpSocket::from_std(socket.into())?);
+        }
+        let finish = |socket: UdpSocket| -> io::Result<Arc<dyn Datagrams>> {
+            let (options, local) = (SockRef::from(&socket), socket.local_addr()?);
+            options.set_reuse_address(false)?;
+            if let Some(class) = marks.dscp.map(|dscp| u32::from(dscp) << 2) {
+                options.set_tos_v4(class)?;
+                if local.is_ipv6() {
+                    options.set_tclass_v6(class)?;
+                }
+            }
+            // After the DSCP, which changes the priority too.
+            marks.priority.map_or(Ok(()), |priority| options.set_priority(priority.into()))?;
+            Ok(Arc::new(Udp { socket, local }))
+        };
+        sockets.into_iter().map(finish).collect()
     }
 
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {

@@ -19,7 +19,7 @@ use std::{
     process::Command,
 };
 
-use millpond_core::time::Span;
+use millpond_core::{clock::Synchronization, time::Span};
 use millpond_env::DiskSpace;
 
 /// Makes the allocator return large buffers, such as checkpoints, to the system. By default glibc raises both thresholds
@@ -215,12 +215,33 @@ pub fn send_datagram(socket: &str, message: &[u8]) -> io::Result<()> {
     UnixDatagram::unbound()?.send_to_addr(message, &address).map(drop)
 }
 
-/// Whether a time server synchronizes the clock; `None` when that is unknown.
-pub fn is_clock_synchronized() -> Option<bool> {
+/// Whether an optional system call is safe. A filter, such as systemd's `@system-service`, can kill a process for it.
+pub(super) fn may_call(name: &str) -> bool {
+    let is_unfiltered = |status: String| status.lines().any(|line| line.split_whitespace().eq(["Seccomp:", "0"]));
+    std::env::var("MILLPOND_SYSCALLS").is_ok_and(|permitted| permitted.split(',').any(|call| call == name))
+        || fs::read_to_string("/proc/self/status").is_ok_and(is_unfiltered)
+}
+
+/// Gives the calling thread about a tenth of the processor time that each other thread gets when they compete.
+pub(super) fn lower_thread_priority() {
+    if may_call("setpriority") {
+        // SAFETY: the call takes no pointers. On Linux it concerns only this thread.
+        unsafe { libc::nice(10) };
+    }
+}
+
+/// What NTP or PTP has reported to the kernel; `None` when that cannot be read.
+#[allow(clippy::unnecessary_cast, reason = "on 32-bit machines these numbers are smaller")]
+pub fn clock_synchronization() -> Option<Synchronization> {
     // SAFETY: a timex consists of numbers, and with `modes` 0 the call only reads.
     let mut state: libc::timex = unsafe { std::mem::zeroed() };
     let result = unsafe { libc::adjtimex(&mut state) };
-    (result >= 0).then_some(state.status & libc::STA_UNSYNC == 0)
+    (result >= 0).then(|| Synchronization {
+        is_synchronized: state.status & libc::STA_UNSYNC == 0,
+        offset: Span(state.offset as i64 * if state.status & libc::STA_NANO == 0 { 1000 } else { 1 }),
+        error_max: Span(state.maxerror as i64 * 1000),
+        ignored: Span::ZERO,
+    })
 }
 
 /// Major and minor number of the device that holds a file.

@@ -127,6 +127,7 @@ class Node(Process):
         role: str = "edge",
         joins: "Node | None" = None,
         logs: bool = False,
+        sets: dict[str, Any] | None = None,
     ) -> None:
         """With `logs`, the node writes its most detailed log to a file."""
         port, self.mqtt, self.data = free_port(), free_port(), case.folder / name
@@ -139,7 +140,7 @@ class Node(Process):
             )
         self.site = f"127.0.0.1:{free_port()}"
         keys = {"node.name": name, "node.data": self.data, "site.listen": self.site, "log.level": "trace" if logs else "warn"}
-        keys |= {"http.listen": f"127.0.0.1:{port}", "mqtt.listen": f"127.0.0.1:{self.mqtt}", "mqtt.anonymous": "true"}
+        keys |= {"http.listen": f"127.0.0.1:{port}", "mqtt.listen": f"127.0.0.1:{self.mqtt}", "mqtt.anonymous": "true"} | (sets or {})
         command = [MILLPOND, role, "--config", self.config, *(f"--set={key}={value}" for key, value in keys.items())]
         self.starts = 0
         super().__init__(case, command, port, stderr=case.enterContext((case.folder / f"{name}.stderr").open("w")) if logs else None)

@@ -64,10 +64,14 @@ pub enum Bug {
     AckBeforeSessions,
     /// Skips records between two summaries.
     SummariesLeaveGaps,
+    /// Sends alerts to peers in the queue of the events.
+    AlertsBehindEvents,
+    /// Commits events of critical devices like all others.
+    NothingIsCritical,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 29] = [
+    pub const ALL: [Bug; 31] = [
         Bug::AckBeforeCommit,
         Bug::CursorOutsideTransaction,
         Bug::ForgetCheckpoint,
@@ -97,6 +101,8 @@ impl Bug {
         Bug::NumbersAgainAfterRestore,
         Bug::AckBeforeSessions,
         Bug::SummariesLeaveGaps,
+        Bug::AlertsBehindEvents,
+        Bug::NothingIsCritical,
     ];
 }
 

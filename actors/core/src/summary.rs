@@ -14,11 +14,13 @@
 //! A layer is a list of pairs of [blocks](crate::block) with the same rows: one pair for each shape of the events. Columns
 //! have the names of the metrics, and a row has the start of its second or minute as its time.
 //!
+//! Metrics of each [`Importance`] have their own layers, which form a [`Part`].
+//!
 //! Invariants
 //! 1. Extremes include every value that an aggregate of the events includes: numbers and booleans, without NaN and
 //!    readings of bad quality.
 //! 2. No value counts both in a total and as an event ([`Head::totals_within`]).
-//! 3. Extremes are deleted for their size only when no finer layer is left.
+//! 3. Extremes are deleted for their size only when no finer layer is left, except of records that the cloud lacks.
 
 mod builder;
 mod ladder;
@@ -38,6 +40,7 @@ use crate::{
     batch::Batch,
     block::{self, BlockError, MetricReader},
     record::Blob,
+    schema::Importance,
     time::{Span, Timestamp},
 };
 
@@ -86,8 +89,8 @@ impl Layer {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Summary {
     pub head: Head,
-    /// By [`Layer`].
-    pub layers: [Pairs; 4],
+    /// By [`Importance`] and [`Layer`].
+    pub layers: [[Pairs; 4]; 3],
 }
 
 /// The content of a layer.
@@ -99,16 +102,43 @@ pub struct Pairs(pub Vec<(Blob, Blob)>);
 pub struct Head {
     /// Its records, in order.
     pub segments: Vec<Segment>,
-    /// The finest one that remains.
-    pub resolution: Resolution,
+    /// By [`Importance`].
+    pub parts: [Part; 3],
     /// When its last record was written, in ms of the node's age time.
     pub written_ms: i64,
-    /// The size of its records, and that of each layer when it was written.
+    /// The size of its records.
     pub raw_bytes: u64,
-    pub bytes: [u64; 4],
     /// In a cloud: the first and last number that it was delivered for. On the node that wrote it, it replaces the records
     /// that are deleted.
     pub replaces: Option<(u64, u64)>,
+}
+
+/// The layers of the metrics of one importance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// The finest one that remains.
+    pub resolution: Resolution,
+    /// The size of each layer when it was written.
+    pub bytes: [u64; 4],
+}
+
+impl Part {
+    pub const EMPTY: Part = Part { resolution: Resolution::Extremes, bytes: [0; 4] };
+
+    pub fn has(&self, layer: Layer) -> bool {
+        self.resolution <= layer.resolution() && self.bytes[layer as usize] > 0
+    }
+
+    /// The size of the layers that a resolution adds to the next coarser one, when they were written.
+    pub fn bytes_of(&self, resolution: Resolution) -> u64 {
+        let layers = Layer::ALL.into_iter().filter(|layer| layer.resolution() == resolution);
+        layers.fold(0, |sum, layer| sum.saturating_add(self.bytes[layer as usize]))
+    }
+
+    /// The same, or 0 if they were deleted.
+    pub fn kept_bytes_of(&self, resolution: Resolution) -> u64 {
+        if self.resolution <= resolution { self.bytes_of(resolution) } else { 0 }
+    }
 }
 
 /// Consecutive records of a summary: the first and last number, how many they are, and the earliest and latest event time.
@@ -124,14 +154,15 @@ impl Head {
         self.replaces.map_or_else(|| self.segments.last().map_or(0, |segment| segment.1), |(_, last)| last)
     }
 
-    pub fn has(&self, layer: Layer) -> bool {
-        self.resolution <= layer.resolution()
+    /// The parts that have metrics.
+    pub fn parts(&self) -> impl Iterator<Item = (Importance, &Part)> {
+        Importance::ALL.into_iter().zip(&self.parts).filter(|(_, part)| part.has(Layer::Extremes))
     }
 
-    /// The size of the layers that a resolution adds to the next coarser one, when they were written.
-    pub fn bytes_of(&self, resolution: Resolution) -> u64 {
-        let layers = Layer::ALL.into_iter().filter(|layer| layer.resolution() == resolution);
-        layers.fold(0, |sum, layer| sum.saturating_add(self.bytes[layer as usize]))
+    /// The size of the layers that remain.
+    pub fn kept_bytes(&self) -> u64 {
+        let sizes = self.parts.iter().flat_map(|part| Resolution::ALL.map(|of| part.kept_bytes_of(of)));
+        sizes.fold(0, u64::saturating_add)
     }
 
     /// The first and last number that the summary replaces, in a journal that has deleted its events before `oldest`.

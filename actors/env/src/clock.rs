@@ -3,7 +3,10 @@
 use std::{fmt::Debug, future::Future, pin::Pin, task::Poll};
 
 pub use millpond_core::time::Mono;
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    clock::Synchronization,
+    time::{Span, Timestamp},
+};
 
 use crate::Env;
 
@@ -12,6 +15,11 @@ pub trait Clock: Debug + Send + Sync + 'static {
 
     /// The wall clock. It may be wrong, jump, and be set back.
     fn wall(&self) -> Timestamp;
+
+    /// What the operating system reports about the wall clock, if anything.
+    fn synchronization(&self) -> Option<Synchronization> {
+        None
+    }
 
     /// Resolves when the monotonic clock reaches `at`.
     fn timer(&self, at: Mono) -> Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -13,9 +13,9 @@ use std::sync::Arc;
 pub use clock::{Clock, Elapsed, Mono};
 pub use disk::{BlockDevice, Disk, DiskSpace};
 pub use entropy::Entropy;
-pub use net::{Datagrams, Listener, Neighbours, Net, SerialMode, Stream};
+pub use net::{Datagrams, Listener, Marks, Neighbours, Net, SerialMode, Stream};
 pub use rand::rngs::StdRng;
-pub use task::{Blocking, Spawner, Trace, Worker, yield_now};
+pub use task::{Blocking, Placement, Spawner, Trace, Worker, yield_now};
 
 /// The environment of one node. Cheap to clone.
 #[derive(Clone, Debug)]

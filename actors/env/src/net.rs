@@ -3,7 +3,7 @@
 use std::{
     fmt::Debug,
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     task::{Context, Poll},
 };
@@ -54,6 +54,14 @@ pub struct SerialMode {
     pub two_stop_bits: bool,
 }
 
+/// What makes switches and the kernel's queues prefer a socket's datagrams.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Marks {
+    pub dscp: Option<u8>,
+    /// `SO_PRIORITY`.
+    pub priority: Option<u8>,
+}
+
 #[async_trait]
 pub trait Net: Debug + Send + Sync + 'static {
     /// Port 0 selects a free port, which [`Listener::local_addr`] returns.
@@ -61,6 +69,16 @@ pub trait Net: Debug + Send + Sync + 'static {
 
     /// A socket for datagrams. Port 0 selects a free port.
     async fn bind(&self, addr: SocketAddr) -> io::Result<Arc<dyn Datagrams>>;
+
+    /// A socket at `addr`, followed by one with the same port at each of `more`, which need not be this machine's addresses
+    /// yet. The default implementation has no marks.
+    async fn bind_all(&self, addr: SocketAddr, more: &[IpAddr], _marks: Marks) -> io::Result<Vec<Arc<dyn Datagrams>>> {
+        let mut sockets = vec![self.bind(addr).await?];
+        for ip in more {
+            sockets.push(self.bind(SocketAddr::new(*ip, sockets[0].local_addr().port())).await?);
+        }
+        Ok(sockets)
+    }
 
     /// Resolves a host name. The default implementation only accepts IP addresses.
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {

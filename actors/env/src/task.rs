@@ -1,6 +1,15 @@
 //! Tasks, blocking work and the trace.
 
-use std::{fmt::Debug, future::Future, pin::Pin, task::Poll};
+use std::{
+    fmt::Debug,
+    future::Future,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+};
 
 use tokio::sync::oneshot;
 
@@ -9,6 +18,33 @@ use crate::Env;
 pub trait Spawner: Debug + Send + Sync + 'static {
     /// Starts a task that belongs to this node. It ends with the node at the latest.
     fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>);
+
+    /// Starts a task that can move to the background and back. The default implementation has no background.
+    fn spawn_placed(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>, _placement: Placement) {
+        self.spawn(task);
+    }
+}
+
+/// Whether a task runs in the background, where it delays no task of the foreground. It moves when it next waits.
+#[derive(Clone, Debug, Default)]
+pub struct Placement(Arc<AtomicBool>);
+
+impl Placement {
+    pub fn is_background(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether that is a change.
+    pub fn set_background(&self, is_background: bool) -> bool {
+        self.0.swap(is_background, Ordering::Relaxed) != is_background
+    }
+
+    /// Moves the calling task now.
+    pub async fn move_to_background(&self) {
+        if self.set_background(true) {
+            yield_now().await;
+        }
+    }
 }
 
 /// Runs blocking jobs. In the program each worker has its own thread; in a simulation it uses simulated time.

@@ -107,6 +107,19 @@ pub struct Source {
     pub sender: Option<Sender>,
 }
 
+/// A sender with at most so many bytes per second is preferred to others.
+pub const QUIET_BYTES: usize = 16 << 10;
+
+/// Who wants credit.
+#[derive(Clone, Copy, Debug)]
+pub struct Claimant<'a> {
+    pub tenant: Option<&'a str>,
+    /// The MQTT client identifier, or the login.
+    pub client: &'a str,
+    /// The device of the first event, if it is known before decoding.
+    pub device: Option<&'a str>,
+}
+
 /// The outcome of a submission. Only `Stored` may be acknowledged to a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -326,6 +339,15 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
     /// Waits until the node has capacity for `bytes` more in flight. Listeners take credit before they read on: this is
     /// the back-pressure.
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit>;
+
+    /// The same for a known sender, which gets its fair share when the capacity is short.
+    async fn credit_for(&self, _claimant: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.credit(bytes).await
+    }
+
+    fn is_critical(&self, _device: &str) -> bool {
+        false
+    }
 
     /// How the node's devices write names, times and numbers, for the decoders.
     fn conventions(&self) -> Arc<Conventions> {

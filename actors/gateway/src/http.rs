@@ -40,7 +40,7 @@ use hyper::{
 };
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use millpond_core::{admission::Sender, time::Span};
-use millpond_env::Env;
+use millpond_env::{Env, Placement, yield_now};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -59,7 +59,7 @@ pub use settings::HttpSettings;
 use self::connections::{Connections, Place};
 use crate::{
     auth::Auth,
-    backend::Backend,
+    backend::{Backend, QUIET_BYTES},
     broker::Broker,
     listeners::{Addresses, Arrival, Listeners, Sockets},
     tap::Tap,
@@ -148,11 +148,13 @@ async fn accept(
         match accepted {
             Ok((arrival, counted, place)) => {
                 server.metrics.accepted.inc();
-                let served = connection(server.clone(), arrival, router.clone(), place, cut.clone());
-                server.env.spawn(async move {
+                let placement = Placement::default();
+                let served = connection(server.clone(), arrival, router.clone(), place, placement.clone(), cut.clone());
+                let served = async move {
                     served.await;
                     drop(counted);
-                });
+                };
+                server.env.spawner.spawn_placed(Box::pin(served), placement);
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept an HTTP connection");
@@ -167,6 +169,7 @@ async fn connection(
     Arrival { stream, caller }: Arrival,
     router: Router,
     place: Place,
+    placement: Placement,
     cut: CancellationToken,
 ) {
     server.metrics.connections.inc();
@@ -180,6 +183,9 @@ async fn connection(
     let sender = Sender::default();
     let env = server.env.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
+        let is_large =
+            hyper::body::Body::size_hint(request.body()).upper().is_none_or(|bytes| bytes > QUIET_BYTES as u64);
+        let moves = placement.set_background(is_large);
         let extensions = request.extensions_mut();
         extensions.insert(sender.clone());
         extensions.insert(caller.clone());
@@ -188,6 +194,9 @@ async fn connection(
         let is_answered = !is_spare || ALWAYS_ANSWERED.contains(&request.uri().path());
         let answer = is_answered.then(|| router.call(request.map(Body::new)));
         async move {
+            if moves {
+                yield_now().await;
+            }
             let mut answer = match answer {
                 Some(answer) => answer.await?,
                 None => Problem::new(Code::TooManyConnections).into_response(),

@@ -36,11 +36,12 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod traffic;
 
 use std::sync::Arc;
 
 use millpond_core::time::Span;
-use millpond_env::{Env, Stream};
+use millpond_env::{Env, Placement, Stream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -94,13 +95,16 @@ async fn accept(server: &Arc<Server>, mut listeners: Listeners, slots: &Arc<Sema
             refuse(server, arrival.stream);
             continue;
         };
-        let server = server.clone();
-        server.env.clone().spawn(async move {
-            server.metrics.connections.inc();
-            connect::serve(&server, arrival).await;
-            server.metrics.connections.dec();
+        let (inside, placement) = (server.clone(), Placement::default());
+        placement.set_background(true);
+        let own = placement.clone();
+        let served = async move {
+            inside.metrics.connections.inc();
+            connect::serve(&inside, arrival, own).await;
+            inside.metrics.connections.dec();
             drop((slot, counted));
-        });
+        };
+        server.env.spawner.spawn_placed(Box::pin(served), placement);
     }
 }
 

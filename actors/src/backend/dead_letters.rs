@@ -41,7 +41,7 @@ impl Api {
             dead_letters,
             source: Source { login: letter.login.into(), door: "replay", sender: None },
             received,
-            credit: self.front.credit(letter.payload.len()).await,
+            credit: self.front.listeners().take(letter.payload.len()).await,
             receipt,
             keeper: None,
             traces: Vec::new(),

@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use millpond_core::{
     record::{self, Class, DropRange, RecordKind},
+    schema::Importance,
     summary::{Head, Limits, Resolution, forecast},
 };
 use millpond_gateway::{
@@ -12,7 +13,7 @@ use millpond_gateway::{
 use millpond_store::{Dropped, Usage};
 
 use super::{Api, newest, unreadable};
-use crate::{settings::RetentionSettings, summarizer::bytes_of};
+use crate::settings::RetentionSettings;
 
 const DAY_MS: f64 = 86_400_000.0;
 /// Number of the newest summaries from which their size is estimated.
@@ -80,21 +81,31 @@ fn estimate(retention: &RetentionSettings, change: BudgetChange, usage: &Usage, 
     let newest = &heads[heads.len().saturating_sub(SAMPLE)..];
     let summarized: u64 = newest.iter().map(|head| head.raw_bytes).sum();
     let per_day = raw_per_day.filter(|_| summarized > 0).map(|raw_per_day| {
-        let bytes = |resolution| newest.iter().map(|head| head.bytes_of(resolution)).sum::<u64>();
-        Resolution::ALL.map(|resolution| raw_per_day * bytes(resolution) as f64 / summarized as f64)
+        Importance::ALL.map(|importance| {
+            let bytes = |of| newest.iter().map(|head| head.parts[importance as usize].bytes_of(of)).sum::<u64>();
+            Resolution::ALL.map(|resolution| raw_per_day * bytes(resolution) as f64 / summarized as f64)
+        })
     });
     let mut resolutions = vec![ResolutionBudget {
         bytes: raw.bytes,
         bytes_per_day: raw_per_day.map(|bytes| bytes as u64),
         days: raw_per_day
             .map(|per_day| (raw_bytes as f64 / per_day).min(retention.raw.max_age.as_millis() as f64 / DAY_MS)),
+        importance: None,
         resolution: "raw",
     }];
-    resolutions.extend(Resolution::ALL.map(|resolution| ResolutionBudget {
-        bytes: bytes_of(heads, resolution),
-        bytes_per_day: per_day.map(|per_day| per_day[resolution as usize] as u64),
-        days: per_day.map(|per_day| forecast(per_day, limits)[resolution as usize]),
-        resolution: resolution.name(),
-    }));
+    let used: Vec<Importance> = heads.iter().flat_map(Head::parts).map(|(importance, _)| importance).collect();
+    let is_shown =
+        |importance: &Importance| used.contains(importance) || used.is_empty() && *importance == Importance::Normal;
+    for importance in Importance::ALL.into_iter().rev().filter(is_shown) {
+        let at = importance as usize;
+        resolutions.extend(Resolution::ALL.map(|resolution| ResolutionBudget {
+            bytes: heads.iter().map(|head| head.parts[at].kept_bytes_of(resolution)).sum(),
+            bytes_per_day: per_day.map(|per_day| per_day[at][resolution as usize] as u64),
+            days: per_day.map(|per_day| forecast(per_day, limits)[at][resolution as usize]),
+            importance: Some(importance.name()),
+            resolution: resolution.name(),
+        }));
+    }
     Budget { raw_bytes, resolutions, summary_bytes: limits.max_bytes }
 }

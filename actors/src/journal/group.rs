@@ -4,18 +4,24 @@
 //! next commit takes all of it (group commit). When little arrives, a commit waits up to `linger` after the last one,
 //! to reduce flash wear. A unit after a longer pause is committed immediately.
 //!
+//! Units of alerts, commands and critical devices are *urgent*: their commit does not wait. Alerts also overtake a long queue, in
+//! a commit of their own, but not twice in a row.
+//!
+//! Rows of the broker come in floods, and nothing else depends on them. They wait in a second queue, of which each commit
+//! takes a limited number.
+//!
 //! The disk may fill. States: *enough* → *tight* (a commit failed because the disk was full, or the file system has
 //! less free space than the reserve) → *refusing* (deleting is not allowed or did not help) → *enough*. In *tight*,
 //! commits make the store delete the oldest records of the lowest class. In *refusing*, units of events are refused on
 //! arrival, except one probe per second; while the file system reports less free space than the reserve, there are no
-//! probes either. All other units stay in the queue, because results and drop ranges must not be lost. Commits are not
+//! probes either, and only urgent events may use the first half of the reserve. All other units stay in the queue, because results and drop ranges must not be lost. Commits are not
 //! retried more often than once a second either: after a failed commit the store must reopen and read its file.
 //!
 //! When the disk reports errors the state is *failing*. It refuses units like *refusing*, and ends only with a
 //! successful commit. So that this needs no events, an empty commit probes the disk once a second.
 //!
 //! Invariants
-//! 1. Units are committed or refused in order of arrival.
+//! 1. Units of a class and a queue are committed in order of arrival. Within a queue only alerts overtake.
 //! 2. Only units of class raw are refused.
 //! 3. At most one commit is in progress.
 //!
@@ -32,12 +38,17 @@ const COMMIT_BYTES_MAX: usize = 16 << 20;
 const LINGER_BYTES_MAX: usize = 16 << 10;
 /// Above this rate commits do not wait. It counts bytes because a busy shard sends few units, each with many events.
 const TRICKLE_BYTES_PER_S: f64 = 128.0 * 1024.0;
+/// Maximum number of rows that a commit takes from the second queue, unless one unit has more.
+const SPARE_ROWS_MAX: usize = 512;
 const PROBE_EVERY: Span = Span::from_secs(1);
 
 /// The properties of a unit that the queue uses.
 pub trait Weighed {
     fn bytes(&self) -> usize;
     fn class(&self) -> Class;
+    fn is_urgent(&self) -> bool;
+    /// The number of its rows, if it belongs into the second queue.
+    fn spare_rows(&self) -> Option<usize>;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +75,8 @@ pub enum Next<U> {
 #[derive(Debug)]
 pub struct Group<U> {
     queue: VecDeque<U>,
+    spare: VecDeque<U>,
+    /// Of both queues.
     queued_bytes: usize,
     linger: Span,
     committing: bool,
@@ -75,6 +88,12 @@ pub struct Group<U> {
     retry_at: Mono,
     /// At the last check the file system had less free space than the reserve.
     short: bool,
+    /// It had less than half of the reserve.
+    very_short: bool,
+    /// The queue has an urgent unit.
+    is_urgent: bool,
+    /// The last commit had only alerts that overtook other units.
+    has_overtaken: bool,
     may_give_way: bool,
 }
 
@@ -82,6 +101,7 @@ impl<U: Weighed> Group<U> {
     pub fn new(linger: Span, may_give_way: bool) -> Group<U> {
         Group {
             queue: VecDeque::new(),
+            spare: VecDeque::new(),
             queued_bytes: 0,
             linger,
             committing: false,
@@ -91,6 +111,9 @@ impl<U: Weighed> Group<U> {
             room: Room::Enough,
             retry_at: Mono(0),
             short: false,
+            very_short: false,
+            is_urgent: false,
+            has_overtaken: false,
             may_give_way,
         }
     }
@@ -100,13 +123,24 @@ impl<U: Weighed> Group<U> {
     }
 
     pub fn is_idle(&self) -> bool {
-        !self.committing && self.queue.is_empty()
+        !self.committing && self.is_empty()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.queue.is_empty() && self.spare.is_empty()
+    }
+
+    fn queue_of(&mut self, unit: &U) -> &mut VecDeque<U> {
+        if unit.spare_rows().is_some() { &mut self.spare } else { &mut self.queue }
     }
 
     /// Adds a unit to the queue, or returns it when it is refused.
     pub fn push(&mut self, now: Mono, unit: U) -> Option<U> {
+        let has_reserve = self.short && !self.very_short && now >= self.retry_at;
+        let uses_reserve = unit.is_urgent() && has_reserve && matches!(self.room, Room::Refusing { .. });
         if let Room::Refusing { probe_at } | Room::Failing { probe_at } = &mut self.room
             && unit.class() == Class::Raw
+            && !uses_reserve
         {
             if self.short || now < *probe_at {
                 return Some(unit);
@@ -118,7 +152,8 @@ impl<U: Weighed> Group<U> {
         self.bytes_per_s += (unit.bytes() as f64 / gap_s - self.bytes_per_s) * weight;
         self.last_push = now;
         self.queued_bytes += unit.bytes();
-        self.queue.push_back(unit);
+        self.is_urgent |= unit.is_urgent();
+        self.queue_of(&unit).push_back(unit);
         None
     }
 
@@ -126,14 +161,15 @@ impl<U: Weighed> Group<U> {
         if self.committing {
             return Next::Nothing;
         }
-        if self.queue.is_empty() {
+        if self.is_empty() {
             return self.probe(now);
         }
         if now < self.retry_at {
             return Next::WaitUntil(self.retry_at);
         }
         let due = self.last_done.after(self.linger);
-        if self.queued_bytes < LINGER_BYTES_MAX && self.bytes_per_s < TRICKLE_BYTES_PER_S && now < due {
+        let is_trickle = self.queued_bytes < LINGER_BYTES_MAX && self.bytes_per_s < TRICKLE_BYTES_PER_S;
+        if is_trickle && !self.is_urgent && now < due {
             return Next::WaitUntil(due);
         }
         self.commit_now()
@@ -153,21 +189,45 @@ impl<U: Weighed> Group<U> {
 
     /// The next commit, without waiting for more units.
     pub fn commit_now(&mut self) -> Next<U> {
-        if self.committing || self.queue.is_empty() {
+        if self.committing || self.is_empty() {
             return Next::Nothing;
         }
-        let mut units = Vec::new();
-        let mut bytes = 0;
-        while let Some(unit) = self.queue.front() {
+        let mut units = self.overtaking();
+        let mut bytes: usize = units.iter().map(U::bytes).sum();
+        while let Some(unit) = self.queue.front().filter(|_| !self.has_overtaken) {
             if !units.is_empty() && bytes + unit.bytes() > COMMIT_BYTES_MAX {
                 break;
             }
             bytes += unit.bytes();
             units.extend(self.queue.pop_front());
         }
+        let mut rows = 0;
+        while rows < SPARE_ROWS_MAX
+            && (rows == 0 || bytes < COMMIT_BYTES_MAX)
+            && !self.has_overtaken
+            && let Some(unit) = self.spare.pop_front()
+        {
+            (rows, bytes) = (rows + unit.spare_rows().unwrap_or(0), bytes + unit.bytes());
+            units.push(unit);
+        }
         self.queued_bytes -= bytes;
+        self.is_urgent = self.is_urgent && self.queue.iter().any(U::is_urgent);
         self.committing = true;
         Next::Commit { units, give_way: self.room != Room::Enough && self.may_give_way }
+    }
+
+    /// Takes the alerts out of a long queue.
+    fn overtaking(&mut self) -> Vec<U> {
+        let is_alert = |unit: &U| unit.class() == Class::Alert;
+        let alerts = self.queue.iter().filter(|unit| is_alert(unit)).map(U::bytes);
+        let bytes = if self.is_urgent && !self.has_overtaken { alerts.sum() } else { 0 };
+        self.has_overtaken = (1..LINGER_BYTES_MAX).contains(&bytes) && self.queued_bytes >= LINGER_BYTES_MAX;
+        if !self.has_overtaken {
+            return Vec::new();
+        }
+        let (alerts, others): (VecDeque<U>, VecDeque<U>) = self.queue.drain(..).partition(is_alert);
+        self.queue = others;
+        alerts.into()
     }
 
     /// Reports that a commit is on disk.
@@ -212,7 +272,7 @@ impl<U: Weighed> Group<U> {
     /// Separates the units of events, which are refused, from the others, which stay in the queue.
     fn refuse(&mut self, units: Vec<U>) -> Vec<U> {
         // Raw units in the queue are refused too, because they arrived after the failed ones (invariant 1).
-        let queued: Vec<U> = self.queue.drain(..).collect();
+        let queued: Vec<U> = self.queue.drain(..).chain(self.spare.drain(..)).collect();
         self.queued_bytes = 0;
         let (refused, kept): (Vec<U>, Vec<U>) =
             units.into_iter().chain(queued).partition(|unit| unit.class() == Class::Raw);
@@ -220,10 +280,10 @@ impl<U: Weighed> Group<U> {
         refused
     }
 
-    /// Reports whether the file system has enough free space. Called periodically.
-    pub fn space(&mut self, now: Mono, enough: bool) {
-        let failed = self.retry_at > now;
-        self.short = !enough;
+    /// Reports the free bytes of the file system, and how many should stay free. Called periodically.
+    pub fn space(&mut self, now: Mono, free: u64, reserve: u64) {
+        let (failed, enough) = (self.retry_at > now, free >= reserve);
+        (self.short, self.very_short) = (!enough, free < reserve / 2);
         self.room = match (self.room, enough) {
             (Room::Enough | Room::Tight, true) => Room::Enough,
             (Room::Refusing { .. }, true) if !failed => Room::Enough,
@@ -237,7 +297,7 @@ impl<U: Weighed> Group<U> {
     fn put_back(&mut self, units: Vec<U>) {
         for unit in units.into_iter().rev() {
             self.queued_bytes += unit.bytes();
-            self.queue.push_front(unit);
+            self.queue_of(&unit).push_front(unit);
         }
     }
 }
@@ -249,12 +309,21 @@ mod tests {
     #[derive(Debug, PartialEq, Eq)]
     struct Small(u32, Class);
 
+    const LARGE: u32 = 70;
+    const CRITICAL: u32 = 80;
+
     impl Weighed for Small {
         fn bytes(&self) -> usize {
-            100
+            if self.0 == LARGE { 1 << 20 } else { 100 }
         }
         fn class(&self) -> Class {
             self.1
+        }
+        fn is_urgent(&self) -> bool {
+            self.0 == CRITICAL || self.1 == Class::Alert
+        }
+        fn spare_rows(&self) -> Option<usize> {
+            (self.1 == Class::State).then_some(300)
         }
     }
 
@@ -287,6 +356,43 @@ mod tests {
     }
 
     #[test]
+    fn urgent_units_do_not_wait_and_alerts_overtake_every_other_commit() {
+        let mut group = Group::new(Span::from_secs(1), true);
+        let mut commit = |units: &[(u32, Class)]| {
+            units.iter().for_each(|(number, class)| assert_eq!(group.push(at(1), Small(*number, *class)), None));
+            let numbers = committed_numbers(group.next(at(1)));
+            group.committed(at(1));
+            numbers
+        };
+        assert_eq!(commit(&[(CRITICAL, Class::Raw)]), [CRITICAL]);
+        assert_eq!(commit(&[(1, Class::Raw), (2, Class::Alert)]), [1, 2]);
+        assert_eq!(commit(&[(LARGE, Class::Raw), (3, Class::Alert), (4, Class::Pane), (5, Class::Alert)]), [3, 5]);
+        assert_eq!(commit(&[(6, Class::Alert)]), [LARGE, 4, 6]);
+    }
+
+    #[test]
+    fn events_do_not_wait_for_a_flood_of_rows() {
+        let mut group = Group::new(Span::ZERO, true);
+        (1..=3).for_each(|number| assert_eq!(group.push(at(1), Small(number, Class::State)), None));
+        group.push(at(1), Small(4, Class::Raw));
+        let Next::Commit { units, .. } = group.next(at(1)) else { panic!() };
+        assert_eq!(group.failed_full(at(1), units, false), []);
+        assert_eq!(committed_numbers(group.next(at(1))), [4, 1, 2]);
+        group.committed(at(1));
+        assert_eq!(committed_numbers(group.next(at(1))), [3]);
+    }
+
+    #[test]
+    fn critical_events_may_use_half_of_the_reserve() {
+        let mut group = Group::new(Span::ZERO, false);
+        group.space(at(1), 6, 10);
+        assert!(group.push(at(2), Small(1, Class::Raw)).is_some());
+        assert_eq!(group.push(at(2), Small(CRITICAL, Class::Raw)), None);
+        group.space(at(3), 4, 10);
+        assert!(group.push(at(4), Small(CRITICAL, Class::Raw)).is_some());
+    }
+
+    #[test]
     fn a_full_disk_first_gives_way_then_refuses_events_only() {
         let mut group = Group::new(Span::ZERO, true);
         group.push(at(1), Small(1, Class::Raw));
@@ -306,12 +412,12 @@ mod tests {
     #[test]
     fn little_space_stays_little_when_a_result_finds_a_place() {
         let mut group = Group::new(Span::ZERO, false);
-        group.space(at(5), false);
+        group.space(at(5), 0, 10);
         assert_eq!(group.push(at(1100), Small(1, Class::Pane)), None);
         assert_eq!(committed_numbers(group.next(at(1100))), [1]);
         group.committed(at(1101));
         assert!(group.push(at(9000), Small(2, Class::Raw)).is_some(), "still refused");
-        group.space(at(9100), true);
+        group.space(at(9100), 10, 10);
         assert_eq!(group.push(at(9101), Small(3, Class::Raw)), None);
     }
 
@@ -333,7 +439,7 @@ mod tests {
         group.push(at(1), Small(1, Class::Raw));
         let Next::Commit { units, .. } = group.next(at(1)) else { panic!() };
         assert_eq!(numbers(&group.failed_disk(at(2), units)), [1]);
-        group.space(at(1500), true);
+        group.space(at(1500), 10, 10);
         assert_eq!(group.room(), Room::Failing { probe_at: at(1002) }, "free space does not repair a disk");
         assert_eq!(group.next(at(900)), Next::Nothing);
         assert_eq!(group.next(at(1500)), Next::Commit { units: Vec::new(), give_way: false });
@@ -347,7 +453,7 @@ mod tests {
     #[test]
     fn without_leave_to_give_way_little_space_means_refusing() {
         let mut group: Group<Small> = Group::new(Span::ZERO, false);
-        group.space(at(5), false);
+        group.space(at(5), 0, 10);
         assert!(group.push(at(6), Small(1, Class::Raw)).is_some());
         assert_eq!(group.push(at(6), Small(2, Class::Alert)), None);
         assert_eq!(committed_numbers(group.next(at(6))), [2]);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use millpond_core::{ids::Seq, record::Class, trace::TraceContext};
-use millpond_store::{Append, Commit, Put};
+use millpond_store::{Append, Commit, Put, Table};
 use tokio::sync::oneshot;
 
 use super::group::Weighed;
@@ -19,6 +19,9 @@ pub struct Unit {
     pub class: Class,
     pub work: Work,
     pub bytes: usize,
+    /// Its commit does not wait.
+    pub is_urgent: bool,
+    spare_rows: Option<usize>,
     /// Gets the result: whether the unit is on disk.
     pub done: Option<oneshot::Sender<bool>>,
     /// How much of the work was moved into the commit in progress.
@@ -43,7 +46,10 @@ impl Unit {
         let puts = work.puts.iter().map(|put| put.key.len() + put.value.as_ref().map_or(0, Bytes::len));
         let letters = work.dead_letters.iter().map(Bytes::len);
         let bytes = records.chain(puts).chain(letters).sum();
-        Unit { party, no, generation, class, work, bytes, done: None, lent: [0; 4] }
+        let is_urgent = party == Party::Alerts || work.puts.iter().any(|put| put.table == Table::Commands);
+        let is_of_broker = |put: &Put| matches!(put.table, Table::Retained | Table::Sessions);
+        let spare_rows = (!work.puts.is_empty() && work.puts.iter().all(is_of_broker)).then_some(work.puts.len());
+        Unit { party, no, generation, class, work, bytes, is_urgent, spare_rows, done: None, lent: [0; 4] }
     }
 
     /// Work that needs no verdict.
@@ -73,6 +79,14 @@ impl Weighed for Unit {
 
     fn class(&self) -> Class {
         self.class
+    }
+
+    fn is_urgent(&self) -> bool {
+        self.is_urgent
+    }
+
+    fn spare_rows(&self) -> Option<usize> {
+        self.spare_rows
     }
 }
 

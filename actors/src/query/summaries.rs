@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use millpond_core::{
+    schema::Importance,
     summary::{Head, Layer, Resolution},
     time::Timestamp,
 };
@@ -41,13 +42,24 @@ impl<'a> Summaries<'a> {
     }
 
     /// Notes which parts of the query's range have which resolution.
-    pub fn describe(&self, query: &Query, coarse: &mut Coarse) {
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub fn describe(&self, query: &Query, coarse: &mut Coarse) -> Result<(), AskError> {
         for (head, numbers) in &self.heads {
             let (min, max) = head.times_of(*numbers);
-            if min < query.end {
-                widen(coarse, head.resolution, (min.max(query.start), max.min(query.end)));
+            for (importance, part) in head.parts().filter(|_| min < query.end) {
+                let mut has_metric = head.parts().all(|(_, other)| other.resolution == part.resolution);
+                if !has_metric {
+                    let layer = (importance, Layer::Extremes);
+                    self.read(head, layer, query, &mut |device, _, _, _| has_metric |= device == query.device_id)?;
+                }
+                if has_metric {
+                    widen(coarse, part.resolution, (min.max(query.start), max.min(query.end)));
+                }
             }
         }
+        Ok(())
     }
 
     /// Calls `see` with the device, the start and the values of each second or minute that starts in the query's range.
@@ -61,24 +73,35 @@ impl<'a> Summaries<'a> {
             if are_extremes { [Layer::Extremes, Layer::SecondExtremes] } else { [Layer::Totals, Layer::SecondTotals] };
         let borders = [query.start.0, query.end.0, query.step.map_or(0, |step| step.0)];
         let needs_seconds = query.aggregate.is_none() || borders.iter().any(|at| at % by_minute.step().0 != 0);
-        for (head, numbers) in self.heads.iter().filter(|(head, _)| head.has(by_minute)) {
-            let layer = if needs_seconds && head.has(by_second) { by_second } else { by_minute };
+        for (head, numbers) in &self.heads {
             let within = head.totals_within(*numbers);
-            let pairs = self.reader.layer(head, layer).map_err(unreadable)?;
-            let read = pairs.read(&query.metric, &mut |device, time, a, b| {
-                if time < query.start || time >= query.end {
-                    return;
-                }
-                if are_extremes {
-                    see(device, time, Step { min: a, max: b, ..Step::of(time.0, a) });
-                } else if within.start <= time && time.saturating_add(layer.step()) <= within.end {
-                    see(device, time, Step { sum: a, count: u64::from(b as u32), ..Step::of(time.0, a / b) });
-                }
-            });
-            let damaged = |error| format!("the summary up to record {} is damaged (MP0402): {error}", head.last());
-            read.map_err(|error| AskError::Failed(damaged(error)))?;
+            for (importance, part) in head.parts().filter(|(_, part)| part.has(by_minute)) {
+                let layer = if needs_seconds && part.has(by_second) { by_second } else { by_minute };
+                self.read(head, (importance, layer), query, &mut |device, time, a, b| {
+                    if time < query.start || time >= query.end {
+                        return;
+                    }
+                    if are_extremes {
+                        see(device, time, Step { min: a, max: b, ..Step::of(time.0, a) });
+                    } else if within.start <= time && time.saturating_add(layer.step()) <= within.end {
+                        see(device, time, Step { sum: a, count: u64::from(b as u32), ..Step::of(time.0, a / b) });
+                    }
+                })?;
+            }
         }
         Ok(())
+    }
+
+    fn read(
+        &self,
+        head: &Head,
+        (importance, layer): (Importance, Layer),
+        query: &Query,
+        see: &mut dyn FnMut(&str, Timestamp, f64, f64),
+    ) -> Result<(), AskError> {
+        let pairs = self.reader.layer(head, importance, layer).map_err(unreadable)?;
+        let damaged = |error| format!("the summary up to record {} is damaged (MP0402): {error}", head.last());
+        pairs.read(&query.metric, see).map_err(|error| AskError::Failed(damaged(error)))
     }
 }
 

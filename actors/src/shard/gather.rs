@@ -23,7 +23,8 @@ pub struct Gather {
     pub tickets: Vec<(Arc<Ticket>, Counts)>,
     pub traces: Vec<TraceContext>,
     pub bytes: usize,
-    pub duplicates: u64,
+    /// It has events of a critical device.
+    pub is_urgent: bool,
 }
 
 /// A future record: its bytes, and the rows that are applied to windows and rules once it is on disk.
@@ -39,6 +40,15 @@ pub struct Counts {
     pub accepted: u64,
     pub duplicates: u64,
     pub rejected: u64,
+    /// Values of accepted events that sampling did not store.
+    pub skipped: u64,
+}
+
+impl Counts {
+    /// Whether something was not stored because of earlier events, which may still be refused.
+    pub fn relies_on_others(&self) -> bool {
+        self.duplicates + self.skipped > 0
+    }
 }
 
 impl Gather {

@@ -4,6 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use millpond_core::{
+    clock::ClockState,
     ids::Seq,
     record::{Class, DropRange, Hlc, RecordKind},
     time::Timestamp,
@@ -34,6 +35,7 @@ pub struct Commit {
     pub now_ms: i64,
     /// Seconds that the wall clock is behind the records' `hlc`, which is never set back.
     pub behind_s: u32,
+    pub clock: ClockState,
 }
 
 /// One record to append.
@@ -114,13 +116,20 @@ pub struct Shed {
     pub bytes: u64,
     /// Classes in the order of their deletion, each down to its floor in [`Commit::retain`].
     pub order: Vec<Class>,
+    /// By track, the last record that the cloud or other nodes have. Events and panes up to it are deleted before all others.
+    pub elsewhere: [Seq; 2],
     /// Deletes nothing as long as the commit fits into the file, which does not grow for it.
     pub only_when_full: bool,
 }
 
 impl Shed {
     pub fn new(bytes: u64) -> Shed {
-        Shed { bytes, order: vec![Class::Raw, Class::Pane, Class::State, Class::Alert], only_when_full: false }
+        Shed {
+            bytes,
+            order: vec![Class::Raw, Class::Pane, Class::State, Class::Alert],
+            elsewhere: [Seq(0); 2],
+            only_when_full: false,
+        }
     }
 
     /// Deletes records only when the commit does not fit into the file.

@@ -460,7 +460,7 @@ impl File {
         let Identity { origin, incarnation, boots } = self.identity;
         // Ten bits count the reopenings. After more than a thousand in one run, the last ones have the same number.
         let opening = (boots << 10) | self.reopened.min(1023);
-        Author { origin, incarnation, opening, written_ms, behind_s: 0 }
+        Author { origin, incarnation, opening, written_ms, behind_s: 0, clock: Default::default() }
     }
 }
 

@@ -7,7 +7,7 @@
 //! value header, 80 bytes                       record header, 40 bytes
 //!  0  8  magic "MPvalue\x01"                    0  4  bytes of payload
 //!  8  1  class                                  4  4  sequence number less the first of the value
-//!  9  3  zero                                   8  4  rows (events)
+//!  9  1  state of the clock, then 2 zeros       8  4  rows (events)
 //! 12  4  incarnation                           12  1  kind
 //! 16 16  origin                                13  3  zero
 //! 32  8  first sequence number                 16  8  hybrid logical clock
@@ -26,6 +26,7 @@
 //! just before it crashed, and the numbers were assigned again.
 
 use millpond_core::{
+    clock::ClockState,
     ids::{Incarnation, Origin, Seq},
     record::{Class, Hlc, RecordKind},
     time::Timestamp,
@@ -51,6 +52,8 @@ pub struct RecordRef<'a> {
     pub written_ms: i64,
     /// Seconds that the node's wall clock was behind `hlc` then, which is never set back.
     pub behind_s: u32,
+    /// How well it was synchronized. Replicas do not have this.
+    pub clock: ClockState,
     /// Number of times that the store had been opened by then.
     pub boot: u32,
     pub payload: &'a [u8],
@@ -81,6 +84,7 @@ pub(crate) struct ValueHeader {
     pub written_ms: i64,
     pub opening: u32,
     pub behind_s: u32,
+    pub clock: ClockState,
     pub body_crc: u32,
 }
 
@@ -102,6 +106,7 @@ impl ValueHeader {
         let mut out = [0; VALUE_HEADER];
         out[0..8].copy_from_slice(&MAGIC);
         out[8] = self.class as u8;
+        out[9] = self.clock.0;
         out[12..16].copy_from_slice(&self.incarnation.0.to_le_bytes());
         out[16..32].copy_from_slice(&self.origin.0);
         out[32..40].copy_from_slice(&self.first.0.to_le_bytes());
@@ -137,6 +142,7 @@ impl ValueHeader {
             written_ms: u64_at(bytes, 56) as i64,
             opening: u32_at(bytes, 64),
             behind_s: u32_at(bytes, 68),
+            clock: ClockState(bytes[9]),
             body_crc: u32_at(bytes, 72),
         };
         let plausible = header.first.0 >= 1 && header.first <= header.last && header.records >= 1;
@@ -213,6 +219,7 @@ impl<'a> Records<'a> {
             max_time: Timestamp(u64_at(head, 32) as i64),
             written_ms: self.header.written_ms,
             behind_s: self.header.behind_s,
+            clock: self.header.clock,
             boot: self.header.opening >> 10,
             payload,
         })
@@ -227,6 +234,7 @@ pub(crate) struct Author {
     pub opening: u32,
     pub written_ms: i64,
     pub behind_s: u32,
+    pub clock: ClockState,
 }
 
 /// Writes a value into `out`, which must have exactly the right length. `records` must not be empty, must have one
@@ -265,6 +273,7 @@ pub(crate) fn write_value<'a>(
         written_ms: author.written_ms,
         opening: author.opening,
         behind_s: author.behind_s,
+        clock: author.clock,
         body_crc: crc32fast::hash(&out[VALUE_HEADER..]),
     };
     out[..VALUE_HEADER].copy_from_slice(&header.encode());

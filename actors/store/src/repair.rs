@@ -307,7 +307,14 @@ fn rebuild(
     }
     in_transaction(db, |txn| {
         let Identity { origin, incarnation, boots } = identity;
-        let author = Author { origin, incarnation, opening: boots << 10, written_ms: now_ms, behind_s: 0 };
+        let author = Author {
+            origin,
+            incarnation,
+            opening: boots << 10,
+            written_ms: now_ms,
+            behind_s: 0,
+            clock: Default::default(),
+        };
         let hlc = Hlc((now_ms.max(0) as u64) << 16);
         let records: Vec<_> = lost.iter().map(|range| retention::receipt(range, hlc)).collect();
         packing::append(txn, &mut usage, author, &records)?;

@@ -110,15 +110,17 @@ pub(crate) fn shed(
     receipts: &mut Receipts,
 ) -> Result<u64, Fault> {
     let start = usage.journal_bytes();
-    for class in &shed.order {
+    let copied = [Class::Raw, Class::Pane].map(|class| (class, shed.elsewhere[class.track() as usize]));
+    let all = shed.order.iter().map(|class| (*class, Seq(u64::MAX)));
+    for (class, last) in copied.into_iter().filter(|(_, last)| last.0 > 0).chain(all) {
         let wanted = shed.bytes.saturating_sub(start - usage.journal_bytes());
-        let floor = floors.rules[*class as usize].floor_bytes;
-        let until = usage.class(*class).bytes.saturating_sub(wanted);
+        let floor = floors.rules[class as usize].floor_bytes;
+        let until = usage.class(class).bytes.saturating_sub(wanted);
         let goes = |left: &ClassUsage, _: Seq, row: &IndexRow| {
-            left.bytes > until && left.bytes >= floor.saturating_add(u64::from(row.bytes))
+            row.last <= last && left.bytes > until && left.bytes >= floor.saturating_add(u64::from(row.bytes))
         };
         if wanted > 0 {
-            drop_oldest(txn, usage, *class, DropReason::DiskFull, receipts, goes)?;
+            drop_oldest(txn, usage, class, DropReason::DiskFull, receipts, goes)?;
         }
     }
     Ok(start - usage.journal_bytes())

@@ -1,16 +1,17 @@
 //! [Summaries](millpond_core::summary) in [`Table::Summaries`]. Values are MessagePack.
 //!
 //! ```text
-//! key                                             value
-//! 0                                               the last record that was summarized
-//! 1, last record (u64, big-endian)                head
-//! 2 + layer, last record (u64, big-endian)        pairs of blocks
+//! key                                                         value
+//! 0                                                           the last record that was summarized
+//! 1, last record (u64, big-endian)                            head
+//! 2 + 4 × importance + layer, last record (u64, big-endian)   pairs of blocks
 //! ```
 
 use std::ops::ControlFlow;
 
 use millpond_core::{
     record::{self, Class},
+    schema::Importance,
     summary::{Head, Layer, Pairs, Summary},
 };
 use serde::de::DeserializeOwned;
@@ -23,19 +24,28 @@ const LAYERS: u8 = 2;
 
 /// Writes a summary.
 pub fn insert(Summary { head, layers }: &Summary) -> Vec<Put> {
-    let layer = |layer: Layer| put(layer_key(head, layer), Some(record::encode(&layers[layer as usize])));
-    let layers = Layer::ALL.into_iter().filter(|layer| head.has(*layer)).map(layer);
+    let remaining = written(head).filter(|(importance, layer)| head.parts[*importance as usize].has(*layer));
+    let layers = remaining.map(|(importance, layer)| {
+        put(layer_key(head, importance, layer), Some(record::encode(&layers[importance as usize][layer as usize])))
+    });
     layers.chain([put(key(HEAD, head.last()), Some(record::encode(head)))]).collect()
 }
 
 /// Writes a head with a coarser resolution, and deletes the finer layers.
 pub fn coarsen(head: &Head) -> impl Iterator<Item = Put> {
-    let lost = Layer::ALL.into_iter().filter(|layer| !head.has(*layer)).map(|layer| put(layer_key(head, layer), None));
+    let lost = written(head).filter(|(importance, layer)| !head.parts[*importance as usize].has(*layer));
+    let lost = lost.map(|(importance, layer)| put(layer_key(head, importance, layer), None));
     lost.chain([put(key(HEAD, head.last()), Some(record::encode(head)))])
 }
 
 pub fn remove(head: &Head) -> impl Iterator<Item = Put> {
-    Layer::ALL.into_iter().map(|layer| put(layer_key(head, layer), None)).chain([put(key(HEAD, head.last()), None)])
+    let layers = written(head).map(|(importance, layer)| put(layer_key(head, importance, layer), None));
+    layers.chain([put(key(HEAD, head.last()), None)])
+}
+
+/// The layers that a summary may have had.
+fn written(head: &Head) -> impl Iterator<Item = (Importance, Layer)> {
+    head.parts().flat_map(|(importance, _)| Layer::ALL.map(|layer| (importance, layer)))
 }
 
 pub fn set_cursor(last: u64) -> Put {
@@ -81,13 +91,17 @@ impl Reader {
     }
 
     /// A layer of a summary. It is empty when it was deleted.
-    pub fn layer(&self, head: &Head, layer: Layer) -> Result<Pairs, ReadError> {
-        self.get(Table::Summaries, &layer_key(head, layer))?.map_or(Ok(Pairs::default()), |row| decode(&row))
+    pub fn layer(&self, head: &Head, importance: Importance, layer: Layer) -> Result<Pairs, ReadError> {
+        let row = self.get(Table::Summaries, &layer_key(head, importance, layer))?;
+        row.map_or(Ok(Pairs::default()), |row| decode(&row))
     }
 
     pub fn summary(&self, head: Head) -> Result<Summary, ReadError> {
-        let [a, b, c, d] = Layer::ALL.map(|layer| self.layer(&head, layer));
-        Ok(Summary { head, layers: [a?, b?, c?, d?] })
+        let mut layers = <[[Pairs; 4]; 3]>::default();
+        for (importance, layer) in written(&head) {
+            layers[importance as usize][layer as usize] = self.layer(&head, importance, layer)?;
+        }
+        Ok(Summary { head, layers })
     }
 }
 
@@ -95,8 +109,8 @@ fn key(kind: u8, last: u64) -> Vec<u8> {
     [&[kind][..], &last.to_be_bytes()].concat()
 }
 
-fn layer_key(head: &Head, layer: Layer) -> Vec<u8> {
-    key(LAYERS + layer as u8, head.last())
+fn layer_key(head: &Head, importance: Importance, layer: Layer) -> Vec<u8> {
+    key(LAYERS + 4 * importance as u8 + layer as u8, head.last())
 }
 
 fn put(key: Vec<u8>, value: Option<Vec<u8>>) -> Put {

@@ -125,7 +125,7 @@ pub(crate) fn write(
     limits: DeadLetterLimits,
 ) -> Result<Committed, Fault> {
     let (first, first_dead_letter) = (usage.next_seq, usage.dead_letters.next_id);
-    let author = Author { behind_s: commit.behind_s, ..author };
+    let author = Author { behind_s: commit.behind_s, clock: commit.clock, ..author };
     let bytes = packing::append(txn, usage, author, &commit.records)?;
     entries::apply(txn, &commit.puts)?;
     let dead_letters_dropped =

@@ -13,6 +13,7 @@ pub mod lineage;
 pub mod links;
 pub mod membership;
 pub mod mesh;
+pub mod paths;
 pub mod placement;
 pub mod ranges;
 pub mod replication;

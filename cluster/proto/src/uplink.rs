@@ -167,7 +167,7 @@ const PACK_FROM: usize = 256;
 impl Sent {
     /// The size of its records and its summary.
     pub fn bytes(&self) -> usize {
-        let layers = self.summary.iter().flat_map(|summary| &summary.layers);
+        let layers = self.summary.iter().flat_map(|summary| summary.layers.as_flattened());
         self.run.bytes() + layers.map(|layer| layer.bytes() as usize).sum::<usize>()
     }
 

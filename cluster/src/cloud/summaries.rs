@@ -14,8 +14,8 @@ pub(super) fn forget(replica: &mut Replica, device: &str) -> Result<(), String> 
     let reader = replica.reader();
     for (head, _) in reader.replacing().map_err(|error| error.to_string())? {
         let mut summary = reader.summary(head).map_err(|error| error.to_string())?;
-        let changed = summary.layers.each_mut().map(|layer| layer.retain(&|name| name != device));
-        if changed.contains(&true) {
+        let layers = summary.layers.as_flattened_mut().iter_mut();
+        if layers.fold(false, |has_changed, layer| layer.retain(&|name| name != device) | has_changed) {
             let commit = ReplicaCommit { puts: summaries::insert(&summary), ..ReplicaCommit::default() };
             replica.commit(&commit).map_err(|error| error.to_string())?;
         }

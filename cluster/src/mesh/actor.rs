@@ -21,6 +21,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::{
     MeshError,
+    alerts::Alerts,
     commands::PendingCommands,
     credentials::Credentials,
     data_plane::DataPlaneAccess,
@@ -126,6 +127,7 @@ pub(crate) struct Mesh {
     checkpoint: Seq,
     /// Limits how many fetches of peers are served concurrently.
     pub(super) permits: Arc<Semaphore>,
+    pub(super) alerts: Alerts,
     pub(super) edits: PendingEdits,
     pub(super) commands: PendingCommands,
     /// Arriving devices that wait until the peers have reported the homes of their devices.
@@ -163,6 +165,7 @@ impl Mesh {
             checkpoint: node.site.checkpoint(),
             permits: Arc::new(Semaphore::new(replication::PERMITS)),
             connections: Connections::default(),
+            alerts: Alerts { sent: node.site.head(), published: Default::default() },
             edits: PendingEdits::default(),
             commands: PendingCommands::default(),
             arriving: Vec::new(),
@@ -259,6 +262,9 @@ impl Mesh {
     fn journal_grew(&mut self) {
         match heads(&self.context.node.reader) {
             Ok((head, last)) => {
+                if last[Track::Results as usize] > self.alerts.sent {
+                    self.send_alerts_ahead(head);
+                }
                 self.input(Input::Committed { head, last });
                 if let Err(error) = self.read_own(last[Track::Results as usize]) {
                     tracing::debug!(%error, "the homes of devices could not be read; retrying");

@@ -47,6 +47,7 @@ impl Mesh {
             Effect::Fetch { id, from, run, bytes_max } => self.fetch(id, from, run, bytes_max),
             Effect::Store(run) => {
                 self.context.metrics.kept(&run);
+                self.publish_alerts(&run);
                 self.replicas.keep(run);
             }
             Effect::StoreCheckpoint(checkpoint) => self.replicas.keep_checkpoint(checkpoint),

@@ -6,11 +6,14 @@ use bytes::Bytes;
 use millpond_actors::{config::Config, settings::SiteSettings};
 use millpond_core::{
     ids::Origin,
-    record::{self, Class},
+    record::{self, Class, Track},
     time::Span,
 };
+use millpond_env::Marks;
+use millpond_gateway::catalog::Register;
 use millpond_proto::{
     mesh::Input,
+    paths::Paths,
     wire::{self, Message, Reply},
 };
 use millpond_store::{Put, ReadError, Reader, Table};
@@ -19,9 +22,10 @@ use tokio::sync::mpsc;
 use super::{
     MeshMsg,
     actor::Mesh,
+    metrics,
     replication::{self, Push},
 };
-use crate::transport::{Link, LinkId};
+use crate::transport::{Link, LinkId, Network};
 
 /// Timeout of a request that only tests how a peer responds to unknown requests.
 const PATIENCE: Span = Span::from_secs(5);
@@ -34,7 +38,8 @@ pub(super) struct Connections(BTreeMap<Origin, Connection>);
 
 struct Connection {
     link: Link,
-    push: mpsc::UnboundedSender<Push>,
+    /// By track, so that results do not wait while events are read.
+    pushes: [mpsc::UnboundedSender<Push>; 2],
 }
 
 impl Connections {
@@ -69,7 +74,7 @@ impl Connections {
 
     pub fn push(&self, to: Origin, push: Push) {
         if let Some(connection) = self.0.get(&to) {
-            let _ = connection.push.send(push);
+            let _ = connection.pushes[push.track as usize].send(push);
         }
     }
 
@@ -88,15 +93,18 @@ impl Mesh {
     pub(super) fn connected(&mut self, link: Link) {
         let (peer, addr) = (link.peer(), link.remote());
         tracing::info!(peer = %peer.short(), remote = %addr, "linked");
-        let (push, pushes) = mpsc::unbounded_channel();
-        let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-        let failed = move |track| {
-            let _ = actor.cast(MeshMsg::Input(Input::PushFailed { to: peer, track }));
-        };
-        let reader = self.context.node.reader.clone();
-        self.context.env.spawn(replication::push(env, reader, self.context.me, link.clone(), pushes, failed));
+        let pushes = Track::ALL.map(|_| {
+            let (push, pushes) = mpsc::unbounded_channel();
+            let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
+            let failed = move |track| {
+                let _ = actor.cast(MeshMsg::Input(Input::PushFailed { to: peer, track }));
+            };
+            let reader = self.context.node.reader.clone();
+            self.context.env.spawn(replication::push(env, reader, self.context.me, link.clone(), pushes, failed));
+            push
+        });
         let id = link.id();
-        self.connections.0.insert(peer, Connection { link, push });
+        self.connections.0.insert(peer, Connection { link, pushes });
         self.input(Input::Opened { peer, link: id, addr });
         self.context.metrics.links.set(self.connections.0.len() as i64);
     }
@@ -184,6 +192,15 @@ impl Mesh {
             }
         });
     }
+}
+
+/// The redundant networks and the marks of a configuration that was checked.
+pub(super) fn network(config: &Config, registry: &dyn Register) -> prometheus::Result<Network> {
+    Ok(Network {
+        paths: Paths::parse(&config.site.paths).unwrap_or_default(),
+        received: Some(metrics::path_datagrams(registry)?),
+        alert_marks: Marks { dscp: config.site.alert_dscp, priority: config.site.alert_priority },
+    })
 }
 
 /// The address at which other nodes reach this one.

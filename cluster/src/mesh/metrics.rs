@@ -172,3 +172,8 @@ impl Mesh {
         }
     }
 }
+
+pub(super) fn path_datagrams(registry: &dyn Register) -> Result<IntCounterVec, prometheus::Error> {
+    let opts = Opts::new("millpond_site_path_datagrams_total", "Datagrams received over each network of `site.paths`");
+    register(registry, IntCounterVec::new(opts, &["path"])?)
+}

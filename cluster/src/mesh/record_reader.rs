@@ -107,7 +107,7 @@ pub(super) fn state_records(
     Ok((records, last))
 }
 
-fn record_of(row: &RecordRef<'_>) -> Record {
+pub(super) fn record_of(row: &RecordRef<'_>) -> Record {
     Record {
         seq: row.seq,
         kind: row.kind,

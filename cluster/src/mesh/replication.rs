@@ -4,6 +4,7 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use millpond_core::{
     ids::{Origin, Seq},
+    planted::{self, Bug},
     record::{Class, Track},
     time::Span,
 };
@@ -105,7 +106,7 @@ impl Mesh {
 
 /// The lane of a track.
 fn class_of(track: Track) -> Class {
-    if track == Track::Raw { Class::Raw } else { Class::Pane }
+    if track == Track::Raw || planted::is(Bug::AlertsBehindEvents) { Class::Raw } else { Class::Pane }
 }
 
 /// Reads records of this node's journal and sends them to a peer, until the queue is closed. Calls `failed` when the

@@ -183,6 +183,7 @@ async fn deliver_to(
             compare(sites, &link, own, &brought).await?;
         }
         known = Some(brought.clone());
+        note_delivered(own, trusted, &brought);
         sites.show_upward(&trusted.site, |upward| (upward.connected, upward.known) = (Some(address.clone()), true));
         let on_offer = sites.on_offer().await.ok_or("the node is stopping")?;
         sites.show_journals(&trusted.site, &on_offer, &brought);
@@ -249,6 +250,17 @@ async fn deliver_to(
         }
         if let Some(why) = broken.lock().unwrap_or_else(PoisonError::into_inner).take() {
             return Err(why);
+        }
+    }
+}
+
+/// Reports to retention which records exist in the cloud.
+fn note_delivered(own: &Own, trusted: &Trusted, brought: &[Brought]) {
+    let Some(brought) = brought.iter().find(|brought| brought.journal_id() == own.journal_id) else { return };
+    let terms = &trusted.terms;
+    for class in [Class::Raw, Class::Pane] {
+        if terms.has(class) && terms.has_all_devices() && terms.masks.is_empty() {
+            own.site.set_delivered(class.track(), Seq(brought.held(class.track()).prefix_end()));
         }
     }
 }

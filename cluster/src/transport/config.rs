@@ -18,8 +18,9 @@ const STREAMS_MAX: u32 = 16;
 const STREAM_WINDOW: u32 = 512 << 10;
 /// Large enough that the streams of a peer never have to wait for the connection's window.
 const WINDOW: u32 = 3 * STREAMS_MAX * STREAM_WINDOW;
-/// Maximum number of bytes sent and not acknowledged yet.
-const SEND_WINDOW: u64 = 1 << 20;
+/// Maximum number of bytes written and not acknowledged yet. Priorities apply only to what is written, so streams that
+/// have filled their own windows must leave space for those of alerts.
+const SEND_WINDOW: u64 = STREAMS_MAX as u64 * STREAM_WINDOW as u64;
 const DATAGRAM_BUFFER: usize = 64 << 10;
 /// Membership detects failed peers sooner. A long timeout lets a connection survive a short outage.
 const IDLE: Duration = Duration::from_secs(120);

@@ -1,6 +1,10 @@
 //! A connection to a peer, as the rest of the node uses it.
 
-use std::{fmt, net::SocketAddr, sync::Arc};
+use std::{
+    fmt,
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record::Class, time::Span};
@@ -22,6 +26,10 @@ struct Inner {
     mark: Mark,
     connection: Connection,
     lanes: Arc<Lanes>,
+    /// The queue of the express connection, while that is open.
+    express: Mutex<Option<Arc<Lanes>>>,
+    /// The express connection that the peer has opened.
+    peer_express: Mutex<Option<Connection>>,
     dialect: Dialect,
     /// Cancelled when another connection to the same peer takes over.
     retired: CancellationToken,
@@ -35,7 +43,8 @@ impl Link {
         connection: Connection,
         (lanes, dialect): (Arc<Lanes>, Dialect),
     ) -> Link {
-        Link(Arc::new(Inner { peer, id, mark, connection, lanes, dialect, retired: CancellationToken::new() }))
+        let (express, peer_express, retired) = (Mutex::default(), Mutex::default(), CancellationToken::new());
+        Link(Arc::new(Inner { peer, id, mark, connection, lanes, express, peer_express, dialect, retired }))
     }
 
     pub fn peer(&self) -> Origin {
@@ -74,6 +83,12 @@ impl Link {
         self.0.lanes.push(class, self.0.dialect.speak(frame))
     }
 
+    /// Queues a frame on the fastest way to the peer. It can overtake all others, and may be lost.
+    pub fn send_ahead(&self, frame: Bytes) {
+        let express = self.0.express.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        express.as_ref().unwrap_or(&self.0.lanes).push(Class::Alert, self.0.dialect.speak(frame));
+    }
+
     /// Sends a request to the peer. Waits while the maximum number of requests is running. The caller sets the timeout.
     ///
     /// # Errors
@@ -100,6 +115,18 @@ impl Link {
 
     pub(super) fn lanes(&self) -> &Arc<Lanes> {
         &self.0.lanes
+    }
+
+    pub(super) fn set_express(&self, lanes: Option<Arc<Lanes>>) {
+        *self.0.express.lock().unwrap_or_else(PoisonError::into_inner) = lanes;
+    }
+
+    /// A peer has at most one, so this closes its earlier one.
+    pub(super) fn set_peer_express(&self, connection: Option<Connection>) {
+        let mut present = self.0.peer_express.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(earlier) = std::mem::replace(&mut *present, connection) {
+            earlier.close(VarInt::from_u32(GOODBYE), b"goodbye");
+        }
     }
 
     pub(super) fn dialect(&self) -> Dialect {

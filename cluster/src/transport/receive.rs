@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use millpond_core::record::Class;
 use millpond_proto::wire::FRAME_BYTES_MAX;
-use quinn::{RecvStream, SendStream, VarInt};
+use quinn::{Connection, RecvStream, SendStream, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
-    Event, MALFORMED, Shared,
+    Event, GOODBYE, MALFORMED, Shared,
     frame::{self, LinkError},
     link::Link,
     request::Replies,
@@ -51,6 +51,17 @@ pub(super) fn start(shared: &Arc<Shared>, link: &Link) {
     shared.env.spawn(accept_pushes(shared.clone(), link.clone(), credits.clone()));
     shared.env.spawn(accept_requests(shared.clone(), link.clone(), credits));
     shared.env.spawn(datagrams(shared.clone(), link.clone()));
+}
+
+/// Reads the one stream of a peer's express connection.
+pub(super) async fn express(shared: &Shared, link: &Link, connection: Connection) {
+    link.set_peer_express(Some(connection.clone()));
+    if !link.is_closed()
+        && let Ok(stream) = connection.accept_uni().await
+    {
+        let _ = pushes(shared, link, &Credits::new(), stream).await;
+    }
+    connection.close(VarInt::from_u32(GOODBYE), b"goodbye");
 }
 
 async fn accept_pushes(shared: Arc<Shared>, link: Link, credits: Arc<Credits>) {

@@ -63,11 +63,11 @@ pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: 
 
 /// The summaries that replace records, the minutes that have extremes, and the counts of their first metric.
 fn read(reader: &Reader) -> Result<(Vec<Head>, BTreeSet<Minute>, BTreeMap<Minute, u64>), String> {
-    let (mut heads, mut minutes, mut counts) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    let (mut heads, mut minutes, mut by_part) = (Vec::new(), BTreeSet::new(), BTreeMap::<Minute, [u64; 3]>::new());
     for (head, numbers) in reader.replacing().map_err(|error| error.to_string())? {
         let within = head.totals_within(numbers);
-        for layer in [Layer::Extremes, Layer::Totals] {
-            for (_, block) in reader.layer(&head, layer).map_err(|error| error.to_string())?.0 {
+        for (importance, layer) in head.parts().flat_map(|(of, _)| [(of, Layer::Extremes), (of, Layer::Totals)]) {
+            for (_, block) in reader.layer(&head, importance, layer).map_err(|error| error.to_string())?.0 {
                 let batch = Decoder::new().decode(&block.0).map_err(|error| error.to_string())?;
                 for (run, row) in batch.runs().iter().flat_map(|run| run.rows().map(move |row| (run, row))) {
                     let minute = (batch.device(run).to_owned(), batch.times[row]);
@@ -75,12 +75,13 @@ fn read(reader: &Reader) -> Result<(Vec<Head>, BTreeSet<Minute>, BTreeMap<Minute
                         minutes.insert(minute);
                     } else if within.start <= minute.1 && minute.1.saturating_add(layer.step()) <= within.end {
                         let count = batch.columns[0].value(row).and_then(|count| count.as_f64());
-                        *counts.entry(minute).or_default() += count.unwrap_or(0.0) as u64;
+                        by_part.entry(minute).or_default()[importance as usize] += count.unwrap_or(0.0) as u64;
                     }
                 }
             }
         }
         heads.push(head);
     }
+    let counts = by_part.into_iter().map(|(minute, [a, b, c])| (minute, a.max(b).max(c))).collect();
     Ok((heads, minutes, counts))
 }

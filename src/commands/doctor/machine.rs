@@ -38,7 +38,7 @@ fn clock(subject: &Subject, report: &mut Report) {
     let why = "Events without a time get the node's time, and windows close by it.";
     if now < EARLIEST {
         report.find("clock", format!("it shows {now}"), why, "timedatectl set-ntp true");
-    } else if os::is_clock_synchronized() == Some(false) {
+    } else if os::clock_synchronization().is_some_and(|clock| !clock.is_synchronized) {
         report.find("clock", "no time server synchronizes it", why, "timedatectl set-ntp true");
     }
 }

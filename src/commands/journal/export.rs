@@ -13,6 +13,7 @@ use millpond_core::{
     alert::Alert,
     batch::Batch,
     block,
+    clock::ClockState,
     ids::{Origin, Seq},
     record::{self, RecordKind},
     schema::Pattern,
@@ -52,18 +53,21 @@ enum ExportKind {
     DropRanges,
     /// Events excluded here because they count at another node of the site
     LeftOut,
+    /// How well the clock was synchronized: a line for the first record, and for each at which that changed
+    Clock,
 }
 
 impl ExportKind {
-    fn record_kind(self) -> RecordKind {
-        match self {
+    fn record_kind(self) -> Option<RecordKind> {
+        Some(match self {
             ExportKind::Events => RecordKind::Events,
             ExportKind::Panes => RecordKind::Panes,
             ExportKind::Alerts => RecordKind::Alerts,
             ExportKind::Late => RecordKind::Late,
             ExportKind::DropRanges => RecordKind::DropRange,
             ExportKind::LeftOut => RecordKind::LeftOut,
-        }
+            ExportKind::Clock => return None,
+        })
     }
 }
 
@@ -83,6 +87,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
                 args: &args,
                 decoder: block::Decoder::new(),
                 line: Vec::new(),
+                clock: None,
             };
             let mut failed = None;
             let exported = millpond_store::export(&reader, Seq(args.from), |record| match lines.record(record) {
@@ -113,11 +118,13 @@ struct Lines<'a> {
     args: &'a Args,
     decoder: block::Decoder,
     line: Vec<u8>,
+    clock: Option<ClockState>,
 }
 
 impl Lines<'_> {
     fn record(&mut self, record: RecordRef<'_>) -> anyhow::Result<()> {
-        if record.kind != self.args.kind.record_kind() {
+        let Some(kind) = self.args.kind.record_kind() else { return self.clock(&record) };
+        if record.kind != kind {
             return Ok(());
         }
         match record.kind {
@@ -136,6 +143,19 @@ impl Lines<'_> {
             }
         }
         Ok(())
+    }
+
+    fn clock(&mut self, record: &RecordRef<'_>) -> anyhow::Result<()> {
+        // The store writes drop ranges without it.
+        if record.kind == RecordKind::DropRange || self.clock.replace(record.clock) == Some(record.clock) {
+            return Ok(());
+        }
+        self.each(vec![serde_json::json!({
+            "record": record.seq.0,
+            "at": record.committed_at().as_millis(),
+            "synchronized": record.clock.is_synchronized(),
+            "error_max_us": record.clock.error_max_us(),
+        })])
     }
 
     fn each<T: serde::Serialize>(&mut self, items: Vec<T>) -> anyhow::Result<()> {

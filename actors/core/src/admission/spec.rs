@@ -58,6 +58,9 @@ fn check_types(types: &[DeviceTypeSpec], schemas: &[SchemaSpec], problems: &mut 
                 SpecProblem::new(format!("{place}.devices"), "needs at least one pattern, and none may be empty");
             problems.push(problem.hint("give a pattern such as `press-*`"));
         }
+        for (number, sampling) in spec.sampling.iter().enumerate() {
+            problems.extend(sampling.problems(&format!("{place}.sampling[{number}]")));
+        }
         let Some(schema) = &spec.schema else { continue };
         if !schemas.iter().any(|known| known.name == *schema) {
             let problem = SpecProblem::new(format!("{place}.schema"), format!("there is no schema `{schema}`"));

@@ -72,6 +72,8 @@ fn reason(gate: &mut Gate, events: &[Event]) -> (Reason, String) {
 #[test]
 fn devices_have_dense_indices_and_their_first_matching_type() {
     let device_type = |name: &str, pattern: &str| DeviceTypeSpec {
+        importance: None,
+        sampling: Vec::new(),
         name: name.into(),
         devices: vec![pattern.into()],
         schema: None,
@@ -107,6 +109,8 @@ fn names_that_cannot_be_topics_are_rejected() {
 #[test]
 fn unknown_and_too_many_devices_are_rejected_by_policy() {
     let types = vec![DeviceTypeSpec {
+        importance: None,
+        sampling: Vec::new(),
         name: "press".into(),
         devices: vec!["press-*".into()],
         schema: None,
@@ -347,6 +351,7 @@ fn committed_events_that_are_observed_are_known() {
 
 fn schema(additional: bool) -> Vec<SchemaSpec> {
     let metric = |value_type, unit: Option<&str>, min, max, required| MetricSpec {
+        importance: None,
         value_type,
         unit: unit.map(str::to_string),
         min,
@@ -364,6 +369,8 @@ fn schema(additional: bool) -> Vec<SchemaSpec> {
 fn with_schema(additional: bool) -> Gate {
     let schema_name = Some("press".to_string());
     let types = vec![DeviceTypeSpec {
+        importance: None,
+        sampling: Vec::new(),
         name: "press".into(),
         devices: vec!["p*".into()],
         schema: schema_name,
@@ -459,6 +466,8 @@ fn problems_of_the_specs_are_told_all_at_once() {
     schemas[0].version = 0;
     schemas[0].metrics.get_mut("temperature").unwrap().min = Some(999.0);
     let types = vec![DeviceTypeSpec {
+        importance: None,
+        sampling: Vec::new(),
         name: "a b".into(),
         devices: vec![],
         schema: Some("pres".into()),

@@ -73,6 +73,7 @@ mod tests {
 
     fn schema() -> SchemaSpec {
         let temperature = MetricSpec {
+            importance: None,
             value_type: ValueType::F64,
             unit: Some("Cel".into()),
             min: Some(-40.0),

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{admission::Dedup, value::ValueType};
+use super::Importance;
+use crate::{admission::Dedup, sampling::SamplingSpec, value::ValueType};
 
 /// Devices whose names match belong to the type. If several types match, the first one in the file applies.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -24,6 +25,14 @@ pub struct DeviceTypeSpec {
     /// Time zone of times without an offset, such as `Europe/Berlin`. Default: `ingest.time_zone`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
+    /// `low`, `normal` or `critical`. Summaries of less important metrics lose detail first. Critical devices have
+    /// reserves of memory and disk, and their commits do not wait. Default: `normal`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub importance: Option<Importance>,
+    /// Values that the node acknowledges without storing them, unless their device has an open alert. For each metric
+    /// the first matching entry applies. Critical metrics and those that a rule reads are always stored. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sampling: Vec<SamplingSpec>,
 }
 
 /// A versioned description of events. A change may add metrics and widen ranges. It must not change types or units, or
@@ -60,6 +69,9 @@ pub struct MetricSpec {
     /// Whether every event must contain this metric. Default: false.
     #[serde(default)]
     pub required: bool,
+    /// `low`, `normal` or `critical`. A critical metric makes its devices critical. Default: that of the device type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub importance: Option<Importance>,
 }
 
 fn default_true() -> bool {

@@ -1,12 +1,13 @@
 //! Computes a summary from records of events.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use super::{Head, Layer, Pairs, Resolution, Segment, Summary, encoded};
+use super::{Head, Layer, Pairs, Part, Resolution, Segment, Summary, encoded};
 use crate::{
     batch::{Batch, Column, ColumnValues, Metric, Shape},
     limits::{BLOCK_NAME_BYTES_MAX, CELLS_PER_BATCH_MAX, EVENTS_PER_BATCH_MAX},
     map::FixedMap,
+    schema::{Importance, Importances},
     time::Timestamp,
     value::{Quality, ValueType},
 };
@@ -61,7 +62,6 @@ const EMPTY: Cell = Cell { min: f64::INFINITY, max: f64::NEG_INFINITY, sum: 0.0,
 impl Builder {
     /// The summary is full with `raw_bytes_max` bytes of records.
     pub fn new(raw_bytes_max: u64) -> Builder {
-        let (segments, resolution) = (Vec::new(), Resolution::Minute);
         let steps = |layer: Layer| Steps {
             length: layer.step().0,
             tables: Vec::new(),
@@ -69,7 +69,7 @@ impl Builder {
             cells: 0,
         };
         Builder {
-            head: Head { segments, resolution, written_ms: 0, raw_bytes: 0, bytes: [0; 4], replaces: None },
+            head: Head { segments: Vec::new(), parts: [Part::EMPTY; 3], written_ms: 0, raw_bytes: 0, replaces: None },
             raw_bytes_max,
             segment_bytes: u64::MAX,
             minutes: steps(Layer::Totals),
@@ -103,18 +103,23 @@ impl Builder {
     }
 
     /// `None` without records.
-    pub fn finish(self) -> Option<Summary> {
-        let mut head = self.head;
-        let [extremes, totals] = self.minutes.encode();
-        let is_small =
-            |layers: &[Pairs; 2]| (layers[0].bytes() + layers[1].bytes()) * SECONDS_GAIN_MIN <= head.raw_bytes;
-        let seconds = self.seconds.map(|seconds| seconds.encode()).filter(is_small);
-        if seconds.is_some() {
-            head.resolution = Resolution::Second;
+    pub fn finish(self, importances: &Importances) -> Option<Summary> {
+        let (mut head, mut layers) = (self.head, <[[Pairs; 4]; 3]>::default());
+        let seconds = self.seconds.map(|seconds| seconds.encode(importances)).unwrap_or_default();
+        let mut second_bytes = 0;
+        for (at, ([extremes, totals], seconds)) in
+            self.minutes.encode(importances).into_iter().zip(seconds).enumerate().rev()
+        {
+            let bytes = seconds[0].bytes() + seconds[1].bytes();
+            second_bytes += bytes;
+            let has_seconds = bytes > 0 && second_bytes * SECONDS_GAIN_MIN <= head.raw_bytes;
+            let [second_extremes, second_totals] = if has_seconds { seconds } else { Default::default() };
+            layers[at] = [extremes, totals, second_extremes, second_totals];
+            if !layers[at][0].0.is_empty() {
+                let resolution = if has_seconds { Resolution::Second } else { Resolution::Minute };
+                head.parts[at] = Part { resolution, bytes: layers[at].each_ref().map(Pairs::bytes) };
+            }
         }
-        let [second_extremes, second_totals] = seconds.unwrap_or_default();
-        let layers = [extremes, totals, second_extremes, second_totals];
-        head.bytes = layers.each_ref().map(Pairs::bytes);
         (!head.segments.is_empty()).then_some(Summary { head, layers })
     }
 }
@@ -161,25 +166,23 @@ impl Steps {
         self.cells += cells.len() - before;
     }
 
-    /// Extremes and totals.
-    fn encode(&self) -> [Pairs; 2] {
-        let (mut extremes, mut totals) = (Vec::new(), Vec::new());
+    /// Extremes and totals, by importance.
+    fn encode(&self, importances: &Importances) -> [[Pairs; 2]; 3] {
+        let mut parts = <[[Pairs; 2]; 3]>::default();
         for table in &self.tables {
-            let mut devices: Vec<_> = table.devices.iter().collect();
-            devices.sort_unstable_by_key(|(name, _)| *name);
-            let rows: Vec<Row<'_>> = devices
-                .iter()
-                .flat_map(|(name, steps)| steps.iter().map(|(start, row)| (&***name, *start, *row)))
-                .collect();
-            let longest = devices.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
-            let most = (CELLS_PER_BATCH_MAX / table.columns.len().max(1)).min(BLOCK_NAME_BYTES_MAX / longest.max(1));
-            for rows in rows.chunks(most.clamp(1, EVENTS_PER_BATCH_MAX)) {
-                let block = |value: fn(&Cell) -> f64| encoded(&table.batch(rows, value));
-                extremes.push((block(|cell| cell.min), block(|cell| cell.max)));
-                totals.push((block(Cell::decimal_sum), block(|cell| cell.count as f64)));
+            for ((importance, columns), mut rows) in table.rows(importances) {
+                rows.sort_unstable();
+                let [extremes, totals] = &mut parts[importance as usize];
+                let longest = rows.iter().map(|row| row.0.len()).max().unwrap_or_default();
+                let most = (CELLS_PER_BATCH_MAX / columns.len()).min(BLOCK_NAME_BYTES_MAX / longest.max(1));
+                for rows in rows.chunks(most.clamp(1, EVENTS_PER_BATCH_MAX)) {
+                    let block = |value: fn(&Cell) -> f64| encoded(&table.batch(rows, &columns, value));
+                    extremes.0.push((block(|cell| cell.min), block(|cell| cell.max)));
+                    totals.0.push((block(Cell::decimal_sum), block(|cell| cell.count as f64)));
+                }
             }
         }
-        [Pairs(extremes), Pairs(totals)]
+        parts
     }
 }
 
@@ -193,12 +196,36 @@ impl Table {
         Table { shape, columns, devices: FixedMap::default(), cells: Vec::new() }
     }
 
-    fn batch(&self, rows: &[Row<'_>], value: fn(&Cell) -> f64) -> Batch {
-        let metric = |at: &usize| Metric { value_type: ValueType::F64, ..self.shape.metrics()[*at].clone() };
-        let mut batch = Batch::empty(Arc::new(Shape::new(self.columns.iter().map(metric).collect())));
+    fn metric(&self, column: usize) -> &Metric {
+        &self.shape.metrics()[self.columns[column]]
+    }
+
+    /// The rows, by an importance and the columns that have it for their device.
+    fn rows(&self, importances: &Importances) -> BTreeMap<(Importance, Vec<usize>), Vec<Row<'_>>> {
+        let mut by_type = BTreeMap::<_, Vec<Row<'_>>>::new();
+        for (name, steps) in &self.devices {
+            let rows = steps.iter().map(|(start, row)| (&**name, *start, *row));
+            by_type.entry(importances.type_of(name)).or_default().extend(rows);
+        }
+        let mut groups = BTreeMap::<_, Vec<Row<'_>>>::new();
+        for (device_type, rows) in by_type {
+            for importance in Importance::ALL {
+                let has_it = |at: &usize| importances.of(device_type, &self.metric(*at).name) == importance;
+                let columns: Vec<usize> = (0..self.columns.len()).filter(has_it).collect();
+                if !columns.is_empty() {
+                    groups.entry((importance, columns)).or_default().extend(&rows);
+                }
+            }
+        }
+        groups
+    }
+
+    fn batch(&self, rows: &[Row<'_>], columns: &[usize], value: fn(&Cell) -> f64) -> Batch {
+        let metric = |at: &usize| Metric { value_type: ValueType::F64, ..self.metric(*at).clone() };
+        let mut batch = Batch::empty(Arc::new(Shape::new(columns.iter().map(metric).collect())));
         rows.chunk_by(|a, b| a.0 == b.0).for_each(|run| batch.push_run(run[0].0, run.len() as u32));
         batch.times = rows.iter().map(|row| Timestamp(row.1)).collect();
-        for (at, column) in batch.columns.iter_mut().enumerate() {
+        for (at, column) in columns.iter().zip(&mut batch.columns) {
             let cells = || rows.iter().map(|row| &self.cells[row.2 + at]);
             column.values =
                 ColumnValues::F64(cells().map(|cell| if cell.count > 0 { value(cell) } else { 0.0 }).collect());

@@ -61,7 +61,7 @@ pub struct ClassUsage {
 pub struct Budget {
     /// The limits that the estimate assumes.
     pub raw_bytes: u64,
-    /// From fine to coarse.
+    /// The events, and then for each importance its summaries from fine to coarse.
     pub resolutions: Vec<ResolutionBudget>,
     pub summary_bytes: u64,
 }
@@ -74,6 +74,8 @@ pub struct ResolutionBudget {
     pub bytes_per_day: Option<u64>,
     /// How long the node will keep this resolution.
     pub days: Option<f64>,
+    /// `critical`, `normal` or `low`; `null` for `raw`.
+    pub importance: Option<&'static str>,
     /// `raw`, `1s`, `1m` or `extremes`.
     pub resolution: &'static str,
 }

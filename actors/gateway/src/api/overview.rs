@@ -29,6 +29,18 @@ pub struct Overview {
     /// MQTT topics whose messages are not stored.
     pub unread_topics: usize,
     pub disk: DiskUse,
+    /// `null` when the operating system reports nothing.
+    pub clock: Option<ClockSynchronization>,
+}
+
+/// What NTP or PTP reports about the node's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct ClockSynchronization {
+    pub synchronized: bool,
+    /// The part of the last measured offset that is not corrected yet.
+    pub offset_ms: f64,
+    /// How far the clock can be from the true time; `null` when it is not synchronized.
+    pub error_max_ms: Option<f64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -58,6 +70,7 @@ pub struct Activity {
     pub events: u64,
     pub devices: u64,
     pub quota_bytes: u64,
+    pub clock: Option<millpond_core::clock::Synchronization>,
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -88,6 +101,11 @@ pub(super) fn routes() -> Vec<Route> {
                     used_bytes: journal.classes.values().map(|class| class.bytes).sum(),
                     quota_bytes: activity.quota_bytes,
                 },
+                clock: activity.clock.map(|clock| ClockSynchronization {
+                    synchronized: clock.is_synchronized,
+                    offset_ms: clock.offset.as_secs_f64() * 1e3,
+                    error_max_ms: clock.uncertainty().map(|error| error.as_secs_f64() * 1e3),
+                }),
             })
         },
     )]

@@ -16,8 +16,10 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     Server,
+    login::Who,
     problem::{Code, Problem},
 };
+use crate::backend::Claimant;
 
 /// How long a request waits for byte credit before it is refused with a `Retry-After`.
 const CREDIT_WAIT: Span = Span::from_secs(10);
@@ -30,7 +32,14 @@ pub(super) struct Received {
 }
 
 /// Takes credit, then reads and decompresses the body.
-pub(super) async fn receive(server: &Server, headers: &HeaderMap, body: Body) -> Result<Received, Problem> {
+pub(super) async fn receive(
+    server: &Server,
+    (who, device): (&Who, Option<&str>),
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Received, Problem> {
+    let device = device.filter(|device| who.may_send_for(device));
+    let claimant = Claimant { tenant: who.login.tenant.as_deref(), client: device.unwrap_or(&who.login.name), device };
     let compressed = is_gzip(headers)?;
     let announced = content_length(headers);
     if announced.is_some_and(|bytes| bytes > PAYLOAD_BYTES_MAX) {
@@ -38,7 +47,7 @@ pub(super) async fn receive(server: &Server, headers: &HeaderMap, body: Body) ->
     }
     // All of the credit is taken at once: requests that hold some credit while waiting for more could deadlock.
     let asked = announced.filter(|_| !compressed).unwrap_or(PAYLOAD_BYTES_MAX).max(1);
-    let credit = take(server, asked).await?;
+    let credit = take(server, claimant, asked).await?;
     let mut bytes = read(server, body).await?;
     server.metrics.received_bytes.inc_by(bytes.len() as u64);
     if compressed {
@@ -47,7 +56,7 @@ pub(super) async fn receive(server: &Server, headers: &HeaderMap, body: Body) ->
     let credit = if block::is_block(&bytes) {
         // A block grows when it is decoded.
         drop(credit);
-        take(server, bytes.len() + block::decoded_bytes(&bytes).unwrap_or(0)).await?
+        take(server, claimant, bytes.len() + block::decoded_bytes(&bytes).unwrap_or(0)).await?
     } else {
         keep(credit, bytes.len(), asked)
     };
@@ -55,8 +64,8 @@ pub(super) async fn receive(server: &Server, headers: &HeaderMap, body: Body) ->
     Ok(Received { bytes, credit, trace })
 }
 
-async fn take(server: &Server, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
-    let credit = server.env.timeout(CREDIT_WAIT, server.node.credit(bytes)).await;
+async fn take(server: &Server, claimant: Claimant<'_>, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
+    let credit = server.env.timeout(CREDIT_WAIT, server.node.credit_for(claimant, bytes)).await;
     credit.map_err(|_| Problem::new(Code::Busy))?.ok_or_else(|| Problem::new(Code::Unavailable))
 }
 

@@ -51,7 +51,7 @@ pub(super) async fn write(
             )
         })?,
     };
-    let received = body::receive(&server, &headers, body).await.map_err(told)?;
+    let received = body::receive(&server, (&who, params.device.as_deref()), &headers, body).await.map_err(told)?;
     let conventions = server.node.conventions();
     let delivery = Delivery {
         device: params.device.as_deref(),

@@ -62,7 +62,7 @@ pub(super) async fn post(
             Problem::new(Code::BadParameter).because(format!("`tz` is {name:?}, not a time zone such as Europe/Berlin"))
         })?),
     };
-    let received = body::receive(&server, &headers, body).await?;
+    let received = body::receive(&server, (&who, params.device.as_deref()), &headers, body).await?;
     let conventions = server.node.conventions();
     let delivery = Delivery {
         format,

@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use millpond_core::{limits, time::Span};
-use millpond_env::Stream;
+use millpond_env::{Placement, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{
@@ -14,6 +14,7 @@ use super::{
     },
     connection::{Connection, Ended},
     server::Server,
+    traffic::Traffic,
 };
 use crate::{
     auth::Login,
@@ -52,9 +53,9 @@ struct Refused {
 
 /// Serves one connection until it ends. Each step has its own allocation, so that an idle connection takes no memory for
 /// the steps before and after.
-pub(super) async fn serve(server: &Arc<Server>, arrival: Arrival) {
+pub(super) async fn serve(server: &Arc<Server>, arrival: Arrival, placement: Placement) {
     let Some(client) = Box::pin(arrive(server, arrival)).await else { return };
-    let mut connection = Box::pin(enter(server, client)).await;
+    let mut connection = Box::pin(enter(server, client, placement)).await;
     let ended = connection.run().await;
     Box::pin(leave(server, connection, ended)).await;
 }
@@ -118,7 +119,7 @@ async fn arrive(server: &Arc<Server>, arrival: Arrival) -> Option<Client> {
 }
 
 /// Publishes the due wills, reports the client as connected, and prepares its CONNACK.
-async fn enter(server: &Arc<Server>, client: Client) -> Box<Connection> {
+async fn enter(server: &Arc<Server>, client: Client, placement: Placement) -> Box<Connection> {
     let Client { stream, buffer, admitted, mut attached, answer } = client;
     let (wills, before) = (std::mem::take(&mut attached.wills), std::mem::take(&mut attached.before));
     wills.into_iter().for_each(|will| server.publish_will(will));
@@ -139,7 +140,8 @@ async fn enter(server: &Arc<Server>, client: Client) -> Box<Connection> {
     let session_present = attached.present && admitted.version != Version::V31;
     let connack = ConnAck { session_present, code: 0, properties: answer };
     encode(admitted.version, &Packet::ConnAck(connack), &mut out);
-    Box::new(Connection::new(server.clone(), stream, buffer, out, admitted, attached))
+    let traffic = Traffic::new(server.env.now(), placement, server.node.is_critical(&admitted.client_id));
+    Box::new(Connection::new(server.clone(), stream, buffer, out, admitted, attached, traffic))
 }
 
 /// Ends the session or leaves it to the client's next connection, and publishes the will if it is due.

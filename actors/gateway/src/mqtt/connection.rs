@@ -25,7 +25,7 @@ use millpond_core::{
     planted::{self, Bug},
     time::Span,
 };
-use millpond_env::{Mono, Stream};
+use millpond_env::{Mono, Stream, yield_now};
 use tokio::{
     io::{AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::OwnedSemaphorePermit,
@@ -40,10 +40,11 @@ use super::{
     pending::{Entry, Fate, Item, Pending},
     requests::{Chunk, KnownTopic},
     server::{NAME, Server},
+    traffic::Traffic,
 };
 use crate::{
     auth::Login,
-    backend::{Keeper, Line, Receipt, Refusal, Source},
+    backend::{Claimant, Keeper, Line, Receipt, Refusal, Source},
     broker::{Attached, Sending, Session, Signal, Stored},
 };
 
@@ -107,6 +108,7 @@ pub(super) struct Connection {
     topic_aliases: BTreeMap<Arc<str>, u16>,
     topic_aliases_max: u16,
 
+    traffic: Traffic,
     input: Input,
     pub out: BytesMut,
     /// The stream has sent everything that was written to it. TLS and WebSockets have buffers of their own.
@@ -163,6 +165,7 @@ impl Connection {
         out: BytesMut,
         admitted: Admitted,
         Attached { session, epoch, signal, .. }: Attached,
+        traffic: Traffic,
     ) -> Connection {
         let Admitted { version, client_id, login, keep_alive, packet_bytes_max, expiry_s, aliases_max, is_bridge } =
             admitted;
@@ -183,6 +186,7 @@ impl Connection {
             is_bridge,
             topic_aliases: BTreeMap::new(),
             topic_aliases_max: aliases_max.min(limits::MQTT_ALIASES_MAX as u16),
+            traffic,
             input: Input::new(buffer),
             out,
             is_flushed: true,
@@ -216,6 +220,11 @@ impl Connection {
         let ended = loop {
             if let Err(ended) = handled {
                 self.drain(ended);
+            }
+            if self.draining.is_some() {
+                self.traffic.placement.move_to_background().await;
+            } else if self.traffic.place(self.server.env.now()) {
+                yield_now().await;
             }
             let event = poll_fn(|cx| self.poll(cx)).await;
             handled = match event {
@@ -300,6 +309,7 @@ impl Connection {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Ok(written)) if written > 0 => {
                     self.server.metrics.sent_bytes.inc_by(written as u64);
+                    self.traffic.add(written);
                     self.out.advance(written);
                     self.is_flushed = false;
                 }
@@ -351,6 +361,7 @@ impl Connection {
             Err(_) => Err(Ended::lost("connection lost")),
             Ok(bytes) => {
                 self.server.metrics.received_bytes.inc_by(bytes as u64);
+                self.traffic.add(bytes);
                 if self.keep_alive.is_some() {
                     self.last_heard = self.server.env.now();
                 }
@@ -377,7 +388,11 @@ impl Connection {
             return;
         }
         let (node, bytes) = (self.server.node.clone(), self.chunk.credit_bytes);
-        self.credit = Some(Box::pin(async move { node.credit(bytes).await }));
+        let (tenant, client, device) = (self.login.tenant.clone(), self.client_id.clone(), self.chunk.held[0].device());
+        self.credit = Some(Box::pin(async move {
+            node.credit_for(Claimant { tenant: tenant.as_deref(), client: &client, device: device.as_deref() }, bytes)
+                .await
+        }));
     }
 
     fn submit(&mut self, credit: Option<OwnedSemaphorePermit>) -> Result<(), Ended> {

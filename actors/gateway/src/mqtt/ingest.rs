@@ -73,6 +73,17 @@ pub(super) struct Held {
     pub trace: Option<TraceContext>,
 }
 
+impl Held {
+    /// The device that the topic names.
+    pub fn device(&self) -> Option<Box<str>> {
+        match (&self.address, route(&self.topic)) {
+            (Some(address), _) => address.device.clone(),
+            (None, Route::Device(device)) => Some(device.into()),
+            (None, _) => None,
+        }
+    }
+}
+
 /// Decodes the telemetry of a connection.
 #[derive(Default)]
 pub(super) struct Ingest {

@@ -70,7 +70,7 @@ impl File {
             }
             let Identity { origin, incarnation, .. } = self.identity;
             let (opening, written_ms) = (entry.opening, entry.commit.now_ms);
-            let author = Author { origin, incarnation, opening, written_ms, behind_s: 0 };
+            let author = Author { origin, incarnation, opening, written_ms, behind_s: 0, clock: Default::default() };
             let mut state = self.state.clone();
             (state.usage.commits, state.logged) = (state.usage.commits + 1, entry.number);
             let mut txn = self.shared.begin_write()?;

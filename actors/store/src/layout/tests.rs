@@ -4,8 +4,14 @@ use proptest::prelude::*;
 use super::*;
 use crate::Append;
 
-const AUTHOR: Author =
-    Author { origin: Origin([9; 16]), incarnation: Incarnation(3), opening: 77, written_ms: -5, behind_s: 0 };
+const AUTHOR: Author = Author {
+    origin: Origin([9; 16]),
+    incarnation: Incarnation(3),
+    opening: 77,
+    written_ms: -5,
+    behind_s: 0,
+    clock: millpond_core::clock::ClockState::UNKNOWN,
+};
 
 fn encode(records: &[(Seq, Append)], class: Class) -> Vec<u8> {
     let payloads: usize = records.iter().map(|(_, append)| RECORD_HEADER + append.payload.len()).sum();

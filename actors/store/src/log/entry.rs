@@ -7,11 +7,13 @@
 //! dead letters u32 count; bytes of each
 //! forget       u32 count; u64 each
 //! retention    1 and for each class three u64, or 0
+//! clock        u8, unless it is unknown
 //! ```
 //! Bytes have their length (u32) before them.
 
 use bytes::Bytes;
 use millpond_core::{
+    clock::ClockState,
     record::{Hlc, RecordKind},
     time::Timestamp,
 };
@@ -53,6 +55,9 @@ pub(super) fn encode(commit: &Commit, out: &mut Vec<u8>) {
         to.u64(rule.floor_bytes);
         to.u64(rule.max_age_ms as u64);
     }
+    if commit.clock != ClockState::UNKNOWN {
+        to.u8(commit.clock.0);
+    }
 }
 
 /// `None` when the bytes are not a commit.
@@ -88,6 +93,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Commit> {
         }
         commit.retain = Some(retention);
     }
+    commit.clock = ClockState(from.u8().unwrap_or_default());
     from.0.is_empty().then_some(commit)
 }
 
@@ -190,6 +196,7 @@ mod tests {
                 shed: None,
                 now_ms,
                 behind_s,
+                clock: ClockState::UNKNOWN,
             },
         )
     }

@@ -235,3 +235,16 @@ fn files_with_holes_of_earlier_releases_go_on_on_a_full_disk() {
         assert_sound(&disk);
     }
 }
+
+#[test]
+fn what_exists_elsewhere_is_deleted_before_what_does_not() {
+    let (mut store, _) = open(&Disk::default());
+    for kind in [RecordKind::Events, RecordKind::Panes].repeat(10) {
+        commit(&mut store, vec![append(kind, vec![1; 10_000])]);
+    }
+    // The cloud has the first two records of events, and the first four of panes.
+    let shed = Some(Shed { elsewhere: [8, 4].map(millpond_core::ids::Seq), ..Shed::new(70_000) });
+    let dropped = store.commit(&Commit { shed, ..Commit::default() }).expect("committed").dropped;
+    let dropped: Vec<_> = dropped.iter().map(|range| (range.class, range.first, range.last)).collect();
+    assert_eq!(dropped, [(Class::Raw, 1, 3), (Class::Pane, 2, 8), (Class::Raw, 5, 5)]);
+}

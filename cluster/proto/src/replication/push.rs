@@ -37,6 +37,11 @@ impl Replication {
         }
     }
 
+    /// The peers that may get records of this node's journal.
+    pub fn compared_peers(&self) -> Vec<Origin> {
+        self.peers.iter().filter(|(_, peer)| peer.is_compared()).map(|(origin, _)| *origin).collect()
+    }
+
     pub(super) fn push_failed(&mut self, now: Mono, to: Origin, track: Track) {
         let me = self.settings.me;
         if let Some(peer) = self.peers.get_mut(&to).filter(|peer| peer.is_up) {

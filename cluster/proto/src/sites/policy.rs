@@ -183,7 +183,7 @@ impl Filter {
             return None;
         }
         if let Some(devices) = &self.devices {
-            for layer in &mut summary.layers {
+            for layer in summary.layers.as_flattened_mut() {
                 layer.retain(&|name| devices.iter().any(|pattern| pattern.matches(name)));
             }
         }

@@ -1,7 +1,7 @@
 use millpond_core::{
     ids::Incarnation,
     record::{Hlc, RecordKind},
-    summary::{self, Resolution, Segment},
+    summary::{self, Segment},
     time::Timestamp,
 };
 
@@ -106,14 +106,8 @@ fn events_are_final_when_their_node_reports_it_or_stays_away() {
 fn a_summary_replaces_only_records_that_the_cloud_lacks() {
     let segments =
         [(1, 2), (3, 4), (5, 6)].map(|(first, last)| Segment(first, last, 2, Timestamp(0), Timestamp(0))).into();
-    let head = summary::Head {
-        segments,
-        resolution: Resolution::Minute,
-        written_ms: 0,
-        raw_bytes: 0,
-        bytes: [0; 4],
-        replaces: None,
-    };
+    let head =
+        summary::Head { segments, parts: [summary::Part::EMPTY; 3], written_ms: 0, raw_bytes: 0, replaces: None };
     let Delivery::Sent(mut sent) = events(1, 6, &[]) else { panic!("not a run") };
     sent.summary = Some(Box::new(Summary { head, layers: Default::default() }));
     assert!(!sent.is_sound(), "its events would count twice");

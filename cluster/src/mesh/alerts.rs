@@ -1,0 +1,76 @@
+//! Sends new alerts to all peers ahead of other records, and publishes those of peers to this node's subscribers.
+//!
+//! Replication carries the same records in their turn, so a copy that is lost here only arrives later.
+
+use std::{collections::VecDeque, ops::ControlFlow};
+
+use millpond_core::{
+    alert::Alert,
+    ids::Seq,
+    planted::{self, Bug},
+    record::{self, Class, RecordKind, Track},
+    time::Span,
+};
+use millpond_gateway::api;
+use millpond_proto::{
+    replication::{JournalId, RunKey},
+    wire::{self, Message, Run},
+};
+
+use super::{actor::Mesh, record_reader::record_of};
+
+/// Maximum number of bytes that are sent ahead for one commit. The rest of a flood of alerts waits for its turn.
+const AHEAD_BYTES_MAX: usize = 64 << 10;
+/// Older alerts of peers, which a node gets when it catches up, are not published.
+const AGE_MAX: Span = Span::from_secs(300);
+const PUBLISHED_MAX: usize = 1024;
+
+pub(super) struct Alerts {
+    /// This node's records up to here need not be sent ahead any more.
+    pub sent: Seq,
+    /// The last records of peers that were published.
+    pub published: VecDeque<(JournalId, Seq)>,
+}
+
+impl Mesh {
+    /// Call it when the journal has grown to `head`.
+    pub(super) fn send_alerts_ahead(&mut self, head: Seq) {
+        let first = std::mem::replace(&mut self.alerts.sent, head).next();
+        let links = self.connections.links_to(&self.core.replication().compared_peers());
+        if links.is_empty() || planted::is(Bug::AlertsBehindEvents) {
+            return;
+        }
+        let (JournalId { origin, incarnation }, mut bytes) = (self.context.me, 0);
+        let _ = self.context.node.reader.scan(Class::Alert, first, |row| {
+            bytes += row.payload.len();
+            if row.seq > head || bytes > AHEAD_BYTES_MAX {
+                return ControlFlow::Break(());
+            }
+            let (track, records) = (Track::Results, vec![record_of(&row)]);
+            let frame =
+                wire::encode(&Message::Run(Run { origin, incarnation, track, first: row.seq, last: row.seq, records }));
+            links.iter().for_each(|link| link.send_ahead(frame.clone()));
+            ControlFlow::Continue(())
+        });
+    }
+
+    /// Publishes the alerts in a run of a peer. They are on that peer's disk.
+    pub(super) fn publish_alerts(&mut self, run: &Run) {
+        let (journal_id, oldest) = (RunKey::of(run).journal_id, self.context.env.wall().saturating_sub(AGE_MAX));
+        for record in run.records.iter().filter(|record| record.kind == RecordKind::Alerts) {
+            let published = &mut self.alerts.published;
+            if record.hlc.wall_ms() < oldest.as_millis() || published.contains(&(journal_id, record.seq)) {
+                continue;
+            }
+            published.push_front((journal_id, record.seq));
+            published.truncate(PUBLISHED_MAX);
+            let node = self.core.name_of(run.origin);
+            for alert in record::decode::<Vec<Alert>>(&record.payload).unwrap_or_default() {
+                if let Ok(json) = serde_json::to_vec(&api::alerts::Alert::from(&alert)) {
+                    let topic = format!("peers/{node}/alerts/{}/{}", alert.rule, alert.key);
+                    self.context.node.broker.publish(&topic, json.into(), 1, false);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+"""Two nodes of a site, each in its own network namespace, with two cables between them.
+
+The process needs namespaces of its own: unshare --user --map-root-user --net --mount COMMAND
+"""
+
+import contextlib
+import ctypes
+import os
+from collections.abc import Iterator
+
+from support import Case, Node, run, until
+
+CLONE_NEWNET = 0x4000_0000
+libc = ctypes.CDLL(None)
+
+
+class TwoPaths:
+    """North is in the namespace of the process."""
+
+    def __init__(self, case: Case, config: str) -> None:
+        assert not run(*"ip link show up".split()).replace(run(*"ip link show lo up".split()), ""), __doc__
+        self.here = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        assert libc.unshare(CLONE_NEWNET) == 0
+        self.there = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        assert libc.setns(self.here, CLONE_NEWNET) == 0
+        for path in (1, 2):
+            run(*f"ip link add path{path} type veth peer name path{path} netns /proc/{os.getpid()}/fd/{self.there}".split())
+            case.addCleanup(run, "ip", "link", "delete", f"path{path}")
+        self.north = Node(case, config, "north", in_site=True, sets=self.set_up(1))
+        with self.at_south():
+            self.south = Node(case, config, "south", joins=self.north, sets=self.set_up(2))
+        until("the link", lambda: self.north.metric("site_members") == 2)
+
+    def set_up(self, host: int) -> dict[str, str]:
+        run(*"ip link set lo up".split())
+        for path in (1, 2):
+            run(*f"ip address add 10.{path}.0.{host}/24 dev path{path}".split())
+            run(*f"ip link set path{path} up".split())
+        paths = f'["10.1.0.{host}/24", "10.2.0.{host}/24"]'
+        return {"site.listen": "0.0.0.0:7800", "site.advertise": f"10.1.0.{host}:7800", "site.paths": paths}
+
+    @contextlib.contextmanager
+    def at_south(self) -> Iterator[None]:
+        """For new sockets and processes of this thread."""
+        assert libc.setns(self.there, CLONE_NEWNET) == 0
+        try:
+            yield
+        finally:
+            assert libc.setns(self.here, CLONE_NEWNET) == 0
+
+    @contextlib.contextmanager
+    def cut(self, path: int) -> Iterator[None]:
+        """South gets errors for what it sends, and north's datagrams vanish."""
+        with self.at_south():
+            run(*f"ip link set path{path} down".split())
+        yield
+        with self.at_south():
+            run(*f"ip link set path{path} up".split())
