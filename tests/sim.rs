@@ -9,7 +9,8 @@ use std::{
 use crate::support::MILLPOND;
 
 /// Those of them with boxes that belong together.
-const SITES: [&str; 20] = [
+const SITES: [&str; 21] = [
+    "critical_lane",
     "wrong_clocks",
     "node_dies",
     "partition_heals",
@@ -31,7 +32,8 @@ const SITES: [&str; 20] = [
     "canary_goes_bad",
     "lying_object_store",
 ];
-const SHIPPED: [&str; 27] = [
+const SHIPPED: [&str; 28] = [
+    "critical_lane",
     "offline_24h",
     "crash_storm",
     "disk_full",

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `nothing_lost` | acknowledged readings; journal, dead letters and receipts |
 //! | `thinned_not_lost` | deleted readings; summaries |
+//! | `critical_in_time` | when readings were measured and alerts stored; when they were acknowledged and replicated |
 //! | `messages_arrive` | acknowledged messages; what subscribers got |
 //! | `nothing_twice` | the journal and itself |
 //! | `panes_agree` | journaled panes and late events; a model that keeps every window apart and counts by hand |
@@ -35,6 +36,7 @@ mod alerts_once;
 mod bits;
 mod calm;
 mod cloud;
+mod critical_in_time;
 mod expected;
 mod health_is_honest;
 mod journal;
@@ -156,6 +158,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut Found) -> Ve
             }
             (Promise::MessagesArrive, _) => messages_arrive::check(&node.name, evidence, &mut said),
             (Promise::HealthIsHonest, _) => health_is_honest::check(node, evidence, &mut said),
+            (Promise::CriticalInTime, _) => critical_in_time::check(node, evidence, &mut said),
             (_, Err(_)) => {}
             (Promise::NothingLost, Ok((journal, _))) => nothing_lost::check(node, journal, evidence, &mut said),
             (Promise::ThinnedNotLost, Ok((journal, _))) => thinned_not_lost::check(node, journal, evidence, &mut said),

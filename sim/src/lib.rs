@@ -11,6 +11,7 @@ pub mod checks;
 pub mod evidence;
 pub mod fleet;
 pub mod floor;
+pub mod outage;
 pub mod promise;
 pub mod rehearsal;
 pub mod report;

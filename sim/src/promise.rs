@@ -25,10 +25,11 @@ pub enum Promise {
     CanaryFirst,
     MessagesArrive,
     ThinnedNotLost,
+    CriticalInTime,
 }
 
 impl Promise {
-    pub const ALL: [Promise; 19] = [
+    pub const ALL: [Promise; 20] = [
         Promise::NothingLost,
         Promise::NothingTwice,
         Promise::PanesAgree,
@@ -48,6 +49,7 @@ impl Promise {
         Promise::CanaryFirst,
         Promise::MessagesArrive,
         Promise::ThinnedNotLost,
+        Promise::CriticalInTime,
     ];
 
     pub fn all() -> Vec<Promise> {
@@ -75,6 +77,7 @@ impl Promise {
             Promise::CanaryFirst => "canary_first",
             Promise::MessagesArrive => "messages_arrive",
             Promise::ThinnedNotLost => "thinned_not_lost",
+            Promise::CriticalInTime => "critical_in_time",
         }
     }
 
@@ -158,6 +161,10 @@ impl Promise {
             Promise::ThinnedNotLost => {
                 "a node with `retention.summaries` has the extremes of each minute in which it deleted acknowledged \
                  readings, and its totals count no reading twice; not checked on nodes with peers"
+            }
+            Promise::CriticalInTime => {
+                "a node with critical devices acknowledges their readings within 200 ms, and its peers and its cloud have \
+                 each of its alerts within 2 s; a thin link excuses no late alert, and other faults excuse a minute"
             }
         }
     }

@@ -15,6 +15,7 @@ use std::{
 use millpond_actors::{LOG_FILE, STORE_FILE, config::Config, settings::SiteSettings};
 use millpond_cluster::{identity::Trusted, mesh};
 use millpond_core::{ids::Origin, time::Span};
+use millpond_env::Env;
 use millpond_lake::{Lake, Options as LakeOptions};
 use millpond_proto::sites::policy::SharingPolicy;
 use millpond_store::{OpenDevice, Options as StoreOptions, Replica, Store, with_log};
@@ -70,6 +71,7 @@ pub struct Rehearsal {
     seed: u64,
     world: World,
     floor_host: HostId,
+    floor_env: Option<Env>,
     floor: Floor,
     nodes: Vec<Node>,
     receivers: BTreeMap<String, HostId>,
@@ -157,6 +159,7 @@ impl Rehearsal {
         let mut rehearsal = Rehearsal {
             seed: options.seed,
             floor_host,
+            floor_env: None,
             floor: Floor::default(),
             receivers,
             agenda: Agenda::default(),
@@ -181,6 +184,7 @@ impl Rehearsal {
 
     fn begin(&mut self) {
         let floor_env = self.world.boot(self.floor_host);
+        self.floor_env = Some(floor_env.clone());
         let doors: BTreeMap<String, Doors> =
             self.nodes.iter().map(|node| (node.name.clone(), node.doors(TOKEN))).collect();
         for (name, host) in &self.receivers {
@@ -207,6 +211,14 @@ impl Rehearsal {
         self.agenda.add(Instant(0).after(self.plan.scenario.watch.0.max(1) as u64), Todo::Sample);
         self.agenda.add(self.measured_until, Todo::Heal);
         self.agenda.add(self.measured_until.after(self.plan.scenario.settle.0.max(0) as u64), Todo::Stop);
+    }
+
+    /// Starts another client on the floor. It gets the addresses of the nodes.
+    pub fn start_client(&mut self, start: impl FnOnce(&Env, Vec<Doors>)) {
+        let doors = self.nodes.iter().map(|node| node.doors(TOKEN)).collect();
+        if let Some(env) = &self.floor_env {
+            self.world.enter(self.floor_host, || start(env, doors));
+        }
     }
 
     pub fn world(&self) -> &World {

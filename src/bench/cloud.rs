@@ -2,10 +2,13 @@
 //! say what nodes of sites would say.
 
 mod drain;
+mod outage;
 mod query;
 mod reconcile;
 mod report;
 mod visible;
+
+use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
@@ -39,10 +42,13 @@ pub enum CloudPart {
     Drain,
     /// Queries over one day and over the whole history in the archive
     Query,
+    /// An outage with 1,000 events per second on a small disk; only with --only, because it takes long
+    Outage,
 }
 
 impl CloudPart {
-    const ALL: [CloudPart; 4] = [CloudPart::Visible, CloudPart::Reconcile, CloudPart::Drain, CloudPart::Query];
+    const ALL: [CloudPart; 5] =
+        [CloudPart::Visible, CloudPart::Reconcile, CloudPart::Drain, CloudPart::Query, CloudPart::Outage];
 }
 
 /// What is measured, and how much of it.
@@ -61,6 +67,10 @@ pub struct CloudPlan {
     pub offline: Span,
     /// Days of history that are queried.
     pub days: u32,
+    /// The length of the outage, whether it is simulated, and the directory for its node.
+    pub outage: Span,
+    pub is_simulated: bool,
+    pub data: Option<PathBuf>,
 }
 
 /// # Errors
@@ -68,7 +78,7 @@ pub struct CloudPlan {
 pub async fn run(env: &Env, plan: CloudPlan) -> anyhow::Result<CloudReport> {
     let mut report = CloudReport::default();
     for part in CloudPart::ALL {
-        if !plan.parts.is_empty() && !plan.parts.contains(&part) {
+        if !plan.parts.contains(&part) && (!plan.parts.is_empty() || part == CloudPart::Outage) {
             continue;
         }
         match part {
@@ -76,6 +86,7 @@ pub async fn run(env: &Env, plan: CloudPlan) -> anyhow::Result<CloudReport> {
             CloudPart::Reconcile => report.reconcile = Some(reconcile::run(env, &plan).await?),
             CloudPart::Drain => report.drain = Some(drain::run(env, &plan).await?),
             CloudPart::Query => report.query = Some(query::run(env, &plan).await?),
+            CloudPart::Outage => report.outage = Some(outage::run(env, &plan).await?),
         }
     }
     Ok(report)
@@ -95,8 +106,23 @@ impl Name {
 
     /// The identity of a node of the site, in a new directory.
     fn node(&self, env: &Env, rng: &mut StdRng, node: &str, trusts: &[Trusted]) -> anyhow::Result<Launch> {
+        self.node_in(env, rng, node, trusts, None)
+    }
+
+    /// The same in a chosen directory, which stays.
+    fn node_in(
+        &self,
+        env: &Env,
+        rng: &mut StdRng,
+        node: &str,
+        trusts: &[Trusted],
+        chosen: Option<PathBuf>,
+    ) -> anyhow::Result<Launch> {
         let mut launch = Launch::open();
-        let data = own_directory()?;
+        let data = chosen.clone().map_or_else(own_directory, Ok)?;
+        if chosen.is_some() && data.join("data").exists() {
+            bail!("{} exists; choose an empty directory", data.join("data").display());
+        }
         let key = Key::random(rng);
         let mut origin = Origin::default();
         rng.fill_bytes(&mut origin.0);
@@ -108,7 +134,7 @@ impl Name {
             identity::save_trusted(world.disk.as_ref(), trusted)?;
         }
         launch.sets.extend(["site.listen=\"127.0.0.1:0\"".to_owned(), format!("node.name=\"{node}\"")]);
-        launch.temporary = Some(data);
+        (launch.temporary, launch.data) = (chosen.is_none().then_some(data), chosen);
         Ok(launch)
     }
 

@@ -87,7 +87,7 @@ struct Mesh {
 /// Measure how a cloud receives, reconciles and queries the data of its sites
 ///
 /// Starts a cloud node and nodes of sites on this machine, one process each, with data in new directories that it removes at the end. Without --only
-/// it measures all parts, one after the other.
+/// it measures all parts except the outage, one after the other.
 #[derive(Debug, Parser)]
 struct Cloud {
     /// Number of events whose latency to the cloud is measured, and a tenth as many alerts
@@ -108,6 +108,15 @@ struct Cloud {
     /// Days of history that are queried
     #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(2..=3650))]
     days: u32,
+    /// Length of the outage; the node's limits are those for a disk of 2 GB per 30 days
+    #[arg(long, default_value = "30d")]
+    outage: Span,
+    /// Run the outage in simulated time, on a simulated disk of that size
+    #[arg(long, conflicts_with = "data")]
+    simulated: bool,
+    /// Empty directory for the node of the outage, such as the mount point of a small disk; its data stays there
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
     /// Measure only this part; may be repeated
     #[arg(long, value_enum)]
     only: Vec<bench::CloudPart>,
@@ -259,6 +268,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
                 devices: args.devices,
                 offline: args.offline,
                 days: args.days,
+                outage: args.outage,
+                is_simulated: args.simulated,
+                data: args.data,
             };
             let report = bench::cloud::run(&env, plan).await?;
             out(if args.json { format!("{}\n", serde_json::to_string(&report)?) } else { report.to_string() })?;

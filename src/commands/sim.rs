@@ -16,6 +16,8 @@ pub mod words;
 
 use std::process::ExitCode;
 
+pub use self::rehearse::on_thread;
+
 /// Simulate power losses, full disks, wrong clocks and poor networks
 ///
 /// The nodes run the real program; time, network, disks and devices are simulated. The same program, scenario and seed always give the same run, so

@@ -1,10 +1,12 @@
 """How an MQTT server on 127.0.0.1 serves 10,000 clients that connect at once: reconnect_storm.py PORT
 
-Each resumes a session, subscribes, and publishes with QoS 1. Meanwhile a connected device publishes every 50 ms. A node needs
-`mqtt.anonymous = true` and `mqtt.connections_max = 11000`.
+Each resumes a session, subscribes, and publishes with QoS 1. Then 20 clients flood the server for 10 s with events, and with retained messages.
+Meanwhile a connected device publishes every 50 ms. A node needs `mqtt.anonymous = true` and `mqtt.connections_max = 11000`.
 """
 
 import asyncio
+import contextlib
+import os
 import resource
 import sys
 import time
@@ -47,17 +49,50 @@ def storm() -> str:
     return asyncio.run(all_at_once())
 
 
+def flood(retained: bool = False) -> str:
+    async def one(name: str) -> int:
+        reader, writer = await connect(name)
+        topics = [f"state/{name}/{n}" if retained else f"devices/{name}/telemetry" for n in range(1000)]
+        bodies = [text(topic) + b'{"n":%d}' % n for n, topic in enumerate(topics)]
+        burst, end, sent = b"".join(bytes([0x30 | retained, len(body)]) + body for body in bodies), time.monotonic() + 10, 0
+        while time.monotonic() < end:
+            writer.write(burst)
+            await writer.drain()
+            await asyncio.sleep(0)
+            sent += len(bodies)
+        await publish((reader, writer), name)
+        return sent
+
+    async def all_at_once() -> str:
+        began = time.monotonic()
+        sent = sum(await asyncio.gather(*(one(f"loud-{n}") for n in range(20))))
+        return f"{sent / (time.monotonic() - began):,.0f} per second"
+
+    return asyncio.run(all_at_once())
+
+
 async def main() -> None:
     calm = await connect("calm")
-    for name in ("first connections", "reconnections", "reconnections"):
+    for name, *work in [
+        ("nothing else", time.sleep, 11),
+        ("first connections", storm),
+        ("reconnections", storm),
+        ("reconnections", storm),
+        ("events", flood),
+        ("retained messages", flood, True),
+    ]:
         with ProcessPoolExecutor(1) as pool:
-            result, waits = pool.submit(storm), []
+            result, waits = pool.submit(*work), []
             while not result.done():
                 waits.append(await publish(calm, "calm"))
                 await asyncio.sleep(0.05)
-        print(f"{name}: {result.result()}; the connected device waited at most {max(waits) * 1000:.0f} ms")
+        median, longest = sorted(waits)[len(waits) // 2] * 1000, max(waits) * 1000
+        print(f"{name}: {result.result() or '-'}; the connected device waited {median:.0f} ms, at most {longest:.0f} ms", flush=True)
 
 
 if __name__ == "__main__":
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    # The connected device must not wait for the processor because of the other clients.
+    with contextlib.suppress(PermissionError):
+        os.sched_setscheduler(0, os.SCHED_FIFO | os.SCHED_RESET_ON_FORK, os.sched_param(1))
     asyncio.run(main())

@@ -93,6 +93,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut Found) -> Vec<Broken> 
             | Promise::OnceInTheLake
             | Promise::CanaryFirst
             | Promise::MessagesArrive
+            | Promise::CriticalInTime
             | Promise::ThinnedNotLost => {}
         }
         broken.extend(said.finish());

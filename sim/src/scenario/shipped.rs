@@ -8,7 +8,7 @@ pub struct Shipped {
 }
 
 /// In the order of `sim list`.
-pub const SHIPPED: [Shipped; 28] = [
+pub const SHIPPED: [Shipped; 29] = [
     Shipped { name: "offline_24h", text: include_str!("../../scenarios/offline_24h.toml") },
     Shipped { name: "crash_storm", text: include_str!("../../scenarios/crash_storm.toml") },
     Shipped { name: "disk_full", text: include_str!("../../scenarios/disk_full.toml") },
@@ -37,6 +37,7 @@ pub const SHIPPED: [Shipped; 28] = [
     Shipped { name: "canary_goes_bad", text: include_str!("../../scenarios/canary_goes_bad.toml") },
     Shipped { name: "site_wiped", text: include_str!("../../scenarios/site_wiped.toml") },
     Shipped { name: "lying_object_store", text: include_str!("../../scenarios/lying_object_store.toml") },
+    Shipped { name: "critical_lane", text: include_str!("../../scenarios/critical_lane.toml") },
 ];
 
 pub fn shipped(name: &str) -> Option<&'static Shipped> {

@@ -275,3 +275,29 @@ fn summaries_of_a_long_outage_close_the_ledger() {
     let report = run(&text, 1).report;
     assert!(report.kept(), "{:#?}", report.broken);
 }
+
+fn critical_lane() -> String {
+    let text = crate::scenario::shipped("critical_lane").expect("it is shipped").text;
+    text.replace("duration = \"5m\"", "duration = \"130s\"")
+        .replace("50000", "1")
+        .replace("alerts_fired = 4", "alerts_fired = 2")
+}
+
+#[test]
+fn alerts_that_wait_behind_events_are_found() {
+    hunt(Bug::AlertsBehindEvents, Promise::CriticalInTime, &critical_lane());
+}
+
+#[test]
+fn critical_events_that_wait_for_others_are_found() {
+    // Without marks, alerts share the connection with events.
+    hunt(Bug::NothingIsCritical, Promise::CriticalInTime, &critical_lane().replace("site.alert_dscp = 46", ""));
+}
+
+/// `millpond bench cloud --only outage` does the same with 30 days on 2 GB.
+#[test]
+fn a_small_disk_keeps_the_extremes_of_a_long_outage() {
+    let outage = crate::outage::Outage::scaled(millpond_core::time::Span::from_secs(12 * 3600));
+    let report = outage.simulate(&mut |_| {}).unwrap_or_else(|why| panic!("{why}"));
+    assert_eq!(report.events, 43_200_000);
+}

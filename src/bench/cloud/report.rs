@@ -13,6 +13,7 @@ pub struct CloudReport {
     pub reconcile: Option<Reconcile>,
     pub drain: Option<Drain>,
     pub query: Option<QueryTimes>,
+    pub outage: Option<millpond_sim::outage::Report>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -69,6 +70,9 @@ pub struct QueryTimes {
 impl fmt::Display for CloudReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mib = |bytes: u64| bytes as f64 / 1_048_576.0;
+        if let Some(outage) = &self.outage {
+            write!(f, "{outage}")?;
+        }
         if let Some(visible) = &self.visible {
             writeln!(f, "visible in the cloud   {}", visible.event)?;
             writeln!(f, "alert over two sites   {}", visible.alert)?;
