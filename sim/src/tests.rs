@@ -254,6 +254,11 @@ fn poison_device_keeps_its_promises() {
 }
 
 #[test]
+fn critical_lane_keeps_its_promises() {
+    run_for("2m", "critical_lane");
+}
+
+#[test]
 fn flash_slow_keeps_its_promises() {
     short("flash_slow");
 }

@@ -222,11 +222,11 @@ pub(super) fn may_call(name: &str) -> bool {
         || fs::read_to_string("/proc/self/status").is_ok_and(is_unfiltered)
 }
 
-/// Gives the calling thread about a tenth of the processor time that each other thread gets when they compete.
+/// Gives the calling thread about a third of the processor time that each other thread gets when they compete.
 pub(super) fn lower_thread_priority() {
     if may_call("setpriority") {
         // SAFETY: the call takes no pointers. On Linux it concerns only this thread.
-        unsafe { libc::nice(10) };
+        unsafe { libc::nice(5) };
     }
 }
 
