@@ -285,7 +285,7 @@ impl State {
             }
             self.retained_head = self.committed;
             commit.retain = Some(retention);
-            commit.puts.extend(self.delivered.to_save(now, self.site.delivered()));
+            commit.puts.extend(self.delivered.take_unsaved(now, self.site.delivered()));
         }
         let bytes: usize = units.iter().map(|unit| unit.bytes).sum();
         commit.shed = give_way

@@ -1,6 +1,5 @@
 //! The executors. The background has its own threads, with a lower priority, so that busy connections delay neither
 //! the actors nor quiet connections.
-#![expect(clippy::disallowed_methods, reason = "these are the tasks behind Env")]
 
 use std::{future::poll_fn, io, pin::Pin, sync::LazyLock, task::Poll};
 

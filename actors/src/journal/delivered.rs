@@ -28,7 +28,7 @@ impl Delivered {
     }
 
     /// A value that is not committed leaves an older one, which is still true.
-    pub fn to_save(&mut self, now: Mono, delivered: [Seq; 2]) -> Option<Put> {
+    pub fn take_unsaved(&mut self, now: Mono, delivered: [Seq; 2]) -> Option<Put> {
         if delivered == self.saved || now.since(self.saved_at) < SAVE_EVERY {
             return None;
         }
