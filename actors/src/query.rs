@@ -77,6 +77,19 @@ pub struct Journal {
     pub without: RangeSet,
 }
 
+impl Journal {
+    /// The journal as it is now, so that events that retention replaces by summaries during a query count once.
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub fn snapshot(&self) -> Result<Journal, AskError> {
+        Ok(Journal {
+            reader: self.reader.snapshot().map_err(crate::backend::unreadable)?,
+            without: self.without.clone(),
+        })
+    }
+}
+
 impl Step {
     fn of(time: i64, v: f64) -> Step {
         Step { count: 1, sum: v, min: v, max: v, first: (time, v), last: (time, v) }
@@ -124,6 +137,7 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, AskError> {
     }
     let (mut all, mut steps, mut coarse) = (Vec::new(), BTreeMap::new(), Coarse::new());
     for journal in journals {
+        let journal = &journal.snapshot()?;
         let summaries = Summaries::of(&journal.reader, query.start, query.end)?;
         summaries.describe(query, &mut coarse)?;
         match query.aggregate {

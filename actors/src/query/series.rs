@@ -77,7 +77,7 @@ pub fn find(journals: &[Journal], query: &Query, sought: &Sought) -> Result<Foun
     let aggregate = query.aggregate.ok_or_else(|| AskError::Invalid("several devices need an `aggregate`".into()))?;
     let mut scan = Scan::new(query, sought, aggregate);
     for journal in journals {
-        scan.read(journal)?;
+        scan.read(&journal.snapshot()?)?;
     }
     Ok(Found::Rows(Rows { aggregate, rows: scan.rows }))
 }

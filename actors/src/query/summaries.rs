@@ -24,7 +24,7 @@ pub struct Summaries<'a> {
 }
 
 impl<'a> Summaries<'a> {
-    /// Call it directly before reading the events: those that are deleted in between are missing from the result.
+    /// `reader` must be the snapshot from which the events are read.
     ///
     /// # Errors
     /// When the journal cannot be read.

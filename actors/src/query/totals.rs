@@ -27,7 +27,7 @@ const NO_ROW: u32 = u32::MAX;
 /// # Errors
 /// When the journal cannot be read.
 pub fn find(journal: &Journal, query: &TotalsQuery, types: Vec<TypePatterns>) -> Result<Option<Vec<Totals>>, AskError> {
-    let (start, end) = span(query);
+    let ((start, end), journal) = (span(query), &journal.snapshot()?);
     if !Summaries::of(&journal.reader, start, end)?.is_empty() {
         return Ok(None);
     }
@@ -41,7 +41,6 @@ pub fn find(journal: &Journal, query: &TotalsQuery, types: Vec<TypePatterns>) ->
     let sought = Sought::new(query.selection.clone(), types);
     let mut sweep = Sweep::new(query, sought.classes());
     each_block(journal, &query.metric, true, (start, end), |seq, readings, left_out| {
-        // Records that were added since then have no part in the result.
         let group = groups.get(groups.partition_point(|(last, _)| *last < seq));
         let Some((_, earliest)) = group else { return Ok(ControlFlow::Break(())) };
         sweep.complete(earliest.0);

@@ -50,7 +50,7 @@ const ENTRY_HEADER: usize = 9;
 
 /// One commit of a journal. While this exists, the file cannot reuse the pages of records that are deleted.
 pub struct Cut {
-    txn: ReadTransaction,
+    txn: std::sync::Arc<ReadTransaction>,
 }
 
 /// Identifies a value of the journal: another value with the same numbers has another checksum.

@@ -1,4 +1,4 @@
-//! Readers: any number, on any thread. Each call reads the last commit.
+//! Readers: any number, on any thread. Each call reads the last commit, or that of its snapshot.
 
 use std::{
     io,
@@ -25,6 +25,8 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Reader {
     shared: Arc<Shared>,
+    /// The commit that a snapshot reads.
+    pinned: Option<Arc<ReadTransaction>>,
 }
 
 /// The call failed, possibly after some results. The reader can still be used.
@@ -41,7 +43,12 @@ pub enum ReadError {
 
 impl Reader {
     pub(crate) fn new(shared: Arc<Shared>) -> Reader {
-        Reader { shared }
+        Reader { shared, pinned: None }
+    }
+
+    /// A reader whose calls all read the current commit. Deleted pages are not reused until it is dropped.
+    pub fn snapshot(&self) -> Result<Reader, ReadError> {
+        Ok(Reader { shared: self.shared.clone(), pinned: Some(self.begin()?) })
     }
 
     /// The records of a class from sequence number `from` on, oldest first, until `each` breaks.
@@ -208,9 +215,12 @@ impl Reader {
         Ok(Usage::decode(row.value(), self.shared.watch.len())?)
     }
 
-    pub(crate) fn begin(&self) -> Result<ReadTransaction, Fault> {
+    pub(crate) fn begin(&self) -> Result<Arc<ReadTransaction>, Fault> {
+        if let Some(pinned) = &self.pinned {
+            return Ok(pinned.clone());
+        }
         let db = self.shared.db.read().unwrap_or_else(PoisonError::into_inner);
-        Ok(db.as_ref().ok_or(Fault::Closed)?.begin_read()?)
+        Ok(Arc::new(db.as_ref().ok_or(Fault::Closed)?.begin_read()?))
     }
 }
 

@@ -17,7 +17,7 @@ use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_store::ReadError;
 use serde_json::json;
 
-use super::{Cloud, Consumer};
+use super::{Cloud, Consumer, query::Tiers};
 use crate::sites::SiteReplicas;
 
 /// The devices, by site.
@@ -107,8 +107,7 @@ impl Cloud {
     /// # Errors
     /// When a replica cannot be read.
     pub(crate) async fn metric_names(&self, tenant: &str) -> Result<BTreeSet<String>, AskError> {
-        let border = self.border()?;
-        let journals = self.journals(tenant, border.as_ref().map(|(_, manifest)| &**manifest));
+        let Tiers { journals, archived } = self.tiers(tenant).await?;
         let read = move || {
             let mut names = journals.iter().map(|(_, journal)| query::metric_names(&journal.reader));
             names.try_fold(BTreeSet::new(), |mut all, names| {
@@ -117,7 +116,7 @@ impl Cloud {
             })
         };
         let mut names = self.0.env.unblock(read).await.unwrap_or(Err(AskError::Unavailable))?;
-        if let Some((_, manifest)) = &border {
+        if let Some((_, manifest)) = &archived {
             let files = manifest.files.iter().filter(|file| *file.tenant == *tenant);
             let columns = files.filter_map(|file| manifest.shapes.get(&file.shape)).flatten();
             names.extend(columns.map(|column| column.name.clone()));

@@ -15,11 +15,20 @@ use millpond_core::{
 };
 use millpond_gateway::backend::{AskError, Query, WHOLE_EVENTS};
 use millpond_lake::{Lake, LakeError, Manifest, Partial, Series};
+use millpond_proto::RangeSet;
 
 use super::{Cloud, archive::source_of};
 
 /// Maximum number of points that one query reads from the lake.
 const POINTS_MAX: usize = 4_000_000;
+
+/// The events of a tenant at one moment, each in exactly one place.
+#[derive(Clone)]
+pub(super) struct Tiers {
+    /// Snapshots of the replicas without their archived records, each with the name of its site.
+    pub journals: Vec<(String, Journal)>,
+    pub archived: Option<(Lake, Arc<Manifest>)>,
+}
 
 impl Cloud {
     /// Finds the values of a series, in all sites of a tenant or in one site.
@@ -31,15 +40,16 @@ impl Cloud {
         if asked.metric == WHOLE_EVENTS {
             return Err(AskError::Invalid("only nodes of the device's site support `metric=*`".into()));
         }
-        loop {
-            let border = self.border()?;
-            let before = border.as_ref().map(|(_, manifest)| manifest.number);
-            let found = self.find_once(asked, border).await?;
-            // Events that were archived during the query may already have been deleted from the replicas.
-            if before == self.manifest_number() {
-                return Ok(found);
-            }
+        let tenant = asked.tenant.clone().unwrap_or_else(|| DEFAULT_TENANT.to_owned());
+        let Tiers { journals, archived } = self.tiers(&tenant).await?;
+        let journals: Vec<Journal> = journals.into_iter().map(|(_, journal)| journal).collect();
+        let question = asked.clone();
+        let hot = self.0.env.unblock(move || query::find_in(&journals, &question)).await;
+        let mut found = hot.unwrap_or(Err(AskError::Unavailable))?;
+        if let Some((lake, manifest)) = archived {
+            query::join(&mut found, self.archived(&lake, &manifest, asked, tenant).await?);
         }
+        Ok(found)
     }
 
     /// The lake, and the manifest that says which records are archived.
@@ -49,39 +59,29 @@ impl Cloud {
         if lake.is_read() { Ok(Some((lake.clone(), lake.manifest()))) } else { Err(AskError::Unavailable) }
     }
 
-    /// A number that changes with every change of the archive.
-    pub(super) fn manifest_number(&self) -> Option<u64> {
-        self.0.archive.as_ref().map(|archive| archive.lake().manifest().number)
-    }
-
-    /// The replicas of the journals of a tenant's sites, each with the name of its site, without their archived
-    /// records.
-    pub(super) fn journals(&self, tenant: &str, manifest: Option<&Manifest>) -> Vec<(String, Journal)> {
-        let mut journals = Vec::new();
+    /// Takes the snapshots before the manifest. A replica deletes a record only when a manifest lists it, so this
+    /// manifest lists all archived records that the snapshots lack.
+    pub(super) async fn tiers(&self, tenant: &str) -> Result<Tiers, AskError> {
+        let mut replicas = Vec::new();
         for (site, journal_ids) in self.0.shelf.all() {
-            if self.0.settings.site(&site).tenant != tenant {
-                continue;
-            }
-            for (journal_id, open) in journal_ids {
-                let archived = manifest.and_then(|manifest| manifest.ledger.of(&source_of(&site, journal_id)));
-                let archived = archived.filter(|_| !planted::is(Bug::ServeBorderTwice)).cloned().unwrap_or_default();
-                journals.push((site.clone(), Journal { reader: open.reader.clone(), without: archived }));
+            if self.0.settings.site(&site).tenant == tenant {
+                let whole = |reader| Journal { reader, without: RangeSet::default() };
+                replicas
+                    .extend(journal_ids.into_iter().map(|(id, open)| (site.clone(), id, whole(open.reader.clone()))));
             }
         }
-        journals
-    }
-
-    async fn find_once(&self, asked: &Query, border: Option<(Lake, Arc<Manifest>)>) -> Result<Found, AskError> {
-        let tenant = asked.tenant.clone().unwrap_or_else(|| DEFAULT_TENANT.to_owned());
-        let journals = self.journals(&tenant, border.as_ref().map(|(_, manifest)| &**manifest));
-        let journals: Vec<Journal> = journals.into_iter().map(|(_, journal)| journal).collect();
-        let question = asked.clone();
-        let hot = self.0.env.unblock(move || query::find_in(&journals, &question)).await;
-        let mut found = hot.unwrap_or(Err(AskError::Unavailable))?;
-        if let Some((lake, manifest)) = border {
-            query::join(&mut found, self.archived(&lake, &manifest, asked, tenant).await?);
-        }
-        Ok(found)
+        let snapshots = self.0.env.unblock(move || {
+            let snapshot = |(site, id, journal): (_, _, Journal)| Ok((site, id, journal.snapshot()?));
+            replicas.into_iter().map(snapshot).collect::<Result<Vec<_>, _>>()
+        });
+        let snapshots = snapshots.await.unwrap_or(Err(AskError::Unavailable))?;
+        let archived = self.border()?;
+        let journals = snapshots.into_iter().map(|(site, id, journal)| {
+            let listed = archived.as_ref().and_then(|(_, manifest)| manifest.ledger.of(&source_of(&site, id)));
+            let without = listed.filter(|_| !planted::is(Bug::ServeBorderTwice)).cloned().unwrap_or_default();
+            (site, Journal { without, ..journal })
+        });
+        Ok(Tiers { journals: journals.collect(), archived })
     }
 }
 

@@ -7,10 +7,7 @@ mod bounds;
 mod rows;
 mod table;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::sync::Arc;
 
 use datafusion::{
     arrow::{
@@ -46,8 +43,6 @@ const ROWS_DEFAULT: usize = 10_000;
 const ROWS_MAX: usize = 100_000;
 /// Number of rows that DataFusion processes together.
 const BATCH: usize = 8 << 10;
-/// Maximum number of attempts when events are archived during a query.
-const ATTEMPTS: usize = 5;
 
 impl Cloud {
     /// Executes `sql` on the sites of `tenant` and returns at most `limit` rows (default 10,000, maximum 100,000).
@@ -63,29 +58,15 @@ impl Cloud {
         let tenant = tenant.as_deref().unwrap_or(DEFAULT_TENANT);
         let answer = self.0.env.timeout(LONGEST, async {
             let _turn = self.0.sql.acquire().await;
-            for _ in 0..ATTEMPTS {
-                if let Some(answer) = self.sql_once(tenant, &sql, limit).await? {
-                    return Ok(answer);
-                }
-            }
-            Err(AskError::Unavailable)
+            let readings =
+                Readings { env: self.0.env.clone(), tenant: tenant.to_owned(), tiers: self.tiers(tenant).await? };
+            answer(readings, &sql, limit).await.map_err(|error| told(&error))
         });
         answer.await.unwrap_or_else(|_| {
             Err(AskError::Invalid(format!(
                 "the query takes longer than {LONGEST}: select a shorter time range or fewer devices"
             )))
         })
-    }
-
-    /// `None` when events were archived during the query.
-    async fn sql_once(&self, tenant: &str, sql: &str, limit: usize) -> Result<Option<SqlAnswer>, AskError> {
-        let torn = Arc::new(AtomicBool::new(false));
-        let readings = Readings::new(self.clone(), tenant, torn.clone())?;
-        let answer = answer(readings, sql, limit).await;
-        if torn.load(Relaxed) {
-            return Ok(None);
-        }
-        answer.map(Some).map_err(|error| told(&error))
     }
 }
 

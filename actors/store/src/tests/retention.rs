@@ -37,6 +37,21 @@ fn a_full_class_gives_up_its_oldest_with_a_receipt() {
 }
 
 #[test]
+fn a_snapshot_still_reads_deleted_records() {
+    let (mut store, _) = open(&Disk::default());
+    let commit = || Commit { records: vec![raw(60_000)], retain: quota(Class::Raw, 200_000), ..Commit::default() };
+    store.commit(&commit()).expect("committed");
+    let snapshot = store.reader().snapshot().expect("a snapshot");
+    let before = seqs(&snapshot, Class::Raw);
+    for _ in 0..20 {
+        store.commit(&commit()).expect("committed");
+    }
+    assert!(!seqs(&store.reader(), Class::Raw).contains(&before[0]));
+    assert_eq!(seqs(&snapshot, Class::Raw), before);
+    assert_eq!(receipts(&snapshot), []);
+}
+
+#[test]
 fn what_is_too_old_goes() {
     let disk = Disk::default();
     let (mut store, _) = open(&disk);

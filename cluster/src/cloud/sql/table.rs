@@ -1,14 +1,7 @@
 //! The table `readings`. It reads archived records from the lake and all others from the replicas, as the manifest
 //! says.
 
-use std::{
-    fmt,
-    ops::ControlFlow,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+use std::{fmt, ops::ControlFlow, sync::Arc};
 
 use async_trait::async_trait;
 use datafusion::{
@@ -28,7 +21,7 @@ use millpond_actors::query::{Journal, Wanted, each_event};
 use millpond_core::time::Timestamp;
 use millpond_env::Env;
 use millpond_gateway::backend::AskError;
-use millpond_lake::{Filter, Lake, LakeError, Manifest, Row, Scan};
+use millpond_lake::{Filter, LakeError, Row, Scan};
 use tokio::sync::mpsc;
 
 use super::{
@@ -36,27 +29,16 @@ use super::{
     bounds::Bounds,
     rows::{Reading, Rows, SCHEMA},
 };
-use crate::cloud::Cloud;
+use crate::cloud::query::Tiers;
 
 /// Maximum number of batches from the journals that wait to be processed.
 const AHEAD: usize = 2;
 
 /// All readings of a tenant at the time of the query.
 pub(super) struct Readings {
-    cloud: Cloud,
-    tenant: String,
-    archived: Option<(Lake, Arc<Manifest>)>,
-    /// Set when events were archived before the journals were read.
-    torn: Arc<AtomicBool>,
-}
-
-impl Readings {
-    /// # Errors
-    /// When the manifest has not been read yet.
-    pub fn new(cloud: Cloud, tenant: &str, torn: Arc<AtomicBool>) -> std::result::Result<Readings, AskError> {
-        let archived = cloud.border()?;
-        Ok(Readings { cloud, tenant: tenant.to_owned(), archived, torn })
-    }
+    pub env: Env,
+    pub tenant: String,
+    pub tiers: Tiers,
 }
 
 impl fmt::Debug for Readings {
@@ -93,12 +75,9 @@ impl TableProvider for Readings {
         let columns = projection.cloned().unwrap_or_else(|| (0..SCHEMA.fields().len()).collect());
         let schema = Arc::new(SCHEMA.project(&columns)?);
         let part = Arc::new(Part {
-            env: self.cloud.0.env.clone(),
-            journals: self.cloud.journals(&self.tenant, self.archived.as_ref().map(|(_, manifest)| &**manifest)),
-            cloud: self.cloud.clone(),
-            archived: self.archived.clone(),
+            env: self.env.clone(),
+            tiers: self.tiers.clone(),
             tenant: self.tenant.clone(),
-            torn: self.torn.clone(),
             bounds: Bounds::of(filters),
             schema: schema.clone(),
             columns,
@@ -110,12 +89,8 @@ impl TableProvider for Readings {
 /// The readings that a query selects.
 struct Part {
     env: Env,
-    cloud: Cloud,
-    archived: Option<(Lake, Arc<Manifest>)>,
-    /// The replicas, with the names of their sites.
-    journals: Vec<(String, Journal)>,
+    tiers: Tiers,
     tenant: String,
-    torn: Arc<AtomicBool>,
     bounds: Bounds,
     schema: SchemaRef,
     columns: Vec<usize>,
@@ -136,10 +111,7 @@ impl PartitionStream for Part {
         let rows = Rows::new(self.schema.clone(), &self.columns);
         let flow = Flow {
             recent: Some(self.recent()),
-            archived: self.archived.as_ref().map(|(lake, manifest)| lake.rows(manifest, self.filter())),
-            manifest: self.archived.as_ref().map(|(_, manifest)| manifest.number),
-            cloud: self.cloud.clone(),
-            torn: self.torn.clone(),
+            archived: self.tiers.archived.as_ref().map(|(lake, manifest)| lake.rows(manifest, self.filter())),
             metric: self.bounds.metric.clone(),
             rows,
         };
@@ -169,7 +141,7 @@ impl Part {
         let (batches, recent) = mpsc::channel(AHEAD);
         let bounds = self.bounds.clone();
         let mut rows = Rows::new(self.schema.clone(), &self.columns);
-        let (env, journals) = (self.env.clone(), self.journals.clone());
+        let (env, journals) = (self.env.clone(), self.tiers.journals.clone());
         self.env.spawn(async move {
             let job = move || {
                 let read =
@@ -223,10 +195,6 @@ struct Flow {
     /// From the journals, until all were read.
     recent: Option<Batches>,
     archived: Option<Scan>,
-    /// The number of the manifest when the query started.
-    manifest: Option<u64>,
-    cloud: Cloud,
-    torn: Arc<AtomicBool>,
     metric: Option<String>,
     rows: Rows,
 }
@@ -239,11 +207,6 @@ impl Flow {
                 return Ok(Some(batch));
             }
             self.recent = None;
-            // Events that were archived during the query may already have been deleted from the replicas.
-            if self.cloud.manifest_number() != self.manifest {
-                self.torn.store(true, Relaxed);
-                return Err(ask_again());
-            }
         }
         let Some(archived) = &mut self.archived else { return Ok(None) };
         let (rows, only) = (&mut self.rows, self.metric.as_deref());
