@@ -46,7 +46,9 @@ fn a_subscriber_that_was_away_gets_every_message_once_after_power_cuts() {
     subscribe(node.mqtt, &[&historian[..], &["-E"]].concat());
     let lines: Vec<String> = (0..400).map(|n| format!("{n}\n")).collect();
     publish_lines(node.mqtt, "jobs/a", &lines[..200].concat());
-    let clients = &node.get("/v1/clients")["clients"];
+    let clients = node.wait_for("the publisher's disconnect", |node| {
+        Some(node.get("/v1/clients")["clients"].clone()).filter(|clients| clients[1].is_null())
+    });
     let state = ["client", "connected", "subscriptions", "waiting_messages"].map(|key| clients[0][key].to_string());
     assert_eq!(state, ["\"historian\"", "false", "[\"jobs/#\"]", "200"], "{clients}");
     node.kill();

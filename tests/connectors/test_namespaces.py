@@ -41,7 +41,7 @@ class Namespaces(Case):
             subscriber = self.enterContext(contextlib.closing(Client(site.south.mqtt, "panel", "peers/#")))
             wire = self.enterContext(socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM))
             wire.bind(("path2", 0x0800))
-        marked = {}
+        marked: dict[bool, int] = {}
         # North connects again, while the capture is open.
         site.north.restart()
         while len(marked) < 2:

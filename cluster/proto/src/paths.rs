@@ -1,7 +1,7 @@
 //! Redundant networks between the nodes of a site. A node has the same host number in each of them, as in PRP
 //! (IEC 62439-3), so its address in one network gives those in the others.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use ipnet::IpNet;
 
