@@ -83,10 +83,14 @@ impl Link {
         self.0.lanes.push(class, self.0.dialect.speak(frame))
     }
 
-    /// Queues a frame on the fastest way to the peer. It can overtake all others, and may be lost.
+    /// Queues a frame on each connection to the peer. It can overtake all others, arrive twice, or be lost.
     pub fn send_ahead(&self, frame: Bytes) {
         let express = self.0.express.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        express.as_ref().unwrap_or(&self.0.lanes).push(Class::Alert, self.0.dialect.speak(frame));
+        let frame = self.0.dialect.speak(frame);
+        // A switch that ignores the marks can drop the express connection's packets more often than those of the link.
+        for lanes in express.iter().chain([&self.0.lanes]) {
+            lanes.push(Class::Alert, frame.clone());
+        }
     }
 
     /// Sends a request to the peer. Waits while the maximum number of requests is running. The caller sets the timeout.
