@@ -62,6 +62,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[expect(clippy::disallowed_methods, reason = "these are the tasks behind Env")]
     async fn a_task_moves_to_the_background_and_back() {
         let (placement, (done, places)) = (Placement::default(), tokio::sync::oneshot::channel());
         let (own, is_background) = (placement.clone(), || std::thread::current().name() == Some("background"));
