@@ -18,6 +18,7 @@
 //! 4. The effects of a member alternate. `Up`, `Suspected` and `Down` are emitted only when the last one is no longer
 //!    true.
 //! 5. A suspicion ends. The member is asked to refute it after one suspicion time, and is down after two.
+//! 6. A member whose datagrams still arrive has ten suspicion times. On a full link, probes and refutations are late.
 //!
 //! Limits: at most [`MEMBERS_MAX`] members, including those that are down. A node whose timers stand still for longer
 //! than the suspicion time is declared down, which is correct. Detection costs each node one probe per period, whatever
@@ -236,6 +237,17 @@ struct Told {
     /// foca's incarnation. To refute a suspicion, a member needs a higher one.
     incarnation: u16,
     since: Mono,
+    /// When its last datagram arrived.
+    heard: Option<Mono>,
+}
+
+impl Told {
+    /// Invariant 6.
+    fn is_only_slow(&self, now: Mono, suspicion: Span) -> bool {
+        self.health == Health::Suspected
+            && self.heard.is_some_and(|heard| now.since(heard) < suspicion)
+            && now.since(self.since) < Span(10 * suspicion.0)
+    }
 }
 
 impl<R: RngExt> Membership<R> {
@@ -279,10 +291,17 @@ impl<R: RngExt> Membership<R> {
                 if !self.admits(from, bytes) {
                     return;
                 }
+                self.told.entry(from).and_modify(|told| told.heard = Some(now));
                 let mut outside = Outside { timers: &mut self.timers, next_timer: &mut self.next_timer, effects };
                 self.foca.handle_data(bytes, &mut outside)
             }
             Input::Timer(token) => match outside.timers.remove(&token) {
+                // `press` ends this suspicion.
+                Some(Timer::ChangeSuspectToDown { member_id: Member { origin, .. }, .. })
+                    if self.told.get(&origin).is_some_and(|told| told.is_only_slow(now, self.config.suspicion)) =>
+                {
+                    Ok(())
+                }
                 Some(timer) => self.foca.handle_timer(timer, &mut outside),
                 None => Ok(()),
             },
@@ -368,7 +387,7 @@ impl<R: RngExt> Membership<R> {
         let (ask_after, end_after) = (self.config.suspicion, self.config.suspicion + self.config.suspicion);
         let mut given_up = Vec::new();
         for told in self.told.values().filter(|told| told.health == Health::Suspected) {
-            if now.since(told.since) >= end_after {
+            if now.since(told.since) >= end_after && !told.is_only_slow(now, ask_after) {
                 given_up.push(foca::Member::new(told.member.clone(), told.incarnation, State::Down));
             } else if now.since(told.since) >= ask_after {
                 let bytes = codec::suspicion(self.foca.identity(), &told.member, told.incarnation);
@@ -407,8 +426,9 @@ impl<R: RngExt> Membership<R> {
                 _ => {}
             }
             let since = before.filter(|_| was == health && same).map_or(now, |told| told.since);
+            let heard = before.and_then(|told| told.heard);
             self.sought.remove(&id.origin);
-            self.told.insert(id.origin, Told { member: id.clone(), health, incarnation, since });
+            self.told.insert(id.origin, Told { member: id.clone(), health, incarnation, since, heard });
         }
     }
 }

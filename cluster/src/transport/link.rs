@@ -87,7 +87,7 @@ impl Link {
     pub fn send_ahead(&self, frame: Bytes) {
         let express = self.0.express.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let frame = self.0.dialect.speak(frame);
-        // A switch that ignores the marks can drop the express connection's packets more often than those of the link.
+        // Also on the link: an express connection whose packets are dropped stays open until its timeout.
         for lanes in express.iter().chain([&self.0.lanes]) {
             lanes.push(Class::Alert, frame.clone());
         }

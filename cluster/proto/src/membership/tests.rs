@@ -34,6 +34,8 @@ struct Site {
     nodes: Vec<Option<Membership<StdRng>>>,
     boots: Vec<u64>,
     loss: f64,
+    /// How long datagrams wait for a full link, in milliseconds.
+    queue_ms: u64,
     cut: BTreeSet<(usize, usize)>,
     rng: StdRng,
     sent: u64,
@@ -51,6 +53,7 @@ impl Site {
             nodes: (0..count).map(|_| None).collect(),
             boots: vec![0; count],
             loss: 0.0,
+            queue_ms: 0,
             cut: BTreeSet::new(),
             rng: StdRng::seed_from_u64(seed),
             sent: 0,
@@ -91,7 +94,7 @@ impl Site {
                     if self.cut.contains(&(node, to)) || self.rng.random_bool(self.loss) {
                         continue;
                     }
-                    let travel = self.rng.random_range(MS / 5..8 * MS);
+                    let travel = self.queue_ms * MS + self.rng.random_range(MS / 5..8 * MS);
                     self.plan(travel, Due::Datagram { from: node, to, bytes });
                 }
                 Effect::Timer { after, token } => {
@@ -249,6 +252,21 @@ fn loss_makes_nobody_down() {
         assert!(wrong <= 1, "{wrong} of {count} machines were declared down within two minutes");
         site.loss = 0.0;
         site.settles_within(2_000);
+    }
+}
+
+#[test]
+fn a_full_link_makes_nobody_down_but_a_failure_behind_it_does() {
+    for (seed, count) in [(1, 2), (2, 2), (3, 3)] {
+        let mut site = Site::new(seed, count);
+        site.settles_within(5_000);
+        (site.queue_ms, site.loss) = (500, 0.05);
+        site.run(120_000);
+        assert_eq!(site.log.iter().find(|entry| entry.3 == "down"), None, "{count} nodes");
+        let crashed = site.now;
+        site.crash(1);
+        site.run(10_000);
+        assert!(site.last(crashed, 1, "down") < 4_000, "{count} nodes");
     }
 }
 
