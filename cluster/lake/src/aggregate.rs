@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
+use futures_util::{FutureExt, TryStreamExt};
 use millpond_core::{
     time::{Span, Timestamp},
     value::Quality,
@@ -16,7 +16,7 @@ use crate::{
     lake::Lake,
     manifest::{File, Manifest},
     partial::Partial,
-    points::AHEAD,
+    points::read_ahead,
     series::{Found, Series, groups_of, times_of},
     shape::{METRICS, QUALITY, quality_text},
 };
@@ -75,9 +75,7 @@ impl Lake {
         let length = step.map_or(u64::MAX, |step| step.0.max(1) as u64);
         let grid = Grid { origin: series.start.0, length };
         let days = series.files(manifest);
-        let each: Vec<BoxFuture<'_, _>> =
-            days.iter().map(|files| self.steps_of_day(files, series, grid).boxed()).collect();
-        let mut found = stream::iter(each).buffered(AHEAD);
+        let mut found = read_ahead(days.iter().map(|files| self.steps_of_day(files, series, grid).boxed()));
         let mut all: BTreeMap<u64, Partial> = BTreeMap::new();
         while let Some(steps) = found.try_next().await? {
             for (step, partial) in steps {
@@ -95,29 +93,36 @@ impl Lake {
     }
 
     async fn steps_of_day(&self, files: &[&File], series: &Series, grid: Grid) -> Result<BTreeMap<u64, Partial>> {
+        let mut found = read_ahead(files.iter().map(|file| self.steps_of_file(file, series, grid).boxed()));
         let mut steps: BTreeMap<u64, Partial> = BTreeMap::new();
-        for file in files {
-            let footer = self.footer(file).await?;
-            for (group, whole) in groups_of(&footer, series) {
-                // The sums in the footer include bad readings, so they cannot be used.
-                let has_bad = has_bad(&footer, group);
-                let is_known = whole && !has_bad;
-                if is_known && known(&footer, series, grid, group, &mut steps) {
-                    continue;
+        while let Some(of_file) = found.try_next().await? {
+            of_file.iter().for_each(|(step, partial)| steps.entry(*step).or_default().merge(partial));
+        }
+        Ok(steps)
+    }
+
+    async fn steps_of_file(&self, file: &File, series: &Series, grid: Grid) -> Result<BTreeMap<u64, Partial>> {
+        let mut steps: BTreeMap<u64, Partial> = BTreeMap::new();
+        let footer = self.footer(file).await?;
+        for (group, whole) in groups_of(&footer, series) {
+            // The sums in the footer include bad readings, so they cannot be used.
+            let has_bad = has_bad(&footer, group);
+            let is_known = whole && !has_bad;
+            if is_known && known(&footer, series, grid, group, &mut steps) {
+                continue;
+            }
+            let rows = self.rows_of_series(file, &footer, group, whole, series).await?;
+            let rows = match footer.hours(group).filter(|_| is_known && grid.length >= HOUR_NS as u64) {
+                Some(place) => {
+                    let hours = self.hours(file, &footer, group, place).await?;
+                    known_hours(&footer, series, grid, &hours, rows, &mut steps)
                 }
-                let rows = self.rows_of_series(file, &footer, group, whole, series).await?;
-                let rows = match footer.hours(group).filter(|_| is_known && grid.length >= HOUR_NS as u64) {
-                    Some(place) => {
-                        let hours = self.hours(file, &footer, group, place).await?;
-                        known_hours(&footer, series, grid, &hours, rows, &mut steps)
-                    }
-                    None => vec![rows],
-                };
-                for rows in rows {
-                    let bad = if has_bad { self.bad_rows(file, &footer, group, &rows).await? } else { Vec::new() };
-                    for found in self.values(file, &footer, group, rows, series, false).await? {
-                        count(found, &bad, grid, &mut steps)?;
-                    }
+                None => vec![rows],
+            };
+            for rows in rows {
+                let bad = if has_bad { self.bad_rows(file, &footer, group, &rows).await? } else { Vec::new() };
+                for found in self.values(file, &footer, group, rows, series, false).await? {
+                    count(found, &bad, grid, &mut steps)?;
                 }
             }
         }

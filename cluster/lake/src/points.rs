@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream, stream::BoxStream};
 use millpond_core::{
     time::Timestamp,
     value::{Value, ValueType},
@@ -56,8 +56,13 @@ pub struct Points {
     pub more: bool,
 }
 
-/// Number of days that are read ahead, because a remote store responds slowly but handles many requests concurrently.
+/// Number of days that are read at once, and of files of each day. A day has hundreds until its backlog is merged.
 pub(crate) const AHEAD: usize = 8;
+
+/// Returns the results in order. A remote store responds slowly, but handles many requests concurrently.
+pub(crate) fn read_ahead<'a, T: Send + 'a>(reads: impl Iterator<Item = BoxFuture<'a, T>>) -> BoxStream<'a, T> {
+    stream::iter(reads.collect::<Vec<_>>()).buffered(AHEAD).boxed()
+}
 
 impl Lake {
     /// The values of a series, at most `limit`.
@@ -66,8 +71,7 @@ impl Lake {
     /// When the store cannot be read, or something in it is damaged.
     pub async fn points(&self, manifest: &Manifest, series: &Series, limit: usize) -> Result<Points> {
         let days = series.files(manifest);
-        let each: Vec<BoxFuture<'_, _>> = days.iter().map(|files| self.points_of_day(files, series).boxed()).collect();
-        let mut found = stream::iter(each).buffered(AHEAD);
+        let mut found = read_ahead(days.iter().map(|files| self.points_of_day(files, series).boxed()));
         let mut all = Points::default();
         while let Some(mut points) = found.try_next().await? {
             let room = limit - all.points.len();
@@ -84,9 +88,16 @@ impl Lake {
     async fn points_of_day(&self, files: &[&File], series: &Series) -> Result<Vec<(Timestamp, Cell)>> {
         let mut points = Vec::new();
         let mut pieces = 0;
-        for file in files {
-            let footer = self.footer(file).await?;
-            for found in self.find(file, &footer, series, files.len() > 1).await? {
+        let mut each = read_ahead(files.iter().map(|file| {
+            async move {
+                let footer = self.footer(file).await?;
+                let found = self.find(file, &footer, series, files.len() > 1).await?;
+                Ok::<_, LakeError>((footer, found))
+            }
+            .boxed()
+        }));
+        while let Some((footer, found)) = each.try_next().await? {
+            for found in found {
                 pieces += 1;
                 let value_type = footer.columns.metrics[found.column - METRICS].value_type;
                 gather(found, value_type, &mut points)?;

@@ -30,6 +30,8 @@ pub enum Fault {
     DiedAfter,
     /// It is executed, and from now on conditional writes overwrite existing objects.
     Overwrites,
+    /// It and later ones get no response.
+    Hangs,
 }
 
 pub const FAULTS: [Fault; 4] = [Fault::Refused, Fault::Lied, Fault::DiedBefore, Fault::DiedAfter];
@@ -74,6 +76,9 @@ impl Plan {
 
     async fn run<T>(&self, operation: impl Future<Output = Result<T>>) -> Result<T> {
         let (done, said) = self.next();
+        if self.fault == Fault::Hangs && !done {
+            return future::pending().await;
+        }
         let result = if done { Some(operation.await) } else { None };
         match result {
             Some(result) if said => result,

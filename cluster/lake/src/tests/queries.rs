@@ -1,9 +1,13 @@
 //! Compares queries with the simplest implementation.
 
+use futures_util::FutureExt;
 use proptest::prelude::*;
 
-use super::*;
-use crate::{Partial, Series};
+use super::{
+    faulty::{Fault, Faulty},
+    *,
+};
+use crate::{Partial, Series, points::AHEAD};
 
 /// Pieces of rows: (device, second, value).
 type Input = Vec<Vec<(u8, u32, Option<i8>)>>;
@@ -170,4 +174,26 @@ fn a_metric_that_changed_its_type_is_read_in_both() {
         // The first reading is bad.
         assert_eq!(steps.steps[0].1.sum.value(), 10.0);
     });
+}
+
+#[tokio::test]
+async fn the_files_of_a_day_are_read_at_the_same_time() {
+    let store = memory();
+    let lake = open(&store).await;
+    for number in 1..=20 {
+        let piece = piece(number, &[event("press-1", T0 + number as i64, number, 20.0)]);
+        lake.append(&[piece], &[taken(number, number)], T0).await.unwrap();
+    }
+    let hanging = async |at| {
+        let faulty = Faulty::new(store.clone(), at, Fault::Hangs);
+        (open(&(Arc::new(faulty.clone()) as Arc<dyn ObjectStore>)).await, faulty)
+    };
+    let to_open = hanging(u64::MAX).await.1.operations();
+    let (lake, faulty) = hanging(to_open + 1).await;
+    let (start, end) = (Timestamp::from_millis(T0), Timestamp::from_millis(T0 + DAY_MS));
+    let series = Series { tenant: None, device: "press-1".into(), metric: "temperature".into(), start, end };
+    assert!(lake.points(&lake.manifest(), &series, 100).now_or_never().is_none());
+    assert_eq!(faulty.operations() - to_open, AHEAD as u64);
+    assert!(lake.aggregate(&lake.manifest(), &series, None, 1).now_or_never().is_none());
+    assert_eq!(faulty.operations() - to_open, 2 * AHEAD as u64);
 }
