@@ -87,7 +87,7 @@ def mqtt(case: Case) -> Destination:
 def influxdb(case: Case) -> Destination:
     server = Influx(case)
     url = f"{server.url}/write?db=plant"
-    return Destination(sink("influxdb", url), lambda: server.query("SELECT count(*) FROM millpond")[0][0])
+    return Destination(sink("influxdb", url), lambda: sum(server.query("SELECT count(*) FROM millpond")[0]))
 
 
 def remote_write(case: Case, name: str, counter: str) -> Destination:
