@@ -1,7 +1,7 @@
 """How long an alert takes: MILLPOND=PROGRAM python alert_latency.py load|paths
 
-`load` has two nodes of a site and a cloud, first idle, then with a flood of events, and then also with programs that saturate the disk and the
-processors. `paths` cuts each of two networks in turn, and needs namespaces (see networks.py). The measuring threads have real-time priority if they may.
+`load` has two nodes of a site and a cloud, first idle, then with a flood of events, then also with a program that saturates the disk, and then with
+busy loops as well. `paths` cuts each of two networks in turn, and needs namespaces (see networks.py). The measuring threads have real-time priority if they may.
 """
 
 import argparse
@@ -109,9 +109,9 @@ def load(case: Case) -> None:
     device.publish("guard", door=0)
     device.receive()
     flood = [MILLPOND, *"bench ingest --duration 1h --devices 1000 --peer".split(), f"127.0.0.1:{north.mqtt}"]
-    others = [[sys.executable, "-c", program] for program in (WRITER, "while True: pass", "while True: pass")]
+    writer, loop = ([sys.executable, "-c", program] for program in (WRITER, "while True: pass"))
     print("| load | events/s | the disk's sync | alert to peer | event to peer | event to cloud | (ms: p50 / p99 / longest)")
-    for name, commands in [("none", []), ("flood", [flood]), ("flood and other programs", others)]:
+    for name, commands in [("none", []), ("flood", [flood]), ("and a writer", [writer]), ("and two busy loops", [loop, loop])]:
         for command in commands:
             Process(case, command, None)
         until("the flood", lambda name=name: name == "none" or north.metric("events_accepted_total") > 1e6)  # type: ignore[misc]
@@ -148,7 +148,7 @@ parser = argparse.ArgumentParser(usage=__doc__)
 parser.add_argument("mode", choices=["load", "paths"])
 parser.add_argument("--alerts", type=lambda text: int(text) // 2 * 2, default=1000)
 parser.add_argument("--uplink", type=int, default=100_000, help="bytes per second")
-parser.add_argument("--nice", type=int, default=0, help="of the nodes' groups; -10 is about CPUWeight=1000")
+parser.add_argument("--nice", type=int, default=0, help="of the nodes' groups; -20 is about CPUWeight=10000")
 parser.add_argument("--set", action="append", default=[], help="a line for the nodes of the site")
 args = parser.parse_args()
 scope = Case()

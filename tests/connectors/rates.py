@@ -103,9 +103,9 @@ def remote_write(case: Case, name: str, counter: str) -> Destination:
 
 def s3(case: Case) -> Destination:
     server = Seaweed(case)
-    # The first write waits until the server has volumes.
-    with server.files.open_output_stream("plant/first") as first:
-        first.write(bytes(1 << 20))
+    # A new server takes 14 seconds for its first large object.
+    first = case.write("first.toml", sink("s3", f"{server.url}/plant/first", Seaweed.LOGIN))
+    run(MILLPOND, "bench", "sink", "s3", "--config", first, "--events", BACKLOG)
 
     def count() -> int:
         files = server.files.get_file_info(pyarrow.fs.FileSelector("plant/ours", recursive=True))
