@@ -13,7 +13,7 @@ COPY --from=build /src/target/release/millpond /usr/bin/millpond
 # Listeners on loopback are unreachable from outside a container. Without `anonymous` a login is still required.
 RUN printf '[node]\ndata = "/var/lib/millpond"\n\n[mqtt]\nlisten = "0.0.0.0:1883"\n\n[http]\nlisten = "0.0.0.0:8080"\n' > /etc/millpond/edge.toml
 # The filters of container engines do not kill a process for these.
-ENV MILLPOND_SYSCALLS=adjtimex,setpriority
+ENV MILLPOND_SYSCALLS=adjtimex,setpriority,sched_setscheduler
 USER millpond
 VOLUME /var/lib/millpond
 EXPOSE 1883 8080

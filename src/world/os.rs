@@ -222,8 +222,17 @@ pub(super) fn may_call(name: &str) -> bool {
         || fs::read_to_string("/proc/self/status").is_ok_and(is_unfiltered)
 }
 
-/// Gives the calling thread about a third of the processor time that each other thread gets when they compete.
+/// Gives the calling thread about a third of the processor time that each other thread gets when they compete. In a
+/// process with real-time priority, the thread gives that up.
 pub(super) fn lower_thread_priority() {
+    // SAFETY: the kernel reads one `int`, the priority. The calls concern only this thread; musl's wrappers refuse them.
+    unsafe {
+        if may_call("sched_setscheduler")
+            && [libc::SCHED_FIFO, libc::SCHED_RR].contains(&(libc::syscall(libc::SYS_sched_getscheduler, 0) as i32))
+        {
+            libc::syscall(libc::SYS_sched_setscheduler, 0, libc::SCHED_OTHER, &0i32);
+        }
+    }
     if may_call("setpriority") {
         // SAFETY: the call takes no pointers. On Linux it concerns only this thread.
         unsafe { libc::nice(5) };

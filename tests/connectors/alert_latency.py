@@ -17,21 +17,13 @@ from collections.abc import Callable, Iterator
 
 from networks import TwoPaths
 from plain_mqtt import Client
-from support import MILLPOND, Case, Node, Process, until
+from support import MILLPOND, Case, Node, Process, real_time, until
 
 CONFIG = """device_types = [{ name = "guard", devices = ["guard"], importance = "critical" }]
 rules = [{ name = "open", device_types = ["guard"], when = { type = "threshold", metric = "door", op = ">", value = 0 } }]
 http.anonymous = true
 """
 WRITER = "import os\nf = os.open('filler', os.O_WRONLY | os.O_CREAT)\nwhile True: os.pwrite(f, bytes(1 << 20), 0); os.fdatasync(f)"
-
-
-@contextlib.contextmanager
-def preferred() -> Iterator[None]:
-    with contextlib.suppress(PermissionError):
-        os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
-    yield
-    os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
 
 
 def shown(seconds: list[float]) -> str:
@@ -42,7 +34,7 @@ def shown(seconds: list[float]) -> str:
 def alerts(device: Client, wait: Callable[[str], None]) -> list[float]:
     """Every event opens or resolves an alert."""
     seconds = []
-    with preferred():
+    with real_time(2):
         for n in range(args.alerts):
             time.sleep(0.02 + n % 7 / 1000)
             began = time.perf_counter()
@@ -81,7 +73,7 @@ def syncs(case: Case) -> Iterator[list[float]]:
     seconds, stop = [], threading.Event()
 
     def probe() -> None:
-        with preferred(), (case.folder / "probe").open("wb", buffering=0) as file:
+        with real_time(2), (case.folder / "probe").open("wb", buffering=0) as file:
             while not stop.wait(0.02):
                 began = time.perf_counter()
                 os.pwrite(file.fileno(), bytes(4096), 0)
@@ -97,8 +89,10 @@ def syncs(case: Case) -> Iterator[list[float]]:
 
 def load(case: Case) -> None:
     config = CONFIG + "".join(f"{line}\n" for line in args.set)
-    north = Node(case, config, "north", in_site=True)
-    south, cloud = Node(case, config, "south", joins=north), Node(case, "http.anonymous = true", "cloud", role="cloud")
+    with real_time(args.real_time) as is_real_time:
+        assert is_real_time == args.real_time, "real-time priority is not permitted"
+        north = Node(case, config, "north", in_site=True)
+        south, cloud = Node(case, config, "south", joins=north), Node(case, "http.anonymous = true", "cloud", role="cloud")
     north.deliver_to(cloud)
     with (north.data / "identity/trusted/cloud.toml").open("a") as trust:
         trust.write(f"\n[budget]\nrate = {args.uplink}\n")
@@ -149,6 +143,7 @@ parser.add_argument("mode", choices=["load", "paths"])
 parser.add_argument("--alerts", type=lambda text: int(text) // 2 * 2, default=1000)
 parser.add_argument("--uplink", type=int, default=100_000, help="bytes per second")
 parser.add_argument("--nice", type=int, default=0, help="of the nodes' groups; -20 is about CPUWeight=10000")
+parser.add_argument("--real-time", action="store_true", help="start the nodes as `chrt --rr 1` does")
 parser.add_argument("--set", action="append", default=[], help="a line for the nodes of the site")
 args = parser.parse_args()
 scope = Case()

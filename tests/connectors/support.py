@@ -14,7 +14,7 @@ import unittest
 import urllib.error
 import urllib.parse
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -33,6 +33,17 @@ def free_port() -> int:
     holder.bind(("127.0.0.1", 0))
     reserved.append(holder)
     return holder.getsockname()[1]
+
+
+@contextlib.contextmanager
+def real_time(priority: int) -> Iterator[bool]:
+    """For this thread and the processes that it starts. Yields whether that is permitted. Priority 0 changes nothing."""
+    with contextlib.suppress(OSError):
+        os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(priority))
+    try:
+        yield os.sched_getscheduler(0) == os.SCHED_RR
+    finally:
+        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
 
 
 def until(what: str, look: Callable[[], T]) -> T:

@@ -1,9 +1,13 @@
 """Sampling, importance and noisy devices."""
 
+import contextlib
 import json
+import os
+import pathlib
 import random
 
-from support import MILLPOND, START, Case, Node, run, until
+from plain_mqtt import Client
+from support import MILLPOND, START, Case, Node, real_time, run, until
 
 SAMPLING = """[[device_types]]
 name = "press"
@@ -21,6 +25,20 @@ device_types = [{ name = "guard", devices = ["guard"], importance = "critical" }
 
 
 class Pressure(Case):
+    def test_busy_connections_give_up_real_time_priority(self) -> None:
+        with real_time(1) as is_permitted:
+            if not is_permitted or "Seccomp:\t0" not in pathlib.Path("/proc/self/status").read_text():
+                self.skipTest("real-time priority is not permitted, or system calls are filtered")
+            node = Node(self, "")
+        self.enterContext(contextlib.closing(Client(node.mqtt, "press")))
+
+        def policies() -> set[int]:
+            threads = pathlib.Path(f"/proc/{node.child.pid}/task").iterdir()
+            return {os.sched_getscheduler(int(thread.name)) for thread in threads if (thread / "comm").read_text() == "background\n"}
+
+        until("ordinary threads", lambda: policies() == {os.SCHED_OTHER})
+        self.assertEqual(os.sched_getscheduler(node.child.pid), os.SCHED_RR)
+
     def test_an_alert_suspends_sampling_of_its_device(self) -> None:
         node = Node(self, SAMPLING)
 
