@@ -111,7 +111,7 @@ def load(case: Case) -> None:
         until("the flood", lambda name=name: name == "none" or north.metric("events_accepted_total") > 1e6)  # type: ignore[misc]
         raised: list[float] = []
         began, before = time.monotonic(), north.metric("events_accepted_total")
-        with contextlib.closing(Client(south.mqtt, "panel", "peers/#")) as subscriber, syncs(case) as synced:
+        with contextlib.closing(Client(south.mqtt, "panel", "peers/+/alerts/#")) as subscriber, syncs(case) as synced:
             peer = alerts(device, at_peer(subscriber, raised))
         above = alerts(device, in_cloud(cloud))
         rate = (north.metric("events_accepted_total") - before) / (time.monotonic() - began)
@@ -123,7 +123,7 @@ def paths(case: Case) -> None:
     site = TwoPaths(case, CONFIG)
     device = Client(site.north.mqtt, "guard")
     with site.at_south():
-        wait = at_peer(Client(site.south.mqtt, "panel", "peers/#"), [])
+        wait = at_peer(Client(site.south.mqtt, "panel", "peers/+/alerts/#"), [])
     device.publish("guard", door=0)
     device.receive()
     print(f"both paths: {shown(alerts(device, wait))} ms (p50 / p99 / longest)")

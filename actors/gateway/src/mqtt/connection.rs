@@ -108,7 +108,7 @@ pub(super) struct Connection {
     topic_aliases: BTreeMap<Arc<str>, u16>,
     topic_aliases_max: u16,
 
-    traffic: Traffic,
+    pub(super) traffic: Traffic,
     input: Input,
     pub out: BytesMut,
     /// The stream has sent everything that was written to it. TLS and WebSockets have buffers of their own.

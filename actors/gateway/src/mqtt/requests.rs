@@ -311,7 +311,7 @@ impl Connection {
     }
 
     fn grant(
-        &self,
+        &mut self,
         filter: &Text,
         mut options: SubscribeOptions,
         subscription: u32,
@@ -341,6 +341,7 @@ impl Connection {
         match self.server.broker.subscribe(&self.session, self.epoch, filter, options, subscription, rows) {
             Ok(qos) => {
                 self.server.listens(&self.login, &self.client_id, &[(&**filter).into()], true);
+                self.traffic.listens_to(topics);
                 Ok(Ok(qos))
             }
             Err(SubscribeError::TooMany) => Ok(Err(Reason::QuotaExceeded)),

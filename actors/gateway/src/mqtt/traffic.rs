@@ -1,5 +1,5 @@
 //! Decides whether a connection runs in the background: while it is busy, and while it is new, because clients reconnect
-//! in crowds.
+//! in crowds. A subscriber of alerts does not count as new, and may carry more before it counts as busy.
 
 use millpond_core::time::Span;
 use millpond_env::{Mono, Placement};
@@ -8,12 +8,15 @@ use crate::backend::QUIET_BYTES;
 
 const PERIOD: Span = Span::from_secs(1);
 const NEW: Span = Span::from_secs(10);
+/// Several hundred alerts per second.
+const QUIET_BYTES_WITH_ALERTS: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(super) struct Traffic {
     pub placement: Placement,
     is_critical: bool,
     new_until: Mono,
+    quiet_bytes: usize,
     /// The start of the present period, and the bytes in both directions since then.
     since: Mono,
     bytes: usize,
@@ -22,7 +25,16 @@ pub(super) struct Traffic {
 
 impl Traffic {
     pub fn new(now: Mono, placement: Placement, is_critical: bool) -> Traffic {
-        Traffic { placement, is_critical, new_until: now.after(NEW), since: now, bytes: 0, was_busy: false }
+        let new_until = now.after(NEW);
+        Traffic { placement, is_critical, new_until, quiet_bytes: QUIET_BYTES, since: now, bytes: 0, was_busy: false }
+    }
+
+    /// Takes a filter that the client subscribes to, or a topic that it is sent. A resumed session has only the latter.
+    pub fn listens_to(&mut self, topics: &str) {
+        let of_peer = topics.strip_prefix("peers/").and_then(|rest| rest.split_once('/'));
+        if of_peer.map_or(topics, |(_, own)| own).starts_with("alerts/") {
+            (self.new_until, self.quiet_bytes) = (self.since, QUIET_BYTES_WITH_ALERTS);
+        }
     }
 
     pub fn add(&mut self, bytes: usize) {
@@ -32,10 +44,10 @@ impl Traffic {
     /// Returns whether the connection has to move.
     pub fn place(&mut self, now: Mono) -> bool {
         if now.since(self.since) >= PERIOD {
-            (self.since, self.was_busy) = (now, std::mem::take(&mut self.bytes) > QUIET_BYTES);
+            (self.since, self.was_busy) = (now, std::mem::take(&mut self.bytes) > self.quiet_bytes);
         }
-        self.placement
-            .set_background(!self.is_critical && (now < self.new_until || self.was_busy || self.bytes > QUIET_BYTES))
+        let is_busy = self.was_busy || self.bytes > self.quiet_bytes;
+        self.placement.set_background(!self.is_critical && (now < self.new_until || is_busy))
     }
 }
 
@@ -54,5 +66,24 @@ mod tests {
             })
         };
         assert_eq!((places(false), places(true)), ([true, false, true, true, false], [false; 5]));
+    }
+
+    #[test]
+    fn a_subscriber_of_alerts_is_in_the_background_only_with_a_flood() {
+        let places = |topics| {
+            let mut traffic = Traffic::new(Mono(0), Placement::default(), false);
+            traffic.listens_to(topics);
+            [(1, 100), (500, 100_000), (1000, 100), (1500, 300_000)].map(|(ms, bytes)| {
+                traffic.add(bytes);
+                traffic.place(Mono(ms * 1_000_000));
+                traffic.placement.is_background()
+            })
+        };
+        for topics in ["alerts/#", "alerts/open/guard", "peers/+/alerts/#", "peers/north/alerts/open/guard"] {
+            assert_eq!(places(topics), [false, false, false, true], "{topics}");
+        }
+        for topics in ["#", "devices/alerts/telemetry", "peers/alerts/x", "alerts-old/#"] {
+            assert_eq!(places(topics), [true; 4], "{topics}");
+        }
     }
 }

@@ -32,6 +32,7 @@ impl Connection {
 
     fn send_one(&mut self, id: Option<u16>, dup: bool, outgoing: &Outgoing, now: Mono) {
         let message = &outgoing.message;
+        self.traffic.listens_to(&message.topic);
         let known_as = self.topic_aliases.get(&message.topic).copied();
         let next = self.topic_aliases.len() as u16 + 1;
         let topic_alias = known_as.or((next <= self.topic_aliases_max).then_some(next));
