@@ -1,11 +1,12 @@
 //! Runs queries about another site on this node's replicas of its records. These records never become part of this
 //! site's windows, rules, devices or twins.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use millpond_core::{
     alert::{Alert, AlertState},
     record::{self, Class, RecordKind},
+    time::Timestamp,
     window::{Pane, WindowSpec},
 };
 pub use millpond_gateway::api::other_sites::Question;
@@ -81,10 +82,36 @@ fn panes(
 fn alerts(copies: &[Copy], state: Option<&str>, rule: Option<&str>, limit: usize) -> Result<Vec<Alert>, AskError> {
     let unknown = || AskError::Invalid("`state` must be pending, firing or resolved".into());
     let state = state.map(|name| AlertState::from_name(name).ok_or_else(unknown)).transpose()?;
+    let wanted =
+        |alert: &Alert| state.is_none_or(|state| alert.state == state) && rule.is_none_or(|rule| *alert.rule == *rule);
+    let mut times = Vec::new();
+    for copy in copies {
+        newest(&copy.reader, Class::Alert, |row| {
+            times.push(row.max_time);
+            true
+        })?;
+    }
+    times.sort_unstable_by_key(|time| Reverse(*time));
+    // Decoding takes most of the time, so older records are included only while too few alerts are found.
+    let mut records = limit.max(1).saturating_mul(4);
+    loop {
+        let mut found = alerts_since(copies, times.get(records).copied().unwrap_or(Timestamp::MIN))?;
+        found.retain(wanted);
+        if found.len() >= limit || records >= times.len() {
+            found.sort_by_key(|alert| Reverse(alert.since));
+            found.truncate(limit);
+            return Ok(found);
+        }
+        records = records.saturating_mul(16);
+    }
+}
+
+/// The newest state of each alert that began at `start` or later. A record's `max_time` is the latest beginning in it.
+fn alerts_since(copies: &[Copy], start: Timestamp) -> Result<Vec<Alert>, AskError> {
     let mut all: BTreeMap<String, Alert> = BTreeMap::new();
     for copy in copies {
         newest(&copy.reader, Class::Alert, |row| {
-            if row.kind == RecordKind::Alerts {
+            if row.kind == RecordKind::Alerts && row.max_time >= start {
                 for alert in record::decode::<Vec<Alert>>(row.payload).unwrap_or_default() {
                     match all.get(&alert.id) {
                         Some(known) if known.changed >= alert.changed => {}
@@ -95,10 +122,5 @@ fn alerts(copies: &[Copy], state: Option<&str>, rule: Option<&str>, limit: usize
             true
         })?;
     }
-    let wanted =
-        |alert: &Alert| state.is_none_or(|state| alert.state == state) && rule.is_none_or(|rule| *alert.rule == *rule);
-    let mut found: Vec<Alert> = all.into_values().filter(wanted).collect();
-    found.sort_by_key(|alert| std::cmp::Reverse(alert.since));
-    found.truncate(limit);
-    Ok(found)
+    Ok(all.into_values().filter(|alert| alert.since >= start).collect())
 }

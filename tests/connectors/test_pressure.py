@@ -59,6 +59,24 @@ class Pressure(Case):
         assert (len(node.values("press-1", "heat")), node.values("press-2", "state")) == (60, ["on", "on"])
         assert node.metric("sampling_skipped_values_total") == 18 + 20 + 22 + 24
 
+    def test_the_cloud_finds_the_newest_alerts_in_a_long_history(self) -> None:
+        node, cloud = Node(self, SAMPLING, in_site=True), Node(self, "", "cloud", role="cloud")
+        node.deliver_to(cloud)
+        # The oldest alert still fires, and the second one ends after all others.
+        changes = [(0, "firing"), (1, "firing"), *((n, state) for n in range(2, 50) for state in ("firing", "resolved")), (1, "resolved")]
+        for at, (n, state) in enumerate(changes):
+            node.call("/v1/telemetry", {"device": f"oven-{n}", "ts": START + at * 1000, "heat": 90 if state == "firing" else 20})
+            until("the change", lambda n=n, state=state: ("hot", f"oven-{n}", state) in node.alerts())  # type: ignore[misc]
+
+        def newest(query: str) -> list[int]:
+            return [int(alert["key"].removeprefix("oven-")) for alert in cloud.call(f"/v1/alerts?site=mill&{query}")["alerts"]]
+
+        until("the site", lambda: any(site["delivered"] for site in cloud.call("/v1/cloud/sites")["sites"]))
+        until("all changes", lambda: len(newest("state=resolved")) == 49)
+        for limit in (1, 2, 20, 50):
+            assert newest(f"limit={limit}") == list(range(49, 49 - limit, -1))
+        assert newest("state=firing&limit=1") == [0]
+
     def test_a_critical_device_keeps_its_seconds(self) -> None:
         node, dice = Node(self, IMPORTANCE), random.Random(1)
         second = 0
