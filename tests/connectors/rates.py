@@ -15,6 +15,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 import confluent_kafka
 import pyarrow.fs
@@ -58,6 +59,22 @@ def nats(case: Case) -> Destination:
     server.stream(lambda js: js.add_stream(name="plant", subjects=["millpond.raw"], duplicate_window=10, persist_mode="async"))
     config = sink("nats", server.url, 'login.password = "secret"\ntopic = "millpond.raw"')
     return Destination(config, lambda: server.stream(lambda js: js.stream_info("plant")).state.messages)
+
+
+def nats_arrays(case: Case) -> Destination:
+    """A server and a stream with their default settings."""
+    server, counted = Nats(case), [0]
+    server.stream(lambda js: js.add_stream(name="plant", subjects=["millpond.raw"]))
+    server.stream(lambda js: js.add_consumer("plant", durable_name="count", ack_policy="none"))
+
+    async def count(js: Any) -> int:
+        reader = await js.pull_subscribe_bind("count", "plant")
+        while waiting := (await reader.consumer_info()).num_pending:
+            counted[0] += sum(message.data.count(b'"key":') for message in await reader.fetch(min(waiting, 500), timeout=60))
+        return counted[0]
+
+    config = sink("nats", server.url, 'login.password = "secret"\ntopic = "millpond.raw"\nitems_per_message = 100', "nats_arrays")
+    return Destination(config, lambda: server.stream(count))
 
 
 def postgres(case: Case) -> Destination:
@@ -167,7 +184,9 @@ def steady(case: Case, names: list[str], seconds: int) -> None:
         print(f"{name} has {turn * DEVICES:,} events", flush=True)
 
 
-DESTINATIONS: dict[str, Callable[[Case], Destination]] = {of.__name__: of for of in (kafka, nats, postgres, mqtt, influxdb, s3, iceberg)}
+DESTINATIONS: dict[str, Callable[[Case], Destination]] = {
+    of.__name__: of for of in (kafka, nats, nats_arrays, postgres, mqtt, influxdb, s3, iceberg)
+}
 DESTINATIONS["prometheus"] = lambda case: remote_write(case, "prometheus", "prometheus_tsdb_head_samples_appended_total")
 DESTINATIONS["victoria"] = lambda case: remote_write(case, "victoria", "vm_rows_inserted_total")
 watched: list[Node] = []

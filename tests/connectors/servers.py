@@ -63,6 +63,13 @@ class Nats(Process):
 
         return asyncio.run(connected())
 
+    def read(self, stream: str) -> list[bytes]:
+        async def messages(js: Any) -> list[bytes]:
+            count = (await js.stream_info(stream)).state.messages
+            return [(await js.get_msg(stream, at + 1)).data for at in range(count)]
+
+        return self.stream(messages)
+
 
 class Mosquitto(Process):
     def __init__(self, case: Case, more: str = "") -> None:

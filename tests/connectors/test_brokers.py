@@ -42,13 +42,39 @@ class Brokers(Case):
         interrupt(node, server.kill, server.start)
         node.call("/v1/telemetry", {"device": "a b.c", "text": "x" * 3000})
         until("the event that is too large", lambda: node.metric("sink_rejected_items_total") == 1)
-
-        async def read(js: Any) -> list[bytes]:
-            count = (await js.stream_info("plant")).state.messages
-            return [(await js.get_msg("plant", at + 1)).data for at in range(count)]
-
-        messages = server.stream(read)
+        messages = server.read("plant")
         assert (len(messages), numbers(messages)) == (len(ALL), ALL)
+
+    def test_jetstream_gets_every_event_in_arrays_that_fit_its_limit(self) -> None:
+        server = Nats(self)
+        server.stream(lambda js: js.add_stream(name="plant", subjects=["plant"], max_msg_size=9000, duplicate_window=3600))
+        node = Node(self, sink("nats", server.url, RAW + 'login.password = "secret"\ntopic = "plant"\nitems_per_message = 70'))
+        interrupt(node, server.kill, server.start)
+        node.call("/v1/telemetry", [{"device": "large", "text": "x" * 5000, "more": "x" * 5000}, {"device": "small", "n": len(ALL)}])
+        until("the event that is too large", lambda: node.metric("sink_rejected_items_total") == 1)
+
+        def arrays() -> list[Any]:
+            return [json.loads(message) for message in server.read("plant")]
+
+        until("all others", lambda: numbers([json.dumps(item) for array in arrays() for item in array]) == [*ALL, len(ALL)])
+        assert 20 < max(map(len, arrays())) < 70
+
+    def test_jetstream_drops_a_repeated_array_but_not_a_longer_one(self) -> None:
+        server = Nats(self)
+        server.stream(lambda js: js.add_stream(name="plant", subjects=["plant"], duplicate_window=3600))
+        node = Node(self, sink("nats", server.url, RAW + 'login.password = "secret"\ntopic = "plant"\nitems_per_message = 100'))
+
+        def deliver_again(count: int) -> list[int]:
+            node.kill()
+            (node.data / "sinks/out").unlink(missing_ok=True)
+            node.start()
+            until("the delivery", lambda: node.metric("sink_items_total") == count)
+            return [len(json.loads(message)) for message in server.read("plant")]
+
+        node.send(range(1))
+        assert deliver_again(1) == deliver_again(1) == [1]
+        node.send(range(1, 2))
+        assert deliver_again(2)[-1] == 2
 
     def subscriber(self, broker: Mosquitto, *more: str) -> Process:
         command = [*"mosquitto_sub -h 127.0.0.1 -c -i reader -q 1 -t # -p".split(), broker.port, *more]

@@ -328,7 +328,7 @@ impl Check {
             ("table", sink.table.is_some(), &[Postgres]),
             ("region", sink.region.is_some(), &[S3]),
             ("preset", sink.preset.is_some(), &[Mqtt]),
-            ("items_per_message", sink.items_per_message.is_some(), &[Mqtt]),
+            ("items_per_message", sink.items_per_message.is_some(), &[Mqtt, Nats]),
             ("acks", sink.acks != Acks::All, &[Kafka]),
             ("sasl", sink.sasl != Sasl::Plain, &[Kafka]),
             (

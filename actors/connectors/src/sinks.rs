@@ -6,6 +6,8 @@
 //! 3. The cursor is saved after the other system has confirmed a load. What waits is in the journal, not in memory.
 //! 4. An item is skipped only when the other system can never accept it. That is counted and logged.
 
+#[cfg(any(feature = "mqtt", feature = "nats"))]
+mod arrays;
 mod bench;
 pub(crate) mod cursors;
 mod file;
@@ -99,7 +101,7 @@ impl Setup {
             #[cfg(feature = "mqtt")]
             SinkKind::Mqtt => Box::new(mqtt::Mqtt(setup, None)),
             #[cfg(feature = "nats")]
-            SinkKind::Nats => Box::new(nats::Nats(setup, None)),
+            SinkKind::Nats => Box::new(nats::Nats::new(setup)),
             #[cfg(feature = "postgres")]
             SinkKind::Postgres => Box::new(postgres::Postgres(setup, None)),
             #[cfg(feature = "s3-sink")]

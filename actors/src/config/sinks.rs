@@ -73,7 +73,7 @@ pub struct SinkSettings {
     /// For `mqtt`: a service whose limits and conventions the node follows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preset: Option<MqttService>,
-    /// For `mqtt` with the format `json`: each message is an array of at most this many items with the same topic. Default:
+    /// For `mqtt` and `nats` with the format `json`: each message is an array of at most this many items with the same topic. Default:
     /// each item is a message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10_000))]

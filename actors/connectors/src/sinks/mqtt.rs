@@ -1,14 +1,13 @@
 //! Publishes to another broker with QoS 1.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use anyhow::Result;
 use async_trait::async_trait;
-use bytes::Bytes;
 use millpond_actors::config::sinks::{Format, MqttService};
 use millpond_gateway::{client::http::escape, mqtt::codec::Packet};
 
-use super::{Load, Rejected, Setup, Sink, load::Message};
+use super::{Load, Rejected, Setup, Sink, arrays, load::Message};
 use crate::{
     address::{Address, MQTT},
     mqtt::{Client, Session},
@@ -38,8 +37,16 @@ impl Sink for Mqtt {
             }
             fits
         });
-        let messages = match setup.settings.items_per_message {
-            Some(items_max) => arrays(setup, fitting, items_max.into(), bytes_max),
+        // For Azure, the topic has the key of the first item.
+        let group_of = |message: &Message<'_>| match setup.settings.preset {
+            Some(MqttService::AzureIotHub) => message.class.name().to_owned(),
+            _ => topic(setup, message),
+        };
+        let messages: Vec<_> = match setup.settings.items_per_message {
+            Some(items_max) => {
+                let arrays = arrays::join(fitting, group_of, items_max.into(), bytes_max);
+                arrays.iter().map(|array| (topic(setup, &array.items[0]), array.body())).collect()
+            }
             None => fitting.map(|message| (topic(setup, &message), message.body)).collect(),
         };
         let (mut messages, mut in_flight) = (messages.into_iter().enumerate(), VecDeque::new());
@@ -82,34 +89,6 @@ async fn connect(setup: &Setup) -> Result<Client> {
     }
     Client::open(&setup.node.env, &settings.target, &login, Session { client_id, is_persistent: false, will: None })
         .await
-}
-
-/// Joins the items of each topic to JSON arrays, in their order.
-fn arrays<'a>(
-    setup: &Setup,
-    messages: impl Iterator<Item = Message<'a>>,
-    items_max: usize,
-    bytes_max: usize,
-) -> Vec<(String, Bytes)> {
-    let is_azure = setup.settings.preset == Some(MqttService::AzureIotHub);
-    let mut arrays: Vec<(String, Vec<u8>, usize)> = Vec::new();
-    let mut open = BTreeMap::<String, usize>::new();
-    for message in messages {
-        // For Azure, the topic has the key of the first item.
-        let group = if is_azure { message.class.name().to_owned() } else { topic(setup, &message) };
-        match open.get(&group).map(|at| &mut arrays[*at]) {
-            Some((_, body, items)) if *items < items_max && body.len() + message.body.len() + 2 <= bytes_max => {
-                body.push(b',');
-                body.extend_from_slice(&message.body);
-                *items += 1;
-            }
-            _ => {
-                open.insert(group, arrays.len());
-                arrays.push((topic(setup, &message), [b"[", &message.body[..]].concat(), 1));
-            }
-        }
-    }
-    arrays.into_iter().map(|(topic, body, _)| (topic, [&body[..], b"]"].concat().into())).collect()
 }
 
 fn topic(setup: &Setup, message: &Message<'_>) -> String {

@@ -1,6 +1,8 @@
 //! Publishes to NATS JetStream. The key of an item is its message identifier, by which a stream drops duplicates.
+//!
+//! The identifier of an array depends on all its keys, because after a restart the same items may be joined differently.
 
-use std::io::Write;
+use std::{borrow::Cow, io::Write};
 
 use anyhow::{Context, Result, bail, ensure};
 use async_trait::async_trait;
@@ -10,7 +12,11 @@ use millpond_gateway::backend::Json;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use super::{Load, Rejected, Setup, Sink};
+use super::{
+    Load, Rejected, Setup, Sink,
+    arrays::{self, Array},
+    load::Message,
+};
 use crate::{
     address::{Address, CONNECT_TIMEOUT, NATS},
     login, within,
@@ -20,29 +26,44 @@ use crate::{
 const GROUP: usize = 1024;
 /// Maximum size of a line or a message from the server.
 const BYTES_MAX: usize = 64 << 10;
+/// More than a message identifier and the end of the headers take.
+const ID_BYTES_MAX: usize = 256;
 /// Pings are not answered between deliveries, so a connection is not used after a longer pause.
 const PAUSE_MAX: Span = Span::from_secs(60);
 /// JetStream's code for a message that exceeds the stream's limit.
 const TOO_LARGE: u64 = 10054;
 
-pub struct Nats(pub Setup, pub Option<(Connection, Mono)>);
+pub struct Nats {
+    setup: Setup,
+    /// With the time of its last use.
+    connection: Option<(Connection, Mono)>,
+    /// A stream does not announce its limit, so this shrinks when it refuses an array.
+    array_bytes_max: usize,
+}
 
-pub struct Connection {
+struct Connection {
     stream: BufReader<Box<dyn Stream>>,
     inbox: String,
     payload_max: usize,
 }
 
+impl Nats {
+    pub fn new(setup: Setup) -> Nats {
+        Nats { setup, connection: None, array_bytes_max: usize::MAX }
+    }
+}
+
 #[async_trait]
 impl Sink for Nats {
     async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
-        let env = &self.0.node.env;
-        let mut connection = match self.1.take() {
+        let env = &self.setup.node.env;
+        let mut connection = match self.connection.take() {
             Some((connection, used)) if env.now().since(used) < PAUSE_MAX => connection,
-            _ => Connection::open(&self.0).await?,
+            _ => Connection::open(&self.setup).await?,
         };
-        let rejected = within(env, load.timeout(), connection.publish(&self.0, load)).await?;
-        self.1 = Some((connection, env.now()));
+        let publish = connection.publish(&self.setup, load, &mut self.array_bytes_max);
+        let rejected = within(env, load.timeout(), publish).await?;
+        self.connection = Some((connection, env.now()));
         Ok(rejected)
     }
 }
@@ -77,43 +98,61 @@ impl Connection {
         Ok(self.stream.flush().await?)
     }
 
-    async fn publish(&mut self, setup: &Setup, load: &Load) -> Result<Rejected> {
+    async fn publish(&mut self, setup: &Setup, load: &Load, array_bytes_max: &mut usize) -> Result<Rejected> {
         let template = setup.settings.topic.as_deref().unwrap_or("millpond.{class}.{device}");
         let more: String = setup.settings.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let headers = format!("NATS/1.0\r\n{more}Nats-Msg-Id: ");
+        let subject_of =
+            |message: &Message<'_>| message.topic(template, |c| !matches!(c, '.' | '*' | '>') && !c.is_whitespace());
+        let arrays = setup.settings.items_per_message.map(|items_max| {
+            let room = self.payload_max.saturating_sub(headers.len() + ID_BYTES_MAX);
+            arrays::join(load.messages(), subject_of, items_max.into(), room.min(*array_bytes_max))
+        });
+        let count = arrays.as_ref().map_or(load.len(), Vec::len);
+        let message = |at: usize| match &arrays {
+            Some(arrays) => (Cow::from(id_of(&arrays[at])), Message { body: arrays[at].body(), ..arrays[at].items[0] }),
+            None => {
+                let message = load.message(at);
+                (Cow::from(message.key), message)
+            }
+        };
         let (mut out, mut unconfirmed, mut rejected) = (Vec::new(), 0, Rejected::default());
-        for first in (0..load.len()).step_by(GROUP) {
-            let end = load.len().min(first + GROUP);
+        for first in (0..count).step_by(GROUP) {
+            let end = count.min(first + GROUP);
             out.clear();
             for at in first..end {
-                let message = load.message(at);
-                let head = headers.len() + message.key.len() + 4;
+                let (id, message) = message(at);
+                let head = headers.len() + id.len() + 4;
                 let total = head + message.body.len();
                 if total > self.payload_max {
                     rejected.add(message.key, "it exceeds the server's `max_payload`");
                     continue;
                 }
-                let subject = message.topic(template, |c| !matches!(c, '.' | '*' | '>') && !c.is_whitespace());
+                let (subject, inbox) = (subject_of(&message), &self.inbox);
                 write!(
                     &mut out as &mut dyn Write,
-                    "HPUB {subject} {}.{at} {head} {total}\r\n{headers}{}\r\n\r\n",
-                    self.inbox, message.key
+                    "HPUB {subject} {inbox}.{at} {head} {total}\r\n{headers}{id}\r\n\r\n"
                 )?;
                 out.extend_from_slice(&message.body);
                 out.extend(b"\r\n");
                 unconfirmed += 1;
             }
             self.write(&out).await?;
-            while unconfirmed > if end < load.len() { GROUP } else { 0 } {
+            while unconfirmed > if end < count { GROUP } else { 0 } {
                 let (at, reply) = self.reply().await?;
-                ensure!(at < load.len(), "the server confirmed an unknown message");
+                ensure!(at < count, "the server confirmed an unknown message");
                 ensure!(!reply.starts_with(b"NATS/1.0 503"), "no JetStream stream has the subjects `{template}`");
                 if !reply.starts_with(b"{\"stream\"") {
                     let reply: Json = serde_json::from_slice(&reply).context("the response is not from JetStream")?;
                     match &reply["error"] {
                         Json::Null if reply["seq"].is_u64() => {}
                         error if error["err_code"] == TOO_LARGE => {
-                            rejected.add(load.message(at).key, &error["description"])
+                            let (_, refused) = message(at);
+                            if arrays.as_ref().is_some_and(|arrays| arrays[at].items.len() > 1) {
+                                *array_bytes_max = refused.body.len() / 2;
+                                bail!("an array exceeds the stream's `max_msg_size`; sending smaller ones");
+                            }
+                            rejected.add(refused.key, &error["description"])
                         }
                         _ => bail!("JetStream responded with {reply}"),
                     }
@@ -143,6 +182,11 @@ impl Connection {
             }
         }
     }
+}
+
+fn id_of(array: &Array<'_>) -> String {
+    let keys: Vec<&str> = array.items.iter().map(|item| item.key).collect();
+    format!("{}+{}", keys[0], &blake3::hash(keys.join(" ").as_bytes()).to_hex()[..16])
 }
 
 async fn line(stream: &mut BufReader<Box<dyn Stream>>) -> Result<String> {
