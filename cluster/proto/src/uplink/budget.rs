@@ -103,7 +103,6 @@ pub struct Saved {
     pub exhausted: Option<Timestamp>,
     /// How much of the day had passed at the last use. Negative if that was before the day began. `None` when nothing
     /// was ever sent, or, if `used` is not 0, when the time is not known.
-    /// something `used`, when it is not known.
     #[serde(default)]
     pub last_use: Option<Span>,
 }
