@@ -43,6 +43,9 @@ async def main() -> None:
     count, history = await press.add_variable(2, "Count", 0, ua.VariantType.Int32), server.iserver.history_manager.storage
     history.max_history_data_response_size = 70
     await history.new_historized_node(count.nodeid, None)
+    await count.write_attribute(ua.AttributeIds.Historizing, ua.DataValue(ua.Variant(True)))
+    for level in (ua.AttributeIds.AccessLevel, ua.AttributeIds.UserAccessLevel):
+        await count.set_attr_bit(level, ua.AccessLevel.HistoryRead)
     n = 0
 
     async def advance() -> None:
