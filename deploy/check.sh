@@ -61,7 +61,7 @@ ok "lintian finds no errors"
 
 mkdir "$work/layout"
 tar -C "$work/layout" -xf "$work"/out/*.oci.tar
-version=$(basename "$work"/out/millpond-chart-*.tgz .tgz) version=${version##*-}
+version=$(basename "$work"/out/millpond-chart-*.tgz .tgz) version=${version#millpond-chart-}
 umoci unpack --image "$work/layout:docker.io/library/millpond:$version" "$work/bundle"
 # As strict as Kubernetes can be: a read-only root, no capabilities, and only loopback.
 python3 - "$work/bundle/config.json" <<'PYTHON'
@@ -85,20 +85,16 @@ image=''
 
 # --- Helm chart ----------------------------------------------------------------------------------------------------------------
 
-if command -v helm >/dev/null && command -v kubernetes-validate >/dev/null; then
-  chart="$work/out/millpond-chart-$version.tgz"
-  grep -q "^appVersion: $version$" deploy/helm/millpond/Chart.yaml || fail "Chart.yaml has another version than Cargo.toml"
-  helm lint --quiet --strict "$chart"
-  for values in values values-three-regions; do
-    helm template check "$chart" --values "deploy/helm/millpond/$values.yaml" >"$work/$values.yaml"
-    kubernetes-validate --quiet --strict "$work/$values.yaml"
-  done
-  helm template check "$chart" --set site.nodes=2,site.invitation=mpj1-x | grep -q 'args: \[node, join' || fail "a second node does not join"
-  ! helm template check "$chart" --set site.nodes=2 >/dev/null 2>&1 || fail "a second node needs no invitation"
-  ok "the Helm chart makes valid resources"
-else
-  echo "not tested: the Helm chart, which needs helm and kubernetes-validate"
-fi
+chart="$work/out/millpond-chart-$version.tgz"
+grep -q "^appVersion: $version$" deploy/helm/millpond/Chart.yaml || fail "Chart.yaml has another version than Cargo.toml"
+helm lint --quiet --strict "$chart"
+for values in values values-three-regions; do
+  helm template check "$chart" --values "deploy/helm/millpond/$values.yaml" >"$work/$values.yaml"
+  kubernetes-validate --quiet --strict "$work/$values.yaml"
+done
+helm template check "$chart" --set site.nodes=2,site.invitation=mpj1-x | grep -q 'args: \[node, join' || fail "a second node does not join"
+! helm template check "$chart" --set site.nodes=2 >/dev/null 2>&1 || fail "a second node needs no invitation"
+ok "the Helm chart makes valid resources"
 
 # --- Debian package ------------------------------------------------------------------------------------------------------------
 
@@ -168,7 +164,7 @@ cmp "$work/edge.toml" "$root/etc/millpond/edge.toml"
 ok "an upgrade keeps data and configuration"
 
 for data in ../shared/released/*/data.tar.gz; do
-  [ -e "$data" ] || { echo "not tested: data of released versions, which is not here" && break; }
+  [ -e "$data" ] || fail "the data of released versions is not in ../shared/released"
   inside systemctl stop millpond
   rm -r "$root/var/lib/millpond"
   mkdir "$work/released" "$root/var/lib/millpond"

@@ -77,6 +77,8 @@ if [ -z "$program" ]; then
 fi
 
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml)
+# With a tilde, Debian sorts 0.3.0-dev before 0.3.0.
+debian_version=$(tr - '~' <<<"$version")
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 export LC_ALL=C.UTF-8 TZ=UTC
 umask 022
@@ -96,7 +98,7 @@ install -m 0755 "$program" "$files/millpond"
 "${run[@]}" "$files/millpond" completions zsh >"$files/completions/zsh/_millpond"
 printf '#!/bin/sh\nexec %s "$@"\n' "${run[*]} $files/millpond" >"$work/millpond"
 chmod +x "$work/millpond"
-help2man --no-info --name "edge data mesh in one program" --output "$files/millpond.1" "$work/millpond"
+help2man --no-info --name "edge data mesh in one program" --version-string "$version" --output "$files/millpond.1" "$work/millpond"
 cargo metadata --format-version 1 --locked --features dtls,opcua --filter-platform "$target" |
   deploy/dependencies.py "$work/sbom.json" "$files/third-party-licenses.txt"
 # ONNX Runtime for models, from its makers' Python package. They have none for 32 bits. Later versions contain a telemetry client.
@@ -122,7 +124,7 @@ cp -r deploy/debian "$files/debian"
 [ ! -e "$runtime" ] || echo "libonnxruntime.so usr/lib/millpond" >>"$files"/debian/millpond.install
 cp deploy/systemd/millpond.service "$files/debian/millpond.service"
 cat >"$files/debian/changelog" <<TEXT
-millpond ($version-1) unstable; urgency=medium
+millpond ($debian_version-1) unstable; urgency=medium
 
   * See changelog.gz.
 
@@ -192,6 +194,6 @@ pack -C "$layout" -cf "$out/millpond-$version-linux-$arch.oci.tar" .
 
 pack -C deploy/helm -c millpond | gzip -n >"$out/millpond-chart-$version.tgz"
 cd "$out"
-sha256sum millpond[_-]"$version"* "millpond-chart-$version.tgz" >SHA256SUMS
+sha256sum "millpond-$version"-linux-* "millpond_$debian_version"-* "millpond-chart-$version.tgz" >SHA256SUMS
 [ -z "$key" ] || ssh-keygen -q -Y sign -f "$key" -n file SHA256SUMS
 cat SHA256SUMS

@@ -1,13 +1,21 @@
 //! Who may know whom. The manifest proves it, not good intentions.
 
-use std::{collections::BTreeMap, path::Path, process::Command};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    process::Command,
+};
 
 use serde_json::Value;
 
-use crate::support::sources;
+use crate::support::{files, run, sources};
+
+/// The crate that gives all tests one set of features. It has no code, so it may name every package.
+const FEATURES: &str = "millpond-test-features";
 
 /// Which crates of ours a crate may depend on.
-const ARROWS: [(&str, &[&str]); 12] = [
+const ARROWS: [(&str, &[&str]); 13] = [
+    (FEATURES, &[]),
     ("millpond-core", &[]),
     ("millpond-env", &["millpond-core"]),
     ("millpond-store", &["millpond-core"]),
@@ -81,7 +89,7 @@ const OWNERS: [(&str, &[&str]); 17] = [
     ("axum", &["millpond-gateway"]),
     ("sonic-rs", &["millpond-gateway"]),
     ("quinn", &["millpond-cluster", "millpond-sim"]),
-    ("rustls", &["millpond-cluster", "millpond-sim"]),
+    ("rustls", &["millpond-cluster", "millpond-lake", "millpond-sim"]),
     ("clap", &["millpond"]),
     ("mdns-sd", &["millpond"]),
     ("tracing-subscriber", &["millpond"]),
@@ -108,15 +116,14 @@ const IMPURE: [&str; 16] = [
 ];
 const PURE: [&str; 3] = ["millpond-core", "millpond-store", "millpond-proto"];
 
+fn cargo(args: &[&str]) -> String {
+    run(Command::new(env!("CARGO")).args(args).arg("--offline").current_dir(env!("CARGO_MANIFEST_DIR")))
+}
+
 /// Direct dependencies of each of our crates, those of tests left out.
 fn dependencies() -> BTreeMap<String, Vec<String>> {
-    let out = Command::new(env!("CARGO"))
-        .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .expect("cargo runs");
-    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-    let metadata: Value = serde_json::from_slice(&out.stdout).expect("metadata is JSON");
+    let metadata = cargo(&["metadata", "--format-version", "1", "--no-deps"]);
+    let metadata: Value = serde_json::from_str(&metadata).expect("metadata is JSON");
     let names = |package: &Value| {
         let all = package["dependencies"].as_array().expect("a list").iter();
         let normal = all.filter(|dependency| dependency["kind"].as_str() != Some("dev"));
@@ -139,7 +146,7 @@ fn crates_depend_only_along_the_arrows() {
 
 #[test]
 fn packages_are_named_by_their_owners_only() {
-    for (name, dependencies) in dependencies() {
+    for (name, dependencies) in dependencies().into_iter().filter(|(name, _)| name != FEATURES) {
         for (package, owners) in OWNERS {
             let named = dependencies.iter().any(|dependency| dependency == package);
             assert!(!named || owners.contains(&name.as_str()), "{name} must not name {package}");
@@ -176,4 +183,50 @@ fn no_source_file_has_two_subjects() {
             assert!(text.lines().count() <= 600, "{} has more than 600 lines", path.display());
         });
     }
+}
+
+/// Otherwise `cargo test -p CRATE` compiles again what `cargo test` has built.
+#[test]
+fn the_tests_of_every_crate_have_the_features_of_the_whole() {
+    let packages = |choice: &[&str]| -> BTreeSet<String> {
+        let tree = cargo(&[&["tree", "--prefix", "none", "--format", "{p} {f}"], choice].concat());
+        tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+    };
+    let whole = packages(&[]);
+    for (name, _) in ARROWS {
+        let alone = packages(&["--package", name]);
+        let variants: Vec<_> = alone.difference(&whole).collect();
+        assert!(variants.is_empty(), "{name} needs other variants; run `cargo hakari generate`: {variants:#?}");
+    }
+}
+
+/// A script counts as run if a test or `.ci/run` names it, directly or through other scripts. Comments do not count.
+#[test]
+fn every_script_is_run_by_something() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let code = |path: &Path| -> String {
+        let text = std::fs::read_to_string(path).expect("a text");
+        text.lines().filter(|line| !["#", "//"].iter().any(|mark| line.trim_start().starts_with(mark))).collect()
+    };
+    let mut callers = code(&root.join(".ci/run")) + &code(&root.join("src/console/package.json"));
+    let mut scripts = Vec::new();
+    for folder in ["deploy", "tests"] {
+        files(&root.join(folder), &mut |path| {
+            let name = path.file_name().and_then(|name| name.to_str()).expect("a name").to_owned();
+            if name.ends_with(".rs") || name.starts_with("test_") && name.ends_with(".py") {
+                callers += &code(path);
+            } else if [".sh", ".py", ".js", ".mjs"].iter().any(|extension| name.ends_with(extension)) {
+                scripts.push((name, code(path)));
+            }
+        });
+    }
+    let is_named = |name: &str, callers: &str| {
+        callers.contains(name)
+            || name.strip_suffix(".py").is_some_and(|module| callers.contains(&format!("from {module} import")))
+    };
+    while let Some(at) = scripts.iter().position(|(name, _)| is_named(name, &callers)) {
+        callers += &scripts.remove(at).1;
+    }
+    let unused: Vec<_> = scripts.iter().map(|(name, _)| name).collect();
+    assert!(unused.is_empty(), "nothing runs {unused:?}");
 }

@@ -5,7 +5,7 @@ variable "archive" {
 }
 
 variable "version" {
-  default = "0.1.0"
+  default = "0.3.0-dev"
 }
 
 job "millpond" {

@@ -235,6 +235,10 @@ impl NodeArgs {
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
+    if cfg!(debug_assertions) {
+        eprintln!("warning: this is not an optimized build, so Millpond's figures are far worse than they should be");
+        eprintln!("hint: cargo run --release -- bench …");
+    }
     let env = World::client();
     match args.what {
         What::Ingest(args) => {

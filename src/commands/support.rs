@@ -154,7 +154,7 @@ impl Bundle {
 }
 
 fn versions() -> String {
-    let mut text = format!("millpond {}\ncores {}\n", env!("CARGO_PKG_VERSION"), os::cores());
+    let mut text = format!("{}\ncores {}\n", super::version::line(), os::cores());
     for file in ["/proc/version", "/etc/os-release", "/proc/uptime", "/proc/meminfo", "/proc/loadavg", "/proc/mounts"] {
         if let Ok(content) = os::read(Path::new(file)) {
             let _ = write!(text, "\n{file}\n{}", String::from_utf8_lossy(&content));

@@ -4,11 +4,20 @@ use std::process::ExitCode;
 
 use crate::{commands::out, exit};
 
-/// Show the version
+/// Show the version, and the commit that the program was built from
 #[derive(Debug, clap::Args)]
 pub struct Args {}
 
 pub async fn run(_: Args) -> anyhow::Result<ExitCode> {
-    out(format!("millpond {}\n", env!("CARGO_PKG_VERSION")))?;
+    out(format!("{}\n", line()))?;
     Ok(exit::OK)
+}
+
+/// Such as `millpond 0.2.0 (42c4db2f01)`. A build from sources without their repository may not know its commit.
+pub fn line() -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    match option_env!("MILLPOND_COMMIT").filter(|commit| !commit.is_empty()) {
+        Some(commit) => format!("millpond {version} ({commit})"),
+        None => format!("millpond {version}"),
+    }
 }

@@ -98,8 +98,13 @@ pub fn folder(path: &std::path::Path) -> std::io::Result<std::sync::Arc<dyn Obje
 pub fn bucket(url: &str) -> std::io::Result<std::sync::Arc<dyn ObjectStore>> {
     use object_store::{aws, prefix::PrefixStore};
     let prefix = url.trim_start_matches("s3://").split_once('/').map_or("", |(_, prefix)| prefix).to_owned();
-    let builder = aws::AmazonS3Builder::from_env().with_url(url);
-    let builder = builder.with_conditional_put(aws::S3ConditionalPut::ETagMatch);
-    let store = builder.build().map_err(std::io::Error::other)?;
+    let store = s3_client(aws::AmazonS3Builder::from_env().with_url(url)).map_err(std::io::Error::other)?;
     Ok(std::sync::Arc::new(PrefixStore::new(store, prefix)))
+}
+
+#[cfg(feature = "s3")]
+fn s3_client(builder: object_store::aws::AmazonS3Builder) -> object_store::Result<object_store::aws::AmazonS3> {
+    // reqwest takes its cryptography from the process. An error means that an earlier client has installed it.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    builder.with_conditional_put(object_store::aws::S3ConditionalPut::ETagMatch).build()
 }

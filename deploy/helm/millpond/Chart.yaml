@@ -3,5 +3,5 @@ name: millpond
 description: An edge data mesh in one program
 type: application
 # Both are the version in Cargo.toml.
-version: 0.1.0
-appVersion: 0.1.0
+version: 0.3.0-dev
+appVersion: 0.3.0-dev
