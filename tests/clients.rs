@@ -7,15 +7,7 @@ use std::{
     time::Duration,
 };
 
-use crate::support::{MILLPOND, Node, folder, has, not_here, run, write};
-
-pub fn there() -> bool {
-    let there = has("sh", &["-c", "command -v mosquitto_pub && command -v mosquitto_sub"]);
-    if !there {
-        not_here("mosquitto's clients, because they are not installed");
-    }
-    there
-}
+use crate::support::{MILLPOND, Node, folder, run, write};
 
 pub fn publish(node: &Node, args: &[&str]) -> bool {
     let mut command = Command::new("mosquitto_pub");
@@ -51,10 +43,8 @@ impl Drop for Subscriber {
 }
 
 #[test]
+#[ignore = "needs mosquitto's clients"]
 fn mosquittos_clients_publish_subscribe_and_keep_retained_messages() {
-    if !there() {
-        return;
-    }
     let data = folder();
     let node = Node::start(data.path(), None, &[]);
     for (version, value) in [("311", 1), ("5", 2)] {
@@ -85,10 +75,8 @@ fn mosquittos_clients_publish_subscribe_and_keep_retained_messages() {
 }
 
 #[test]
+#[ignore = "needs mosquitto's clients"]
 fn messages_that_nothing_takes_are_shown_with_what_would_store_them() {
-    if !there() {
-        return;
-    }
     let (data, folder) = (folder(), folder());
     let rule = "[node]\nreport_every = \"1s\"\n[[rules]]\nname = \"unstored\"\n\
         when = { type = \"threshold\", metric = \"untaken_messages\", op = \">\", value = 0.0 }\n";
@@ -142,10 +130,8 @@ fn a_deleted_device_stays_away_until_it_sends_again() {
 }
 
 #[test]
+#[ignore = "needs mosquitto's clients"]
 fn without_a_login_nobody_comes_in() {
-    if !there() {
-        return;
-    }
     let (data, folder) = (folder(), folder());
     let text = format!(
         "[node]\ndata = \"{}\"\n[mqtt]\nlisten = \"127.0.0.1:0\"\n[http]\nlisten = \"127.0.0.1:0\"\n[log]\nlevel = \"warn\"\n",

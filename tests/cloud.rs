@@ -11,7 +11,7 @@ use std::{
 use serde_json::Value;
 
 use crate::support::{
-    MILLPOND, Node, arguments_as, folder, has, not_here, post,
+    MILLPOND, Node, arguments_as, folder, post,
     relay::Relay,
     run,
     site::{Place, has_members},
@@ -209,6 +209,7 @@ fn totals_in_the_lake(lake: &Path) -> BTreeMap<String, (f64, f64)> {
 }
 
 #[test]
+#[ignore = "needs Python with tests/requirements.txt"]
 fn three_sites_lose_nothing_whatever_is_cut_or_killed() {
     let seconds = std::env::var("MILLPOND_CLOUD_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(30);
     let folder = folder();
@@ -275,9 +276,6 @@ fn three_sites_lose_nothing_whatever_is_cut_or_killed() {
             // A batch may be there whose acknowledgement got lost.
             (totals.0 >= wanted.0).then_some(())
         });
-    }
-    if !has("python3", &["-c", "import duckdb"]) {
-        return not_here("the lake, because python3 has no duckdb");
     }
     let all: BTreeMap<String, (f64, f64)> =
         publishers.iter().map(|(_, publisher)| (publisher.device.clone(), totals(&above, &publisher.device))).collect();
@@ -363,10 +361,8 @@ fn sql_only_reads(cloud: &Node) {
 }
 
 #[test]
+#[ignore = "needs Python with tests/requirements.txt"]
 fn ninety_days_are_queried_aged_and_forgotten() {
-    if !has("python3", &["-c", "import duckdb"]) {
-        return not_here("ninety days of history, because python3 has no duckdb");
-    }
     let folder = folder();
     let config = write(folder.path(), "edge.toml", "");
     let cloud_data = folder.path().join("cloud");

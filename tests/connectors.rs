@@ -1,126 +1,183 @@
 //! Sources, sinks, devices and models with real counterparts. Most of these have their clients in Python, so the tests are in
-//! `tests/connectors`. `MILLPOND_PYTHON` names an interpreter with the packages of `requirements.txt` there.
+//! `tests/connectors`. Each has a line here, which makes it a test of `cargo test`.
 
-use std::process::Command;
+use std::{collections::BTreeSet, path::Path, process::Command};
 
-use crate::support::{MILLPOND, has, not_here, run};
+use crate::support::MILLPOND;
 
-/// Runs a command as root of its own network and mounts.
-const UNSHARE: [&str; 5] = ["unshare", "--user", "--map-root-user", "--net", "--mount"];
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/connectors");
 
-fn python(module: &str) {
-    python_in(&["env"], module);
-}
-
-fn python_in(wrapper: &[&str], module: &str) {
-    let Some(python) = std::env::var_os("MILLPOND_PYTHON") else {
-        return not_here(&format!("{module}, because MILLPOND_PYTHON is not set"));
-    };
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/connectors");
-    let mut command = Command::new(wrapper[0]);
-    run(command
+/// Runs `test_NAME` of the file `test_FILE.py`.
+fn python(file: &str, name: &str) {
+    // These tests need to be root of their own network and mounts.
+    let wrapper: &[&str] =
+        if file == "namespaces" { &["unshare", "--user", "--map-root-user", "--net", "--mount"] } else { &["env"] };
+    let output = Command::new(wrapper[0])
         .args(&wrapper[1..])
-        .arg(python)
-        .args(["-B", "-m", "unittest", module])
+        .args(["python3", "-m", "unittest", "-k", &format!("*.test_{name}"), &format!("test_{file}")])
         .env("MILLPOND", MILLPOND)
-        .current_dir(folder));
+        .current_dir(FOLDER)
+        .output()
+        .unwrap_or_else(|error| panic!("{}: {error}", wrapper[0]));
+    let report = String::from_utf8_lossy(&output.stderr);
+    // `unittest` also succeeds when it finds no test, or skips one.
+    let has_passed = report.contains("\nRan 1 test in ") && report.contains("\n\nOK\n");
+    assert!(output.status.success() && has_passed, "{}{report}", String::from_utf8_lossy(&output.stdout));
+}
+
+macro_rules! python_tests {
+    ($($file:ident, $needs:literal { $($name:ident,)+ })+) => {
+        const LISTED: &[(&str, &str)] = &[$($((stringify!($file), stringify!($name)),)+)+];
+
+        $(mod $file {
+            $(
+                #[test]
+                #[ignore = $needs]
+                fn $name() {
+                    super::python(stringify!($file), stringify!($name));
+                }
+            )+
+        })+
+    };
 }
 
 #[test]
-fn modbus() {
-    python("test_modbus");
-}
-
-#[test]
-fn opcua() {
-    python("test_opcua");
-}
-
-#[test]
-fn sparkplug() {
-    python("test_sparkplug");
-}
-
-#[test]
-fn coap() {
-    python("test_coap");
-}
-
-#[test]
-fn polling() {
-    python("test_polling");
-}
-
-#[test]
-fn brokers() {
-    python("test_brokers");
-}
-
-#[test]
-fn databases() {
-    python("test_databases");
-}
-
-#[test]
-fn objects() {
-    python("test_objects");
-}
-
-#[test]
-fn iceberg() {
-    python("test_iceberg");
-}
-
-#[test]
-fn several_clouds() {
-    python("test_several_clouds");
-}
-
-#[test]
-fn firmware() {
-    python("test_firmware");
-}
-
-#[test]
-fn firmware_clients() {
-    python("test_firmware_clients");
-}
-
-#[test]
-fn models() {
-    python("test_models");
-}
-
-#[test]
-fn sealed() {
-    python("test_sealed");
-}
-
-#[test]
-fn registry() {
-    python("test_registry");
-}
-
-#[test]
-fn learned() {
-    python("test_learned");
-}
-
-#[test]
-fn summaries() {
-    python("test_summaries");
-}
-
-#[test]
-fn pressure() {
-    python("test_pressure");
-}
-
-#[test]
-fn namespaces() {
-    let cable = ["ip", "link", "add", "one", "type", "veth", "peer", "name", "other"];
-    if !has(UNSHARE[0], &[&UNSHARE[1..], &cable[..]].concat()) {
-        return not_here("redundant networks, because this machine has no `ip`, or no veth in a namespace");
+fn every_python_test_is_listed() {
+    let listed: BTreeSet<String> = LISTED.iter().map(|(file, name)| format!("test_{file}.py: test_{name}")).collect();
+    let mut written = BTreeSet::new();
+    for entry in std::fs::read_dir(FOLDER).expect("a folder") {
+        let file = entry.expect("an entry").file_name().into_string().expect("a name");
+        if file.ends_with(".py") {
+            let text = std::fs::read_to_string(Path::new(FOLDER).join(&file)).expect("a text");
+            let functions = text.lines().filter_map(|line| line.trim().strip_prefix("def ")?.split('(').next());
+            written.extend(functions.filter(|name| name.starts_with("test")).map(|name| format!("{file}: {name}")));
+        }
     }
-    python_in(&UNSHARE, "test_namespaces");
+    let differences: Vec<_> = written.symmetric_difference(&listed).collect();
+    assert!(differences.is_empty(), "`python_tests!` and the files differ in {differences:#?}");
+}
+
+python_tests! {
+    benchmarks, "needs Python with tests/requirements.txt, the servers of all sinks, unshare, iproute2 and user namespaces" {
+        alert_latency_under_load,
+        alert_latency_with_two_paths,
+        fleet_queries,
+        idle_connections,
+        memory_over_time,
+        model_rate,
+        peak_rates_of_sinks,
+        reconnect_storm,
+        steady_rate_of_sinks,
+        window_costs,
+    }
+    brokers, "needs Python with tests/requirements.txt, kcat, mosquitto and its clients, and zstd" {
+        kafka_gets_every_event_in_the_partition_of_its_device,
+        kafka_gets_all_compressions,
+        jetstream_has_each_event_once,
+        jetstream_gets_every_event_in_arrays_that_fit_its_limit,
+        jetstream_drops_a_repeated_array_but_not_a_longer_one,
+        another_broker_gets_every_event_with_a_client_certificate,
+        messages_can_be_arrays_of_items,
+        the_topic_for_azure_has_the_key,
+        no_message_of_another_broker_is_lost_and_numbered_ones_are_stored_once,
+    }
+    coap, "needs Python with tests/requirements.txt, libcoap's clients and openssl" {
+        confirmed_events_are_stored_once,
+        a_resent_request_gets_the_same_response,
+        a_device_observes_its_commands_and_its_desired_state,
+        with_dtls_a_key_is_the_login_of_its_device,
+    }
+    databases, "needs Python with tests/requirements.txt, PostgreSQL, InfluxDB, Prometheus, VictoriaMetrics and openssl" {
+        postgres_has_each_event_once,
+        prometheus_gets_the_new_samples_among_those_that_it_rejects,
+        victoria_metrics_gets_every_event,
+        influxdb_has_each_event_once,
+    }
+    firmware, "needs Python with tests/requirements.txt, a C compiler, and the clients of libcoap and mosquitto" {
+        a_fleet_is_updated_over_an_uplink_that_fails_and_bad_firmware_is_taken_back,
+        offers_reach_devices_by_mqtt_long_polling_and_coap,
+        long_polls_leave_connections_for_others,
+        the_key_can_stay_on_another_machine_and_a_version_has_one_file,
+    }
+    firmware_clients, "needs Python with tests/requirements.txt, a C compiler, strace and zstd" {
+        an_update_ends_after_a_power_cut_at_any_step,
+        bad_firmware_is_left_after_a_power_cut_at_any_step,
+        a_changed_file_hash_version_or_signer_is_refused,
+        a_download_resumes_and_a_rollback_needs_none,
+        a_delta_is_used_and_the_whole_file_when_it_does_not_fit,
+        a_preset_gets_the_verified_file,
+        the_verification_in_c_agrees_with_openssl,
+    }
+    iceberg, "needs Python with tests/requirements.txt, SeaweedFS and Java" {
+        three_readers_agree_with_the_cloud,
+        a_catalog_gets_new_files_and_columns,
+        the_archive_of_an_earlier_version_is_a_table,
+    }
+    learned, "needs Python with tests/requirements.txt" {
+        an_alert_after_a_restart_ends_when_it_is_declared_normal,
+    }
+    modbus, "needs Python with tests/requirements.txt, socat and mosquitto's clients" {
+        tcp,
+        two_devices_on_a_serial_line,
+        an_outage_is_one_alert_and_every_response_is_stored,
+        from_the_manual_to_values,
+    }
+    models, "needs Python with tests/requirements.txt" {
+        the_example_gives_the_answers_of_scikit_learn_once,
+        a_model_runs_on_panes,
+        failing_models_stop_neither_events_nor_other_models,
+        a_model_is_rolled_out_and_one_that_does_not_load_is_not,
+    }
+    namespaces, "needs Python with tests/requirements.txt, unshare, iproute2 and user namespaces" {
+        either_path_carries_everything,
+        alerts_reach_subscribers_of_a_peer_in_marked_datagrams,
+        a_critical_device_is_accepted_while_others_are_refused,
+    }
+    objects, "needs Python with tests/requirements.txt, SeaweedFS and Prometheus's node exporter" {
+        the_bucket_has_each_event_once,
+        all_formats_have_the_same_values,
+        a_configuration_of_vector_runs,
+        only_what_is_selected_leaves_and_masked_values_do_not,
+        an_export_has_more_values_than_a_response,
+    }
+    opcua, "needs Python with tests/requirements.txt" {
+        the_history_closes_the_gaps,
+        a_trusted_server_is_read_and_called_with_encryption,
+    }
+    polling, "needs Python with tests/requirements.txt, and Prometheus's node exporter" {
+        every_scrape_is_stored,
+        a_document_with_a_time_is_stored_once,
+    }
+    presets, "needs Python with tests/requirements.txt, and curl" {
+        rauc_gets_the_file_before_the_reboot,
+        swupdate_gets_the_file_before_the_reboot,
+        tasmota_gets_the_file_as_an_upload,
+    }
+    pressure, "needs Python with tests/requirements.txt, and the permission for real-time priority" {
+        busy_connections_give_up_real_time_priority,
+        an_alert_suspends_sampling_of_its_device,
+        the_cloud_finds_the_newest_alerts_in_a_long_history,
+        a_critical_device_keeps_its_seconds,
+        a_noisy_device_is_named,
+        records_have_the_state_of_the_clock,
+    }
+    registry, "needs Python with tests/requirements.txt, and mosquitto's clients" {
+        a_table_comes_back_as_it_went_in,
+        a_code_becomes_a_token_for_the_site_until_it_expires_or_the_device_is_replaced,
+        a_device_does_not_get_the_session_of_a_user_with_its_name,
+    }
+    sealed, "needs Python with tests/requirements.txt, and mosquitto's clients" {
+        no_file_log_or_message_has_a_sealed_value,
+    }
+    several_clouds, "needs Python with tests/requirements.txt, and kcat" {
+        another_node_goes_on_and_the_site_returns,
+    }
+    sparkplug, "needs Python with tests/requirements.txt, and mosquitto" {
+        the_host_follows_an_edge_node,
+        values_that_an_edge_node_resends_after_an_outage_are_stored_once,
+        the_node_is_an_edge_node,
+    }
+    summaries, "needs Python with tests/requirements.txt" {
+        every_minute_of_an_outage_keeps_its_extremes,
+    }
 }

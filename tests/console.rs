@@ -1,12 +1,18 @@
 //! The web console in a real browser.
 
 use std::{
+    collections::BTreeSet,
+    ffi::OsString,
+    io::{BufRead, BufReader},
     path::Path,
     process::{Command, Stdio},
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use crate::support::{MILLPOND, Node, folder, has, not_here, run, site::Place, write};
+use crate::{
+    cloud::{cloud, connect},
+    support::{MILLPOND, Node, folder, run, site::Place, write},
+};
 
 /// A user with this role, and its token.
 fn user(name: &str, role: &str) -> (String, String) {
@@ -37,15 +43,8 @@ fn plant() -> String {
 }
 
 #[test]
+#[ignore = "needs Chromium, Node.js with tests/package.json, and Python with tests/requirements.txt"]
 fn a_person_uses_the_console() {
-    let modules = Command::new("npm").args(["root", "-g"]).output();
-    let modules = modules.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default();
-    let is_complete = Path::new(&modules).join("playwright-core").exists()
-        && has("chromium", &["--version"])
-        && has("python3", &["-c", "import paho.mqtt.client"]);
-    if !is_complete {
-        return not_here("the console, because Chromium, playwright-core or paho is not installed");
-    }
     let folder = folder();
     let ((anna, first), (vera, second)) = (user("anna", "admin"), user("vera", "viewer"));
     let config = write(folder.path(), "edge.toml", &format!("{first}\n{second}"));
@@ -64,7 +63,6 @@ fn a_person_uses_the_console() {
         .spawn()
         .expect("the machine starts");
     let walk = Command::new("node")
-        .env("NODE_PATH", &modules)
         .arg(script("console/walk.mjs"))
         .args([&address, &format!("anna:{anna}"), &format!("vera:{vera}")])
         .arg(folder.path())
@@ -77,11 +75,69 @@ fn a_person_uses_the_console() {
     node.terminate();
 }
 
+/// A node with the configuration of `plant.mjs`, and the login of its administrator.
+fn node_of_the_plant() -> (Place, Node, String) {
+    let (place, node) = Place::found("plant-7", "line-1", Path::new(&script("console/plant.toml")), &LOGINS);
+    let login = admin(&place.data());
+    (place, node, login)
+}
+
+const LOGINS: [&str; 2] = ["http.anonymous=false", "mqtt.anonymous=false"];
+
+fn admin(data: &Path) -> String {
+    format!("admin:{}", std::fs::read_to_string(data.join("admin.token")).expect("the administrator's token").trim())
+}
+
+fn names_of_files(folder: &Path) -> BTreeSet<OsString> {
+    std::fs::read_dir(folder).expect("a folder").map(|file| file.expect("an entry").file_name()).collect()
+}
+
 #[test]
-fn every_panel_of_the_dashboards_has_the_data_that_prometheus_has() {
-    if !["node", "prometheus", "promtool"].iter().all(|program| has(program, &["--version"])) {
-        return not_here("the dashboards, because Node.js or Prometheus is not installed");
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn the_pictures_of_the_guides_can_be_made_again() {
+    let folder = folder();
+    let (_place, node, login) = node_of_the_plant();
+    let cloud_data = folder.path().join("cloud");
+    let config = write(folder.path(), "cloud.toml", "");
+    let above = cloud(&cloud_data, &config, &["site.listen=127.0.0.1:0", LOGINS[0]]);
+    let (mill, _north) = Place::found("mill", "north", &config, &[]);
+    connect(std::slice::from_ref(&mill), &above, &cloud_data);
+    let mut plant = Command::new("node");
+    plant.arg(script("console/plant.mjs")).args([&node.mqtt.to_string(), &node.http.to_string(), &login]);
+    let mut plant = plant.stdout(Stdio::piped()).spawn().expect("node runs");
+    let mut lines = BufReader::new(plant.stdout.take().expect("piped")).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.starts_with("running")), "the plant has ended");
+    let pictures = folder.path().join("pictures");
+    let made = Command::new("node")
+        .args([&script("console/pictures.mjs"), &format!("http://{}", node.http), &login])
+        .arg(&pictures)
+        .args([format!("http://{}", above.http), admin(&cloud_data)])
+        .output();
+    let _ = plant.kill();
+    let _ = plant.wait();
+    let made = made.expect("node runs");
+    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    assert_eq!(names_of_files(&pictures), names_of_files(Path::new(&script("../docs/pictures"))));
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn the_speed_of_the_console_can_be_measured() {
+    let (_place, node, login) = node_of_the_plant();
+    let address = format!("http://{}", node.http);
+    let event = r#"{"device":"probe","level":20}"#;
+    let authorization = format!("Bearer {}", login.trim_start_matches("admin:"));
+    ureq::post(format!("{address}/v1/telemetry")).header("authorization", authorization).send(event).expect("stored");
+    let measure = [&script("console/performance.mjs"), &address, &login, "probe", "level", "--brief"];
+    let figures = run(Command::new("node").args(measure));
+    for figure in ["first view", "frames per second", "memory after"] {
+        assert!(figures.contains(figure) && !figures.contains("NaN"), "{figures}");
     }
+}
+
+#[test]
+#[ignore = "needs Node.js and Prometheus"]
+fn every_panel_of_the_dashboards_has_the_data_that_prometheus_has() {
     let folder = folder();
     let (data, config) = (folder.path().join("data"), script("console/plant.toml"));
     let node = Node::start(&data, Some(Path::new(&config)), &["http.anonymous=false"]);

@@ -5,7 +5,7 @@ use std::{path::Path, process::Command, time::Duration};
 
 use serde_json::Value;
 
-use crate::support::{MILLPOND, Node, arguments, folder, has, not_here, post, write};
+use crate::support::{MILLPOND, Node, arguments, folder, post, write};
 
 const MIB: u64 = 1 << 20;
 
@@ -56,16 +56,6 @@ fn body(from: u64) -> String {
     (from..from + 500).map(event).collect::<Vec<_>>().join("\n")
 }
 
-fn can_mount() -> bool {
-    let works = has("unshare", &["--user", "--map-root-user", "--mount", "sh", "-c", "mount -t tmpfs tmpfs /mnt"]);
-    if !works {
-        not_here(
-            "a full disk, because this machine does not let us mount a tmpfs in a namespace (unshare --user --mount)",
-        );
-    }
-    works
-}
-
 fn health(node: &Node) -> Value {
     node.get("/healthz")
 }
@@ -93,10 +83,8 @@ fn stored_events(node: &Node) -> u64 {
 }
 
 #[test]
+#[ignore = "needs unshare, nsenter and user namespaces"]
 fn a_full_disk_refuses_and_recovers_without_losing_anything() {
-    if !can_mount() {
-        return;
-    }
     let (mount, folder) = (folder(), folder());
     let config = write(folder.path(), "edge.toml", "[store]\nwhen_full = \"refuse\"\n");
     let small = Small::start(mount.path(), &config, &[], 40, 20);
@@ -121,10 +109,8 @@ fn a_full_disk_refuses_and_recovers_without_losing_anything() {
 }
 
 #[test]
+#[ignore = "needs unshare, nsenter and user namespaces"]
 fn a_full_disk_gives_way_by_class_with_receipts() {
-    if !can_mount() {
-        return;
-    }
     let (mount, folder) = (folder(), folder());
     let config = write(
         folder.path(),

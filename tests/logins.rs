@@ -3,19 +3,17 @@
 use std::process::Command;
 
 use crate::{
-    clients::{publish, there},
+    clients::publish,
     support::{
-        MILLPOND, Node, folder, free, has, not_here, run,
+        MILLPOND, Node, folder, free, run,
         tls::{client, encrypted, self_signed},
         write,
     },
 };
 
 #[test]
+#[ignore = "needs mosquitto's clients, curl and openssl"]
 fn a_certificate_is_the_login_of_a_device() {
-    if !there() || !has("openssl", &["version"]) || !has("curl", &["--version"]) {
-        return not_here("client certificates, because openssl or the clients are not installed");
-    }
     let (data, folder, mqtts, https) = (folder(), folder(), free(), free());
     let server = self_signed(folder.path());
     let authorities = format!("client_authorities = {:?}", server.certificate);
@@ -49,10 +47,8 @@ fn a_certificate_is_the_login_of_a_device() {
 }
 
 #[test]
+#[ignore = "needs mosquitto's clients, openssl and perl"]
 fn a_token_of_another_system_is_a_login() {
-    if !there() || !has("openssl", &["version"]) || !has("perl", &["-v"]) {
-        return not_here("JSON Web Tokens, because openssl, perl or mosquitto's clients are not installed");
-    }
     let (data, folder) = (folder(), folder());
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/jwt.sh");
     let claims = r#"{"sub":"press-1","iss":"https://id.example","exp":4102444800}"#;
@@ -88,10 +84,8 @@ fn permissions_are_explained() {
 }
 
 #[test]
+#[ignore = "needs mosquitto's clients and curl"]
 fn certificates_of_the_command_are_accepted() {
-    if !there() || !has("curl", &["--version"]) {
-        return not_here("certificates of the command, because curl or mosquitto's clients are not installed");
-    }
     let (data, folder) = (folder(), folder());
     let certificate =
         |args: &[&str]| run(Command::new(MILLPOND).arg("certificate").args(args).current_dir(folder.path()));

@@ -7,9 +7,9 @@ use std::{
 };
 
 use crate::{
-    clients::{publish, there},
+    clients::publish,
     support::{
-        Node, folder, free, has, not_here, run,
+        Node, folder, free, run,
         tls::{encrypted, self_signed},
         write,
     },
@@ -34,10 +34,8 @@ fn subscribe(at: SocketAddr, args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs mosquitto's clients"]
 fn a_subscriber_that_was_away_gets_every_message_once_after_power_cuts() {
-    if !there() {
-        return;
-    }
     let data = folder();
     let node = Node::start(data.path(), None, &[]);
     // mosquitto_sub forgets what it has received but not printed, so it gets one message at a time.
@@ -73,10 +71,8 @@ impl Drop for Mosquitto {
 }
 
 #[test]
+#[ignore = "needs mosquitto and its clients"]
 fn mosquitto_is_a_bridge_in_both_directions_across_a_power_cut() {
-    if !there() || !has("sh", &["-c", "command -v mosquitto"]) {
-        return not_here("mosquitto as a bridge, because it is not installed");
-    }
     let (data, folder, own, other) = (folder(), folder(), free(), free());
     let config = format!(
         "listener {} 127.0.0.1\nallow_anonymous true\nconnection plant\naddress {own}\ntopic # both 2\n\
@@ -107,34 +103,23 @@ fn mosquitto_is_a_bridge_in_both_directions_across_a_power_cut() {
 }
 
 #[test]
+#[ignore = "needs Node.js with tests/package.json, and openssl"]
 fn mqtt_js_connects_over_websockets() {
-    let modules = Command::new("npm").args(["root", "-g"]).output();
-    let modules = modules.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/websocket.js");
-    let mut has_mqtt = Command::new("node");
-    has_mqtt.env("NODE_PATH", &modules).args(["-e", "require('mqtt')"]).stderr(Stdio::null());
-    if !has_mqtt.status().is_ok_and(|status| status.success()) || !has("openssl", &["version"]) {
-        return not_here("mqtt.js, because Node.js or the package `mqtt` is not installed");
-    }
     let (data, folder, wss) = (folder(), folder(), free());
     let server = self_signed(folder.path());
     let config = write(folder.path(), "edge.toml", &encrypted("http", wss, &server, ""));
     let node = Node::start(data.path(), Some(&config), &[]);
     let expected = "0 50000 100000 150000 200000 250000 300000 350000 400000 450000\n";
-    let client = |url: &str, ca: Option<&Path>| {
-        let mut command = Command::new("node");
-        run(command.env("NODE_PATH", &modules).arg(script).arg(url).args(ca))
-    };
+    let client = |url: &str, ca: Option<&Path>| run(Command::new("node").arg(script).arg(url).args(ca));
     assert_eq!(client(&format!("ws://{}/mqtt", node.http), None), expected);
     assert_eq!(client(&format!("wss://localhost:{}/mqtt", wss.port()), Some(&server.certificate)), expected);
     node.terminate();
 }
 
 #[test]
+#[ignore = "needs mosquitto's clients, curl and openssl"]
 fn clients_connect_with_tls() {
-    if !there() || !has("openssl", &["version"]) || !has("curl", &["--version"]) {
-        return not_here("TLS with mosquitto's clients and curl, because they are not installed");
-    }
     let (data, folder) = (folder(), folder());
     let server = self_signed(folder.path());
     let (mqtts, https) = (free(), free());

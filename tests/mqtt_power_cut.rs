@@ -6,9 +6,9 @@ use std::{
 };
 
 use crate::{
-    clients::{publish, there},
+    clients::publish,
     support::{
-        Node, folder, free, has, not_here, run,
+        Node, folder, free, run,
         tls::{encrypted, self_signed},
         write,
     },
@@ -55,18 +55,9 @@ fn chromium(profile: &Path, url: &str) -> Command {
 }
 
 #[test]
+#[ignore = "needs Python with tests/requirements.txt, Node.js with tests/package.json, Chromium, mosquitto's clients and openssl"]
 fn messages_arrive_once_at_paho_mqtt_js_and_a_browser() {
-    let modules = Command::new("npm").args(["root", "-g"]).output();
-    let modules = modules.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default();
-    let library = Path::new(&modules).join("mqtt/dist/mqtt.min.js");
-    let is_complete = there()
-        && library.exists()
-        && has("python3", &["-c", "import paho.mqtt.client"])
-        && has("chromium", &["--version"])
-        && has("openssl", &["version"]);
-    if !is_complete {
-        return not_here("paho, mqtt.js and Chromium across a power cut, because one of them is not installed");
-    }
+    let library = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node_modules/mqtt/dist/mqtt.min.js");
     let (data, folder, mqtt, http, wss) = (folder(), folder(), free(), free(), free());
     let server = self_signed(folder.path());
     let config = write(folder.path(), "edge.toml", &encrypted("http", wss, &server, ""));
@@ -76,9 +67,9 @@ fn messages_arrive_once_at_paho_mqtt_js_and_a_browser() {
     let mut clients = Running::default();
     clients.start(Command::new("python3").arg(format!("{CLIENTS}/chat.py")).arg(mqtt.to_string()).arg("paho"));
     let mut script = Command::new("node");
-    script.env("NODE_PATH", &modules).arg(format!("{CLIENTS}/chat.js"));
+    script.arg(format!("{CLIENTS}/chat.js"));
     clients.start(script.arg(format!("ws://{http}/mqtt")).arg("node"));
-    let page = format!("file://{CLIENTS}/chat.html#{}%20wss://{wss}/mqtt%20browser", library.display());
+    let page = format!("file://{CLIENTS}/chat.html#{library}%20wss://{wss}/mqtt%20browser");
     clients.start(&mut chromium(&folder.path().join("profile"), &page));
     for client in ["paho", "node", "browser"] {
         node.wait_for(client, |node| (node.metric("millpond_mqtt_connections") == 3.0).then_some(()));
@@ -98,10 +89,8 @@ fn messages_arrive_once_at_paho_mqtt_js_and_a_browser() {
 }
 
 #[test]
+#[ignore = "needs mosquitto's clients"]
 fn requests_of_mosquitto_rr_survive_a_power_cut() {
-    if !there() || !has("sh", &["-c", "command -v mosquitto_rr"]) {
-        return not_here("mosquitto_rr, because it is not installed");
-    }
     let (data, mqtt) = (folder(), free());
     let listen = format!("mqtt.listen={mqtt}");
     let port = mqtt.port().to_string();

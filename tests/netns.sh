@@ -4,7 +4,7 @@
 #
 #   tests/netns.sh [--seconds 60] [--millpond target/debug/millpond]
 #
-# Needs root, iproute2 and curl. Where namespaces cannot be made it says so and ends with 0. The bad line is made by netem, or, where the
+# Needs root, iproute2 and curl. The bad line is made by netem, or, where the
 # kernel has none, by a switch in Python (slow_switch.py), which needs /dev/net/tun.
 set -eu
 
@@ -20,10 +20,10 @@ done
 millpond=$(realpath "$millpond")
 here=$(dirname "$(realpath "$0")")
 
-not_here() { echo "NOT TESTED: $1"; exit 0; }
-[ "$(id -u)" = 0 ] || not_here "network namespaces need root"
-command -v ip >/dev/null || not_here "there is no iproute2"
-command -v curl >/dev/null || not_here "there is no curl"
+lacks() { echo "FAILED: $1" >&2; exit 1; }
+[ "$(id -u)" = 0 ] || lacks "network namespaces need root"
+command -v ip >/dev/null || lacks "there is no iproute2"
+command -v curl >/dev/null || lacks "there is no curl"
 
 # Short, because the name of a network interface has 15 characters.
 run=mp$$
@@ -46,14 +46,14 @@ fail() {
 
 inside() { space=$1; shift; ip netns exec "$run-$space" "$@"; }
 
-ip netns add "$run-lan" 2>/dev/null || not_here "network namespaces cannot be made"
-if ! inside lan ip link add switch type bridge 2>/dev/null; then not_here "the kernel has no bridge"; fi
+ip netns add "$run-lan" 2>/dev/null || lacks "network namespaces cannot be made"
+if ! inside lan ip link add switch type bridge 2>/dev/null; then lacks "the kernel has no bridge"; fi
 inside lan ip link set switch up
 number=0
 for node in a b c; do
     number=$((number + 1))
     ip netns add "$run-$node"
-    inside lan ip link add "port-$node" type veth peer name cable netns "$run-$node" || not_here "the kernel has no veth"
+    inside lan ip link add "port-$node" type veth peer name cable netns "$run-$node" || lacks "the kernel has no veth"
     inside lan ip link set "port-$node" master switch up
     inside "$node" ip link set lo up
     inside "$node" ip addr add "10.77.0.$number/24" dev cable
@@ -211,14 +211,11 @@ switch_worked() {
 }
 
 switch="" by=""
-if netem_line || slow_switch_line; then
-    echo "a line that loses and delays, made by $by"
-    partition "5 % lost, 100 ms late"
-    soon "words between nodes take 200 ms there and back" slow a
-    echo "the nodes measure $(cat "$dir/rtt") ms there and back"
-else
-    echo "NOT TESTED: a line that loses and delays, because there is neither netem nor python3 with /dev/net/tun"
-fi
+netem_line || slow_switch_line || lacks "there is neither netem nor python3 with /dev/net/tun"
+echo "a line that loses and delays, made by $by"
+partition "5 % lost, 100 ms late"
+soon "words between nodes take 200 ms there and back" slow a
+echo "the nodes measure $(cat "$dir/rtt") ms there and back"
 
 # An event far ahead closes every window, and the panes are complete.
 for device in dev-a dev-b dev-c roam; do publish c "$device" 1000000 1000000; done

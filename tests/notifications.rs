@@ -12,7 +12,7 @@ use std::{
 use serde_json::Value;
 
 use crate::support::{
-    MILLPOND, Node, folder, free, has, not_here,
+    MILLPOND, Node, folder, free,
     tls::{Certified, self_signed},
     write,
 };
@@ -80,10 +80,6 @@ impl Drop for MailServer {
     }
 }
 
-fn can_mail() -> bool {
-    has("python3", &["-c", "import aiosmtpd"]) && has("openssl", &["version"])
-}
-
 const RULE: &str = r#"
 [[rules]]
 name = "hot"
@@ -93,10 +89,8 @@ when = { type = "threshold", metric = "t", op = ">", value = 80.0 }
 "#;
 
 #[test]
+#[ignore = "needs Python with tests/requirements.txt, and openssl"]
 fn a_mail_waits_for_its_server_while_the_node_is_killed() {
-    if !can_mail() {
-        return not_here("mails, because the Python package aiosmtpd or openssl is not installed");
-    }
     let (data, folder, address) = (folder(), folder(), free());
     let certified = self_signed(folder.path());
     let password = write(folder.path(), "password", "geheim ß\n");

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::{Node, folder, has, not_here, run, shared, write};
+use crate::support::{Node, folder, run, write};
 
 const CONFIG: &str = r#"
 [[windows]]
@@ -17,13 +17,9 @@ severity = "critical"
 "#;
 
 #[test]
+#[ignore = "needs Python with tests/requirements.txt, and ../shared/data/recorded/machine_temperature_system_failure.csv"]
 fn a_recorded_machine_is_stored_whole_and_its_failure_is_noticed() {
-    let Some(file) = shared("data/recorded/machine_temperature_system_failure.csv") else {
-        return not_here("the recorded machine, because its file is not beside this checkout");
-    };
-    if !has("python3", &["-c", "import paho.mqtt.client, duckdb"]) {
-        return not_here("the recorded machine, because python3 has no paho-mqtt or no duckdb");
-    }
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../shared/data/recorded/machine_temperature_system_failure.csv");
     let (data, folder) = (folder(), folder());
     let config = write(folder.path(), "edge.toml", CONFIG);
     let node = Node::start(data.path(), Some(&config), &[]);

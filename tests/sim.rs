@@ -8,7 +8,7 @@ use std::{
 
 use crate::support::MILLPOND;
 
-/// Those of them with boxes that belong together.
+/// The scenarios whose nodes form sites.
 const SITES: [&str; 21] = [
     "critical_lane",
     "wrong_clocks",
@@ -32,36 +32,13 @@ const SITES: [&str; 21] = [
     "canary_goes_bad",
     "lying_object_store",
 ];
-const SHIPPED: [&str; 28] = [
-    "critical_lane",
-    "offline_24h",
-    "crash_storm",
-    "disk_full",
-    "clock_jumps",
-    "wrong_clocks",
-    "reconnect_storm",
-    "poison_device",
-    "flash_slow",
-    "node_dies",
-    "partition_heals",
-    "node_wiped",
-    "node_restored",
-    "rolling_restart",
-    "flaky_lte",
-    "history_epoch",
-    "expired_certificate",
-    "version_skew",
-    "site_to_site",
-    "twenty_boxes",
-    "cloud_unreachable_7d",
-    "reconnect_all_sites",
-    "cloud_crash_storm",
-    "two_uplinks",
-    "site_wiped",
-    "metered_line",
-    "canary_goes_bad",
-    "lying_object_store",
-];
+
+/// The names of the files in `sim/scenarios`.
+fn shipped() -> Vec<String> {
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/sim/scenarios")).expect("a folder");
+    let name = |path: &Path| path.file_stem().expect("a name").to_string_lossy().into_owned();
+    files.map(|file| name(&file.expect("an entry").path())).collect()
+}
 
 const SMALL: &str = r#"name = "small"
 about = "A few devices and two losses of power."
@@ -138,8 +115,8 @@ fn write(dir: &Path, name: &str, content: &str) {
 fn scenarios_are_listed_and_one_can_be_had_as_a_beginning() {
     let dir = tempfile::tempdir().unwrap();
     let list = text(&sim(dir.path(), &["list"], "").stdout);
-    for name in SHIPPED {
-        assert!(list.contains(name), "{list}");
+    for name in shipped() {
+        assert!(list.contains(&name), "{list}");
     }
     let one = sim(dir.path(), &["list", "crash_storm"], "");
     write(dir.path(), "my.toml", &text(&one.stdout));
@@ -186,7 +163,7 @@ fn two_processes_play_the_same_run_and_two_seeds_do_not() {
 #[test]
 fn each_shipped_scenario_is_the_same_run_in_two_processes() {
     let dir = tempfile::tempdir().unwrap();
-    for name in SHIPPED {
+    for name in shipped().iter().map(String::as_str) {
         // A site is asked whether it agrees after a minute without trouble.
         let settle = if SITES.contains(&name) { "settle=70s" } else { "settle=20s" };
         let args = ["run", name, "--seed", "1", "--set", "duration=1m", "--set", settle, "--set", "expect={}"];

@@ -7,11 +7,11 @@ pub mod site;
 pub mod tls;
 
 use std::{
-    fmt::Write as _,
     io::{BufRead, BufReader, Read},
-    net::{SocketAddr, TcpListener},
+    net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
     process::{Child, ChildStdout, Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
 
@@ -123,13 +123,8 @@ pub fn arguments_as(command: &mut Command, role: &str, data: &Path, config: Opti
         command.arg("--config").arg(config);
     }
     let data = format!("node.data={}", data.display());
-    let common = [
-        "mqtt.listen=127.0.0.1:0",
-        "http.listen=127.0.0.1:0",
-        "mqtt.anonymous=true",
-        "http.anonymous=true",
-        "log.level=warn",
-    ];
+    let (mqtt, http) = (format!("mqtt.listen={}", free()), format!("http.listen={}", free()));
+    let common = [mqtt.as_str(), http.as_str(), "mqtt.anonymous=true", "http.anonymous=true", "log.level=warn"];
     for set in common.iter().copied().chain([data.as_str()]).chain(set.iter().copied()) {
         command.args(["--set", set]);
     }
@@ -148,10 +143,18 @@ pub fn post(http: SocketAddr, path: &str, content_type: &str, body: &str) -> Opt
     response.ok().map(|response| response.status().as_u16())
 }
 
-/// An address of this machine that nothing uses.
+/// An address of this machine that nothing uses, and that no other test gets.
+///
+/// Its port is below those that the system hands out, so it also stays free while a node restarts.
 pub fn free() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("an address")
+    const FIRST: u32 = 10_000;
+    const COUNT: u32 = 20_000;
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    // Two runs at the same time begin far from each other.
+    let next = || FIRST + (std::process::id() % 16 * (COUNT / 16) + TAKEN.fetch_add(1, Ordering::Relaxed)) % COUNT;
+    let mut addresses = (0..COUNT).map(|_| SocketAddr::from(([127, 0, 0, 1], next() as u16)));
+    // A trial listener could live on in a child that another thread is just starting.
+    addresses.find(|at| TcpStream::connect(at).is_err()).expect("a free port")
 }
 
 /// A folder of its own for a test, removed when dropped.
@@ -165,23 +168,9 @@ pub fn write(folder: &Path, name: &str, text: &str) -> PathBuf {
     path
 }
 
-/// Says aloud that something could not be tested here; where everything must be there (`MILLPOND_TEST_ALL=1`), that is a failure.
-pub fn not_here(what: &str) {
-    let mut line = String::new();
-    let _ = write!(line, "NOT TESTED: {what}");
-    eprintln!("{line}");
-    assert!(std::env::var_os("MILLPOND_TEST_ALL").is_none(), "{line}");
-}
-
-/// Whether a program can be started at all.
-pub fn has(program: &str, args: &[&str]) -> bool {
-    let tried = Command::new(program).args(args).stdout(Stdio::null()).stderr(Stdio::null()).status();
-    tried.is_ok_and(|status| status.success())
-}
-
 /// Runs a program to its end; its output on success.
 pub fn run(command: &mut Command) -> String {
-    let mut child = command.stdout(Stdio::piped()).spawn().expect("the program starts");
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let mut out = String::new();
     child.stdout.take().expect("piped").read_to_string(&mut out).expect("text");
     let status = child.wait().expect("it ends");
@@ -189,20 +178,23 @@ pub fn run(command: &mut Command) -> String {
     out
 }
 
-/// Calls `f` with each Rust file below a folder.
-pub fn sources(folder: &Path, f: &mut impl FnMut(&Path, &str)) {
+/// Calls `f` with each file below a folder, except for what was built or installed there.
+pub fn files(folder: &Path, f: &mut impl FnMut(&Path)) {
     for entry in std::fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
-        if path.is_dir() && path.file_name().is_some_and(|name| name != "target") {
-            sources(&path, f);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            f(&path, &std::fs::read_to_string(&path).expect("a text"));
+        if !path.is_dir() {
+            f(&path);
+        } else if !path.ends_with("target") && !path.ends_with("node_modules") {
+            files(&path, f);
         }
     }
 }
 
-/// The folder beside the checkout with recorded data, when it is there.
-pub fn shared(path: &str) -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared").join(path);
-    path.exists().then_some(path)
+/// Calls `f` with each Rust file below a folder.
+pub fn sources(folder: &Path, f: &mut impl FnMut(&Path, &str)) {
+    files(folder, &mut |path| {
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            f(path, &std::fs::read_to_string(path).expect("a text"));
+        }
+    });
 }

@@ -38,14 +38,12 @@ fn a_node_under_systemd_can_look_for_others_by_mdns() {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn systemd_understands_every_line_of_the_unit() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("millpond.service");
     std::fs::write(&file, unit().replace("/usr/bin/millpond", "/bin/true")).expect("a file");
-    let Ok(out) = Command::new("systemd-analyze").arg("verify").arg(&file).output() else {
-        println!("not tested: systemd-analyze is not installed");
-        return;
-    };
+    let out = Command::new("systemd-analyze").arg("verify").arg(&file).output().expect("systemd-analyze runs");
     let words = String::from_utf8_lossy(&out.stderr);
     assert!(out.status.success() && !words.contains("millpond.service"), "{words}");
 }

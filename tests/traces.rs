@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::{
     cloud::{cloud, connect},
-    support::{Node, folder, has, not_here, run, site::Place, write},
+    support::{Node, folder, run, site::Place, write},
 };
 
 fn python(script: &str) -> Command {
@@ -52,10 +52,8 @@ fn chain(spans: &[Value], name: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs Python with tests/requirements.txt"]
 fn one_trace_spans_device_node_uplink_and_cloud() {
-    if !has("python3", &["-c", "import paho.mqtt.client, opentelemetry.exporter.otlp.proto.http"]) {
-        return not_here("traces, because paho-mqtt or opentelemetry-exporter-otlp-proto-http is not installed");
-    }
     let (folder, collector) = (folder(), Collector::start());
     let config = format!("[traces]\nurl = \"{}\"\nsample = 0.0\nheaders = {{ X-Team = \"mill\" }}\n", collector.url);
     let (config, cloud_data) = (write(folder.path(), "edge.toml", &config), folder.path().join("cloud"));

@@ -1,5 +1,5 @@
 //! A site delivers to a cloud under load while its nodes are replaced one after another: by a new version, from a backup,
-//! and from their peers. With `MILLPOND_EARLIER=PROGRAM`, the site starts with an earlier version.
+//! and from their peers.
 
 use std::{path::Path, process::Command};
 
@@ -28,10 +28,23 @@ fn lose_disk(data: &Path, stays: &[&str]) {
 
 #[test]
 fn a_site_loses_nothing_while_its_nodes_are_replaced() {
+    replace_the_nodes_of(Path::new(MILLPOND));
+}
+
+#[test]
+#[ignore = "needs the program of the last release in MILLPOND_EARLIER"]
+fn a_site_of_the_last_release_loses_nothing_while_it_is_upgraded() {
+    let earlier = std::env::var("MILLPOND_EARLIER").expect("MILLPOND_EARLIER names the program of the last release");
+    let version = |program: &str| run(Command::new(program).arg("--version"));
+    assert_ne!(version(&earlier), version(MILLPOND), "MILLPOND_EARLIER is this version");
+    replace_the_nodes_of(Path::new(&earlier));
+}
+
+/// The site starts with the program `earlier`, and ends with this one.
+fn replace_the_nodes_of(earlier: &Path) {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", CONFIG);
-    let earlier = std::env::var_os("MILLPOND_EARLIER").unwrap_or(MILLPOND.into());
-    let (mut places, nodes) = three_of(Path::new(&earlier), &config, &[]);
+    let (mut places, nodes) = three_of(earlier, &config, &[]);
     let cloud_data = folder.path().join("cloud");
     let above = cloud(&cloud_data, &write(folder.path(), "cloud.toml", ""), &["site.listen=127.0.0.1:0"]);
     connect(&places, &above, &cloud_data);

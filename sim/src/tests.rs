@@ -249,6 +249,11 @@ fn reconnect_storm_keeps_its_promises() {
 }
 
 #[test]
+fn subscribers_away_keeps_its_promises() {
+    short("subscribers_away");
+}
+
+#[test]
 fn poison_device_keeps_its_promises() {
     short("poison_device");
 }

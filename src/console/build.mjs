@@ -1,5 +1,7 @@
-// Bundles the console into built/, which the server embeds. The same sources give the same files.
+// Bundles the console into built/, which the server embeds, or into the folder built/ below its argument. The same sources give the
+// same files.
 import { copyFile, readFile, rm, writeFile } from 'node:fs/promises';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import { build } from 'esbuild';
 
@@ -7,11 +9,12 @@ const BYTES_MAX = 100_000;
 const bundled = ['@preact/signals', 'preact', 'smol-toml', 'uplot'];
 
 const here = new URL('.', import.meta.url);
-await rm(new URL('built/', here), { recursive: true, force: true });
+const built = new URL('built/', process.argv[2] ? pathToFileURL(`${process.argv[2]}/`) : here);
+await rm(built, { recursive: true, force: true });
 await build({
   absWorkingDir: here.pathname,
   entryPoints: { app: 'main.tsx' },
-  outdir: 'built',
+  outdir: fileURLToPath(built),
   bundle: true,
   format: 'esm',
   target: ['es2022', 'safari15.4'],
@@ -19,16 +22,16 @@ await build({
   legalComments: 'none',
   banner: { js: '/* Licenses of the included packages: LICENSES.txt */' },
 });
-await copyFile(new URL('index.html', here), new URL('built/index.html', here));
+await copyFile(new URL('index.html', here), new URL('index.html', built));
 
 const licenses = await Promise.all(
   bundled.map(async (name) => `${name}\n\n${await readFile(new URL(`node_modules/${name}/LICENSE`, here), 'utf8')}`),
 );
-await writeFile(new URL('built/LICENSES.txt', here), licenses.join('\n\n'));
+await writeFile(new URL('LICENSES.txt', built), licenses.join('\n\n'));
 
 let total = 0;
 for (const name of ['index.html', 'app.js', 'app.css']) {
-  const bytes = gzipSync(await readFile(new URL(`built/${name}`, here))).length;
+  const bytes = gzipSync(await readFile(new URL(name, built))).length;
   total += bytes;
   console.log(`${name}: ${bytes} bytes compressed`);
 }

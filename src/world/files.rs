@@ -251,15 +251,13 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn what_root_creates_belongs_to_the_owner_of_the_data() {
         let dir = tempfile::tempdir().unwrap();
         let owner = |path: &str| {
             let found = fs::metadata(dir.path().join(path)).unwrap();
             (found.uid(), found.gid())
         };
-        if owner("").0 != 0 {
-            return eprintln!("not tested: only root can change owners");
-        }
         std::os::unix::fs::chown(dir.path(), Some(61234), Some(61235)).unwrap();
         let disk = Directory::new(dir.path());
         disk.write("identity/keys/a", b"secret").unwrap();

@@ -108,7 +108,7 @@ def load(case: Case) -> None:
     for name, commands in [("none", []), ("flood", [flood]), ("and a writer", [writer]), ("and two busy loops", [loop, loop])]:
         for command in commands:
             Process(case, command, None)
-        until("the flood", lambda name=name: name == "none" or north.metric("events_accepted_total") > 1e6)  # type: ignore[misc]
+        until("the flood", lambda name=name: name == "none" or north.metric("events_accepted_total") > args.flood)  # type: ignore[misc]
         raised: list[float] = []
         began, before = time.monotonic(), north.metric("events_accepted_total")
         with contextlib.closing(Client(south.mqtt, "panel", "peers/+/alerts/#")) as subscriber, syncs(case) as synced:
@@ -141,6 +141,7 @@ def paths(case: Case) -> None:
 parser = argparse.ArgumentParser(usage=__doc__)
 parser.add_argument("mode", choices=["load", "paths"])
 parser.add_argument("--alerts", type=lambda text: int(text) // 2 * 2, default=1000)
+parser.add_argument("--flood", type=int, default=1_000_000, help="events of the flood before the first alert")
 parser.add_argument("--uplink", type=int, default=100_000, help="bytes per second")
 parser.add_argument("--nice", type=int, default=0, help="of the nodes' groups; -20 is about CPUWeight=10000")
 parser.add_argument("--real-time", action="store_true", help="start the nodes as `chrt --rr 1` does")

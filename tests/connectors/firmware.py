@@ -26,11 +26,19 @@ class Firmware(Case):
 
     def clients(self) -> list[list[Any]]:
         run(*CC, DEVICE / "update.c", "-o", self.folder / "update")
-        return [[self.folder / "update"], [sys.executable, "-B", DEVICE / "update.py"]]
+        return [[self.folder / "update"], [sys.executable, DEVICE / "update.py"]]
 
     def add(self, node: Node, version: str, content: bytes, kind: str = "press") -> None:
         (self.folder / "image").write_bytes(content)
         node.cli("firmware", "add", self.folder / "image", "--version", version, "--for", kind, "--key", self.key)
+
+    def offer(self, content: bytes) -> Node:
+        node = Node(self, OPEN)
+        self.add(node, "1", image(1))
+        self.add(node, "2", content)
+        report(node, "absent", "1")
+        node.cli("firmware", "rollout", "2", "--waves=100", "--failures-max=100")
+        return node
 
     def device(self, url: str, name: str, wait: int = 0) -> tuple[pathlib.Path, dict[str, str]]:
         """A folder with version 1, and the settings of its client."""

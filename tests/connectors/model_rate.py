@@ -1,13 +1,14 @@
-"""How fast a node runs the example model on one core: MILLPOND=PROGRAM python model_rate.py"""
+"""How fast a node runs the example model on one core: MILLPOND=PROGRAM python model_rate.py [EVENTS]"""
 
 import os
+import sys
 import time
 
 from support import START, Case, Node, until
 from test_models import INPUTS, model
 from train_faults import readings, train
 
-COUNT = 300_000
+COUNT = int(sys.argv[1]) if len(sys.argv) > 1 else 300_000
 os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
 case = Case()
 case.setUp()

@@ -1,4 +1,4 @@
-"""What sinks can deliver: MILLPOND=PROGRAM python rates.py peak|steady NAME… [--seconds N]
+"""What sinks can deliver: MILLPOND=PROGRAM python rates.py peak|steady NAME… [--seconds N] [--backlog N]
 
 `peak` times a backlog of a million events, and then the same number from the same client library as a plain producer
 (`millpond bench sink`). `steady` sends 100,000 events per second to one node that has all the named sinks. Both end by asking each server how many events it has.
@@ -23,7 +23,7 @@ from pyiceberg.table import StaticTable
 from servers import Influx, Kafka, Mosquitto, Nats, Postgres, Prometheus, Seaweed
 from support import MILLPOND, RAW, START, Case, Node, request, run, until
 
-DEVICES, BACKLOG = 10_000, 1_000_000
+DEVICES = 10_000
 ROUNDS = [b"".join(b"m,device=press-%d force=%.2f @\n" % (n, random.gauss(70, 1)) for n in range(DEVICES)) for _ in range(16)]
 
 
@@ -122,7 +122,7 @@ def s3(case: Case) -> Destination:
     server = Seaweed(case)
     # A new server takes 14 seconds for its first large object.
     first = case.write("first.toml", sink("s3", f"{server.url}/plant/first", Seaweed.LOGIN))
-    run(MILLPOND, "bench", "sink", "s3", "--config", first, "--events", BACKLOG)
+    run(MILLPOND, "bench", "sink", "s3", "--config", first, "--events", args.backlog)
 
     def count() -> int:
         files = server.files.get_file_info(pyarrow.fs.FileSelector("plant/ours", recursive=True))
@@ -143,13 +143,13 @@ def iceberg(case: Case) -> Destination:
 
 def backlog(node: Node, config: str) -> float:
     """Events per second."""
-    for turn in range(BACKLOG // DEVICES):
+    for turn in range(args.backlog // DEVICES):
         send(node, turn)
     node.config.write_text(config)
     node.restart()
     began = time.monotonic()
-    until("the backlog", lambda: node.metric("sink_items_total") == BACKLOG)
-    return BACKLOG / (time.monotonic() - began)
+    until("the backlog", lambda: node.metric("sink_items_total") == args.backlog)
+    return args.backlog / (time.monotonic() - began)
 
 
 def peak(case: Case, name: str) -> None:
@@ -157,10 +157,10 @@ def peak(case: Case, name: str) -> None:
     assert destination.config, f"{name} is not a sink"
     node = Node(case, "")
     ours = backlog(node, destination.config)
-    until("the server's count", lambda: destination.count() == BACKLOG)
+    until("the server's count", lambda: destination.count() == args.backlog)
     node.kill()
-    plain = run(MILLPOND, "bench", "sink", name, "--config", node.config, "--events", BACKLOG)
-    until("the server's count", lambda: destination.count() == 2 * BACKLOG)
+    plain = run(MILLPOND, "bench", "sink", name, "--config", node.config, "--events", args.backlog)
+    until("the server's count", lambda: destination.count() == 2 * args.backlog)
     print(f"| {name} | {ours:,.0f} | {int(plain.split()[0]):,} |", flush=True)
 
 
@@ -195,6 +195,7 @@ parser = argparse.ArgumentParser(usage=__doc__)
 parser.add_argument("mode", choices=["peak", "steady"])
 parser.add_argument("names", nargs="+", choices=list(DESTINATIONS))
 parser.add_argument("--seconds", type=int, default=600)
+parser.add_argument("--backlog", type=lambda text: max(int(text) // DEVICES, 1) * DEVICES, default=1_000_000)
 args = parser.parse_args()
 for chosen in [args.names] if args.mode == "steady" else [[name] for name in args.names]:
     scope = Case()

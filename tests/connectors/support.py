@@ -22,6 +22,8 @@ MILLPOND = os.environ["MILLPOND"]
 ROOT = pathlib.Path(__file__).parents[2]
 sys.path += [str(ROOT / "deploy" / folder) for folder in ("device", "examples")]
 os.environ["ORT_DISABLE_TELEMETRY"] = "1"
+# Runs a command as root of its own network and mounts.
+UNSHARE = ("unshare", "--user", "--map-root-user", "--net", "--mount")
 START = (int(time.time()) // 60 - 30) * 60_000
 # Each port stays bound, so that the system does not give it to another program while its server is down.
 reserved: list[socket.socket] = []
@@ -89,7 +91,7 @@ class Case(unittest.TestCase):
         return self.folder / name
 
     def script(self, name: str, port: int | None, *arguments: Any) -> "Process":
-        return Process(self, [sys.executable, "-uB", ROOT / "tests/connectors" / name, *arguments], port)
+        return Process(self, [sys.executable, "-u", ROOT / "tests/connectors" / name, *arguments], port)
 
     def certificate(self) -> tuple[pathlib.Path, pathlib.Path]:
         """One that signs itself, and its key."""

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from firmware import CC, OPEN, Firmware, image, report, rollout
+from firmware import CC, Firmware, image, rollout
 from support import MILLPOND, Node, free_port, request, run
 
 # The system calls by which a client changes a file or tells the node something.
@@ -35,14 +35,6 @@ def lose_unsynced(trace: str, folder: Path) -> None:
 
 
 class Clients(Firmware):
-    def offer(self, content: bytes) -> Node:
-        node = Node(self, OPEN)
-        self.add(node, "1", image(1))
-        self.add(node, "2", content)
-        report(node, "absent", "1")
-        node.cli("firmware", "rollout", "2", "--waves=100", "--failures-max=100")
-        return node
-
     def proxy(self, node: Node, change: Callable[[bytes], bytes]) -> str:
         class Proxy(http.server.BaseHTTPRequestHandler):
             def do_GET(self) -> None:

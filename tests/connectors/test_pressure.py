@@ -27,8 +27,8 @@ device_types = [{ name = "guard", devices = ["guard"], importance = "critical" }
 class Pressure(Case):
     def test_busy_connections_give_up_real_time_priority(self) -> None:
         with real_time(1) as is_permitted:
-            if not is_permitted or "Seccomp:\t0" not in pathlib.Path("/proc/self/status").read_text():
-                self.skipTest("real-time priority is not permitted, or system calls are filtered")
+            assert is_permitted, "real-time priority is not permitted"
+            assert "Seccomp:\t0" in pathlib.Path("/proc/self/status").read_text(), "system calls are filtered"
             node = Node(self, "")
         self.enterContext(contextlib.closing(Client(node.mqtt, "press")))
 

@@ -12,6 +12,8 @@ from servers import Mosquitto
 from support import START, Case, Node, sink, until
 
 DEVICE = "plant.gateway.press"
+# pysparkplug calls this method. It did nothing in paho-mqtt 1.6, and version 2 no longer has it.
+Client.message_retry_set = lambda *_, **__: None
 
 
 def count(n: int) -> Any:

@@ -1,8 +1,7 @@
 // Starts Chromium for the scripts of this folder.
-import { execFileSync } from 'node:child_process';
 import { accessSync, constants } from 'node:fs';
-import { createRequire } from 'node:module';
 import { delimiter, join } from 'node:path';
+import playwright from 'playwright-core';
 
 const FLAGS = [
   '--disable-background-networking',
@@ -11,12 +10,6 @@ const FLAGS = [
   '--disable-quic',
   '--no-first-run',
 ];
-
-/** A package among the global npm modules, such as playwright-core, which downloads no browser. */
-export function module(name) {
-  const modules = execFileSync('npm', ['root', '--global'], { encoding: 'utf8' }).trim();
-  return createRequire(join(modules, 'any.js'))(name);
-}
 
 function chromium() {
   const names = ['chromium', 'chromium-browser', 'google-chrome'];
@@ -33,7 +26,7 @@ function chromium() {
   throw new Error(`none of ${names.join(', ')} is on PATH`);
 }
 
-export const launch = () => module('playwright-core').chromium.launch({ executablePath: chromium(), args: FLAGS });
+export const launch = () => playwright.chromium.launch({ executablePath: chromium(), args: FLAGS });
 
 export async function logIn(page, address, login) {
   const [user, ...password] = login.split(':');

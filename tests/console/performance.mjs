@@ -1,22 +1,24 @@
 // Measures the console on a phone with a slow processor, and prints the figures.
 //
-//   node performance.mjs http://127.0.0.1:8080 USER:PASSWORD DEVICE METRIC
+//   node performance.mjs http://127.0.0.1:8080 USER:PASSWORD DEVICE METRIC [--brief]
 //
+// With --brief it only shows that it works.
 // It publishes 2,000 values a second of METRIC to DEVICE for some seconds, so use a node for tests. The role of USER is `admin`.
 import { launch, logIn } from './browser.mjs';
 
-const [address, login, device, metric] = process.argv.slice(2);
+const [address, login, device, metric, flag] = process.argv.slice(2);
 if (!metric) {
-  console.error('usage: performance.mjs ADDRESS USER:PASSWORD DEVICE METRIC');
+  console.error('usage: performance.mjs ADDRESS USER:PASSWORD DEVICE METRIC [--brief]');
   process.exit(2);
 }
+const isBrief = flag === '--brief';
 const PHONE = { viewport: { width: 390, height: 844 }, deviceScaleFactor: 2, isMobile: true, hasTouch: true };
 const SLOWDOWN = 4;
-const VIEWS = 5;
+const VIEWS = isBrief ? 1 : 5;
 const VALUES_PER_SECOND = 2000;
 /** The page keeps every value that it shows, so fewer of them say the same about its memory. */
 const HOUR_VALUES_PER_SECOND = 100;
-const FEED_MS = 10_000;
+const FEED_MS = isBrief ? 1000 : 10_000;
 const TICK_MS = 30_000;
 const HOUR_MS = 3_600_000;
 
@@ -139,7 +141,7 @@ async function hour() {
     return { megabytes: usedSize / 1e6, nodes, listeners: jsEventListeners };
   };
   const points = [];
-  for (let ms = 0; ms <= HOUR_MS; ms += TICK_MS) {
+  for (let ms = 0; ms <= (isBrief ? TICK_MS : HOUR_MS); ms += TICK_MS) {
     await page.evaluate(
       ([device, metric, ms, count]) => {
         const lines = Array.from({ length: count }, (_, at) => {

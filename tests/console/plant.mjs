@@ -4,7 +4,7 @@
 //   millpond site init plant-7 --node line-1 --data /tmp/plant
 //   millpond edge --config tests/console/plant.toml --set node.data=/tmp/plant
 //   node tests/console/plant.mjs 127.0.0.1:1883 127.0.0.1:8080 "admin:$(cat /tmp/plant/admin.token)"
-import { module } from './browser.mjs';
+import mqtt from 'mqtt';
 
 const [mqttAddress, httpAddress, login] = process.argv.slice(2);
 if (!login) {
@@ -138,7 +138,6 @@ await history(DAY, 30 * MINUTE, MINUTE);
 await history(30 * MINUTE, 0, 5 * SECOND);
 console.log(`history: ${Date.now() - start} ms`);
 
-const mqtt = module('mqtt');
 const [username, ...password] = login.split(':');
 const connect = (clientId) =>
   mqtt.connectAsync(`mqtt://${mqttAddress}`, { clientId, username, password: password.join(':'), protocolVersion: 5 });

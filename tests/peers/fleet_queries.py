@@ -1,22 +1,31 @@
-"""Questions about a fleet, beside VictoriaMetrics with the same data: python fleet_queries.py MILLPOND [VICTORIA-METRICS]
+"""Questions about a fleet, beside VictoriaMetrics with the same data: python fleet_queries.py MILLPOND [VICTORIA-METRICS] [--devices N] [--minutes N]
 
 10,000 devices sent two metrics a minute for 24 hours. Each question is asked like a chart asks it: one curve with a point
 a minute. Both servers run on this machine, one after the other, with data in a new directory that is removed at the end.
 Debian has the package `victoria-metrics`.
 """
 
+import argparse
 import json
 import os
 import pathlib
+import socket
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 import urllib.parse
 import urllib.request
+from collections.abc import Callable
 
-DEVICES, MINUTES = 10_000, 24 * 60
+parser = argparse.ArgumentParser(usage=__doc__)
+parser.add_argument("program")
+parser.add_argument("victoria", nargs="?")
+parser.add_argument("--devices", type=int, default=10_000)
+parser.add_argument("--minutes", type=int, default=24 * 60)
+args = parser.parse_args()
+
+DEVICES, MINUTES = args.devices, args.minutes
 MINUTE = 60_000
 START = (int(time.time() * 1000) // MINUTE - MINUTES) * MINUTE
 METRICS = ["temperature", "power"]
@@ -53,7 +62,7 @@ def fill_millpond(address: str) -> None:
 def fill_victoria(address: str) -> None:
     for first in range(0, DEVICES, 100):
         lines = []
-        for device in range(first, first + 100):
+        for device in range(first, min(first + 100, DEVICES)):
             kind = "press" if device % 2 else "oven"
             for at, name in enumerate(METRICS):
                 lines.append(json.dumps({
@@ -100,7 +109,7 @@ def measure(name: str, pid: int, address: str) -> None:
         )
 
 
-def run(program: list[str], address: str, ready: str, fill, api: str, name: str) -> None:
+def run(program: list[str], address: str, ready: str, fill: Callable[[str], None], api: str, name: str) -> None:
     process = subprocess.Popen(program, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         while True:
@@ -118,7 +127,13 @@ def run(program: list[str], address: str, ready: str, fill, api: str, name: str)
         process.wait()
 
 
+def free_address() -> str:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return f"127.0.0.1:{server.getsockname()[1]}"
+
+
 with tempfile.TemporaryDirectory() as folder:
+    address = free_address()
     millpond = pathlib.Path(folder, "edge.toml")
     millpond.write_text(f"""
         [node]
@@ -126,7 +141,7 @@ with tempfile.TemporaryDirectory() as folder:
         [mqtt]
         listen = "127.0.0.1:0"
         [http]
-        listen = "127.0.0.1:18428"
+        listen = "{address}"
         anonymous = true
         [[device_types]]
         name = "press"
@@ -135,7 +150,8 @@ with tempfile.TemporaryDirectory() as folder:
         name = "oven"
         devices = ["oven-*"]
     """)
-    run([sys.argv[1], "edge", "--config", str(millpond)], "http://127.0.0.1:18428", "/healthz", fill_millpond, "/prometheus", "millpond")
-    if len(sys.argv) > 2:
-        victoria = [sys.argv[2], f"-storageDataPath={folder}/victoria", "-httpListenAddr=127.0.0.1:18429", "-search.latencyOffset=0s"]
-        run(victoria, "http://127.0.0.1:18429", "/health", fill_victoria, "", "victoria")
+    run([args.program, "edge", "--config", str(millpond)], f"http://{address}", "/healthz", fill_millpond, "/prometheus", "millpond")
+    if args.victoria:
+        address = free_address()
+        victoria = [args.victoria, f"-storageDataPath={folder}/victoria", f"-httpListenAddr={address}", "-search.latencyOffset=0s"]
+        run(victoria, f"http://{address}", "/health", fill_victoria, "", "victoria")

@@ -1,9 +1,10 @@
-"""A node's memory during 30 minutes with windows of one second: python memory_over_time.py MILLPOND
+"""A node's memory during 30 minutes with windows of one second: python memory_over_time.py MILLPOND [--duration D] [--rate N]
 
 Prints the median of the node's anonymous memory in each minute. Needs Linux. The quotas are small, so that the node deletes records from
 the first minute on: that fills its cache of pages once.
 """
 
+import argparse
 import pathlib
 import statistics
 import subprocess
@@ -11,7 +12,7 @@ import sys
 import tempfile
 import time
 
-LOAD = "bench ingest --format block --connections 4 --in-flight 8 --batch 16 --rate 400000 --period 359ms --duration 30m"
+LOAD = "bench ingest --format block --connections 4 --in-flight 8 --batch 16 --period 359ms"
 WINDOW = '[[windows]]\nname = "all"\nsize = "1s"\naggregates = ["count", "min", "max", "mean"]\n'
 QUOTAS = "".join(f'retention.{name} = {{ max_bytes = 50_000_000, max_age = "1d", floor_bytes = 0 }}\n' for name in ("raw", "pane"))
 
@@ -21,10 +22,16 @@ def anonymous_mib(pid: str) -> float:
     return int(status.split("RssAnon:")[1].split()[0]) / 1024
 
 
+parser = argparse.ArgumentParser(usage=__doc__)
+parser.add_argument("program")
+parser.add_argument("--duration", default="30m")
+parser.add_argument("--rate", default="400000")
+args = parser.parse_args()
 with tempfile.TemporaryDirectory() as folder:
     config = pathlib.Path(folder, "edge.toml")
     config.write_text(QUOTAS + WINDOW)
-    with subprocess.Popen([sys.argv[1], *LOAD.split(), "--config", str(config)], stderr=subprocess.PIPE, text=True) as bench:
+    command = [args.program, *LOAD.split(), "--config", str(config), "--duration", args.duration, "--rate", args.rate]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as bench:
         assert bench.stderr
         samples: dict[int, list[float]] = {}
         began, node = 0.0, ""

@@ -1,18 +1,23 @@
-"""How an MQTT server on 127.0.0.1 serves 10,000 clients that connect at once: reconnect_storm.py PORT
+"""How an MQTT server on 127.0.0.1 serves 10,000 clients that connect at once: reconnect_storm.py PORT [--clients N] [--seconds N]
 
 Each resumes a session, subscribes, and publishes with QoS 1. Then 20 clients flood the server for 10 s with events, and with retained messages.
 Meanwhile a connected device publishes every 50 ms. A node needs `mqtt.anonymous = true` and `mqtt.connections_max = 11000`.
 """
 
+import argparse
 import asyncio
 import contextlib
 import os
 import resource
-import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
+from typing import Any
 
-PORT, CLIENTS = int(sys.argv[1]), 10_000
+parser = argparse.ArgumentParser(usage=__doc__)
+parser.add_argument("port", type=int)
+parser.add_argument("--clients", type=int, default=10_000)
+parser.add_argument("--seconds", type=float, default=10, help="of each flood")
+args = parser.parse_args()
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
@@ -33,7 +38,7 @@ async def publish(connection: Connection, name: str) -> float:
 
 
 async def connect(name: str) -> Connection:
-    connection = await asyncio.open_connection("127.0.0.1", PORT)
+    connection = await asyncio.open_connection("127.0.0.1", args.port)
     await ask(connection, 0x10, text("MQTT") + b"\4\0\0\0" + text(name), b"\0")
     await ask(connection, 0x82, b"\0\1" + text(f"devices/{name}/commands/+") + b"\1", b"\0\1\1")
     await publish(connection, name)
@@ -43,7 +48,7 @@ async def connect(name: str) -> Connection:
 def storm() -> str:
     async def all_at_once() -> str:
         began = time.monotonic()
-        done, _ = await asyncio.wait([asyncio.create_task(connect(f"storm-{n}")) for n in range(CLIENTS)], timeout=20)
+        done, _ = await asyncio.wait([asyncio.create_task(connect(f"storm-{n}")) for n in range(args.clients)], timeout=20)
         return f"{sum(not task.exception() for task in done)} served in {time.monotonic() - began:.1f} s"
 
     return asyncio.run(all_at_once())
@@ -54,7 +59,7 @@ def flood(retained: bool = False) -> str:
         reader, writer = await connect(name)
         topics = [f"state/{name}/{n}" if retained else f"devices/{name}/telemetry" for n in range(1000)]
         bodies = [text(topic) + b'{"n":%d}' % n for n, topic in enumerate(topics)]
-        burst, end, sent = b"".join(bytes([0x30 | retained, len(body)]) + body for body in bodies), time.monotonic() + 10, 0
+        burst, end, sent = b"".join(bytes([0x30 | retained, len(body)]) + body for body in bodies), time.monotonic() + args.seconds, 0
         while time.monotonic() < end:
             writer.write(burst)
             await writer.drain()
@@ -73,14 +78,15 @@ def flood(retained: bool = False) -> str:
 
 async def main() -> None:
     calm = await connect("calm")
-    for name, *work in [
-        ("nothing else", time.sleep, 11),
+    loads: list[tuple[Any, ...]] = [
+        ("nothing else", time.sleep, args.seconds + 1),
         ("first connections", storm),
         ("reconnections", storm),
         ("reconnections", storm),
         ("events", flood),
         ("retained messages", flood, True),
-    ]:
+    ]
+    for name, *work in loads:
         with ProcessPoolExecutor(1) as pool:
             result, waits = pool.submit(*work), []
             while not result.done():

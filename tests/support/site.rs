@@ -1,7 +1,6 @@
 //! A site of real nodes, enrolled with the commands that an operator uses.
 
 use std::{
-    cell::Cell,
     fs::File,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -10,13 +9,13 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{MILLPOND, Node, arguments, folder, run};
+use super::{MILLPOND, Node, arguments, folder, free, run};
 
 /// A place where a node lives, started or not.
 pub struct Place {
     folder: TempDir,
-    /// Where its peers reach it: any free port at the first start, and that one from then on.
-    listen: Cell<SocketAddr>,
+    /// Where its peers reach it: the same port at every start.
+    listen: SocketAddr,
     /// The version that is installed here.
     pub program: PathBuf,
     pub name: &'static str,
@@ -25,13 +24,7 @@ pub struct Place {
 
 impl Place {
     fn new(program: &Path, name: &'static str) -> Place {
-        Place {
-            folder: folder(),
-            listen: Cell::new(([127, 0, 0, 1], 0).into()),
-            program: program.to_owned(),
-            name,
-            origin: String::new(),
-        }
+        Place { folder: folder(), listen: free(), program: program.to_owned(), name, origin: String::new() }
     }
 
     /// The first node of a site. It runs, or nobody could join.
@@ -75,15 +68,13 @@ impl Place {
     /// Starts its node; what it says goes to [`words`](Self::words).
     pub fn start(&self, config: &Path, set: &[&str]) -> Node {
         let name = format!("node.name={}", self.name);
-        let listen = format!("site.listen={}", self.listen.get());
+        let listen = format!("site.listen={}", self.listen);
         let set: Vec<&str> = [listen.as_str(), name.as_str()].into_iter().chain(set.iter().copied()).collect();
         let mut command = Command::new(&self.program);
         arguments(&mut command, &self.data(), Some(config), &set);
         let log = File::options().create(true).append(true).open(self.log()).expect("a file");
         command.env("MILLPOND_LOG", "warn,millpond_cluster=debug").stderr(log);
-        let node = Node::launch(command);
-        self.listen.set(node.site.expect("it is in a site"));
-        node
+        Node::launch(command)
     }
 
     /// What its nodes have said so far.

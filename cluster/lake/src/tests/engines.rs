@@ -18,7 +18,7 @@ db.execute(f"SET VARIABLE files = (SELECT list('{folder}/' || f.path) FROM (SELE
 for files in ["getvariable('files')", f"'{folder}/events/**/*.parquet'"]:
     table = f"read_parquet({files}, union_by_name=true, hive_partitioning=true)"
     row = db.execute(f"""SELECT count(*), sum(temperature), count(DISTINCT device), count(seq), sum(record), count(quality),
-        count(*) FILTER (running), min(epoch_ns("time"::TIMESTAMP_NS) + coalesce(time_nanosecond, 0)), max(epoch_ns("time"::TIMESTAMP_NS) + coalesce(time_nanosecond, 0)), count(DISTINCT day), min(tenant) FROM {table}""").fetchone()
+        count(*) FILTER (running), min(epoch_us("time") * 1000 + coalesce(time_nanosecond, 0)), max(epoch_us("time") * 1000 + coalesce(time_nanosecond, 0)), count(DISTINCT day), min(tenant) FROM {table}""").fetchone()
     print(json.dumps([None if v is None else str(v) if isinstance(v, str) else float(v) if isinstance(v, float) else int(v) for v in row]))
 "#;
 
@@ -39,17 +39,12 @@ rows = spark.read.option("mergeSchema", "true").parquet(sys.argv[1] + "/events")
 print(json.dumps(list(rows.selectExpr("count(*)", "sum(temperature)", "min(unix_micros(time))", "max(unix_micros(time))").first())))
 "#;
 
-/// The output of a script about a lake, line by line. `None` if python3 lacks the required module.
-fn printed(module: &str, script: &str, folder: &Path) -> Option<Vec<serde_json::Value>> {
-    let there = Command::new("python3").args(["-c", &format!("import {module}")]).output();
-    if !there.is_ok_and(|out| out.status.success()) {
-        println!("not tested: {module}, because python3 does not have it (pip install {module})");
-        return None;
-    }
+/// The output of a Python script about a lake, line by line.
+fn printed(script: &str, folder: &Path) -> Vec<serde_json::Value> {
     let out = Command::new("python3").args(["-c", script]).arg(folder).output().unwrap();
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
     let lines = String::from_utf8(out.stdout).unwrap();
-    Some(lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
+    lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// Many small files, with times in whole milliseconds, in whole microseconds, and in nanoseconds.
@@ -78,10 +73,11 @@ fn number(said: &Said, name: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "needs Python with tests/requirements.txt"]
 fn duckdb_reads_the_lake_as_it_lies() {
     let folder = tempfile::tempdir().unwrap();
     let rows = said(&filled(folder.path()));
-    let Some(lines) = printed("duckdb", DUCKDB, folder.path()) else { return };
+    let lines = printed(DUCKDB, folder.path());
     let cell = |said: &Said, name: &str| said.6.iter().find(|cell| cell.0 == name).map(|cell| cell.1.clone());
     let days: std::collections::BTreeSet<i32> = rows.iter().map(|said| crate::names::day_of(said.2)).collect();
     let devices: std::collections::BTreeSet<&str> = rows.iter().map(|said| said.1.as_str()).collect();
@@ -102,6 +98,7 @@ fn duckdb_reads_the_lake_as_it_lies() {
 }
 
 #[test]
+#[ignore = "needs Python with tests/requirements.txt, and Java"]
 fn pyarrow_and_spark_read_the_lake_as_it_lies() {
     let folder = tempfile::tempdir().unwrap();
     let rows = said(&filled(folder.path()));
@@ -112,9 +109,7 @@ fn pyarrow_and_spark_read_the_lake_as_it_lies() {
         rows.iter().map(|said| said.2.div_euclid(1000)).max(),
     ]);
     for (module, script) in [("pyarrow", PYARROW), ("pyspark", SPARK)] {
-        if let Some(lines) = printed(module, script, folder.path()) {
-            assert_eq!(lines, std::slice::from_ref(&expected), "{module}");
-        }
+        assert_eq!(printed(script, folder.path()), std::slice::from_ref(&expected), "{module}");
     }
 }
 

@@ -1,18 +1,16 @@
-//! Tests of the lake in a bucket, on a server for S3, if there is one in the `PATH`.
+//! Tests of the lake in a bucket, on real servers for S3.
 
 #![allow(clippy::disallowed_methods, reason = "a server of another program needs a port and a folder")]
 
 use std::{
     net::TcpListener,
+    path::Path,
     process::{Child, Command, Stdio},
 };
 
 use object_store::aws::AmazonS3Builder;
 
 use super::*;
-
-/// The arguments of s3s-fs.
-const ARGS: [&str; 8] = ["--host", "127.0.0.1", "--port", "PORT", "--access-key", "key", "--secret-key", "secret"];
 
 struct Server(Child);
 
@@ -23,31 +21,53 @@ impl Drop for Server {
     }
 }
 
-/// Starts a server with an empty bucket `lake`. Returns its address, or `None` if the program is not installed.
-fn server(folder: &std::path::Path, program: &str, args: &[&str]) -> Option<(Server, String)> {
-    let port = TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?.port().to_string();
-    std::fs::create_dir_all(folder.join("lake")).ok()?;
-    let args = args.iter().map(|arg| arg.replace("PORT", &port));
-    let child = Command::new(program).args(args).arg(folder).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-    let (server, endpoint) = match child {
-        Ok(child) => (Server(child), format!("http://127.0.0.1:{port}")),
-        Err(_) => {
-            println!("not tested: S3, because {program} is not in the path");
-            return None;
-        }
-    };
-    let asked = ["-s", "--retry", "30", "--retry-delay", "1", "--retry-connrefused", &endpoint];
-    assert!(
-        Command::new("curl").args(asked).output().is_ok_and(|out| out.status.success()),
-        "{program} did not come up"
-    );
-    Some((server, endpoint))
+/// Ports that are free now, and differ.
+fn free_ports<const N: usize>() -> [u16; N] {
+    [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).each_ref().map(|held| held.local_addr().unwrap().port())
+}
+
+/// Starts a server in a folder, and repeats a request about the bucket `lake` until it succeeds. Returns the server's address.
+fn serve(command: &mut Command, folder: &Path, port: u16, request: &[&str]) -> (Server, String) {
+    let child = command.current_dir(folder).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    let server = Server(child.unwrap_or_else(|error| panic!("{command:?}: {error}")));
+    let endpoint = format!("http://127.0.0.1:{port}");
+    let mut curl = Command::new("curl");
+    curl.args(["--fail", "--silent", "--show-error", "--retry", "120", "--retry-delay", "1", "--retry-all-errors"]);
+    let output = curl.args(request).arg(format!("{endpoint}/lake")).output().expect("curl runs");
+    assert!(output.status.success(), "{command:?} did not come up: {}", String::from_utf8_lossy(&output.stderr));
+    (server, endpoint)
+}
+
+/// SeaweedFS has conditional writes, and checks signatures.
+fn seaweed(folder: &Path) -> (Server, String) {
+    let credentials = [serde_json::json!({ "accessKey": "key", "secretKey": "secret" })];
+    let user = serde_json::json!({ "name": "cloud", "credentials": credentials, "actions": ["Admin"] });
+    std::fs::write(folder.join("s3.json"), serde_json::json!({ "identities": [user] }).to_string()).unwrap();
+    let mut weed = Command::new("weed");
+    weed.args(["server", "-s3", "-s3.config=s3.json", "-ip=127.0.0.1", "-dir=.", "-s3.port.iceberg=0"]);
+    weed.args(["-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=1000", "-volume.max=30"]);
+    weed.args(["-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"]);
+    let ports = free_ports::<8>();
+    for (part, ports) in ["s3", "master", "volume", "filer"].into_iter().zip(ports.chunks(2)) {
+        weed.args([format!("-{part}.port={}", ports[0]), format!("-{part}.port.grpc={}", ports[1])]);
+    }
+    let create = ["--request", "PUT", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "key:secret"];
+    serve(&mut weed, folder, ports[0], &create)
+}
+
+/// rclone ignores the conditions of writes.
+fn rclone(folder: &Path) -> (Server, String) {
+    std::fs::create_dir(folder.join("lake")).unwrap();
+    let [port] = free_ports();
+    let mut rclone = Command::new("rclone");
+    rclone.args(["serve", "s3", ".", "--addr", &format!("127.0.0.1:{port}")]);
+    serve(&mut rclone, folder, port, &[])
 }
 
 fn bucket(endpoint: &str) -> Arc<dyn ObjectStore> {
     let bucket = AmazonS3Builder::new().with_endpoint(endpoint).with_allow_http(true).with_region("us-east-1");
     let bucket = bucket.with_bucket_name("lake").with_access_key_id("key").with_secret_access_key("secret");
-    Arc::new(bucket.build().unwrap())
+    Arc::new(crate::s3_client(bucket).unwrap())
 }
 
 /// Small row groups and pages, but parts of the size that S3 requires.
@@ -61,9 +81,10 @@ fn on_the_network(test: impl Future<Output = ()>) {
 }
 
 #[test]
+#[ignore = "needs SeaweedFS and curl"]
 fn a_lake_in_a_bucket_is_the_same() {
     let folder = tempfile::tempdir().unwrap();
-    let Some((_server, endpoint)) = server(folder.path(), "s3s-fs", &ARGS) else { return };
+    let (_server, endpoint) = seaweed(folder.path());
     let store = || bucket(&endpoint);
     on_the_network(async {
         let (a, b) = (open(store()).await, open(store()).await);
@@ -84,9 +105,10 @@ fn a_lake_in_a_bucket_is_the_same() {
 }
 
 #[test]
+#[ignore = "needs SeaweedFS and curl"]
 fn a_large_file_goes_to_a_bucket_in_parts() {
     let folder = tempfile::tempdir().unwrap();
-    let Some((_server, endpoint)) = server(folder.path(), "s3s-fs", &ARGS) else { return };
+    let (_server, endpoint) = seaweed(folder.path());
     let mut x = 1_u64;
     let mut word = || {
         x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -109,10 +131,10 @@ fn a_large_file_goes_to_a_bucket_in_parts() {
 }
 
 #[test]
+#[ignore = "needs rclone and curl"]
 fn a_server_that_writes_over_what_is_there_is_found_out() {
     let folder = tempfile::tempdir().unwrap();
-    let args = ["serve", "s3", "--auth-key", "key,secret", "--addr", "127.0.0.1:PORT"];
-    let Some((_server, endpoint)) = server(folder.path(), "rclone", &args) else { return };
+    let (_server, endpoint) = rclone(folder.path());
     on_the_network(async {
         let refused = open(bucket(&endpoint)).await.append(&records(1, 4), &[taken(1, 4)], T0).await;
         assert!(matches!(refused, Err(crate::LakeError::Overwrites)), "{refused:?}");

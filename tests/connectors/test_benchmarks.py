@@ -1,0 +1,56 @@
+"""The scripts behind docs/benchmarks.md, with small loads. Their figures mean nothing at this size; their counts must be right."""
+
+import sys
+from typing import Any
+
+from support import MILLPOND, ROOT, UNSHARE, Case, Node, run
+
+
+def script(path: str, *arguments: Any, wrapper: tuple[str, ...] = ()) -> str:
+    return run(*wrapper, sys.executable, ROOT / "tests" / path, *arguments)
+
+
+def first_cells(table: str) -> list[str]:
+    return [line.split("|")[1].strip() for line in table.splitlines() if line.startswith("|")]
+
+
+class Benchmarks(Case):
+    def test_alert_latency_under_load(self) -> None:
+        table = script("connectors/alert_latency.py", "load", "--alerts=4", "--flood=10000")
+        self.assertEqual(first_cells(table), ["load", "none", "flood", "and a writer", "and two busy loops"])
+
+    def test_alert_latency_with_two_paths(self) -> None:
+        lines = script("connectors/alert_latency.py", "paths", "--alerts=20", wrapper=UNSHARE).splitlines()
+        self.assertEqual([line.split(":")[0] for line in lines], ["both paths", "path 1 is cut meanwhile", "path 2 is cut meanwhile"])
+
+    def test_fleet_queries(self) -> None:
+        lines = script("peers/fleet_queries.py", MILLPOND, "victoria-metrics", "--devices=20", "--minutes=10").splitlines()
+        for server in ("millpond", "victoria"):
+            [by_type] = [line for line in lines if line.startswith(server) and "avg by (type)" in line]
+            self.assertIn("2 series, 18 points", by_type)
+
+    def test_idle_connections(self) -> None:
+        node = Node(self, "")
+        self.assertRegex(script("peers/idle_connections.py", node.mqtt, node.child.pid, 50), r"^50 connections: [1-9]")
+
+    def test_memory_over_time(self) -> None:
+        self.assertRegex(script("peers/memory_over_time.py", MILLPOND, "--duration=5s", "--rate=20000"), r"\nMiB by minute: [1-9]")
+
+    def test_model_rate(self) -> None:
+        self.assertEqual(script("connectors/model_rate.py", 5000).count("per second"), 2)
+
+    def test_peak_rates_of_sinks(self) -> None:
+        names = ["kafka", "nats", "nats_arrays", "postgres", "mqtt", "influxdb", "prometheus", "victoria", "s3"]
+        self.assertEqual(first_cells(script("connectors/rates.py", "peak", *names, "--backlog=10000")), names)
+
+    def test_reconnect_storm(self) -> None:
+        lines = script("peers/reconnect_storm.py", Node(self, "").mqtt, "--clients=50", "--seconds=0.05")
+        self.assertEqual((lines.count("50 served"), lines.count("per second")), (3, 2))
+
+    def test_steady_rate_of_sinks(self) -> None:
+        lines = script("connectors/rates.py", "steady", "kafka", "iceberg", "--seconds=1").splitlines()
+        self.assertEqual(lines[-2:], ["kafka has 100,000 events", "iceberg has 100,000 events"])
+
+    def test_window_costs(self) -> None:
+        table = script("peers/window_costs.py", MILLPOND, "--runs=1", "--devices=100", "--duration=1s", "--rate=10000")
+        self.assertEqual(first_cells(table), ["windows", "none", "1m", "stddev", "quantiles", "10s", "sliding", "1s", "each"])
