@@ -35,8 +35,8 @@ bench *flags="--format json --connections 50 --in-flight 64": build
     {{ millpond }} bench ingest {{ flags }}
 
 # Run two sites and a cloud with simulated machines
-demo: build
-    {{ millpond }} demo
+demo:
+    cargo run -- demo
 
 # Make the Debian package, the archive, the container image and the Helm chart of a release
 package *flags:
@@ -50,6 +50,14 @@ generate:
     target/debug/millpond reference metrics > docs/reference/metrics.md
     target/debug/millpond reference promises > docs/reference/sim.md
     target/debug/millpond config schema > deploy/millpond.schema.json
+
+# Give all tests one set of features again, after a change of dependencies; needs cargo-hakari
+features:
+    cargo hakari generate
+
+# Lock the Python packages of the tests; needs uv. pysparkplug asks for paho-mqtt 1, but works with 2
+lock-python:
+    echo 'paho-mqtt>=2.1' | uv pip compile --quiet --python-version 3.11 --overrides /dev/stdin --no-header --no-annotate tests/requirements.in -o tests/requirements.txt
 
 # Run everything that must pass before a change lands
 ci:
