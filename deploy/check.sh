@@ -49,7 +49,7 @@ debian=$!
 
 # Symbols make packages of test builds ten times as large.
 cp "$program" "$work/millpond"
-if readelf -SW "$program" | grep -q ' \.debug_'; then strip "$work/millpond"; fi
+if readelf -SW "$program" | grep -q ' \.symtab'; then strip "$work/millpond"; fi
 export DPKG_DEB_COMPRESSOR_LEVEL=1
 deploy/release.sh --program "$work/millpond" --out "$work/out" >/dev/null
 (cd "$work/out" && sha256sum --quiet -c SHA256SUMS)
