@@ -92,6 +92,10 @@ impl Connections {
 impl Mesh {
     pub(super) fn connected(&mut self, link: Link) {
         let (peer, addr) = (link.peer(), link.remote());
+        // Each link reports from its own task, so one that was replaced at once can arrive after its successor.
+        if self.connections.link(peer).is_some_and(|current| current.id() > link.id()) {
+            return;
+        }
         tracing::info!(peer = %peer.short(), remote = %addr, "linked");
         let pushes = Track::ALL.map(|_| {
             let (push, pushes) = mpsc::unbounded_channel();
