@@ -61,7 +61,8 @@ class Rollouts(Firmware):
         assert (rollout(cloud)["steps"], rollout(cloud)["success_rate"]) == ({"healthy": 1050}, 100)
 
         self.add(cloud, "3", images["3"])
-        cloud.call("/v1/ota/rollout", {"firmware_version": "3", "policy": {"healthy_for": "1s"}})
+        # The few real devices of a wave fail for another reason, and must not be enough for the rollback.
+        cloud.call("/v1/ota/rollout", {"firmware_version": "3", "policy": {"healthy_for": "1s", "failures_max": 20}})
         run_until("the rollback", lambda: rollout(cloud)["phase"] == "rolled_back" and set(simulated) == set(versions()) == {"2"})
         assert rollout(cloud)["wave"] == 1 and rollout(cloud)["steps"]["waiting"] >= 1050 - 53
         assert "it returned to version 2" in cloud.cli("firmware", "status")
