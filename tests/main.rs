@@ -18,6 +18,7 @@ mod mqtt;
 mod mqtt_power_cut;
 mod netns;
 mod notifications;
+mod queries;
 mod recorded;
 mod replay;
 mod setup;

@@ -11,7 +11,7 @@ mod tenants;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     ops::ControlFlow,
     pin::Pin,
     sync::{Arc, OnceLock},
@@ -25,7 +25,7 @@ use millpond_core::{
     problem::did_you_mean,
     record::{self, Class, RecordKind},
     time::{Span, Timestamp},
-    window::{LateEvent, Pane, WindowSpec},
+    window::{LateEvent, WindowSpec},
 };
 use millpond_env::Env;
 use millpond_gateway::{
@@ -40,10 +40,11 @@ use millpond_gateway::{
         firmware::FirmwareApi,
         overview::Activity,
         rules::Preview,
+        warnings::{Listed, Warnings},
     },
     backend::{
-        AlertAction, AlertsAsked, AskError, Backend, Claimant, DeadLettersAsked, DevicesAsked, Health, PanesAsked,
-        Query, QueryAnswer, Submission,
+        AlertAction, AlertsAsked, AskError, Backend, Claimant, DeadLettersAsked, DevicesAsked, Health, MetricUnits,
+        PanesAsked, Query, QueryAnswer, Submission,
     },
     payload::Conventions,
 };
@@ -57,7 +58,6 @@ use crate::{
     alert::AlertMsg,
     backup::{self, Backups},
     config::schema::problems_of_definition,
-    cross_site_windows::tenant_of,
     device::{DeviceMsg, DirectoryMsg},
     handover::Handover,
     health::Pulse,
@@ -65,16 +65,14 @@ use crate::{
     journal::{JournalMsg, Unit, Work},
     local_definitions::LocalDefinitions,
     metrics::Metrics,
-    query,
+    query::{self, Found, Journal},
     root::Refs,
     settings::Current,
     shard::{ShardMsg, core::ShardCore},
-    site::{Copy, Site},
+    site::{ClusterPort, Copy, Site},
     site_windows,
 };
 
-/// Name of the request to other nodes for the values of a metric.
-pub const QUERY: &str = "query";
 const ASK_TIMEOUT: Span = Span::from_secs(10);
 const READ_TRIES: usize = 5;
 const READ_AGAIN_AFTER: Span = Span::from_millis(20);
@@ -195,51 +193,24 @@ impl Backend for Api {
     }
 
     async fn query(&self, question: Query) -> Result<QueryAnswer, AskError> {
-        if is_of_another(question.tenant.as_deref()) {
-            // The node's own events belong to the default tenant only.
-            let of_sites = match self.site.others() {
-                Some(others) => others.find(&question).await,
-                None => None,
-            };
-            let found = of_sites.unwrap_or_else(|| query::find(&[], &question))?;
-            return Ok(query::answer(&question, found));
-        }
-        let (copies, elsewhere) = match self.site.others() {
-            Some(others) => others.ask(QUERY, record::encode(&question).into()).await,
-            None => (Vec::new(), Vec::new()),
-        };
-        let here = self.read({
-            let question = question.clone();
-            move |reader| {
-                let journals: Vec<&Reader> =
-                    [reader].into_iter().chain(copies.iter().map(|copy| &copy.reader)).collect();
-                query::find(&journals, &question)
-            }
-        });
-        let mut found = here.await?;
+        let (mut found, warnings) = self.search(&question).await?;
         if let Some(others) = self.site.others()
             && let Some(more) = others.find(&question).await
         {
             query::join(&mut found, more?);
         }
-        for more in elsewhere.iter().filter_map(|bytes| record::decode(bytes).ok()) {
-            query::join(&mut found, more);
-        }
-        Ok(query::answer(&question, found))
+        Ok(QueryAnswer { warnings, ..query::answer(&question, found) })
     }
 
-    async fn devices(&self, asked: DevicesAsked) -> Result<Vec<Device>, AskError> {
+    async fn devices(&self, asked: DevicesAsked) -> Result<Listed<Device>, AskError> {
         let here = match is_of_another(asked.tenant.as_deref()) {
             true => Vec::new(),
             false => self.devices_here(asked.clone()).await?,
         };
-        match self.site.others() {
-            Some(others) => {
-                let here = here.into_iter().map(|device| device.0.into()).collect();
-                Ok(others.merge_devices(asked, here).await?.into_iter().filter_map(of_json).collect())
-            }
-            None => Ok(here),
-        }
+        let Some(others) = self.others()? else { return Ok(Listed::complete(here)) };
+        let here = here.into_iter().map(|device| device.0.into()).collect();
+        let Listed { items, warnings } = others.merge_devices(asked, here).await?;
+        Ok(Listed { items: items.into_iter().filter_map(of_json).collect(), warnings })
     }
 
     async fn device(&self, device: &str) -> Result<Device, AskError> {
@@ -247,7 +218,7 @@ impl Backend for Api {
             Err(AskError::NotFound(_)) => None,
             here => Some(here?),
         };
-        let found = match self.site.others() {
+        let found = match self.others()? {
             Some(others) => others.merge_device(device, here.map(|device| device.0.into())).await.map(of_json),
             None => Ok(here),
         };
@@ -260,28 +231,23 @@ impl Backend for Api {
 
     /// Names from the schemas, from the newest records, and from the sites of a cloud.
     async fn metric_names(&self, tenant: Option<&str>) -> Result<Vec<String>, AskError> {
-        let mut names = BTreeSet::new();
-        if !is_of_another(tenant) {
-            let settings = self.settings.now();
-            names.extend(settings.schemas.iter().flat_map(|schema| schema.metrics.keys().cloned()));
-            names.extend(self.read(query::metric_names).await?);
-        }
+        let mut names: BTreeSet<String> = self.metric_units(tenant).await?.into_keys().collect();
         if let Some(others) = self.site.others() {
             names.extend(others.metric_names(tenant).await?);
         }
         Ok(names.into_iter().collect())
     }
 
-    /// The unit of a schema applies, because values are converted into it.
-    async fn metric_units(&self, tenant: Option<&str>) -> Result<BTreeMap<String, String>, AskError> {
+    async fn metric_units(&self, tenant: Option<&str>) -> Result<MetricUnits, AskError> {
         if is_of_another(tenant) {
-            return Ok(BTreeMap::new());
+            return Ok(MetricUnits::new());
         }
         let mut units = self.read(query::metric_units).await?;
+        if let Some(others) = self.others()? {
+            query::join_units(&mut units, others.metric_units().await?);
+        }
         for (name, metric) in self.settings.now().schemas.iter().flat_map(|schema| &schema.metrics) {
-            if let Some(unit) = &metric.unit {
-                units.insert(name.clone(), unit.clone());
-            }
+            units.entry(name.clone()).or_default().extend(metric.unit.clone());
         }
         Ok(units)
     }
@@ -297,31 +263,17 @@ impl Backend for Api {
         self.device_here(device).await
     }
 
-    async fn window(&self, asked: PanesAsked) -> Result<Vec<api::windows::Pane>, AskError> {
-        let PanesAsked { window, key, tenant, start, end, limit } = asked;
-        let spec = self.known_window(&window)?;
-        let (opened, copies, left_out) = (self.opened, self.copies(), self.site.left_out());
-        self.read(move |reader| {
-            let wanted = |pane: &Pane| {
-                pane.window == spec.name
-                    && key.as_ref().is_none_or(|key| pane.key == *key)
-                    && tenant.as_deref().is_none_or(|tenant| tenant_of(&spec, &pane.key) == Some(tenant))
-                    && start.is_none_or(|start| pane.start >= start)
-                    && end.is_none_or(|end| pane.end <= end)
-            };
-            let mut shares = site_windows::Shares::new(&spec);
-            shares.void((opened.origin, opened.incarnation), left_out);
-            copies.iter().for_each(|copy| shares.void((copy.origin, copy.incarnation), copy.left_out));
-            shares.read(reader, (opened.origin, opened.incarnation), limit, wanted)?;
-            for copy in &copies {
-                // When a replica is being closed or is damaged, the others still count.
-                if let Err(error) = shares.read(&copy.reader, (copy.origin, copy.incarnation), limit, wanted) {
-                    tracing::warn!(origin = %copy.origin, ?error, "cannot read a replica");
-                }
+    async fn window(&self, asked: PanesAsked) -> Result<Listed<api::windows::Pane>, AskError> {
+        let spec = self.known_window(&asked.window)?;
+        let Listed { items, warnings } = match self.others()? {
+            Some(others) => others.panes(spec, asked).await?,
+            None => {
+                let Opened { origin, incarnation, .. } = self.opened;
+                let own = Copy { origin, incarnation, reader: self.reader.clone(), left_out: self.site.left_out() };
+                Listed::complete(site_windows::list(&self.env, spec, asked, own, Vec::new()).await?.panes)
             }
-            Ok(shares.merged(limit).iter().map(api::windows::Pane::from).collect())
-        })
-        .await
+        };
+        Ok(Listed { items: items.iter().map(api::windows::Pane::from).collect(), warnings })
     }
 
     async fn late(&self, name: &str, limit: usize) -> Result<Vec<api::windows::LateEvent>, AskError> {
@@ -477,22 +429,31 @@ impl Api {
         }
     }
 
-    /// Reads off the executor. While the store frees space on a full disk, it closes its file for a moment; then the
-    /// read is repeated.
+    /// The mesh; `None` on a node without a site. While a node of a site starts, it cannot tell what a response lacks.
+    fn others(&self) -> Result<Option<&Arc<dyn ClusterPort>>, AskError> {
+        match self.site.others() {
+            _ if self.site.is_starting() => Err(AskError::Unavailable),
+            None if self.settings.now().membership.is_some() => Err(AskError::Unavailable),
+            others => Ok(others),
+        }
+    }
+
+    /// Searches the events of this node and its site. They belong to the default tenant only.
+    async fn search(&self, question: &Query) -> Result<(Found, Warnings), AskError> {
+        let found = match self.others()? {
+            _ if is_of_another(question.tenant.as_deref()) => query::find(&[], question)?,
+            Some(others) => return others.search(question).await,
+            None => query::search(&self.env, vec![Journal::whole(self.reader.clone())], question).await?,
+        };
+        Ok((found, Warnings::default()))
+    }
+
     async fn read<T: Send + 'static>(
         &self,
         f: impl Fn(&Reader) -> Result<T, AskError> + Send + Sync + 'static,
     ) -> Result<T, AskError> {
-        let f = Arc::new(f);
-        for _ in 0..READ_TRIES {
-            let (reader, f) = (self.reader.clone(), f.clone());
-            let answer = self.env.unblock(move || f(&reader)).await;
-            match answer.unwrap_or_else(|| Err(AskError::Failed("the reader panicked".into()))) {
-                Err(AskError::Unavailable) => self.env.sleep(READ_AGAIN_AFTER).await,
-                answer => return answer,
-            }
-        }
-        Err(AskError::Unavailable)
+        let reader = self.reader.clone();
+        read(&self.env, move || f(&reader)).await
     }
 
     async fn commit_work(&self, work: Work) -> bool {
@@ -540,10 +501,23 @@ impl Api {
             AskError::NotFound(format!("there is no window `{name}`: {hint}"))
         })
     }
+}
 
-    fn copies(&self) -> Vec<Copy> {
-        self.site.others().map(|others| others.copies()).unwrap_or_default()
+/// Reads off the executor. While a store frees space on a full disk, it closes its file for a moment; then the read is
+/// repeated.
+pub(crate) async fn read<T: Send + 'static>(
+    env: &Env,
+    f: impl Fn() -> Result<T, AskError> + Send + Sync + 'static,
+) -> Result<T, AskError> {
+    let f = Arc::new(f);
+    for _ in 0..READ_TRIES {
+        let f = f.clone();
+        match env.unblock(move || f()).await.unwrap_or_else(|| Err(AskError::Failed("the reader panicked".into()))) {
+            Err(AskError::Unavailable) => env.sleep(READ_AGAIN_AFTER).await,
+            answer => return answer,
+        }
     }
+    Err(AskError::Unavailable)
 }
 
 pub(crate) fn unreadable(error: ReadError) -> AskError {

@@ -53,7 +53,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use backend::{QUERY, Reloading};
+pub use backend::Reloading;
 pub use data_plane::{
     DataPlane, DevicesAsked, Found, LOG_FILE, Merging, STORE_FILE, StartError, device, stopped_journal,
 };

@@ -11,7 +11,7 @@ use millpond_core::{
 };
 pub use millpond_gateway::api::other_sites::Question;
 use millpond_gateway::{
-    api::{self, alerts::Alerts, windows::Panes},
+    api::{self, alerts::Alerts, warnings::Warnings, windows::Panes},
     backend::{AskError, Json, Query},
 };
 use millpond_store::Reader;
@@ -40,7 +40,8 @@ pub fn answer(copies: &[Copy], windows: &[WindowSpec], question: &Question) -> R
                     && end.is_none_or(|end| pane.end <= end)
             };
             let panes = panes(copies, windows, window, *limit, wanted)?;
-            Ok(json!(Panes { panes: panes.iter().map(api::windows::Pane::from).collect(), window: window.clone() }))
+            let panes = panes.iter().map(api::windows::Pane::from).collect();
+            Ok(json!(Panes { panes, warnings: Warnings::default(), window: window.clone() }))
         }
         Question::Alerts { state, rule, limit } => {
             let alerts = alerts(copies, state.as_deref(), rule.as_deref(), *limit)?;

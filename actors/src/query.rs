@@ -4,6 +4,7 @@
 //! response.
 
 mod events;
+mod newest;
 pub mod series;
 mod summaries;
 pub mod totals;
@@ -21,7 +22,13 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_gateway::backend::{AskError, Json, Query, QueryAggregate, QueryAnswer, Summarized, WHOLE_EVENTS};
+use millpond_env::Env;
+use millpond_gateway::{
+    api::warnings::Warnings,
+    backend::{
+        AskError, Json, MetricUnits, NEWEST_VALUES, Query, QueryAggregate, QueryAnswer, Summarized, WHOLE_EVENTS,
+    },
+};
 use millpond_store::Reader;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -78,6 +85,10 @@ pub struct Journal {
 }
 
 impl Journal {
+    pub fn whole(reader: Reader) -> Journal {
+        Journal { reader, without: RangeSet::default() }
+    }
+
     /// The journal as it is now, so that events that retention replaces by summaries during a query count once.
     ///
     /// # Errors
@@ -114,8 +125,35 @@ impl Step {
 /// # Errors
 /// When the query contradicts itself or a journal cannot be read.
 pub fn find(journals: &[&Reader], query: &Query) -> Result<Found, AskError> {
-    let whole = |reader: &&Reader| Journal { reader: (*reader).clone(), without: RangeSet::default() };
-    find_in(&journals.iter().map(whole).collect::<Vec<_>>(), query)
+    find_in(&journals.iter().map(|reader| Journal::whole((*reader).clone())).collect::<Vec<_>>(), query)
+}
+
+/// [`find_in`] off the executor. For many devices, both halves of the range are read at the same time.
+///
+/// # Errors
+/// When the query contradicts itself or a journal cannot be read.
+pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<Found, AskError> {
+    let read = |query: Query| {
+        let journals = journals.clone();
+        crate::backend::read(env, move || find_in(&journals, &query))
+    };
+    if query.many.is_none() || query.end < query.start {
+        return read(query.clone()).await;
+    }
+    let [first, second] = halves(query).map(read);
+    let (first, second) = tokio::join!(first, second);
+    let mut found = first?;
+    join(&mut found, second?);
+    Ok(found)
+}
+
+/// The query for the first and for the second half of the range. No step is in both.
+fn halves(query: &Query) -> [Query; 2] {
+    let length = step_length(query);
+    let middle = query.start.0 / 2 + query.end.0 / 2;
+    let middle = Timestamp(middle.div_euclid(length).saturating_mul(length)).clamp(query.start, query.end);
+    let middle = if query.step.is_none() { query.end } else { middle };
+    [Query { end: middle, ..query.clone() }, Query { start: middle, ..query.clone() }]
 }
 
 /// Queries parts of journals, each of another origin.
@@ -134,6 +172,10 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, AskError> {
     }
     if query.aggregate.is_none() && query.step.is_some() {
         return Err(AskError::Invalid("`step` needs an `aggregate`".into()));
+    }
+    if query.metric == NEWEST_VALUES && query.aggregate.is_none() {
+        let newest = journals.iter().map(|journal| newest::values(&journal.snapshot()?, query));
+        return newest.collect::<Result<_, _>>().map(Found::Points);
     }
     let (mut all, mut steps, mut coarse) = (Vec::new(), BTreeMap::new(), Coarse::new());
     for journal in journals {
@@ -183,7 +225,8 @@ pub fn answer(query: &Query, found: Found) -> QueryAnswer {
         end: end.as_millis(),
     };
     let summarized = coarse.into_iter().rev().map(summarized).collect();
-    QueryAnswer { device_id: query.device_id.clone(), metric: query.metric.clone(), points, truncated, summarized }
+    let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
+    QueryAnswer { device_id, metric, points, truncated, summarized, warnings: Warnings::default() }
 }
 
 /// A value that several journals contain is returned once: its device got no acknowledgement and resent it to another
@@ -333,25 +376,49 @@ pub fn metric_names(reader: &Reader) -> Result<BTreeSet<String>, AskError> {
     Ok(metric_units(reader)?.into_keys().collect())
 }
 
-/// The same metrics with their newest unit; it is empty when their values came without one.
+/// The same metrics with the units that came with their values.
 ///
 /// # Errors
 /// When the journal cannot be read.
-pub fn metric_units(reader: &Reader) -> Result<BTreeMap<String, String>, AskError> {
-    let (mut found, mut read, mut decoder) = (BTreeMap::<String, String>::new(), 0, block::Decoder::new());
+pub fn metric_units(reader: &Reader) -> Result<MetricUnits, AskError> {
+    let (mut found, mut read, mut decoder) = (MetricUnits::new(), 0, block::Decoder::new());
     crate::backend::newest(reader, Class::Raw, |row| {
         if let Ok(batch) = decoder.decode(row.payload) {
             for metric in batch.shape.metrics() {
-                let unit = found.entry(metric.name.to_string()).or_default();
-                if unit.is_empty() {
-                    *unit = metric.unit.to_string();
-                }
+                let unit = Some(metric.unit.to_string()).filter(|unit| !unit.is_empty());
+                found.entry(metric.name.to_string()).or_default().extend(unit);
             }
         }
         read += 1;
         read < NAMING_RECORDS_MAX
     })?;
     Ok(found)
+}
+
+/// The unit in which a device has last sent a metric. For a device without such a value in the newest records, or the
+/// key of a pane, it is the unit of that metric if all devices use the same. Empty when it is unknown.
+///
+/// # Errors
+/// When the journal cannot be read.
+pub fn unit_of(reader: &Reader, device: &str, metric: &str) -> Result<String, AskError> {
+    let (mut own, mut of_all, mut read, mut decoder) = (None, BTreeSet::new(), 0, block::Decoder::new());
+    crate::backend::newest(reader, Class::Raw, |row| {
+        if let Ok(batch) = decoder.decode(row.payload)
+            && let Some(at) = batch.shape.position(metric)
+        {
+            let unit = batch.shape.metrics()[at].unit.to_string();
+            own = batch.runs().iter().any(|run| batch.device(run) == device).then(|| unit.clone());
+            of_all.insert(unit);
+        }
+        read += 1;
+        own.is_none() && read < NAMING_RECORDS_MAX
+    })?;
+    Ok(own.or(of_all.pop_first().filter(|_| of_all.is_empty())).unwrap_or_default())
+}
+
+/// Adds the metrics and units of another journal.
+pub fn join_units(units: &mut MetricUnits, more: MetricUnits) {
+    more.into_iter().for_each(|(metric, more)| units.entry(metric).or_default().extend(more));
 }
 
 /// The JSON form of a value in a response. Numbers that JSON cannot represent (NaN, infinities) are `null`; bytes are in

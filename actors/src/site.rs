@@ -11,17 +11,21 @@ use std::{
 };
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use millpond_core::{
     admission::Known,
     ids::{Incarnation, Origin, Seq},
     record::{Home, Track},
     rule::Tally,
-    time::Span,
+    time::{Span, Timestamp},
+    window::{Pane, WindowSpec},
 };
 use millpond_gateway::{
-    api::{SiteApi, cloud::CloudApi},
-    backend::{AskError, DevicesAsked, Json, Query},
+    api::{
+        SiteApi,
+        cloud::CloudApi,
+        warnings::{Listed, Warnings},
+    },
+    backend::{AskError, DevicesAsked, Json, MetricUnits, PanesAsked, Query},
 };
 use millpond_store::Reader;
 use tokio::sync::Notify;
@@ -54,9 +58,20 @@ pub trait ClusterPort: SiteApi + 'static {
     /// The replicas on this node.
     fn copies(&self) -> Vec<Copy>;
 
-    /// Sends a request about events to the other nodes. Each response covers other journals. The replicas that are
-    /// returned with the responses must be read here, and no response covers them.
-    async fn ask(&self, what: &'static str, question: Bytes) -> (Vec<Copy>, Vec<Bytes>);
+    /// Searches the events of the site, including those of this node.
+    async fn search(&self, query: &Query) -> Result<(Found, Warnings), AskError>;
+
+    /// Whether the site may have events outside of this node's journal.
+    async fn has_other_journals(&self) -> Result<bool, AskError>;
+
+    /// The panes of the site, the newest ends first.
+    async fn panes(&self, spec: WindowSpec, asked: PanesAsked) -> Result<Listed<Pane>, AskError>;
+
+    /// What this node's journal and its replicas lack of the site's records of a track, from `start` on.
+    async fn not_replicated(&self, track: Track, start: Timestamp) -> Result<Warnings, AskError>;
+
+    /// The metrics in the newest records of the replicas, and of the peers that respond.
+    async fn metric_units(&self) -> Result<MetricUnits, AskError>;
 
     /// Finds the values of a series, if the mesh knows of more than the journals of the site.
     async fn find(&self, _query: &Query) -> Option<Result<Found, AskError>> {
@@ -72,9 +87,9 @@ pub trait ClusterPort: SiteApi + 'static {
 
     /// Adds the devices of the registry and of other nodes to `here`, the devices that this node has received events
     /// from.
-    async fn merge_devices(&self, asked: DevicesAsked, here: Vec<Json>) -> Result<Vec<Json>, AskError>;
+    async fn merge_devices(&self, asked: DevicesAsked, here: Vec<Json>) -> Result<Listed<Json>, AskError>;
 
-    /// The same for one device.
+    /// The same for one device, with a field `warnings` if nodes did not respond.
     async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, AskError>;
 
     /// Names of metrics at the sites of a tenant. Empty on a node that is not part of a cloud.
@@ -102,6 +117,8 @@ pub struct Site {
     doubtful: AtomicBool,
     unverified: AtomicU64,
     others: OnceLock<Arc<dyn ClusterPort>>,
+    /// The mesh is running, but the node's part of a cloud is not.
+    starting: AtomicBool,
     /// Devices whose clients subscribed to their messages before the mesh was running.
     early: Mutex<BTreeSet<String>>,
     tally: Arc<Mutex<Tally>>,
@@ -137,6 +154,7 @@ impl Site {
             doubtful: AtomicBool::new(false),
             unverified: AtomicU64::new(0),
             others: OnceLock::new(),
+            starting: AtomicBool::new(false),
             early: Mutex::default(),
             tally: Arc::default(),
             tracer: OnceLock::new(),
@@ -176,6 +194,15 @@ impl Site {
 
     pub fn others(&self) -> Option<&Arc<dyn ClusterPort>> {
         self.others.get()
+    }
+
+    /// While a node is starting, queries fail instead of omitting what it cannot read yet.
+    pub fn set_starting(&self, starting: bool) {
+        self.starting.store(starting, Ordering::Release);
+    }
+
+    pub(crate) fn is_starting(&self) -> bool {
+        self.starting.load(Ordering::Acquire)
     }
 
     /// The last record of this node that is on disk.

@@ -9,13 +9,61 @@ use millpond_core::{
     time::Timestamp,
     window::{self, Pane, WindowSpec, decode_panes},
 };
-use millpond_gateway::backend::AskError;
+use millpond_env::Env;
+use millpond_gateway::backend::{AskError, PanesAsked};
 use millpond_store::Reader;
 
 use crate::{
-    backend::newest,
+    backend::{newest, read},
+    cross_site_windows::tenant_of,
     partial_panes::{PaneShares, Said},
+    site::Copy,
 };
+
+/// The panes that a request selects.
+pub struct Selected {
+    pub panes: Vec<Pane>,
+    /// The nodes whose replicas could not be read.
+    pub unreadable: Vec<Origin>,
+}
+
+/// Lists panes, off the executor.
+///
+/// # Errors
+/// When the node's own journal cannot be read.
+pub async fn list(
+    env: &Env,
+    spec: WindowSpec,
+    asked: PanesAsked,
+    own: Copy,
+    replicas: Vec<Copy>,
+) -> Result<Selected, AskError> {
+    read(env, move || {
+        let PanesAsked { key, tenant, start, end, limit, .. } = &asked;
+        let wanted = |pane: &Pane| {
+            pane.window == spec.name
+                && key.as_ref().is_none_or(|key| pane.key == *key)
+                && tenant.as_deref().is_none_or(|tenant| tenant_of(&spec, &pane.key) == Some(tenant))
+                && start.is_none_or(|start| pane.start >= start)
+                && end.is_none_or(|end| pane.end <= end)
+        };
+        let mut shares = Shares::new(&spec);
+        let mut add = |copy: &Copy| {
+            shares.void((copy.origin, copy.incarnation), copy.left_out);
+            shares.read(&copy.reader, (copy.origin, copy.incarnation), *limit, wanted)
+        };
+        add(&own)?;
+        let mut unreadable = Vec::new();
+        for copy in &replicas {
+            if let Err(error) = add(copy) {
+                tracing::warn!(origin = %copy.origin, %error, "cannot read a replica");
+                unreadable.push(copy.origin);
+            }
+        }
+        Ok(Selected { panes: shares.merged(*limit), unreadable })
+    })
+    .await
+}
 
 /// The panes of one window, merged from these journals, the node's own first. The newest ends come first.
 ///
@@ -61,17 +109,24 @@ impl<'a> Shares<'a> {
         limit: usize,
         wanted: impl Fn(&Pane) -> bool,
     ) -> Result<(), AskError> {
-        let mut found = 0;
+        let (mut found, mut damaged) = (0, None);
         newest(reader, Class::Pane, |row| {
             if row.kind != RecordKind::Panes {
                 return true;
             }
-            let panes = decode_panes(row.payload).unwrap_or_default();
+            let panes = match decode_panes(row.payload) {
+                Ok(panes) => panes,
+                Err(error) => {
+                    damaged = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
+                    return false;
+                }
+            };
             for pane in panes.into_iter().rev().filter(|pane| wanted(pane)) {
                 found += usize::from(self.take((origin, incarnation), row.seq, pane));
             }
             found < limit.saturating_mul(2)
-        })
+        })?;
+        damaged.map_or(Ok(()), Err)
     }
 
     /// Adds a partial pane. Returns whether it is newer than the known one.

@@ -116,7 +116,8 @@ async fn count(node: &DataPlane, device: &str) -> u64 {
 
 async fn panes(node: &DataPlane, window: &str) -> Vec<Json> {
     let asked = PanesAsked { window: window.to_owned(), limit: 100_000, ..PanesAsked::default() };
-    let mut panes: Vec<Json> = node.node.window(asked).await.expect("panes").iter().map(|pane| json!(pane)).collect();
+    let mut panes: Vec<Json> =
+        node.node.window(asked).await.expect("panes").items.iter().map(|pane| json!(pane)).collect();
     for pane in &mut panes {
         pane.as_object_mut().expect("an object").remove("revision");
     }

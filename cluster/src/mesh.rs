@@ -34,6 +34,7 @@ mod journal_writer;
 mod links;
 mod members;
 mod metrics;
+mod panes;
 mod peer_requests;
 mod query_plan;
 pub(crate) mod record_reader;
@@ -41,6 +42,7 @@ pub(crate) mod replicas;
 mod replication;
 mod restored;
 mod start;
+mod survey;
 mod twins;
 
 use std::{net::SocketAddr, sync::Arc};
@@ -202,8 +204,10 @@ impl MeshHandle {
         running: &DataPlane,
         parts: Parts,
     ) -> Result<Cloud, CloudError> {
+        running.site.set_starting(true);
         let cloud = Cloud::start(self.env.clone(), settings, self.sites.shelf(), running, parts).await?;
         self.sites.receive(cloud.clone());
+        running.site.set_starting(false);
         Ok(cloud)
     }
 

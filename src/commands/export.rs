@@ -4,12 +4,16 @@ use std::{io::IsTerminal, process::ExitCode, sync::Arc};
 
 use indicatif::ProgressBar;
 use millpond_core::{limits::QUERY_POINTS_MAX, schema::Pattern, value::EXACT_MAX};
-use millpond_gateway::client::http::query_string;
+use millpond_gateway::{api::warnings::Warnings, client::http::query_string};
 use millpond_lake::export::{Export, Point};
 use serde_json::Value;
 
 use crate::{
-    commands::{remote::Remote, table, table_file::count},
+    commands::{
+        remote::{Remote, warn},
+        table,
+        table_file::count,
+    },
     exit::{self, Told},
     world::World,
 };
@@ -74,7 +78,8 @@ pub async fn run(mut args: Args) -> anyhow::Result<ExitCode> {
         return Err(Told::new("the output is not text").hint("redirect it to a file: > values.parquet").into());
     }
     args.end.get_or_insert_with(|| World::client().wall().to_string());
-    let devices = devices(&args).await?;
+    let mut warnings = Warnings::default();
+    let devices = devices(&args, &mut warnings).await?;
     let mut export = match args.format {
         Format::Parquet => Export::parquet(out)?,
         Format::Avro => Export::avro(out)?,
@@ -84,7 +89,7 @@ pub async fn run(mut args: Args) -> anyhow::Result<ExitCode> {
         for metric in &args.metrics {
             let mut next = Some(args.start.clone());
             while let Some(start) = next {
-                next = page(&args, device, &metric.as_str().into(), start, &mut points).await?;
+                next = page(&args, device, &metric.as_str().into(), start, &mut points, &mut warnings).await?;
                 if points.len() >= GROUP_ROWS {
                     rows += points.len();
                     export.write(&std::mem::take(&mut points))?;
@@ -96,15 +101,17 @@ pub async fn run(mut args: Args) -> anyhow::Result<ExitCode> {
     export.write(&points)?;
     export.finish()?;
     progress.finish_and_clear();
+    warnings.iter().for_each(|warning| warn(&warning.message));
     eprintln!("{} of {}", count((rows + points.len()) as u64, "value"), count(devices.len() as u64, "device"));
     Ok(exit::OK)
 }
 
-async fn devices(args: &Args) -> anyhow::Result<Vec<Arc<str>>> {
+async fn devices(args: &Args, warnings: &mut Warnings) -> anyhow::Result<Vec<Arc<str>>> {
     let (mut devices, mut after) = (Vec::new(), None);
     loop {
         let query = query_string(&[("limit", Some("5000".into())), ("after", after), ("tenant", args.tenant.clone())]);
-        let page = args.remote.get(&format!("/v1/devices{query}")).await?;
+        let (page, more) = args.remote.get_with_warnings(&format!("/v1/devices{query}")).await?;
+        warnings.add(more.of_names());
         let fits = |device: &&Value| {
             args.conditions.iter().all(|(key, pattern)| pattern.matches(device[key].as_str().unwrap_or_default()))
         };
@@ -125,6 +132,7 @@ async fn page(
     metric: &Arc<str>,
     start: String,
     out: &mut Vec<Point>,
+    warnings: &mut Warnings,
 ) -> anyhow::Result<Option<String>> {
     let query = query_string(&[
         ("device_id", Some(device.to_string())),
@@ -136,7 +144,8 @@ async fn page(
         ("step", args.step.clone()),
         ("tenant", args.tenant.clone()),
     ]);
-    let response = args.remote.get(&format!("/v1/query{query}")).await?;
+    let (response, more) = args.remote.get_with_warnings(&format!("/v1/query{query}")).await?;
+    warnings.add(more);
     let (points, ms) = (response["points"].as_array().map_or(&[][..], Vec::as_slice), |point: &Value| {
         point[0].as_f64().unwrap_or_default()
     });

@@ -7,7 +7,10 @@ use millpond_gateway::client::http::{escape, query_string};
 use serde_json::Value;
 
 use crate::{
-    commands::{out, remote::Remote},
+    commands::{
+        out,
+        remote::{Remote, warn},
+    },
     exit,
 };
 
@@ -112,7 +115,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     if points.is_empty() && series.is_empty() {
         eprintln!("no events in this range");
         if is_last_hour
-            && let Ok(device) = args.remote.get(&device).await
+            && let Ok((device, _)) = args.remote.get_with_warnings(&device).await
             && device["last_time"].is_number()
         {
             eprintln!("hint: the newest event of the device is of {}: set --start", time(&device["last_time"]));
@@ -156,6 +159,7 @@ async fn csv(remote: &Remote, path: &str, limit: usize) -> anyhow::Result<ExitCo
         }
     }
     out(text)?;
+    lines.warnings.iter().for_each(|message| warn(message));
     match rows {
         0 | 1 => eprintln!("no events in this range"),
         rows if rows > limit => {

@@ -4,7 +4,10 @@ use std::path::PathBuf;
 
 use hyper::StatusCode;
 use millpond_actors::edge::admin;
-use millpond_gateway::client::http::{HttpClient, HttpError};
+use millpond_gateway::{
+    api::warnings::Warnings,
+    client::http::{HttpClient, HttpError},
+};
 use serde_json::Value;
 
 use crate::{
@@ -41,6 +44,11 @@ const DEFAULT_URL: &str = "http://127.0.0.1:8080";
 
 fn default_url() -> String {
     os::var("MILLPOND_URL").unwrap_or_else(|| DEFAULT_URL.to_owned())
+}
+
+/// Tells the user what the output may lack.
+pub fn warn(message: &str) {
+    eprintln!("warning: {message}");
 }
 
 impl Remote {
@@ -82,8 +90,18 @@ impl Remote {
         told.because(error).into()
     }
 
+    /// Prints what the response may lack.
     pub async fn get(&self, path: &str) -> anyhow::Result<Value> {
-        self.client()?.get(path).await.map_err(|error| self.told(error))
+        let (response, warnings) = self.get_with_warnings(path).await?;
+        warnings.iter().for_each(|warning| warn(&warning.message));
+        Ok(response)
+    }
+
+    /// For commands that send many requests, and print each warning once.
+    pub async fn get_with_warnings(&self, path: &str) -> anyhow::Result<(Value, Warnings)> {
+        let response = self.client()?.get(path).await.map_err(|error| self.told(error))?;
+        let warnings = Warnings::in_json(&response);
+        Ok((response, warnings))
     }
 
     /// Any other method.

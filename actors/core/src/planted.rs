@@ -36,6 +36,10 @@ pub enum Bug {
     ForgetToAnnounce,
     /// Replaces a document by a later epoch, and loses edits that only this node has.
     ForgetUnsentEdits,
+    /// Does not report what the result of a query lacks.
+    HideGaps,
+    /// Queries only the journals that linked nodes write to.
+    QueryOnlyLinkedNodes,
     /// Sends another site everything that it requests.
     ForgetTerms,
     /// The cloud acknowledges deliveries before they are on disk.
@@ -71,7 +75,7 @@ pub enum Bug {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 31] = [
+    pub const ALL: [Bug; 33] = [
         Bug::AckBeforeCommit,
         Bug::CursorOutsideTransaction,
         Bug::ForgetCheckpoint,
@@ -87,6 +91,8 @@ impl Bug {
         Bug::SkipIdentityCheck,
         Bug::ForgetToAnnounce,
         Bug::ForgetUnsentEdits,
+        Bug::HideGaps,
+        Bug::QueryOnlyLinkedNodes,
         Bug::ForgetTerms,
         Bug::ReceiptBeforeCommit,
         Bug::CountRevisionTwice,

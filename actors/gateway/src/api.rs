@@ -23,6 +23,7 @@ pub mod rules;
 pub mod series;
 pub mod topics;
 pub mod twins;
+pub mod warnings;
 pub mod windows;
 
 use self::{

@@ -2,7 +2,7 @@
 //! nothing else of them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
 };
 
@@ -35,6 +35,7 @@ use crate::{
         overview::Activity,
         rules::Preview,
         series::SeriesApi,
+        warnings::{Listed, Warnings},
         windows::{LateEvent, Pane},
     },
     payload::Conventions,
@@ -146,6 +147,11 @@ pub enum Refusal {
 /// Used in place of a metric's name to query whole events.
 pub const WHOLE_EVENTS: &str = "*";
 
+/// Used in place of a metric's name to query the newest values. For each journal, the result has the newest value of
+/// each metric within [`NEWEST_WITHIN`] of the device's last event there. Each is a whole event, with its `units`.
+pub const NEWEST_VALUES: &str = "**";
+pub const NEWEST_WITHIN: Span = Span::from_secs(60);
+
 /// A range of one metric of one device, or of its [whole events](WHOLE_EVENTS).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Query {
@@ -201,6 +207,7 @@ pub struct QueryAnswer {
     pub truncated: bool,
     /// Where points come from summaries, because the events were deleted; the coarsest first.
     pub summarized: Vec<Summarized>,
+    pub warnings: Warnings,
 }
 
 /// A range of time in which events were deleted, and what remains of them.
@@ -267,7 +274,7 @@ fn contains(name: &str, part: &str) -> bool {
 }
 
 /// Selects panes of a window. Unset fields do not restrict the result.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PanesAsked {
     pub window: String,
     pub key: Option<String>,
@@ -330,6 +337,9 @@ pub struct DeadLettersAsked {
     pub limit: usize,
 }
 
+/// For each metric, the units in which devices send it. Devices may use the same name for different things.
+pub type MetricUnits = BTreeMap<String, BTreeSet<String>>;
+
 /// Any JSON.
 pub type Json = serde_json::Value;
 
@@ -362,14 +372,14 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
 
     async fn query(&self, query: Query) -> Result<QueryAnswer, AskError>;
     /// All devices, by name.
-    async fn devices(&self, asked: DevicesAsked) -> Result<Vec<Device>, AskError>;
+    async fn devices(&self, asked: DevicesAsked) -> Result<Listed<Device>, AskError>;
     async fn device(&self, device: &str) -> Result<Device, AskError>;
     /// Names of the metrics that devices (of a tenant) send, as far as they are known without reading all events.
     async fn metric_names(&self, _tenant: Option<&str>) -> Result<Vec<String>, AskError> {
         Ok(Vec::new())
     }
     /// Units of these metrics, as far as they are known.
-    async fn metric_units(&self, _tenant: Option<&str>) -> Result<BTreeMap<String, String>, AskError> {
+    async fn metric_units(&self, _tenant: Option<&str>) -> Result<MetricUnits, AskError> {
         Ok(BTreeMap::new())
     }
     /// Deletes a device: on a node of a site from the registry, otherwise until it sends again.
@@ -379,7 +389,7 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
     /// Puts a device into quarantine (its events become dead letters), or releases it.
     async fn quarantine(&self, device: &str, on: bool) -> Result<Device, AskError>;
     /// Newest revision of each pane of a window, newest first.
-    async fn window(&self, asked: PanesAsked) -> Result<Vec<Pane>, AskError>;
+    async fn window(&self, asked: PanesAsked) -> Result<Listed<Pane>, AskError>;
     /// Late events of a window, newest first.
     async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, AskError>;
     /// Alerts, newest first.

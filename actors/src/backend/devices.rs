@@ -72,7 +72,7 @@ impl Api {
     /// The error for a device that does not exist, with the name that was probably meant.
     pub(super) async fn unknown_device(&self, device: &str) -> AskError {
         let asked = DevicesAsked { limit: LIST_LINES_MAX, ..DevicesAsked::default() };
-        let known = self.devices(asked).await.unwrap_or_default();
+        let known = self.devices(asked).await.map(|known| known.items).unwrap_or_default();
         match did_you_mean(device, known.iter().map(Device::name)) {
             Some(meant) => AskError::NotFound(format!("there is no device `{device}`: {meant}")),
             None => not_found(device),

@@ -5,13 +5,16 @@ use std::ops::ControlFlow;
 use millpond_core::{
     block::Decoder,
     definitions::{DefinitionKind, DefinitionSet},
-    record::{Class, RecordKind},
+    record::{Class, RecordKind, Track},
     rule::{Condition, RuleSpec, Trial},
     time::Timestamp,
     window::decode_panes,
 };
 use millpond_gateway::{
-    api::rules::{Preview, PreviewedAlert},
+    api::{
+        rules::{Preview, PreviewedAlert},
+        warnings::Warnings,
+    },
     backend::AskError,
 };
 use millpond_store::Reader;
@@ -26,7 +29,12 @@ const UNNAMED: &str = "preview";
 impl Api {
     pub(super) async fn preview(&self, text: &str, start: Timestamp, end: Timestamp) -> Result<Preview, AskError> {
         let rule = self.rule_of(text)?;
-        let (types, journals) = (self.settings.now().device_types.clone(), self.copies());
+        let track = if matches!(rule.when, Condition::Window { .. }) { Track::Results } else { Track::Raw };
+        let (warnings, journals) = match self.others()? {
+            Some(others) => (others.not_replicated(track, start).await?, others.copies()),
+            None => (Warnings::default(), Vec::new()),
+        };
+        let types = self.settings.now().device_types.clone();
         self.read(move |reader| {
             let mut preview = Preview {
                 alerts: Vec::new(),
@@ -34,6 +42,7 @@ impl Api {
                 start: start.as_millis(),
                 end: end.as_millis(),
                 truncated: false,
+                warnings: warnings.clone(),
             };
             for journal in [reader].into_iter().chain(journals.iter().map(|copy| &copy.reader)) {
                 // A device's events are in order within a journal, and rules need that order.

@@ -137,7 +137,7 @@ async fn answers_have_the_form_that_programs_know() {
     let devices = backend.devices(DevicesAsked { limit: 10, ..DevicesAsked::default() }).await;
     check(
         "devices",
-        text(&devices.expect("devices")),
+        text(&devices.expect("devices").items),
         r#"[{"accepted":25,"clock_skew_ms":_,"connected":false,"device_id":"oven","duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantined":false,"rejected":0,"type":null},{"accepted":26,"clock_skew_ms":_,"connected":false,"device_id":"press-1","duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantined":false,"rejected":1,"type":"press"}]"#,
     );
     check(
@@ -154,7 +154,7 @@ async fn answers_have_the_form_that_programs_know() {
     let found = async |search: &str, device_type: Option<&str>| {
         let only = DeviceFilter::new(Some(search), device_type.map(str::to_owned), None);
         let asked = DevicesAsked { only, limit: 10, ..DevicesAsked::default() };
-        let devices = backend.devices(asked).await.expect("devices");
+        let devices = backend.devices(asked).await.expect("devices").items;
         devices.iter().map(|device| device.name().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(found(" OVE", None).await, ["oven"]);
@@ -162,15 +162,15 @@ async fn answers_have_the_form_that_programs_know() {
     assert_eq!(found("oven", Some("press")).await, [""; 0]);
     let silent = async |since: i64| {
         let only = DeviceFilter::new(None, None, Some(Timestamp::from_millis(since)));
-        backend.devices(DevicesAsked { only, limit: 10, ..DevicesAsked::default() }).await.expect("devices").len()
+        backend.devices(DevicesAsked { only, limit: 10, ..DevicesAsked::default() }).await.expect("devices").items.len()
     };
     assert_eq!((silent(0).await, silent(i64::MAX / 1_000_000).await), (0, 2));
 
     let asked = || PanesAsked { window: "each".into(), key: Some("press-1".into()), limit: 1, ..PanesAsked::default() };
-    until("a pane", async || !backend.window(asked()).await.expect("panes").is_empty()).await;
+    until("a pane", async || !backend.window(asked()).await.expect("panes").items.is_empty()).await;
     check(
         "window",
-        text(&backend.window(asked()).await.expect("panes")),
+        text(&backend.window(asked()).await.expect("panes").items),
         r#"[{"end":1760000020000,"key":"press-1","metrics":{"v":{"count":10,"max":19.0,"mean":14.5,"min":10.0,"sum":145.0}},"open":false,"revision":0,"start":1760000010000,"window":"each"}]"#,
     );
     until("a late event", async || !backend.late("each", 1).await.expect("late events").is_empty()).await;

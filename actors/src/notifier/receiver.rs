@@ -162,19 +162,19 @@ impl Sender {
         about
     }
 
-    /// The unit of a metric: that of the device's schema, or else the one that devices send.
+    /// The unit of a metric: that of the device's schema, or else the one that it sends.
     async fn unit(&self, settings: &Settings, device: &str, metric: &str) -> String {
         let schema = type_of(device, &settings.device_types).and_then(|of| of.schema.as_deref());
         let schema = settings.schemas.iter().find(|spec| Some(spec.name.as_str()) == schema);
         let unit = schema.and_then(|schema| schema.metrics.get(metric)?.unit.clone());
         let sent = match (&self.node, metric) {
             (Some((reader, _)), metric) if unit.is_none() && !metric.is_empty() => {
-                let reader = reader.clone();
-                self.env.unblock(move || query::metric_units(&reader)).await.and_then(Result::ok)
+                let (reader, device, metric) = (reader.clone(), device.to_owned(), metric.to_owned());
+                self.env.unblock(move || query::unit_of(&reader, &device, &metric)).await.and_then(Result::ok)
             }
             _ => None,
         };
-        let unit = unit.or_else(|| sent?.remove(metric)).unwrap_or_default();
+        let unit = unit.or(sent).unwrap_or_default();
         sign_of(&unit).to_owned()
     }
 }

@@ -41,6 +41,12 @@ impl<'a> Event<'a> {
         columns.filter_map(move |(metric, column)| Some((&*metric.name, column.value(row)?)))
     }
 
+    /// The unit in which the event has a metric; empty when it came without one.
+    pub fn unit(&self, metric: &str) -> &'a str {
+        let shape = &self.batch.shape;
+        shape.position(metric).map_or("", |at| &shape.metrics()[at].unit)
+    }
+
     /// The JSON form in a response, with the full precision of the time.
     pub fn json(&self) -> Json {
         let metrics: serde_json::Map<String, Json> =

@@ -87,6 +87,11 @@ impl Devices {
         self.homes.get(device).map(|(_, origin)| *origin)
     }
 
+    /// All devices that have published, each with its home.
+    pub fn homes(&self) -> impl Iterator<Item = (&str, Origin)> {
+        self.homes.iter().map(|(device, (_, home))| (device.as_str(), *home))
+    }
+
     /// The number of devices whose home this node is.
     pub fn count_at(&self, origin: Origin) -> usize {
         self.homes.values().filter(|(_, home)| *home == origin).count()

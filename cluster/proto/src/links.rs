@@ -282,7 +282,7 @@ mod tests {
     }
 
     fn hello(version: u16, oldest: u16) -> Hello {
-        Hello { version, oldest, incarnation: Incarnation(1), name: "b".to_owned(), wall_ms: 0 }
+        Hello { version, oldest, incarnation: Incarnation(1), name: "b".to_owned(), wall_ms: 0, copies: None }
     }
 
     /// The node with the number 1 at port 1, which knows node 2 at port 2 from before.

@@ -83,6 +83,10 @@ pub struct Settings {
     pub links: links::Settings,
     /// Whether the configuration names nodes of the site, or how to find them.
     pub has_seeds: bool,
+    /// Whether the node's identity shows that the site has other nodes.
+    pub has_peers: bool,
+    /// How many other nodes have an event before this one acknowledges it.
+    pub copies: u8,
     /// The number of other nodes that store each event.
     pub replicas: usize,
     pub device_types: Vec<DeviceType>,
@@ -243,6 +247,9 @@ pub struct MeshCore<R> {
     me: JournalId,
     name: String,
     has_seeds: bool,
+    has_peers: bool,
+    /// [`Settings::copies`] of this node, and of the peers that it has met since its start.
+    copies: BTreeMap<Origin, u8>,
     links: Links,
     membership: Membership<R>,
     replication: Replication,
@@ -272,6 +279,8 @@ impl<R: RngExt> MeshCore<R> {
             me,
             name,
             has_seeds,
+            has_peers: settings.has_peers,
+            copies: BTreeMap::from([(me.origin, settings.copies)]),
             links: Links::new(now, links, saved.addrs),
             membership: Membership::new(member, rng, membership::Config::default()),
             replication: Replication::new(

@@ -48,6 +48,7 @@ use crate::{
 
 mod announce;
 mod confirm;
+mod coverage;
 mod ledger;
 pub mod limits;
 mod peer;
@@ -57,6 +58,7 @@ mod replicas;
 #[cfg(test)]
 mod tests;
 
+pub use coverage::Coverage;
 pub use ledger::LedgerRow;
 pub use replicas::Copied;
 
@@ -333,10 +335,12 @@ impl Replication {
     }
 
     /// Whether this node should store a journal. It has no replica of its own journal, except of one from before a
-    /// restore.
+    /// restore, and of the results of a store that it has lost.
     fn is_for_me(&self, journal_id: JournalId, track: Track) -> bool {
-        let JournalId { origin, .. } = self.settings.me;
+        let JournalId { origin, incarnation } = self.settings.me;
+        let is_lost = journal_id.origin == origin && journal_id.incarnation.founding() < incarnation.founding();
         self.is_for(origin, journal_id.origin, track)
+            || is_lost && track == Track::Results
             || journal_id.origin == origin
                 && journal_id != self.settings.me
                 && self.copies.one(journal_id, track).is_some()

@@ -85,6 +85,9 @@ pub struct Hello {
     /// The node's display name.
     pub name: String,
     pub wall_ms: i64,
+    /// How many other nodes have an event before this one acknowledges it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u8>,
 }
 
 /// The records of one track of a journal that a node has, as ranges of sequence numbers, ascending, with gaps between

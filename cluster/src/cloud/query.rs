@@ -13,9 +13,8 @@ use millpond_core::{
     planted::{self, Bug},
     time::{Span, Timestamp},
 };
-use millpond_gateway::backend::{AskError, Query, WHOLE_EVENTS};
+use millpond_gateway::backend::{AskError, NEWEST_VALUES, Query, WHOLE_EVENTS};
 use millpond_lake::{Lake, LakeError, Manifest, Partial, Series};
-use millpond_proto::RangeSet;
 
 use super::{Cloud, archive::source_of};
 
@@ -37,7 +36,7 @@ impl Cloud {
     /// When the query is contradictory or something cannot be read. As long as the manifest could not be read, every
     /// query fails.
     pub(crate) async fn find(&self, asked: &Query) -> Result<Found, AskError> {
-        if asked.metric == WHOLE_EVENTS {
+        if [WHOLE_EVENTS, NEWEST_VALUES].contains(&asked.metric.as_str()) {
             return Err(AskError::Invalid("only nodes of the device's site support `metric=*`".into()));
         }
         let tenant = asked.tenant.clone().unwrap_or_else(|| DEFAULT_TENANT.to_owned());
@@ -65,9 +64,9 @@ impl Cloud {
         let mut replicas = Vec::new();
         for (site, journal_ids) in self.0.shelf.all() {
             if self.0.settings.site(&site).tenant == tenant {
-                let whole = |reader| Journal { reader, without: RangeSet::default() };
-                replicas
-                    .extend(journal_ids.into_iter().map(|(id, open)| (site.clone(), id, whole(open.reader.clone()))));
+                replicas.extend(
+                    journal_ids.into_iter().map(|(id, open)| (site.clone(), id, Journal::whole(open.reader.clone()))),
+                );
             }
         }
         let snapshots = self.0.env.unblock(move || {

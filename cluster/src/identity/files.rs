@@ -206,6 +206,11 @@ fn invitation(hash: &[u8; 32]) -> String {
     format!("{INVITES}/{}", to_hex(hash))
 }
 
+/// The nodes that this one has admitted. Empty unless it has founded the site. Blocks.
+pub(crate) fn admitted(disk: &dyn Disk) -> Result<BTreeSet<Origin>, IdentityError> {
+    Ok(load_members(disk)?.into_keys().collect())
+}
+
 fn load_members(disk: &dyn Disk) -> Result<BTreeMap<Origin, Member>, IdentityError> {
     let text = text(disk, MEMBERS)?.unwrap_or_default();
     let member = |line: &str| {

@@ -7,19 +7,24 @@ use std::{
 };
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use millpond_actors::{
-    query::Found,
+    query::{self, Found},
     site::{Arrived, ClusterPort, Copy},
 };
-use millpond_core::{admission::Known, record, time::Span};
+use millpond_core::{
+    admission::Known,
+    record::Track,
+    time::{Span, Timestamp},
+    window::{Pane, WindowSpec},
+};
 use millpond_env::Env;
 use millpond_gateway::{
     api::{
         cloud::CloudApi,
         other_sites::{OtherSiteApi, Question, Uplinks},
+        warnings::{Listed, Warnings},
     },
-    backend::{AskError, DEFAULT_TENANT, DevicesAsked, Json, Query},
+    backend::{AskError, DEFAULT_TENANT, DevicesAsked, Json, MetricUnits, PanesAsked, Query},
 };
 use millpond_proto::{
     mesh::{Arrival, Asked, Input},
@@ -33,19 +38,19 @@ use super::{
     MeshMsg, SharedReplicas,
     actor::{Mesh, call},
     journal_writer::Reply,
-    peer_requests::{ask, ask_seen},
-    query_plan::Elsewhere,
+    peer_requests::{ask, ask_all, ask_seen},
+    query_plan::PATIENCE,
 };
 use crate::{
     sites::{Sites, WeakSites},
     transport::Link,
 };
 
-/// Timeout of a request to one node. After that, other nodes are queried instead.
-const PATIENCE: Span = Span::from_secs(2);
 const AGAIN: Span = Span::from_millis(100);
 /// Timeout of the first node that is queried for what is known of devices.
 const FIRST: Span = Span::from_secs(1);
+/// The request for the names and units of metrics.
+pub(super) const METRICS: &str = "metrics_here";
 /// The request for data of another site.
 pub(super) const OTHER_SITE: &str = "other_site";
 
@@ -78,7 +83,7 @@ impl Mesh {
 }
 
 pub(super) struct DataPlanePort {
-    env: Env,
+    pub(super) env: Env,
     actor: ActorRef<MeshMsg>,
     copies: SharedReplicas,
     /// Weak, because `Sites` holds the node's connection to the site, which holds this.
@@ -132,9 +137,12 @@ impl DataPlanePort {
         call(&self.actor, ask).await.unwrap_or(Err(AskError::Unavailable))
     }
 
-    /// Returns what `read` reads from the mesh. `None` when it has stopped.
-    async fn read<T: Send + 'static>(&self, read: impl FnOnce(&Mesh) -> T + Send + 'static) -> Option<T> {
-        call(&self.actor, |mesh, reply| drop(reply.send(read(mesh)))).await
+    /// Returns what `read` reads from the mesh, unless that has stopped.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Mesh) -> T + Send + 'static,
+    ) -> Result<T, AskError> {
+        call(&self.actor, |mesh, reply| drop(reply.send(read(mesh)))).await.ok_or(AskError::Unavailable)
     }
 }
 
@@ -150,13 +158,25 @@ impl OtherSiteApi for DataPlanePort {
         if let Some(answer) = self.sites()?.answer(site, question).await {
             return answer;
         }
-        for link in self.read(|mesh| mesh.connections.all().cloned().collect::<Vec<_>>()).await.unwrap_or_default() {
+        let mut responded = BTreeSet::new();
+        for link in self.read(Mesh::reachable).await? {
             let request = Request::Ask { what: OTHER_SITE.to_owned(), body: body.to_string().into() };
-            if let Some(wire::Reply::Answer { status: 200, body }) = ask(&self.env, &link, PATIENCE, &request).await
-                && let Ok(answer) = serde_json::from_slice(&body)
-            {
-                return Ok(answer);
+            let Some(wire::Reply::Answer { status, body }) = ask(&self.env, &link, PATIENCE, &request).await else {
+                continue;
+            };
+            match (status, serde_json::from_slice::<Json>(&body)) {
+                (200, Ok(answer)) => return Ok(answer),
+                (400, Ok(Json::String(error))) => return Err(AskError::Invalid(error)),
+                (404, _) => _ = responded.insert(link.peer()),
+                _ => {}
             }
+        }
+        let absent =
+            move |mesh: &Mesh| mesh.core.absent_nodes(&responded).first().map(|(node, _)| mesh.core.name_of(*node));
+        if let Some(node) = self.read(absent).await? {
+            return Err(AskError::Failed(format!(
+                "{node} does not respond, and no other node has records of `{site}`"
+            )));
         }
         Err(AskError::NotFound(format!(
             "there are no records of a site `{site}` here: `millpond site trusts` lists the sites that are fetched"
@@ -170,40 +190,29 @@ impl ClusterPort for DataPlanePort {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn ask(&self, what: &'static str, question: Bytes) -> (Vec<Copy>, Vec<Bytes>) {
-        let (mut here, mut found, mut silent, mut parts) = (Vec::new(), Vec::new(), BTreeSet::new(), None);
-        let Ok(query) = record::decode::<Query>(&question) else { return (here, found) };
-        loop {
-            let without = silent.clone();
-            let plan = self.read(move |mesh| mesh.plan(parts, &without)).await;
-            let Some(plan) = plan else { return (here, found) };
-            here.extend(plan.here);
-            let mut answers = Vec::new();
-            for (link, parts) in plan.ask {
-                let body = record::encode(&Elsewhere { parts: parts.clone(), query: query.clone() }).into();
-                let (tell, answer) = oneshot::channel();
-                let (env, peer) = (self.env.clone(), link.peer());
-                self.env.spawn(async move {
-                    let request = Request::Ask { what: what.to_owned(), body };
-                    let _ = tell.send(ask(&env, &link, PATIENCE, &request).await);
-                });
-                answers.push((peer, parts, answer));
-            }
-            let mut unanswered = Vec::new();
-            for (peer, parts, answer) in answers {
-                match answer.await {
-                    Ok(Some(wire::Reply::Answer { status: 200, body })) => found.push(body),
-                    _ => {
-                        silent.insert(peer);
-                        unanswered.extend(parts);
-                    }
-                }
-            }
-            if unanswered.is_empty() {
-                return (here, found);
-            }
-            parts = Some(unanswered);
+    async fn search(&self, query: &Query) -> Result<(Found, Warnings), AskError> {
+        self.search_site(query).await
+    }
+
+    async fn has_other_journals(&self) -> Result<bool, AskError> {
+        self.read(|mesh| !mesh.core.has_no_other_journals() || mesh.core.is_isolated()).await
+    }
+
+    async fn panes(&self, spec: WindowSpec, asked: PanesAsked) -> Result<Listed<Pane>, AskError> {
+        self.list_panes(spec, asked).await
+    }
+
+    async fn not_replicated(&self, track: Track, start: Timestamp) -> Result<Warnings, AskError> {
+        self.lacking_here(track, start).await
+    }
+
+    async fn metric_units(&self) -> Result<MetricUnits, AskError> {
+        let (here, links) = self.read(|mesh| (mesh.metric_units(false), mesh.reachable())).await?;
+        let mut units = here.await;
+        for (_, more) in ask_all(&self.env, links, METRICS, &json!({})).await {
+            query::join_units(&mut units, more);
         }
+        Ok(units)
     }
 
     async fn find(&self, query: &Query) -> Option<Result<Found, AskError>> {
@@ -246,7 +255,7 @@ impl ClusterPort for DataPlanePort {
         Ok(Arc::new(cloud.clone()))
     }
 
-    async fn merge_devices(&self, asked: DevicesAsked, here: Vec<Json>) -> Result<Vec<Json>, AskError> {
+    async fn merge_devices(&self, asked: DevicesAsked, here: Vec<Json>) -> Result<Listed<Json>, AskError> {
         let DevicesAsked { after, tenant, only, limit } = asked.clone();
         let from = after.unwrap_or_default();
         let of_site = async || self.call(move |mesh, reply| mesh.devices(asked, here, reply)).await;
@@ -254,7 +263,7 @@ impl ClusterPort for DataPlanePort {
         let Some(cloud) = sites.cloud() else { return of_site().await };
         // The cloud's own site belongs to the default tenant.
         let is_own = tenant.as_deref().is_none_or(|tenant| tenant == DEFAULT_TENANT);
-        let mut all = if is_own { of_site().await? } else { Vec::new() };
+        let Listed { items: mut all, warnings } = if is_own { of_site().await? } else { Listed::complete(Vec::new()) };
         let name = |device: &Json| device["device_id"].as_str().unwrap_or_default().to_owned();
         all.extend(
             cloud
@@ -265,7 +274,7 @@ impl ClusterPort for DataPlanePort {
         );
         all.sort_by_key(name);
         all.truncate(limit);
-        Ok(all)
+        Ok(Listed { items: all, warnings })
     }
 
     async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, AskError> {

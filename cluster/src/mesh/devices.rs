@@ -1,16 +1,18 @@
 //! Lists devices: what the registry, this node and its peers know of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
+use millpond_core::ids::Origin;
 use millpond_gateway::{
     api::{
         claims::LOGIN,
         devices::{Deleted, Device, DeviceApi, Fields},
+        warnings::{Listed, Missing, Warning, Warnings},
     },
     backend::{AskError, DevicesAsked, Json},
 };
-use millpond_proto::documents::Kind;
+use millpond_proto::{documents::Kind, mesh::query_plan::Cause};
 use serde_json::json;
 
 use super::{
@@ -19,6 +21,7 @@ use super::{
     data_plane_port::DataPlanePort,
     journal_writer::Reply,
     peer_requests::{ask_all, ask_json},
+    survey::warning,
 };
 
 #[async_trait]
@@ -105,11 +108,16 @@ impl Mesh {
         &mut self,
         DevicesAsked { after, only, limit, .. }: DevicesAsked,
         mut lists: Vec<Json>,
-        reply: Reply<Vec<Json>>,
+        reply: Reply<Listed<Json>>,
     ) {
         let documents = self.core.documents();
         let from = after.as_deref().unwrap_or_default();
-        let names = documents.devices().into_iter().filter(|name| name.as_str() > from);
+        let mut names: BTreeSet<String> = documents.devices().into_iter().collect();
+        // A node may have failed before it could register its newest devices.
+        let is_away = |home: Origin| home != self.context.me.origin && !self.core.is_reachable(home);
+        let of_absent = self.core.devices().homes().filter(|(name, home)| is_away(*home) && documents.is_unknown(name));
+        names.extend(of_absent.map(|(name, _)| name.to_owned()));
+        let names = names.into_iter().filter(|name| name.as_str() > from);
         let fields = names.map(|name| Json::from(self.device_fields(&name)));
         let registry: Vec<Json> = fields.filter(|device| only.matches_json(device)).take(limit).collect();
         lists.retain(|device| device["device_id"].as_str().is_some_and(|name| !documents.is_deleted(name)));
@@ -121,11 +129,16 @@ impl Mesh {
         // events.
         let (actor, env) = (self.context.actor.clone(), self.context.env.clone());
         self.context.env.spawn(async move {
-            for found in ask_all::<Vec<Json>>(&env, links, "devices_here", &question).await {
+            let mut responded = BTreeSet::new();
+            for (node, found) in ask_all::<Vec<Json>>(&env, links, "devices_here", &question).await {
+                responded.insert(node);
                 // A node of an earlier version does not filter.
                 lists.extend(found.into_iter().filter(|device| only.matches_json(device)));
             }
-            let list = move |mesh: &mut Mesh| drop(reply.send(Ok(mesh.list_devices(registry, lists, limit))));
+            let list = move |mesh: &mut Mesh| {
+                let warnings = mesh.device_warnings(&responded, |node| mesh.core.devices().count_at(node) > 0);
+                let _ = reply.send(Ok(Listed { items: mesh.list_devices(registry, lists, limit), warnings }));
+            };
             let _ = actor.cast(MeshMsg::Call(Box::new(list)));
         });
     }
@@ -140,26 +153,52 @@ impl Mesh {
         merged_lists(registry.into_iter().chain(known), limit)
     }
 
-    pub(super) fn device(&mut self, device: &str, here: Option<Json>, reply: Reply<Json>) {
-        let fields = self.device_fields(device);
-        let bare = fields["registered"] == false && !fields.contains_key("deleted");
-        let (fields, here) = (Json::Object(fields), here.unwrap_or_default());
-        let unknown = AskError::NotFound(format!("no device is named `{device}`"));
-        let home = self.core.devices().home(device).filter(|home| self.core.is_reachable(*home));
-        let Some(link) = home.and_then(|home| self.connections.link(home)).cloned() else {
-            let answer = if here.is_null() && bare { Err(unknown) } else { Ok(merged(here, &fields)) };
-            return drop(reply.send(answer));
-        };
-        let question = json!({ "device": device });
-        ask_json(&self.context.env, link, "devices_here", &question, move |answer: Result<Vec<Json>, AskError>| {
-            let there = answer.ok().and_then(|found| found.into_iter().next()).unwrap_or_default();
-            let known = merged_lists([here, there].into_iter().filter(|known| !known.is_null()), 1).pop();
-            let answer = match known {
-                None if bare => Err(unknown),
-                known => Ok(merged(known.unwrap_or_default(), &fields)),
-            };
-            let _ = reply.send(answer);
+    /// What is missing because only some nodes have `responded`. `is_home` tells whether the devices concerned publish
+    /// to a node.
+    fn device_warnings(&self, responded: &BTreeSet<Origin>, is_home: impl Fn(Origin) -> bool) -> Warnings {
+        let absent = self.core.absent_nodes(responded).into_iter().filter_map(|(origin, may_have_more)| {
+            let node = self.core.name_of(origin);
+            if may_have_more {
+                return Some(warning(node, Missing::Devices, Cause::Unreachable { after_ms: None }));
+            }
+            let message = format!("the state of devices that publish to {node} is missing: it does not respond");
+            is_home(origin).then(|| Warning::new(node, Missing::DeviceState, message))
         });
+        let me = self.core.name_of(self.context.me.origin);
+        absent.chain(self.core.is_isolated().then(|| warning(me, Missing::Devices, Cause::Isolated))).collect()
+    }
+
+    pub(super) fn device(&mut self, device: &str, here: Option<Json>, reply: Reply<Json>) {
+        let (name, actor) = (device.to_owned(), self.context.actor.clone());
+        let mut responded: BTreeSet<Origin> = self.reachable().iter().map(|link| link.peer()).collect();
+        let home = self.core.devices().home(device).filter(|home| responded.contains(home));
+        let Some(link) = home.and_then(|home| self.connections.link(home)).cloned() else {
+            return drop(reply.send(self.one_device(device, here, &responded)));
+        };
+        let (home, question) = (link.peer(), json!({ "device": device }));
+        ask_json(&self.context.env, link, "devices_here", &question, move |answer: Result<Vec<Json>, AskError>| {
+            if matches!(&answer, Err(error) if !matches!(error, AskError::NotFound(_))) {
+                responded.remove(&home);
+            }
+            let known = merged_lists(here.into_iter().chain(answer.unwrap_or_default()), 1).pop();
+            let show = move |mesh: &mut Mesh| drop(reply.send(mesh.one_device(&name, known, &responded)));
+            let _ = actor.cast(MeshMsg::Call(Box::new(show)));
+        });
+    }
+
+    /// Adds the registry to what the nodes that have `responded` know of a device.
+    fn one_device(&self, device: &str, known: Option<Json>, responded: &BTreeSet<Origin>) -> Result<Json, AskError> {
+        let (mut fields, home) = (self.device_fields(device), self.core.devices().home(device));
+        let warnings = self.device_warnings(responded, |node| home == Some(node));
+        let is_bare = fields["registered"] == false && !fields.contains_key("deleted");
+        let is_away = home.is_some_and(|home| home != self.context.me.origin && !responded.contains(&home));
+        if known.is_none() && is_bare && !is_away {
+            return Err(AskError::NotFound(format!("no device is named `{device}`")));
+        }
+        if !warnings.is_empty() {
+            fields.insert("warnings".into(), json!(warnings));
+        }
+        Ok(merged(known.unwrap_or_default(), &fields.into()))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Requests between the nodes of a site: handles those of peers, and sends them.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, pin::Pin};
 
 use bytes::Bytes;
 use millpond_actors::{DevicesAsked, settings::Ack};
@@ -17,7 +17,7 @@ use millpond_proto::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::oneshot;
 
-use super::{actor::Mesh, data_plane_port, journal_writer};
+use super::{actor::Mesh, data_plane_port, journal_writer, panes, query_plan, survey};
 use crate::{
     lineage,
     transport::{Link, Replies},
@@ -26,7 +26,7 @@ use crate::{
 /// How long a response waits until peers have stored the records that it is based on.
 const SETTLE: Span = Span::from_secs(3);
 const POLL: Span = Span::from_millis(5);
-/// Timeout of a request to a node. Its data is then missing from the response, or the request fails.
+/// Timeout of a request to a node. The response then names the node, or the request fails.
 const PATIENCE: Span = Span::from_secs(3);
 /// Maximum number of devices in a response.
 const DEVICES_MAX: usize = 10_000;
@@ -61,7 +61,9 @@ impl Mesh {
                     respond(replies, reply).await;
                 });
             }
-            Request::Ask { what, body } if what == millpond_actors::QUERY => self.query_journals(&body, replies),
+            Request::Ask { what, body } if what == query_plan::QUERY => self.query_journals(&body, replies),
+            Request::Ask { what, body } if what == survey::HOLDINGS => self.report_holdings(&body, replies),
+            Request::Ask { what, body } if what == panes::PANES => self.report_panes(&body, replies),
             Request::Ask { what, body } if what == crate::sites::FIRMWARE => {
                 self.context.sites.respond_on_firmware(None, body, replies)
             }
@@ -78,7 +80,7 @@ impl Mesh {
     }
 
     /// Responds to a malformed request.
-    fn reject(&self, replies: Replies) {
+    pub(super) fn reject(&self, replies: Replies) {
         self.context.metrics.malformed.inc();
         self.answer(replies, Reply::Unknown);
     }
@@ -165,6 +167,12 @@ impl Mesh {
                     let _ = reply.send(found.await);
                 });
             }
+            data_plane_port::METRICS => {
+                let (units, reply) = (self.metric_units(true), self.answer_json(replies));
+                self.context.env.spawn(async move {
+                    let _ = reply.send(Ok(units.await));
+                });
+            }
             data_plane_port::OTHER_SITE => {
                 let Some((site, question)) = data_plane_port::question_of(&body) else {
                     return self.answer(replies, Reply::Unknown);
@@ -199,6 +207,57 @@ impl Mesh {
 pub(super) async fn respond(mut replies: Replies, reply: Reply) {
     let _ = replies.send(wire::encode(&reply)).await;
     replies.finish();
+}
+
+/// Sends a result as MessagePack, or the reason why the request is invalid.
+pub(super) async fn respond_packed<T: Serialize>(replies: Replies, result: Result<T, AskError>) {
+    let reply = match result {
+        Ok(found) => Reply::Answer { status: 200, body: record::encode(&found).into() },
+        Err(AskError::Invalid(error)) => Reply::Answer { status: 400, body: error.into() },
+        Err(error) => Reply::Answer { status: 503, body: error.to_string().into() },
+    };
+    respond(replies, reply).await;
+}
+
+/// Sends a request to which [`respond_packed`] responds.
+pub(super) async fn ask_packed<T: DeserializeOwned>(
+    env: &Env,
+    link: &Link,
+    patience: Span,
+    what: &str,
+    body: Bytes,
+) -> Result<T, AskError> {
+    let request = Request::Ask { what: what.to_owned(), body };
+    let Some(Reply::Answer { status, body }) = ask(env, link, patience, &request).await else {
+        return Err(AskError::Unavailable);
+    };
+    match status {
+        200 => record::decode(&body).map_err(|error| AskError::Failed(error.to_string())),
+        400 => Err(AskError::Invalid(String::from_utf8_lossy(&body).into_owned())),
+        _ => Err(AskError::Failed(String::from_utf8_lossy(&body).into_owned())),
+    }
+}
+
+/// Starts a task for each item at once. The results are in the order of the items, without those of tasks that the
+/// node has ended.
+pub(super) fn concurrently<I, T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    env: &Env,
+    items: Vec<I>,
+    task: impl Fn(I) -> F,
+) -> Pin<Box<dyn Future<Output = Vec<T>> + Send>> {
+    let start = |item| {
+        let ((tell, result), task) = (oneshot::channel(), task(item));
+        env.spawn(async move { drop(tell.send(task.await)) });
+        result
+    };
+    let running: Vec<_> = items.into_iter().map(start).collect();
+    Box::pin(async move {
+        let mut results = Vec::new();
+        for result in running {
+            results.extend(result.await);
+        }
+        results
+    })
 }
 
 fn known_reply(known: &[Known]) -> Reply {
@@ -255,25 +314,17 @@ async fn answer_of<T: DeserializeOwned>(env: &Env, link: &Link, what: &str, body
     }
 }
 
-/// Queries several nodes concurrently. Returns the responses in the order of the nodes, without the nodes that did not
-/// respond.
+/// Queries several nodes concurrently. Returns the nodes that responded, in their order, with their responses.
 pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
     env: &Env,
     links: Vec<Link>,
     what: &'static str,
     body: &Json,
-) -> Vec<T> {
-    let mut answers = Vec::new();
-    for link in links {
-        let (tell, answer) = oneshot::channel();
-        ask_json(env, link, what, body, move |said| drop(tell.send(said)));
-        answers.push(answer);
-    }
-    let mut found = Vec::new();
-    for answer in answers {
-        if let Ok(Ok(said)) = answer.await {
-            found.push(said);
-        }
-    }
-    found
+) -> Vec<(Origin, T)> {
+    let body = Bytes::from(body.to_string());
+    let answers = concurrently(env, links, |link| {
+        let (env, body) = (env.clone(), body.clone());
+        async move { Some((link.peer(), answer_of(&env, &link, what, body).await.ok()?)) }
+    });
+    answers.await.into_iter().flatten().collect()
 }

@@ -1,73 +1,210 @@
 //! Searches the events of the site: here, and at the nodes that the core has chosen.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_actors::{query, site::Copy};
-use millpond_core::{ids::Origin, record};
-use millpond_gateway::backend::Query;
+use millpond_actors::query::{self, Found, Journal};
+use millpond_core::{
+    ids::Origin,
+    record::{self, Track},
+    time::{Span, Timestamp},
+};
+use millpond_env::Env;
+use millpond_gateway::{
+    api::warnings::{Missing, Warnings},
+    backend::{AskError, MetricUnits, NEWEST_VALUES, Query, WHOLE_EVENTS},
+};
 use millpond_proto::{
-    mesh::query_plan::{Part, QueryPlan},
+    RangeSet,
+    mesh::query_plan::{Cause, Gap, QueryPlan, Read, Records, StoreId, Stores},
+    replication::JournalId,
     wire::Reply,
 };
-use millpond_store::Reader;
 use serde::{Deserialize, Serialize};
 
-use super::{actor::Mesh, peer_requests::respond};
+use super::{
+    actor::Mesh,
+    data_plane_port::DataPlanePort,
+    peer_requests::{ask_packed, concurrently, respond_packed},
+};
 use crate::transport::{Link, Replies};
+
+/// The request for the values of a metric.
+pub(super) const QUERY: &str = "query";
+/// How long a peer may search. The request ends earlier when the peer is found to be down.
+pub(super) const PATIENCE: Span = Span::from_secs(20);
+/// How long a read waits for records that peers had when it began.
+pub(super) const CATCH_UP: Span = Span::from_secs(1);
+const AGAIN: Span = Span::from_millis(50);
+/// The range in which a node of version 0.2 or earlier looks for the newest values.
+const NEWEST_RANGE: Span = Span::from_secs(3600);
 
 /// A query for the values of a metric, sent to a node that has them.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Elsewhere {
-    pub parts: Vec<Part>,
-    pub query: Query,
+struct Elsewhere {
+    parts: Vec<(Origin, Stores)>,
+    /// Only these records of the one origin in `parts`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    records: Option<Records>,
+    query: Query,
 }
 
-/// Which node searches what.
-pub(super) struct Plan {
-    pub here: Vec<Copy>,
-    pub ask: Vec<(Link, Vec<Part>)>,
+/// Where a read of the plan is carried out.
+enum Place {
+    Here(Vec<Journal>),
+    Peer(Link),
+    /// The link has closed, or the replica is gone.
+    Nowhere,
+}
+
+impl DataPlanePort {
+    /// Searches until each read of a plan has succeeded. A read that fails is replaced by other copies.
+    pub(super) async fn search_site(&self, query: &Query) -> Result<(Found, Warnings), AskError> {
+        let mut all = query::find(&[], query)?;
+        let (mut failed, mut silent) = (BTreeSet::new(), BTreeSet::new());
+        let (mut found, mut own_error) = (BTreeMap::<Read, Found>::new(), None);
+        let (mut first_seen, mut waited) = (BTreeMap::new(), Span::ZERO);
+        loop {
+            let mut survey = self.survey(&failed, &mut silent).await?;
+            // Records that were committed after the query began are not waited for.
+            for holdings in survey.responses.values_mut() {
+                holdings.last = *first_seen.entry(holdings.journal_id).or_insert(holdings.last);
+            }
+            let outdated: Vec<Origin> =
+                survey.responses.iter().filter(|(_, of)| of.is_outdated).map(|(node, _)| *node).collect();
+            let start = query.start;
+            let (me, plan, places, warnings) = self
+                .read(move |mesh| {
+                    let mut plan = mesh.core.plan_query(&survey);
+                    plan.gaps.retain(|gap| mesh.reaches(gap, start));
+                    let places: Vec<Place> = plan.reads.iter().map(|read| mesh.place_of(read)).collect();
+                    let warnings = mesh.warnings(&plan.gaps, Missing::Events, start);
+                    (StoreId::of(mesh.context.me), plan, places, warnings)
+                })
+                .await?;
+            // The newest records of a journal that cannot be read may be on their way to a replica.
+            let is_behind = |gap: &Gap| {
+                gap.cause == Cause::NoCopy { before_ms: None } && failed.contains(&(gap.store.origin, gap.store))
+            };
+            if waited < CATCH_UP && plan.gaps.iter().any(is_behind) {
+                self.env.sleep(AGAIN).await;
+                waited = Span(waited.0 + AGAIN.0);
+                continue;
+            }
+            // A damaged journal that no replica replaces is an error, as on a node without a site.
+            if let Some(error) = own_error.take_if(|_| lacks(&plan, me)) {
+                return Err(error);
+            }
+            let open = plan.reads.iter().cloned().zip(places).filter(|(read, _)| !found.contains_key(read));
+            let results = concurrently(&self.env, open.collect(), |(read, place)| {
+                let env = self.env.clone();
+                let query = if outdated.contains(&read.node) { for_outdated(query, env.wall()) } else { query.clone() };
+                async move { (read.clone(), carry_out(&env, read, place, query).await) }
+            });
+            for (read, result) in results.await {
+                match result {
+                    Ok(more) if query.many.is_some() && !matches!(more, Found::Rows(_)) => {
+                        let error = "a node of the site has an older version, which only answers for single devices";
+                        return Err(AskError::Failed(error.into()));
+                    }
+                    Ok(more) => _ = found.insert(read, more),
+                    // Other copies would refuse the query too.
+                    Err(error @ AskError::Invalid(_)) => return Err(error),
+                    Err(error) => {
+                        tracing::debug!(node = %read.node, origin = %read.store.origin, %error, "a search failed");
+                        own_error = if read.store == me && read.node == me.origin { Some(error) } else { own_error };
+                    }
+                }
+            }
+            let unread: Vec<&Read> = plan.reads.iter().filter(|read| !found.contains_key(read)).collect();
+            failed.extend(unread.iter().map(|read| (read.node, read.store)));
+            if unread.is_empty() {
+                plan.reads.iter().filter_map(|read| found.remove(read)).for_each(|more| query::join(&mut all, more));
+                return Ok((all, warnings));
+            }
+        }
+    }
+}
+
+fn lacks(plan: &QueryPlan, store: StoreId) -> bool {
+    plan.gaps.iter().any(|gap| gap.store == store && matches!(gap.cause, Cause::NoCopy { .. }))
+}
+
+/// Nodes of version 0.2 and earlier find the newest values only among whole events.
+fn for_outdated(query: &Query, now: Timestamp) -> Query {
+    if query.metric != NEWEST_VALUES {
+        return query.clone();
+    }
+    let start = query.end.min(now).saturating_sub(NEWEST_RANGE).max(query.start);
+    Query { metric: WHOLE_EVENTS.to_owned(), start, ..query.clone() }
+}
+
+fn parts_of(read: &Read) -> Vec<(Origin, Stores)> {
+    vec![(read.store.origin, Stores::Only(read.store.founding))]
+}
+
+async fn carry_out(env: &Env, read: Read, place: Place, query: Query) -> Result<Found, AskError> {
+    match place {
+        Place::Here(journals) => query::search(env, journals, &query).await,
+        Place::Peer(link) => {
+            let body = record::encode(&Elsewhere { parts: parts_of(&read), records: read.records, query });
+            ask_packed(env, &link, PATIENCE, QUERY, body.into()).await
+        }
+        Place::Nowhere => Err(AskError::Unavailable),
+    }
 }
 
 impl Mesh {
-    /// Plans where these parts are searched (`None`: all parts). The nodes in `silent` have not responded before.
-    pub(super) fn plan(&self, parts: Option<Vec<Part>>, silent: &BTreeSet<Origin>) -> Plan {
-        let has_replica = |part| self.copies_of(part).next().is_some();
-        let QueryPlan { here, ask } = self.core.plan_query(parts, silent, has_replica);
-        let with_link = |(peer, parts)| Some((self.connections.link(peer)?.clone(), parts));
-        Plan {
-            here: here.into_iter().flat_map(|part| self.copies_of(part)).collect(),
-            ask: ask.into_iter().filter_map(with_link).collect(),
-        }
+    fn place_of(&self, read: &Read) -> Place {
+        let place = match read.node == self.context.me.origin {
+            true => self.journals(&parts_of(read), read.records.as_ref()).map(Place::Here),
+            false => self.connections.link(read.node).cloned().map(Place::Peer),
+        };
+        place.unwrap_or(Place::Nowhere)
     }
 
-    /// The replicas on this node that belong to a part.
-    fn copies_of(&self, (origin, stores): Part) -> impl Iterator<Item = Copy> {
-        let wanted = self.replicas.readers();
-        let wanted =
-            wanted.filter(move |(journal_id, _)| journal_id.origin == origin && stores.has(journal_id.incarnation));
-        wanted.map(|(journal_id, reader)| self.copy_of(journal_id, reader))
+    /// The journal and the replicas that a request selects. `None` when this node does not have the `records`.
+    fn journals(&self, parts: &[(Origin, Stores)], records: Option<&Records>) -> Option<Vec<Journal>> {
+        let Some(Records { incarnation, ranges }) = records else {
+            let is_wanted = |of: &JournalId| {
+                parts.iter().any(|(origin, stores)| of.origin == *origin && stores.has(of.incarnation))
+            };
+            let all = std::iter::once((self.context.me, &self.context.node.reader)).chain(self.replicas.readers());
+            return Some(
+                all.filter(|(of, _)| is_wanted(of)).map(|(_, reader)| Journal::whole(reader.clone())).collect(),
+            );
+        };
+        let journal_id = JournalId { origin: parts.first()?.0, incarnation: *incarnation };
+        let reader = self.replicas.reader(journal_id)?.clone();
+        let without = ranges.iter().copied().collect::<RangeSet>().gaps(0, u64::MAX).into_iter().collect();
+        let has_them = self.core.replication().has_replicated(journal_id, Track::Raw, ranges);
+        has_them.then(|| vec![Journal { reader, without }])
     }
 
     /// Searches the journals and replicas of this node for a peer.
-    pub(super) fn query_journals(&mut self, body: &[u8], replies: Replies) {
-        let Ok(Elsewhere { parts, query }) = record::decode::<Elsewhere>(body) else {
+    pub(super) fn query_journals(&self, body: &[u8], replies: Replies) {
+        let Ok(Elsewhere { parts, records, query }) = record::decode(body) else { return self.reject(replies) };
+        let Some(journals) = self.journals(&parts, records.as_ref()) else {
             return self.answer(replies, Reply::Unknown);
         };
-        let mut readers: Vec<Reader> = Vec::new();
-        for (origin, stores) in parts {
-            if origin == self.context.me.origin && stores.has(self.context.me.incarnation) {
-                readers.push(self.context.node.reader.clone());
-            }
-            readers.extend(self.copies_of((origin, stores)).map(|copy| copy.reader));
-        }
         let env = self.context.env.clone();
-        self.context.env.spawn(async move {
-            let found = env.unblock(move || query::find(&readers.iter().collect::<Vec<_>>(), &query)).await;
-            let reply = match found {
-                Some(Ok(found)) => Reply::Answer { status: 200, body: record::encode(&found).into() },
-                Some(Err(_)) | None => Reply::Unknown,
-            };
-            respond(replies, reply).await;
-        });
+        self.context
+            .env
+            .spawn(async move { respond_packed(replies, query::search(&env, journals, &query).await).await });
+    }
+
+    /// The metrics in the newest records of the replicas, and of this node's journal if `with_own`. Those of a journal
+    /// that cannot be read come from its other copies.
+    pub(super) fn metric_units(&self, with_own: bool) -> impl Future<Output = MetricUnits> + Send + use<> {
+        let own = Some(&self.context.node.reader).filter(|_| with_own);
+        let readers: Vec<_> = self.replicas.readers().map(|(_, reader)| reader).chain(own).cloned().collect();
+        let env = self.context.env.clone();
+        async move {
+            let read = env.unblock(move || {
+                let mut all = MetricUnits::new();
+                readers.iter().flat_map(query::metric_units).for_each(|more| query::join_units(&mut all, more));
+                all
+            });
+            read.await.unwrap_or_default()
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use millpond_actors::settings::Ack;
 use millpond_core::{record, schema::Pattern};
 use millpond_proto::{
     links::{self, Versions},
@@ -17,6 +18,7 @@ use super::{
     record_reader::heads,
     replicas::Open,
 };
+use crate::identity::files;
 
 pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
     let Arguments { env, config, identity, node, transport, options, .. } = args;
@@ -35,6 +37,8 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
             revoked: identity.revoked.clone(),
         },
         has_seeds: !config.site.seeds.is_empty(),
+        has_peers: has_peers(args, me),
+        copies: if config.site.ack == Ack::Site { u8::try_from(config.site.replicas).unwrap_or(u8::MAX) } else { 0 },
         replicas: config.site.replicas as usize,
         device_types: device_types.collect(),
         definitions: args.definitions.clone(),
@@ -43,6 +47,14 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
         document_life: (u64::from(node.boots) << 32) | u64::from(env.rng("documents").random::<u32>()),
         document_operations_max: options.document_operations,
     }
+}
+
+/// Whether the node has joined another one, has admitted one, or has lost a store and is configured to look for others.
+fn has_peers(Arguments { env, config, identity, .. }: &Arguments, me: JournalId) -> bool {
+    let admitted = files::admitted(env.disk.as_ref()).unwrap_or_default();
+    !identity.first_seeds.is_empty()
+        || admitted.iter().any(|origin| *origin != me.origin && !identity.revoked.contains(origin))
+        || !config.site.seeds.is_empty() && me.incarnation.founding() > 1
 }
 
 /// # Errors

@@ -11,6 +11,7 @@ use millpond_core::{
     value::{Quality, Value},
 };
 use millpond_gateway::{
+    api::warnings::Warnings,
     backend::WHOLE_EVENTS,
     client::http::{HttpClient, HttpError, query_string},
 };
@@ -34,7 +35,13 @@ pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -
         return Err(Told::new(format!("the device already has the name `{device}`")).into());
     }
     let client = remote.client()?;
-    let (copied, rejected) = copy(&client, device, name, with_events).await.map_err(|error| remote.told(error))?;
+    let mut warnings = Warnings::default();
+    let copied = copy(&client, device, name, with_events, &mut warnings).await;
+    let (copied, rejected) = copied.map_err(|error| remote.told(error))?;
+    if let Some(warning) = warnings.iter().next() {
+        let told = Told::new(format!("{}; {device} was not deleted", warning.message)).failure(Failure::Unavailable);
+        return Err(told.hint("repeat the command when all nodes respond, or delete the device yourself").into());
+    }
     if rejected > 0 {
         let told =
             Told::new(format!("the node rejected {rejected} events under the name {name}; {device} was not deleted"));
@@ -49,7 +56,13 @@ pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -
 }
 
 /// Returns how many events were copied, and how many the node rejected.
-async fn copy(client: &HttpClient, device: &str, name: &str, with_events: bool) -> Result<(u64, u64), HttpError> {
+async fn copy(
+    client: &HttpClient,
+    device: &str,
+    name: &str,
+    with_events: bool,
+    warnings: &mut Warnings,
+) -> Result<(u64, u64), HttpError> {
     let known = client.get(&path(device, "")).await?;
     // What people entered for the new name holds.
     let is_new = found(client.get(&path(name, "")).await)?["registry"].is_null();
@@ -62,7 +75,7 @@ async fn copy(client: &HttpClient, device: &str, name: &str, with_events: bool) 
     if is_said(&old) && !is_said(&new) {
         client.ask("PATCH", &path(name, "/twin/desired"), Some(old["desired"].to_string().into())).await?;
     }
-    if with_events { copy_events(client, device, name).await } else { Ok((0, 0)) }
+    if with_events { copy_events(client, device, name, warnings).await } else { Ok((0, 0)) }
 }
 
 /// `null` when there is no such thing, or no site that could have it.
@@ -74,12 +87,17 @@ fn found(answer: Result<Json, HttpError>) -> Result<Json, HttpError> {
 }
 
 /// Copies events page by page, in the order of their times. What an earlier try has stored is not stored again.
-async fn copy_events(client: &HttpClient, device: &str, name: &str) -> Result<(u64, u64), HttpError> {
+async fn copy_events(
+    client: &HttpClient,
+    device: &str,
+    name: &str,
+    warnings: &mut Warnings,
+) -> Result<(u64, u64), HttpError> {
     let bar = ProgressBar::new_spinner().with_message(format!("events of {device}"));
     let (mut start, mut copied, mut rejected, mut limit) = (ALL.0, 0, 0, PAGE_EVENTS);
     let mut at_start: BTreeSet<String> = BTreeSet::new();
     loop {
-        let (events, truncated) = page(client, device, (start, ALL.1), limit).await?;
+        let (events, truncated) = page(client, device, (start, ALL.1), limit, warnings).await?;
         let last = events.last().map(time_of).unwrap_or_default();
         // Questions know whole milliseconds: the next page begins with the last one again.
         let next = Timestamp::from_millis(last.as_millis());
@@ -88,7 +106,7 @@ async fn copy_events(client: &HttpClient, device: &str, name: &str) -> Result<(u
             continue;
         }
         let end = Timestamp::from_millis(last.as_millis() + 1);
-        let (stored, _) = page(client, name, (start, end), QUERY_POINTS_MAX).await?;
+        let (stored, _) = page(client, name, (start, end), QUERY_POINTS_MAX, warnings).await?;
         let stored: BTreeSet<String> = stored.iter().map(content).collect();
         let missing = |event: &&Json| !stored.contains(&content(event)) && !at_start.contains(&event.to_string());
         let missing: Vec<&Json> = events.iter().filter(missing).collect();
@@ -110,6 +128,7 @@ async fn page(
     device: &str,
     (start, end): (Timestamp, Timestamp),
     limit: usize,
+    warnings: &mut Warnings,
 ) -> Result<(Vec<Json>, bool), HttpError> {
     let query = query_string(&[
         ("device_id", Some(device.to_owned())),
@@ -119,6 +138,7 @@ async fn page(
         ("limit", Some(limit.to_string())),
     ]);
     let mut answer = client.get(&format!("/v1/query{query}")).await?;
+    warnings.add(Warnings::in_json(&answer));
     let points = answer["points"].as_array_mut().map(std::mem::take).unwrap_or_default();
     Ok((points.into_iter().map(|mut point| point[1].take()).collect(), answer["truncated"] == true))
 }

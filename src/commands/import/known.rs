@@ -3,13 +3,20 @@
 //! A node recognizes repeated events only among the newest of a device. An import asks: once for each series whether it has anything in the time
 //! of the file, and if so, for the time of each batch.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Once,
+};
 
 use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp, value::Value};
-use millpond_gateway::client::http::{HttpClient, HttpError, query_string};
+use millpond_gateway::{
+    api::warnings::Warnings,
+    client::http::{HttpClient, HttpError, query_string},
+};
 use serde_json::Value as Json;
 
 use super::events::{Event, Metrics};
+use crate::commands::remote::warn;
 
 pub struct Known<'a> {
     client: &'a HttpClient,
@@ -18,6 +25,7 @@ pub struct Known<'a> {
     range: (Timestamp, Timestamp),
     /// By device and metric: whether the node had any value in that range when it was asked first.
     series: BTreeMap<(String, usize), bool>,
+    warned: Once,
 }
 
 /// Where a value stands: number of the event, and of the value in it.
@@ -25,7 +33,7 @@ type Place = (usize, usize);
 
 impl<'a> Known<'a> {
     pub fn new(client: &'a HttpClient, metrics: &'a Metrics, range: (Timestamp, Timestamp)) -> Known<'a> {
-        Known { client, metrics, range, series: BTreeMap::new() }
+        Known { client, metrics, range, series: BTreeMap::new(), warned: Once::new() }
     }
 
     /// Takes out of the events the values that the node has.
@@ -110,6 +118,9 @@ impl<'a> Known<'a> {
             ("limit", Some(limit.to_string())),
         ]);
         let mut answer = self.client.get(&format!("/v1/query{query}")).await?;
+        if let Some(warning) = Warnings::in_json(&answer).iter().next() {
+            self.warned.call_once(|| warn(&format!("{}; values among them are imported again", warning.message)));
+        }
         let points = match answer["points"].take() {
             Json::Array(points) => points,
             _ => Vec::new(),

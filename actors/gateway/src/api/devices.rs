@@ -11,8 +11,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::warnings::{Listed, Warnings};
 use crate::{
-    backend::{AskError, Backend, DeviceFilter, DevicesAsked, Query, WHOLE_EVENTS},
+    backend::{AskError, Backend, DeviceFilter, DevicesAsked, NEWEST_VALUES, NEWEST_WITHIN, Query},
     http::{
         Access::{Admin, Viewer},
         JsonBody, LIMIT, Route, TENANT, endpoint, endpoint_with_body, limit, param,
@@ -49,6 +50,8 @@ pub type Fields = Map<String, Value>;
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Devices {
     pub devices: Vec<Device>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 /// A device, with everything that the nodes know of it. Which fields there are depends on who knows it: a node that got
@@ -71,6 +74,8 @@ struct Known {
     registered: Option<Registered>,
     #[serde(flatten)]
     sites: Option<Sites>,
+    /// Only for a single device.
+    warnings: Option<Warnings>,
 }
 
 /// What a node knows of a device from its events. Times are in epoch milliseconds.
@@ -158,13 +163,15 @@ pub struct Deleted {
     pub deleted: bool,
 }
 
-/// The newest value of each metric that the device sent within an hour of its last event.
+/// The newest value of each metric that the device sent within a minute of its last event.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Latest {
     pub device_id: String,
     /// The time of its last event.
     pub time: Option<i64>,
     pub values: Vec<LatestValue>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -195,7 +202,8 @@ pub(super) fn routes() -> Vec<Route> {
             let silent_since = silent.map(|silent| call.wall().saturating_sub(silent));
             let only = DeviceFilter::new(search.as_deref(), device_type, silent_since);
             let asked = DevicesAsked { after, only, tenant: call.who.tenant(tenant)?, limit: limit(lines) };
-            Ok(Devices { devices: call.node().devices(asked).await? })
+            let Listed { items: devices, warnings } = call.node().devices(asked).await?;
+            Ok(Devices { devices, warnings })
         })
         .params(
             const {
@@ -218,10 +226,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/devices/{device}/values",
             Viewer,
             "Returns the newest value of each metric of a device.",
-            |call| async move {
-                let device = call.path("device");
-                Ok(latest(call.node(), device, call.wall()).await?)
-            },
+            |call| async move { Ok(latest(call.node(), call.path("device")).await?) },
         ),
         endpoint_with_body(
             "put",
@@ -265,39 +270,34 @@ async fn delete(node: &dyn Backend, device: &str) -> Result<Deleted, AskError> {
     }
 }
 
-/// Most devices send all metrics within a minute, so an hour is read only when a minute has none.
-async fn latest(node: &dyn Backend, device: &str, now: Timestamp) -> Result<Latest, AskError> {
-    let last = node.device(device).await?.0.get("last_time").and_then(Value::as_i64);
-    let mut latest = Latest { device_id: device.to_owned(), time: last, values: Vec::new() };
-    // A cloud node does not know the times of its sites' devices.
-    let end = last.map_or(now, |last| Timestamp::from_millis(last.saturating_add(1)));
-    let units = node.metric_units(None).await?;
-    for range in [Span::from_secs(60), Span::from_secs(3600)] {
-        let query = Query {
-            many: None,
-            device_id: device.to_owned(),
-            metric: WHOLE_EVENTS.to_owned(),
-            tenant: None,
-            start: Timestamp(end.0.saturating_sub(range.0)),
-            end,
-            aggregate: None,
-            step: None,
-            limit: QUERY_POINTS_MAX,
-        };
-        let mut newest: BTreeMap<String, (f64, Value)> = BTreeMap::new();
-        for (time, event) in node.query(query).await?.points {
-            let Value::Object(mut event) = event else { continue };
-            let Some(Value::Object(metrics)) = event.remove("metrics") else { continue };
-            newest.extend(metrics.into_iter().map(|(metric, value)| (metric, (time, value))));
-        }
-        let shown = |(metric, (time, value)): (String, (f64, Value))| {
-            let unit = units.get(&metric).filter(|unit| !unit.is_empty()).cloned();
-            LatestValue { metric, value, time, unit }
-        };
-        latest.values = newest.into_iter().map(shown).collect();
-        if !latest.values.is_empty() {
-            break;
+async fn latest(node: &dyn Backend, device: &str) -> Result<Latest, AskError> {
+    let known = node.device(device).await?.0;
+    // Only the device's home node knows the time of its last event. Without that node, all times are searched.
+    let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
+    let end = last.map(|last| Timestamp::from_millis(last.saturating_add(1)));
+    let query = Query {
+        many: None,
+        device_id: device.to_owned(),
+        metric: NEWEST_VALUES.to_owned(),
+        tenant: None,
+        start: end.map_or(Timestamp(0), |end| end.saturating_sub(NEWEST_WITHIN)),
+        end: end.unwrap_or(Timestamp(i64::MAX)),
+        aggregate: None,
+        step: None,
+        limit: QUERY_POINTS_MAX,
+    };
+    let (answer, conventions) = (node.query(query).await?, node.conventions());
+    let newest_ms = answer.points.last().map(|(time, _)| *time);
+    let oldest_ms = newest_ms.unwrap_or_default() - NEWEST_WITHIN.as_millis() as f64;
+    let mut values = BTreeMap::new();
+    for (time, event) in answer.points.iter().filter(|(time, _)| *time >= oldest_ms) {
+        for (metric, value) in event["metrics"].as_object().into_iter().flatten() {
+            // A value that came with a unit was converted into that of the schema, if that is possible.
+            let unit = event["units"][metric].as_str().or_else(|| conventions.unit_of(device, metric));
+            let unit = unit.filter(|unit| !unit.is_empty()).map(str::to_owned);
+            values.insert(metric, LatestValue { metric: metric.clone(), value: value.clone(), time: *time, unit });
         }
     }
-    Ok(latest)
+    let (time, values) = (last.or(newest_ms.map(|ms| ms as i64)), values.into_values().collect());
+    Ok(Latest { device_id: device.to_owned(), time, values, warnings: answer.warnings })
 }

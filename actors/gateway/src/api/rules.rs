@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::warnings::Warnings;
 use crate::http::{Access::Viewer, At, DefinitionBody, END, Route, START, endpoint_with_body};
 use millpond_core::time::{Span, Timestamp};
 
@@ -18,6 +19,8 @@ pub struct Preview {
     pub end: i64,
     /// There are too many events or alerts: the rest is missing.
     pub truncated: bool,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

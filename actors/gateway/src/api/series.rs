@@ -7,6 +7,7 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::warnings::Listed;
 use crate::{
     backend::{AskError, Query, QueryAggregate},
     http::Route,
@@ -117,7 +118,7 @@ impl DeviceTypes {
 #[async_trait]
 pub trait SeriesApi: Send + Sync {
     /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
-    async fn series(&self, _query: SeriesQuery) -> Result<Vec<Series>, AskError> {
+    async fn series(&self, _query: SeriesQuery) -> Result<Listed<Series>, AskError> {
         Err(AskError::Unavailable)
     }
 

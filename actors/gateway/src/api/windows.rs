@@ -9,7 +9,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
-use super::other_sites::{OfSite, Question};
+use super::{
+    other_sites::{OfSite, Question},
+    warnings::{Listed, Warnings},
+};
 use crate::{
     backend::PanesAsked,
     http::{Access::Viewer, At, END, LIMIT, Limited, Param, Route, SITE, START, TENANT, endpoint, limit, param},
@@ -20,6 +23,8 @@ use crate::{
 pub struct Panes {
     /// The newest revision of each pane, newest first.
     pub panes: Vec<Pane>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
     pub window: String,
 }
 
@@ -172,7 +177,8 @@ pub(super) fn routes() -> Vec<Route> {
                     return Ok(OfSite::Other(call.site()?.query_other_site(site, question).await?));
                 }
                 let asked = PanesAsked { window: window.clone(), key, tenant, start, end, limit };
-                Ok(OfSite::Own(Panes { panes: call.node().window(asked).await?, window }))
+                let Listed { items: panes, warnings } = call.node().window(asked).await?;
+                Ok(OfSite::Own(Panes { panes, warnings, window }))
             },
         )
         .params(const { &[KEY, START, END, LIMIT, SITE, TENANT] })

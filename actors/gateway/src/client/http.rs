@@ -13,6 +13,8 @@ use millpond_core::time::Span;
 use millpond_env::Env;
 use serde_json::Value;
 
+use crate::api::warnings;
+
 /// Time limit for opening a connection, and for a response. After it the node counts as unreachable.
 const PATIENCE: Span = Span::from_secs(30);
 /// Maximum size of a response. The API splits longer ones into pages.
@@ -98,7 +100,9 @@ impl HttpClient {
     /// Opens a stream of lines that stays open.
     pub async fn lines(&self, path: &str) -> Result<Lines, HttpError> {
         let response = self.send(Method::GET, path, JSON, None).await?;
-        Ok(Lines { body: response.into_body(), buffer: Vec::new(), ended: false })
+        let warnings = response.headers().get_all(warnings::HEADER).iter();
+        let warnings = warnings.map(|message| String::from_utf8_lossy(message.as_bytes()).into_owned()).collect();
+        Ok(Lines { warnings, body: response.into_body(), buffer: Vec::new(), ended: false })
     }
 
     async fn send(
@@ -159,6 +163,8 @@ impl HttpClient {
 /// Lines of a response that does not end.
 #[derive(Debug)]
 pub struct Lines {
+    /// What the response may lack.
+    pub warnings: Vec<String>,
     body: Incoming,
     buffer: Vec<u8>,
     ended: bool,

@@ -9,7 +9,7 @@ use super::{
     problem::Code,
     routes::{Answer, Route, routes},
 };
-use crate::auth::Role;
+use crate::{api::warnings::Warning, auth::Role};
 
 /// OpenAPI 3.1.
 pub fn document() -> Value {
@@ -20,6 +20,7 @@ pub fn document() -> Value {
         let item = paths.entry(route.path).or_insert_with(|| json!({}));
         item[route.method] = operation(&route, &mut types);
     }
+    types.subschema_for::<Warning>();
     let mut schemas = schemas();
     schemas.extend(types.take_definitions(true));
     json!({
@@ -186,6 +187,8 @@ fn schemas() -> Map<String, Value> {
                 },
                 "truncated": {"type": "boolean", "description": "The range has more points than `limit`. For one \
                     device only present when it is true."},
+                "warnings": {"type": "array", "description": "What the response may lack.",
+                    "items": {"$ref": "#/components/schemas/Warning"}},
             },
             "required": ["metric"],
         },
@@ -193,7 +196,7 @@ fn schemas() -> Map<String, Value> {
             "type": "object",
             "description": "A response of Prometheus' HTTP API.",
             "properties": {"status": {"enum": ["success", "error"]}, "data": {}, "errorType": {"type": "string"},
-                "error": {"type": "string"}},
+                "error": {"type": "string"}, "warnings": {"type": "array", "items": {"type": "string"}}},
             "required": ["status"],
         },
         "Health": {

@@ -16,7 +16,10 @@ mod plan;
 mod read;
 mod window;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use axum::{
     body::Body,
@@ -38,7 +41,10 @@ use self::{
     window::is_absent,
 };
 use super::{Server, body, login::Who, params::parse_time};
-use crate::backend::{AskError, DEFAULT_TENANT, Query, QueryAggregate};
+use crate::{
+    api::warnings::Warnings,
+    backend::{AskError, DEFAULT_TENANT, Query, QueryAggregate},
+};
 
 /// Maximum number of points of one series, as in Prometheus.
 const POINTS_MAX: i64 = 11_000;
@@ -93,11 +99,21 @@ impl Asked {
 struct Asking<'a> {
     server: &'a Server,
     tenant: &'a str,
+    /// What the reads so far may lack.
+    warnings: Mutex<Warnings>,
 }
 
 impl<'a> Asking<'a> {
     fn new(server: &'a Server, who: &'a Who) -> Asking<'a> {
-        Asking { server, tenant: who.login.tenant.as_deref().unwrap_or(DEFAULT_TENANT) }
+        Asking { server, tenant: who.login.tenant.as_deref().unwrap_or(DEFAULT_TENANT), warnings: Mutex::default() }
+    }
+
+    fn warn(&self, warnings: Warnings) {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).add(warnings);
+    }
+
+    fn respond(&self, answer: Answer) -> Response {
+        answered(answer, &self.warnings.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     async fn metric_names(&self) -> Result<Vec<String>, Refused> {
@@ -136,7 +152,10 @@ impl<'a> Asking<'a> {
             limit: 1,
         };
         match self.server.node.query(query).await {
-            Ok(answer) => Ok(!answer.points.is_empty()),
+            Ok(answer) => {
+                self.warn(answer.warnings);
+                Ok(!answer.points.is_empty())
+            }
             Err(AskError::NotFound(_)) => Ok(false),
             Err(error) => Err(error.into()),
         }
@@ -155,7 +174,8 @@ pub(super) async fn query(
     Extension(who): Extension<Who>,
     request: Request<Body>,
 ) -> Response {
-    answered(instant(&Asking::new(&server, &who), request).await)
+    let asking = Asking::new(&server, &who);
+    asking.respond(instant(&asking, request).await)
 }
 
 pub(super) async fn query_range(
@@ -163,11 +183,13 @@ pub(super) async fn query_range(
     Extension(who): Extension<Who>,
     request: Request<Body>,
 ) -> Response {
-    answered(range(&Asking::new(&server, &who), request).await)
+    let asking = Asking::new(&server, &who);
+    asking.respond(range(&asking, request).await)
 }
 
 pub(super) async fn labels(State(server): State<Arc<Server>>, Extension(who): Extension<Who>) -> Response {
-    answered(label_names(&Asking::new(&server, &who)).await)
+    let asking = Asking::new(&server, &who);
+    asking.respond(label_names(&asking).await)
 }
 
 pub(super) async fn label_values(
@@ -176,7 +198,8 @@ pub(super) async fn label_values(
     Path(label): Path<String>,
     request: Request<Body>,
 ) -> Response {
-    answered(values_of(&Asking::new(&server, &who), &label, request).await)
+    let asking = Asking::new(&server, &who);
+    asking.respond(values_of(&asking, &label, request).await)
 }
 
 pub(super) async fn series(
@@ -184,30 +207,36 @@ pub(super) async fn series(
     Extension(who): Extension<Who>,
     request: Request<Body>,
 ) -> Response {
-    answered(all_series(&Asking::new(&server, &who), request).await)
+    let asking = Asking::new(&server, &who);
+    asking.respond(all_series(&asking, request).await)
 }
 
 pub(super) async fn metadata(State(server): State<Arc<Server>>, Extension(who): Extension<Who>) -> Response {
-    answered(described(&Asking::new(&server, &who)).await)
+    let asking = Asking::new(&server, &who);
+    asking.respond(described(&asking).await)
 }
 
-/// All metrics, with the units that their schemas name, or else those that came with their values.
+/// All metrics, each with one entry for each unit that schemas name or that came with its values.
 async fn described(asking: &Asking<'_>) -> Answer {
     let names = asking.metric_names().await?;
     let units = asking.server.node.metric_units(Some(asking.tenant)).await?;
     let gauge = |name: String| {
-        let unit = units.get(&name).map_or("", String::as_str);
-        let gauge = json!([{ "type": "gauge", "help": "", "unit": unit }]);
-        (name, gauge)
+        let entry = |unit: &str| json!({ "type": "gauge", "help": "", "unit": unit });
+        let entries = match units.get(&name).filter(|units| !units.is_empty()) {
+            Some(units) => units.iter().map(|unit| entry(unit)).collect(),
+            None => json!([entry("")]),
+        };
+        (name, entries)
     };
     Ok(Value::Object(names.into_iter().map(gauge).collect()))
 }
 
 pub(super) async fn build_info(State(_): State<Arc<Server>>) -> Response {
     let version = env!("CARGO_PKG_VERSION");
-    answered(Ok(json!({
+    let build = json!({
         "application": "Millpond", "version": version, "revision": "", "branch": "", "buildUser": "", "buildDate": "", "goVersion": "",
-    })))
+    });
+    answered(Ok(build), &Warnings::default())
 }
 
 async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
@@ -443,9 +472,13 @@ impl From<AskError> for Refused {
     }
 }
 
-fn answered(answer: Answer) -> Response {
+fn answered(answer: Answer, warnings: &Warnings) -> Response {
     let (status, body) = match answer {
-        Ok(data) => (StatusCode::OK, json!({ "status": "success", "data": data })),
+        Ok(data) if warnings.is_empty() => (StatusCode::OK, json!({ "status": "success", "data": data })),
+        Ok(data) => {
+            let warnings: Vec<&str> = warnings.iter().map(|warning| warning.message.as_str()).collect();
+            (StatusCode::OK, json!({ "status": "success", "data": data, "warnings": warnings }))
+        }
         Err(Refused { status, kind, error }) => {
             (status, json!({ "status": "error", "errorType": kind, "error": error }))
         }

@@ -30,7 +30,7 @@ use super::{
     problem::{Code, Problem},
 };
 use crate::{
-    api::{other_sites::Question, series::By},
+    api::{other_sites::Question, series::By, warnings::Warnings},
     backend::{Query, QueryAggregate, QueryAnswer, WHOLE_EVENTS},
 };
 
@@ -122,6 +122,7 @@ pub(super) async fn query(
             points: points_of(&found),
             truncated: found["truncated"] == true,
             summarized: Vec::new(),
+            warnings: Warnings::default(),
         }
     } else {
         server.node.query(query).await?
@@ -145,11 +146,11 @@ fn points_of(found: &Value) -> Vec<(f64, Value)> {
 }
 
 fn table(answer: QueryAnswer, zone: TimeZone) -> Table {
-    let QueryAnswer { device_id, metric, points, truncated, .. } = answer;
+    let QueryAnswer { device_id, metric, points, truncated, warnings, .. } = answer;
     let is_whole = metric == WHOLE_EVENTS;
     let title = if is_whole { vec![device_id] } else { vec![device_id, metric.clone()] };
     let columns = if is_whole { Table::columns_of_events(points) } else { vec![(metric, points)] };
-    Table { title, columns, truncated, zone }
+    Table { title, columns, truncated, warnings, zone }
 }
 
 /// The time zone of the times in a table.
@@ -250,6 +251,8 @@ struct Answer<'a> {
     truncated: bool,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     summarized: &'a [crate::backend::Summarized],
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    warnings: &'a Warnings,
 }
 
 impl<'a> Answer<'a> {
@@ -260,6 +263,7 @@ impl<'a> Answer<'a> {
             points: Points(&answer.points),
             truncated: answer.truncated,
             summarized: &answer.summarized,
+            warnings: &answer.warnings,
         }
     }
 }

@@ -79,7 +79,7 @@ impl Conventions {
     }
 
     /// The unit that the schema of a device names for a metric.
-    pub(super) fn unit_of(&self, device: &str, metric: &str) -> Option<&str> {
+    pub(crate) fn unit_of(&self, device: &str, metric: &str) -> Option<&str> {
         let schema = self.type_of(device).and_then(|of| self.schemas.get(of.schema?))?;
         schema.metrics.get(metric)?.unit.as_deref()
     }

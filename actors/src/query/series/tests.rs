@@ -105,7 +105,7 @@ fn asked(aggregate: QueryAggregate, by: By, devices: &[&str]) -> SeriesQuery {
 }
 
 async fn names(node: &DataPlane, asked: SeriesQuery) -> Vec<String> {
-    node.node.series(asked).await.expect("series").into_iter().map(|series| series.name).collect()
+    node.node.series(asked).await.expect("series").items.into_iter().map(|series| series.name).collect()
 }
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn each_device_has_the_same_values_as_alone() {
         for step in [Some(Span::from_secs(20)), None] {
             let mut asked = asked(aggregate, By::Device, &[]);
             asked.query.step = step;
-            let found = node.node.series(asked.clone()).await.expect("series");
+            let found = node.node.series(asked.clone()).await.expect("series").items;
             assert_eq!(found.len(), 4);
             for series in found {
                 let query = Query { device_id: series.name.clone(), ..asked.query.clone() };
@@ -160,7 +160,7 @@ async fn senders_that_take_turns_keep_their_values() {
     }
     let mut asked = SeriesQuery { series_max: 300, values_max: 300, ..asked(QueryAggregate::Mean, By::Device, &[]) };
     (asked.query.start, asked.query.end, asked.query.step) = (BASE, BASE.saturating_add(Span::from_secs(601)), None);
-    let series = node.node.series(asked).await.expect("series");
+    let series = node.node.series(asked).await.expect("series").items;
     assert_eq!(series.len(), 300);
     series.iter().for_each(|one| assert_eq!(one.points[0].1.to_string(), one.name));
     node.stop().await;
@@ -171,7 +171,7 @@ async fn all_readings_of_a_step_count_alike() {
     let node = start().await;
     let good = |device, second, value| (device, second, Value::F64(value), Quality::Good);
     send(&node, &[good("a", 4, 1.0), good("a", 5, 2.0), good("a", 6, 3.0), good("b", 7, 10.0)]).await;
-    let found = node.node.series(asked(QueryAggregate::Mean, By::None, &[])).await.expect("series");
+    let found = node.node.series(asked(QueryAggregate::Mean, By::None, &[])).await.expect("series").items;
     assert_eq!((found.len(), found[0].points.clone()), (1, vec![(BASE.0 + 3_000_000_000, 4.0)]));
     node.stop().await;
 }
@@ -213,7 +213,7 @@ async fn totals_are_those_of_the_series() {
         each.query.end = BASE.saturating_add(Span::from_secs(140));
         // Steps start where the ranges do.
         each.query.step = Some(if aggregate == QueryAggregate::Last { Span::from_millis(1) } else { asked.range });
-        let series = node.node.series(each).await.expect("series");
+        let series = node.node.series(each).await.expect("series").items;
         let found: Vec<(u32, f64)> = found[0].at.iter().map(|total| (total.count, total.sum)).collect();
         for (found, expected) in found.iter().zip(totals_of(&series, &asked)) {
             assert!(
@@ -260,7 +260,7 @@ async fn events_that_count_in_another_journal_are_no_part_of_a_series() {
         payload: record::encode(&left).into(),
     };
     assert!(node.writer.write(Class::State, vec![record], Vec::new()).await);
-    let found = node.node.series(asked(QueryAggregate::Sum, By::None, &[])).await.expect("series");
+    let found = node.node.series(asked(QueryAggregate::Sum, By::None, &[])).await.expect("series").items;
     assert_eq!(found[0].points[0].1, 6.0);
     node.stop().await;
 }
@@ -275,9 +275,9 @@ async fn a_query_ends_at_its_limits() {
     let few = SeriesQuery { values_max: 3, ..asked(QueryAggregate::Max, By::Device, &[]) };
     assert!(error(few).await.contains("longer step"));
     let mut cut = asked(QueryAggregate::Max, By::None, &[]);
-    let whole = node.node.series(cut.clone()).await.expect("series");
+    let whole = node.node.series(cut.clone()).await.expect("series").items;
     cut.query.limit = 2;
-    let found = node.node.series(cut).await.expect("series");
+    let found = node.node.series(cut).await.expect("series").items;
     assert_eq!((found[0].truncated, &found[0].points[..]), (true, &whole[0].points[..2]));
     assert!(!whole[0].truncated);
     node.stop().await;

@@ -16,7 +16,8 @@ fn home(device: &str, moves: u64) -> Home {
 }
 
 fn peer(link: u64, version: u16) -> Peer {
-    let hello = Hello { version, oldest: 1, incarnation: Incarnation(1), name: String::new(), wall_ms: 0 };
+    let hello =
+        Hello { version, oldest: 1, incarnation: Incarnation(1), name: String::new(), wall_ms: 0, copies: None };
     let addr = ([127, 0, 0, 1], 7800).into();
     Peer { link: LinkId(link), addr, hello: Some(hello), clock_ahead_ms: None }
 }

@@ -35,6 +35,7 @@ impl<R: RngExt> MeshCore<R> {
             incarnation: self.me.incarnation,
             name: self.name.clone(),
             wall_ms: time.wall.as_millis(),
+            copies: self.copies.get(&self.me.origin).copied(),
         };
         effects.push(Effect::Send { to: peer, class: Class::Alert, message: Message::Hello(hello) });
         if !self.links.is_unlike(addr) {
@@ -117,6 +118,7 @@ impl<R: RngExt> MeshCore<R> {
 
     fn hello(&mut self, time: Time, from: Origin, hello: Hello, effects: &mut Vec<Effect>) {
         let (version, incarnation) = (hello.version, hello.incarnation);
+        self.copies.extend(hello.copies.map(|copies| (from, copies)));
         let (addr, again) = match self.links.hello(time.now, from, hello) {
             Greeting::Accepted { addr, again } => (addr, again),
             Greeting::Unlike => {

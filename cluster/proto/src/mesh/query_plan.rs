@@ -1,19 +1,54 @@
-//! Plans which nodes search the events of the site, so that each journal is searched once, at the node that has most of
-//! it.
+//! Plans which nodes search the events of the site, and finds out what the result may lack.
 //!
-//! A node that is up searches its own journal. The journals of a failed node, and those that a node has lost, are
-//! searched by a node that holds their replicas. A node that held a replica only for some time has only a part of it
-//! and is not queried. When a node does not respond, the same parts are planned again without it.
+//! Before each query, a node asks all linked peers for their [`Holdings`]. Announcements would not do, because they
+//! are seconds old. The responses form a [`Survey`], from which the plan follows:
+//!
+//! - A node searches its own store.
+//! - Any other store is searched in its replicas: that of a node that does not respond or cannot read it, of a revoked
+//!   node, or of a lost disk. The largest replica is read first, and the others fill its gaps.
+//!
+//! When a read fails, the caller notes that and plans again.
+//!
+//! Invariants
+//! 1. No record is read twice.
+//! 2. A number that is known to exist, and may be that of a record of events, is read or is part of a [`Gap`].
+//! 3. A node that does not respond may have accepted events of which no other node knows. That is a gap too, unless
+//!    fewer nodes are missing than have each acknowledged event.
+//!
+//! Times are those of the journals' own clocks, and only limit a gap.
+
+mod survey;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 
-use millpond_core::ids::{Incarnation, Origin};
+use millpond_core::{
+    ids::{Incarnation, Origin, Seq},
+    record::Track,
+};
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
 
+pub use self::survey::{Cause, Gap, Needed, QueryPlan, Read, Records, Survey};
 use super::MeshCore;
+use crate::replication::{Coverage, JournalId};
 
-/// Selects journals of an origin by the founding incarnation of its store. A node that loses its disk gets a new store.
+/// The journals that a node has written on one disk. They share their numbers: a repair only starts a new incarnation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct StoreId {
+    pub origin: Origin,
+    pub founding: u16,
+}
+
+impl StoreId {
+    pub fn of(journal_id: JournalId) -> StoreId {
+        StoreId { origin: journal_id.origin, founding: journal_id.incarnation.founding() }
+    }
+}
+
+/// Selects stores of an origin in a request, by their founding incarnation. Only nodes of version 0.2 and earlier send
+/// `All` and `But`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stores {
@@ -32,72 +67,97 @@ impl Stores {
     }
 }
 
-/// The journals of an origin that must be searched.
-pub type Part = (Origin, Stores);
-
-/// Which node searches what.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct QueryPlan {
-    /// Searched in the replicas on this node.
-    pub here: Vec<Part>,
-    pub ask: Vec<(Origin, Vec<Part>)>,
+/// What a node has at one moment, and which nodes it knows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holdings {
+    /// Its own journal, and the last record of each track (`Track as usize`).
+    pub journal_id: JournalId,
+    pub last: [Seq; 2],
+    /// The other nodes that are not revoked.
+    pub members: BTreeSet<Origin>,
+    /// For some nodes, how many others have an event before they acknowledge it.
+    pub copies: Vec<(Origin, u8)>,
+    /// The journals that it knows, except for those that their own nodes search.
+    pub journals: Vec<Coverage>,
+    /// The node is of version 0.2 or earlier, and this is what it has announced. It only searches whole replicas.
+    #[serde(skip)]
+    pub is_outdated: bool,
 }
 
 impl<R: RngExt> MeshCore<R> {
-    /// Plans where these parts are searched (`None`: all parts, except for this node's own journal). The nodes in
-    /// `silent` have not responded before. `has_replica` tells whether a part is among the replicas on this node.
-    pub fn plan_query(
-        &self,
-        parts: Option<Vec<Part>>,
-        silent: &BTreeSet<Origin>,
-        has_replica: impl Fn(Part) -> bool,
-    ) -> QueryPlan {
-        let mut plan = QueryPlan::default();
-        for part in parts.unwrap_or_else(|| self.all_parts()) {
-            let (origin, stores) = part;
-            let can_answer = self.is_reachable(origin) && !silent.contains(&origin);
-            let own = self.links.hello_of(origin).filter(|_| can_answer).map(|hello| hello.incarnation.founding());
-            // A node that was restored from a backup has its earlier journal itself.
-            let is_here = origin == self.me.origin && has_replica(part);
-            let node = match own {
-                _ if is_here => None,
-                Some(own) if stores == Stores::Only(own) => Some(origin),
-                _ => self.holder(origin, silent),
-            };
-            match node {
-                Some(node) => match plan.ask.iter_mut().find(|(asked, _)| *asked == node) {
-                    Some((_, parts)) => parts.push(part),
-                    None => plan.ask.push((node, vec![part])),
-                },
-                None => plan.here.push(part),
-            }
+    /// The journals of this node and of the peers that can be queried.
+    pub fn writers(&self) -> impl Iterator<Item = JournalId> {
+        let peers = self.links.peers().filter(|(origin, _)| !self.links.is_revoked(*origin));
+        let peers = peers
+            .filter_map(|(origin, peer)| Some(JournalId { origin, incarnation: peer.hello.as_ref()?.incarnation }));
+        std::iter::once(self.me).chain(peers)
+    }
+
+    /// What this node has. The stores in `live` are searched by their own nodes.
+    pub fn holdings(&self, live: &BTreeSet<StoreId>) -> Holdings {
+        Holdings {
+            journal_id: self.me,
+            last: self.replication.last_records(),
+            members: self.other_nodes(),
+            copies: self.copies.iter().map(|(origin, copies)| (*origin, *copies)).collect(),
+            journals: self.replication.coverage(|journal_id| !live.contains(&StoreId::of(journal_id))),
+            is_outdated: false,
+        }
+    }
+
+    /// The same for a peer that does not know the request.
+    pub fn announced_holdings(&self, peer: JournalId, live: &BTreeSet<StoreId>) -> Holdings {
+        let mut journals =
+            self.replication.coverage_at(peer.origin, |journal_id| !live.contains(&StoreId::of(journal_id)));
+        // Its own journal is not a replica.
+        journals.iter_mut().filter(|of| of.journal_id == peer).for_each(|own| own.events.clear());
+        Holdings {
+            journal_id: peer,
+            last: [Seq(0); 2],
+            members: BTreeSet::new(),
+            copies: Vec::new(),
+            journals,
+            is_outdated: true,
+        }
+    }
+
+    /// Plans a query. A peer may not know yet that a node is revoked.
+    pub fn plan_query(&self, survey: &Survey) -> QueryPlan {
+        let mut plan = survey.plan(self.me.origin, |origin| self.links.is_revoked(origin));
+        if self.is_isolated() {
+            plan.gaps.push(Gap { store: StoreId::of(self.me), cause: Cause::Isolated });
         }
         plan
     }
 
-    fn all_parts(&self) -> Vec<Part> {
-        let mut parts = vec![(self.me.origin, Stores::But(self.me.incarnation.founding()))];
-        for (member, _) in self.members().filter(|(member, _)| member.origin != self.me.origin) {
-            let origin = member.origin;
-            match self.links.hello_of(origin).filter(|_| !self.is_down(origin)) {
-                Some(hello) => {
-                    let now = hello.incarnation.founding();
-                    parts.extend([(origin, Stores::Only(now)), (origin, Stores::But(now))]);
-                }
-                None => parts.push((origin, Stores::All)),
-            }
-        }
-        parts
+    /// The nodes of whose `needed` records some are not in the replicas here.
+    pub fn lagging_behind(&self, track: Track, needed: &Needed) -> BTreeSet<Origin> {
+        let of_others = needed.iter().filter(|(journal_id, _)| StoreId::of(*journal_id) != StoreId::of(self.me));
+        let lacking =
+            of_others.filter(|(journal_id, ranges)| !self.replication.has_replicated(*journal_id, track, ranges));
+        lacking.map(|(journal_id, _)| journal_id.origin).collect()
     }
 
-    /// A node that holds the replicas of an origin's events. `None` if this node holds them, or if no other holder can
-    /// be reached.
-    fn holder(&self, origin: Origin, silent: &BTreeSet<Origin>) -> Option<Origin> {
-        let holders = self.replication.holders(origin);
-        if holders.contains(&self.me.origin) {
-            return None;
-        }
-        let can_answer = |holder: &Origin| *holder != origin && self.is_reachable(*holder) && !silent.contains(holder);
-        holders.into_iter().find(can_answer)
+    /// The nodes that are not among those that `responded`, each with whether it may have acknowledged something that
+    /// none of these has.
+    pub fn absent_nodes(&self, responded: &BTreeSet<Origin>) -> Vec<(Origin, bool)> {
+        let absent: Vec<Origin> = self.other_nodes().difference(responded).copied().collect();
+        let copies = |origin| self.copies.get(origin).or(self.copies.get(&self.me.origin)).copied().unwrap_or(0);
+        absent.iter().map(|origin| (*origin, absent.len() > usize::from(copies(origin)))).collect()
+    }
+
+    /// Whether the site has other nodes, but this one knows none of them: it has just joined, or has a new disk.
+    pub fn is_isolated(&self) -> bool {
+        self.has_peers && self.has_no_other_journals()
+    }
+
+    /// Whether this node knows no other node, and no other journal than its own.
+    pub fn has_no_other_journals(&self) -> bool {
+        self.other_nodes().is_empty() && self.replication.coverage(|_| true).is_empty()
+    }
+
+    fn other_nodes(&self) -> BTreeSet<Origin> {
+        let known = self.members().map(|(member, _)| member.origin).chain(self.links.known().map(|(origin, _)| origin));
+        known.filter(|origin| *origin != self.me.origin && !self.links.is_revoked(*origin)).collect()
     }
 }

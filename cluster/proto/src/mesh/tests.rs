@@ -2,11 +2,11 @@
 
 mod site;
 
-use millpond_core::ids::{Incarnation, Seq};
+use millpond_core::ids::{Incarnation, Origin, Seq};
 use serde_json::json;
 
 use self::site::{RULE, Site, node};
-use super::query_plan::{QueryPlan, Stores};
+use super::query_plan::{Cause, QueryPlan, StoreId, Survey};
 use crate::{
     documents::Kind,
     links::LinkId,
@@ -104,37 +104,28 @@ fn a_definition_takes_effect_on_every_node() {
 }
 
 #[test]
-fn each_journal_is_searched_once_at_a_node_that_has_it() {
+fn a_dead_node_is_searched_after_all_others_have_restarted() {
+    let plan = |site: &Site| -> QueryPlan {
+        let writers: Vec<_> = site.core(3).writers().collect();
+        let live = writers.iter().copied().map(StoreId::of).collect();
+        let holdings = |origin: Origin| (origin, site.core(usize::from(origin.0[0]) - 1).holdings(&live));
+        let responses = writers.iter().map(|writer| holdings(writer.origin)).collect();
+        site.core(3).plan_query(&Survey { responses, ..Survey::default() })
+    };
+    let readers = |plan: &QueryPlan| -> Vec<Origin> {
+        plan.reads.iter().filter(|read| read.store.origin == node(1)).map(|read| read.node).collect()
+    };
     let mut site = Site::new(6, 4);
+    assert_eq!(plan(&site).gaps.iter().map(|gap| gap.cause).collect::<Vec<_>>(), [Cause::Isolated]);
     site.run(4_000);
-    site.publish(0, "press", true);
-    site.run(2_000);
-    let founding = Incarnation(1).founding();
-    let plan = |site: &Site, silent: &[usize]| {
-        let silent = silent.iter().map(|at| node(*at)).collect();
-        site.core(3).plan_query(None, &silent, |_| false)
-    };
-    // Each node searches its newest store. Earlier ones, if there are any, are searched by a holder.
-    let before = plan(&site, &[]);
-    for at in 0..3 {
-        let asked = before.ask.iter().filter(|(_, parts)| parts.contains(&(node(at), Stores::Only(founding))));
-        assert_eq!(asked.map(|(peer, _)| *peer).collect::<Vec<_>>(), [node(at)]);
-    }
-    assert!(before.here.iter().chain(before.ask.iter().flat_map(|(_, parts)| parts)).count() == 7, "{before:?}");
-    site.crash(0);
+    site.publish(1, "press", true);
+    site.run(12_000);
+    assert_eq!((readers(&plan(&site)), plan(&site).gaps), (vec![node(1)], vec![]));
+    (0..4).for_each(|at| site.crash(at));
+    [0, 2, 3].into_iter().for_each(|at| site.start(at));
     site.run(4_000);
-    let holders = site.core(3).replication().holders(node(0));
-    let part = (node(0), Stores::All);
-    let whose = |plan: QueryPlan| match plan.ask.iter().find(|(_, parts)| parts.contains(&part)) {
-        Some((peer, _)) => *peer,
-        None => node(3),
-    };
-    let first = whose(plan(&site, &[]));
-    assert!(holders.contains(&first), "{holders:?}");
-    if first != node(3) {
-        let second = whose(plan(&site, &[usize::from(first.0[0]) - 1]));
-        assert!(second != first && (holders.contains(&second) || second == node(3)), "a node that does not respond");
-    }
+    let after = plan(&site);
+    assert!(matches!(readers(&after)[..], [holder] if holder != node(1)) && after.gaps.is_empty(), "{after:?}");
 }
 
 #[test]
@@ -156,7 +147,8 @@ fn a_peer_without_a_common_version_is_a_member_again_after_its_update() {
     let mut site = Site::new(8, 2);
     site.run(4_000);
     let link = site.core(0).links().peer(node(1)).expect("it is linked").link;
-    let newer = Hello { version: 99, oldest: 99, incarnation: Incarnation(1), name: "b".to_owned(), wall_ms: 0 };
+    let newer =
+        Hello { version: 99, oldest: 99, incarnation: Incarnation(1), name: "b".to_owned(), wall_ms: 0, copies: None };
     site.input(0, Input::Message { from: node(1), link, message: Message::Hello(newer) });
     assert!(site.core(0).links().peer(node(1)).is_none() && site.core(0).is_down(node(1)));
     // It dials this node, and its own `Hello` names the common version.

@@ -85,7 +85,14 @@ mod tests {
 
     #[test]
     fn what_a_newer_node_says_is_understood() {
-        let hello = Hello { version: 3, oldest: 1, incarnation: INCARNATION, name: "x".repeat(40), wall_ms: 5 };
+        let hello = Hello {
+            version: 3,
+            oldest: 1,
+            incarnation: INCARNATION,
+            name: "x".repeat(40),
+            wall_ms: 5,
+            copies: Some(1),
+        };
         let held = Held { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, ranges: vec![(1, 2)], floor: 0 };
         let stored =
             Stored { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, first: Seq(1), last: Seq(2) };

@@ -12,7 +12,14 @@ fn origin(n: u8) -> Origin {
 /// One message of each kind, with all fields of version 1.
 fn version_1() -> Vec<(&'static str, Bytes)> {
     let (incarnation, track) = (Incarnation(0x0001_0002), Track::Raw);
-    let hello = Hello { version: 1, oldest: 1, incarnation, name: "north".to_owned(), wall_ms: 1_760_000_000_000 };
+    let hello = Hello {
+        version: 1,
+        oldest: 1,
+        incarnation,
+        name: "north".to_owned(),
+        wall_ms: 1_760_000_000_000,
+        copies: None,
+    };
     let held =
         Held { origin: origin(1), incarnation, track: Track::Results, ranges: vec![(1, 7), (9, u64::MAX)], floor: 3 };
     let record = Record {

@@ -60,6 +60,7 @@ fn stored() -> impl Strategy<Value = Stored> {
 fn message() -> impl Strategy<Value = Message> {
     let hello = (any::<u16>(), any::<u16>(), any::<u32>(), "\\PC{0,20}", any::<i64>());
     let hello = hello.prop_map(|(version, oldest, incarnation, name, wall_ms)| Hello {
+        copies: None,
         version,
         oldest,
         incarnation: Incarnation(incarnation),

@@ -107,7 +107,9 @@ impl Devices {
 
 /// The names of all devices, in order.
 pub async fn all_devices(asking: &Asking<'_>) -> Result<Vec<String>, Refused> {
-    Ok(many::all_devices(asking.server, Some(asking.tenant)).await?)
+    let all = many::all_devices(asking.server, Some(asking.tenant)).await?;
+    asking.warn(all.warnings);
+    Ok(all.items)
 }
 
 async fn sites(asking: &Asking<'_>) -> Result<BTreeMap<String, String>, Refused> {
@@ -121,6 +123,8 @@ async fn sites(asking: &Asking<'_>) -> Result<BTreeMap<String, String>, Refused>
             ..DevicesAsked::default()
         };
         let listed = asking.server.node.devices(asked).await?;
+        asking.warn(listed.warnings.of_names());
+        let listed = listed.items;
         for device in &listed {
             let of: Vec<&str> = device
                 .0

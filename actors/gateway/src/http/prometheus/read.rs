@@ -298,6 +298,7 @@ impl Window {
                 Err(AskError::NotFound(_)) => continue,
                 Err(error) => return Err(error.into()),
             };
+            asking.warn(answer.warnings);
             if answer.truncated {
                 return Err(self.too_many());
             }
@@ -330,7 +331,9 @@ impl Window {
         let selection = Selection { devices, device_type: None, by: By::Device };
         let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max: VALUES_MAX };
         let mut found = Vec::new();
-        for mut series in asking.server.node.series(asked).await? {
+        let all = asking.server.node.series(asked).await?;
+        asking.warn(all.warnings);
+        for mut series in all.items {
             if series.truncated {
                 return Err(self.too_many());
             }

@@ -14,11 +14,16 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::stream;
-use hyper::{HeaderMap, header};
+use hyper::{
+    HeaderMap,
+    header::{self, HeaderValue},
+};
 use jiff::tz::TimeZone;
 use millpond_core::time::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
+
+use crate::api::warnings::{self, Warnings};
 
 /// The formats of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -42,6 +47,7 @@ pub struct Table {
     pub title: Vec<String>,
     pub columns: Vec<Column>,
     pub truncated: bool,
+    pub warnings: Warnings,
     /// The time zone in which times are written.
     pub zone: TimeZone,
 }
@@ -72,8 +78,12 @@ impl IntoResponse for Table {
             (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}.csv\"", self.file_name())),
             (header::VARY, "accept".to_owned()),
         ];
+        let mut lacks = HeaderMap::new();
+        for message in self.warnings.iter().filter_map(|of| HeaderValue::from_bytes(of.message.as_bytes()).ok()) {
+            lacks.append(warnings::HEADER, message);
+        }
         let pieces = self.pieces().map(|piece| Ok::<_, std::convert::Infallible>(Bytes::from(piece)));
-        (headers, Body::from_stream(stream::iter(pieces))).into_response()
+        (headers, lacks, Body::from_stream(stream::iter(pieces))).into_response()
     }
 }
 
@@ -103,7 +113,8 @@ impl Table {
         let name = self.title.join("-").chars().map(|c| if is_plain(c) { c } else { '_' }).collect::<String>();
         let name = name.trim_start_matches(['.', '-']);
         let name = if name.is_empty() { "millpond" } else { &name[..name.len().min(NAME_BYTES_MAX)] };
-        format!("{name}{}", if self.truncated { "-truncated" } else { "" })
+        let incomplete = if self.warnings.is_empty() { "" } else { "-incomplete" };
+        format!("{name}{incomplete}{}", if self.truncated { "-truncated" } else { "" })
     }
 
     fn is_ascii(&self) -> bool {
@@ -194,7 +205,13 @@ mod tests {
 
     fn table(columns: Vec<(&str, Vec<(f64, Value)>)>) -> Table {
         let columns = columns.into_iter().map(|(name, points)| (name.to_owned(), points)).collect();
-        Table { title: vec!["oven-1".to_owned()], columns, truncated: false, zone: TimeZone::UTC }
+        Table {
+            title: vec!["oven-1".to_owned()],
+            columns,
+            truncated: false,
+            warnings: Warnings::default(),
+            zone: TimeZone::UTC,
+        }
     }
 
     fn text(table: Table) -> String {

@@ -11,7 +11,10 @@ use serde_json::json;
 
 use super::super::{Server, problem::Problem};
 use crate::{
-    api::series::{Series, SeriesQuery},
+    api::{
+        series::{Series, SeriesQuery},
+        warnings::{Listed, Warnings},
+    },
     backend::{AskError, Query, QueryAggregate, QueryAnswer},
 };
 
@@ -21,9 +24,11 @@ const PART: Span = Span::from_secs(900);
 pub async fn ask(server: &Server, query: Query, calendar: &Calendar) -> Result<QueryAnswer, Problem> {
     let aggregate = query.aggregate.unwrap_or(QueryAggregate::Count);
     let (mut truncated, mut found, mut summarized) = (false, Vec::new(), Vec::new());
+    let mut warnings = Warnings::default();
     for aggregate in parts_of(aggregate) {
         let answer = server.node.query(in_parts(&query, *aggregate)).await?;
         (truncated, summarized) = (truncated || answer.truncated, answer.summarized);
+        warnings.add(answer.warnings);
         let points = answer.points.iter().filter_map(|(ms, value)| Some((*ms, value.as_f64()?)));
         found.push(joined(points, *aggregate, calendar));
     }
@@ -31,16 +36,17 @@ pub async fn ask(server: &Server, query: Query, calendar: &Calendar) -> Result<Q
     truncated |= points.len() > query.limit;
     let points = points.into_iter().take(query.limit);
     let points = points.map(|(at, value)| (Timestamp(at).as_millis() as f64, json!(value))).collect();
-    Ok(QueryAnswer { device_id: query.device_id, metric: query.metric, points, truncated, summarized })
+    Ok(QueryAnswer { device_id: query.device_id, metric: query.metric, points, truncated, summarized, warnings })
 }
 
 /// The same for many devices.
-pub async fn series(server: &Server, asked: SeriesQuery, calendar: &Calendar) -> Result<Vec<Series>, AskError> {
+pub async fn series(server: &Server, asked: SeriesQuery, calendar: &Calendar) -> Result<Listed<Series>, AskError> {
     let aggregate = asked.query.aggregate.unwrap_or(QueryAggregate::Count);
     let mut found: BTreeMap<String, (bool, Vec<BTreeMap<i64, f64>>)> = BTreeMap::new();
+    let mut warnings = Warnings::default();
     for aggregate in parts_of(aggregate) {
         let parts = SeriesQuery { query: in_parts(&asked.query, *aggregate), ..asked.clone() };
-        for series in server.node.series(parts).await? {
+        for series in server.node.series(parts).await?.noting(&mut warnings) {
             let points = series.points.iter().map(|(at, value)| (*at as f64 / 1e6, *value));
             let (truncated, parts) = found.entry(series.name).or_default();
             *truncated |= series.truncated;
@@ -51,7 +57,7 @@ pub async fn series(server: &Server, asked: SeriesQuery, calendar: &Calendar) ->
         let points: Vec<(i64, f64)> = combined(&parts, asked.query.start).collect();
         Series { name, truncated, points }
     });
-    Ok(series.collect())
+    Ok(Listed { items: series.collect(), warnings })
 }
 
 /// The aggregates from which another one is computed.

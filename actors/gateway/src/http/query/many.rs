@@ -21,7 +21,10 @@ use super::{
     days,
 };
 use crate::{
-    api::series::{By, DeviceTypes, Selection, Series, SeriesQuery},
+    api::{
+        series::{By, DeviceTypes, Selection, Series, SeriesQuery},
+        warnings::{Listed, Warnings},
+    },
     backend::{AskError, DevicesAsked, Query, WHOLE_EVENTS},
 };
 
@@ -39,6 +42,8 @@ struct Answer<'a> {
     metric: &'a str,
     series: Vec<Line<'a>>,
     truncated: bool,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    warnings: Warnings,
 }
 
 #[derive(Serialize)]
@@ -107,16 +112,17 @@ pub async fn respond(
     Ok(written(title, metric, found, format, zone))
 }
 
-fn written(title: String, metric: String, found: Vec<Found>, format: Format, zone: TimeZone) -> Response {
+fn written(title: String, metric: String, found: Listed<Found>, format: Format, zone: TimeZone) -> Response {
+    let Listed { items: found, warnings } = found;
     let truncated = found.iter().any(|series| series.truncated);
     match format {
         Format::Json => {
             let series = found.iter().map(|found| Line { name: &found.name, points: Points(&found.points) }).collect();
-            Json(Answer { metric: &metric, series, truncated }).into_response()
+            Json(Answer { metric: &metric, series, truncated, warnings }).into_response()
         }
         Format::Csv => {
             let columns = found.into_iter().map(|found| (found.name, found.points)).collect();
-            Table { title: vec![title, metric], columns, truncated, zone }.into_response()
+            Table { title: vec![title, metric], columns, truncated, warnings, zone }.into_response()
         }
     }
 }
@@ -127,7 +133,7 @@ async fn aggregated(
     query: Query,
     calendar: Option<Calendar>,
     title: &str,
-) -> Result<Vec<Found>, Problem> {
+) -> Result<Listed<Found>, Problem> {
     let limit = query.limit;
     let asked =
         SeriesQuery { selection: selection.clone(), query, series_max: SERIES_MAX, values_max: QUERY_POINTS_MAX };
@@ -135,7 +141,7 @@ async fn aggregated(
         None => server.node.series(asked).await?,
         Some(calendar) => days::series(server, asked, &calendar).await?,
     };
-    Ok(named(series, selection.by, title, limit))
+    Ok(Listed { items: named(series.items, selection.by, title, limit), warnings: series.warnings })
 }
 
 /// Names the series, and limits the number of points of all of them together.
@@ -155,7 +161,7 @@ fn named(series: Vec<Series>, by: By, title: &str, limit: usize) -> Vec<Found> {
 }
 
 /// The values of each device, without an aggregate.
-async fn single(server: &Server, selection: &Selection, query: Query) -> Result<Vec<Found>, Problem> {
+async fn single(server: &Server, selection: &Selection, query: Query) -> Result<Listed<Found>, Problem> {
     let bad = |error: String| Problem::new(Code::BadParameter).because(error);
     if selection.by != By::Device {
         let error = "a query over many devices needs `aggregate` and `step` (aggregate=mean&step=1m), or `device_id` with a list of devices";
@@ -164,7 +170,7 @@ async fn single(server: &Server, selection: &Selection, query: Query) -> Result<
     if query.metric == WHOLE_EVENTS {
         return Err(bad("`metric=*` needs a single device in `device_id`".into()));
     }
-    let devices = devices(server, selection, query.tenant.as_deref()).await?;
+    let Listed { items: devices, mut warnings } = devices(server, selection, query.tenant.as_deref()).await?;
     if devices.len() > SERIES_MAX {
         return Err(bad(format!(
             "{} devices match, more than {SERIES_MAX}: combine them with by=type or by=none and an `aggregate`, or select fewer",
@@ -183,15 +189,21 @@ async fn single(server: &Server, selection: &Selection, query: Query) -> Result<
         }
     });
     let answers: Vec<_> = stream::iter(queries).buffered(QUERIES).try_collect().await?;
-    let answers = answers.into_iter().flatten().filter(|answer| !answer.points.is_empty());
-    Ok(answers.map(|of| Found { name: of.device_id, points: of.points, truncated: of.truncated }).collect())
+    let mut items = Vec::new();
+    for answer in answers.into_iter().flatten() {
+        warnings.add(answer.warnings);
+        if !answer.points.is_empty() {
+            items.push(Found { name: answer.device_id, points: answer.points, truncated: answer.truncated });
+        }
+    }
+    Ok(Listed { items, warnings })
 }
 
 /// The names of the selected devices.
-async fn devices(server: &Server, selection: &Selection, tenant: Option<&str>) -> Result<Vec<String>, Problem> {
+async fn devices(server: &Server, selection: &Selection, tenant: Option<&str>) -> Result<Listed<String>, Problem> {
     let Selection { devices, device_type, .. } = selection;
     if device_type.is_none() && !devices.is_empty() && devices.iter().all(|name| !name.contains('*')) {
-        return Ok(devices.clone());
+        return Ok(Listed::complete(devices.clone()));
     }
     let types = DeviceTypes::new(&server.node.device_types());
     let patterns: Vec<Pattern> = devices.iter().map(|name| Pattern::new(name)).collect();
@@ -199,12 +211,14 @@ async fn devices(server: &Server, selection: &Selection, tenant: Option<&str>) -
         let is_named = patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name));
         is_named && device_type.as_ref().is_none_or(|wanted| types.of(name) == Some(wanted))
     };
-    Ok(all_devices(server, tenant).await?.into_iter().filter(|name| is_selected(name)).collect())
+    let mut all = all_devices(server, tenant).await?;
+    all.items.retain(|name| is_selected(name));
+    Ok(all)
 }
 
 /// The names of all devices (of a tenant).
-pub async fn all_devices(server: &Server, tenant: Option<&str>) -> Result<Vec<String>, AskError> {
-    let mut names: Vec<String> = Vec::new();
+pub async fn all_devices(server: &Server, tenant: Option<&str>) -> Result<Listed<String>, AskError> {
+    let (mut names, mut warnings): (Vec<String>, _) = (Vec::new(), Warnings::default());
     loop {
         let asked = DevicesAsked {
             after: names.last().cloned(),
@@ -212,11 +226,11 @@ pub async fn all_devices(server: &Server, tenant: Option<&str>) -> Result<Vec<St
             limit: DEVICES_PAGE,
             ..DevicesAsked::default()
         };
-        let listed = server.node.devices(asked).await?;
+        let listed = server.node.devices(asked).await?.noting(&mut warnings);
         names.extend(listed.iter().map(|device| device.name().to_owned()));
         if listed.len() < DEVICES_PAGE {
             names.dedup();
-            return Ok(names);
+            return Ok(Listed { items: names, warnings: warnings.of_names() });
         }
     }
 }
@@ -226,7 +240,7 @@ mod tests {
     use super::*;
 
     async fn text(found: Vec<Found>, format: Format) -> String {
-        let response = written("oven-*".into(), "t".into(), found, format, TimeZone::UTC);
+        let response = written("oven-*".into(), "t".into(), Listed::complete(found), format, TimeZone::UTC);
         let body = axum::body::to_bytes(response.into_body(), 1 << 20).await.expect("a body");
         String::from_utf8(body.to_vec()).expect("UTF-8")
     }

@@ -21,11 +21,12 @@ use crate::{
         journal::{DroppedRecords, JournalApi},
         notifications::NotificationApi,
         series::SeriesApi,
+        warnings::{Listed, Warnings},
         windows::{LateEvent, Pane},
     },
     backend::{
-        AlertAction, AlertsAsked, AskError, Backend, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Query,
-        QueryAggregate, QueryAnswer, Receipt, Refusal, Submission,
+        AlertAction, AlertsAsked, AskError, Backend, DeadLettersAsked, DevicesAsked, Health, MetricUnits, PanesAsked,
+        Query, QueryAggregate, QueryAnswer, Receipt, Refusal, Submission,
     },
 };
 
@@ -131,36 +132,57 @@ impl Backend for MemoryBackend {
                     .take_while(|at| *at < query.end.0);
                 let value = if query.aggregate == Some(QueryAggregate::Count) { 2.0 } else { 3.0 };
                 let points = times.take(1000).map(|at| (at as f64 / 1e6, json!(value))).collect();
-                Ok(QueryAnswer { device_id, metric, points, truncated, summarized: Vec::new() })
+                Ok(QueryAnswer {
+                    device_id,
+                    metric,
+                    points,
+                    truncated,
+                    summarized: Vec::new(),
+                    warnings: Warnings::default(),
+                })
             }
             "long" => {
                 let points =
                     (0..1000).map(|at| (f64::from(at), if at == 400 { json!(9.0) } else { json!(1.0) })).collect();
-                Ok(QueryAnswer { device_id, metric, points, truncated, summarized: Vec::new() })
+                Ok(QueryAnswer {
+                    device_id,
+                    metric,
+                    points,
+                    truncated,
+                    summarized: Vec::new(),
+                    warnings: Warnings::default(),
+                })
             }
             "broken" => Err(AskError::Failed("the store is gone".into())),
             _ => {
                 let points = vec![(1_000.0, json!(20.5)), (1_000.5, json!("x"))];
-                Ok(QueryAnswer { device_id, metric, points, truncated, summarized: Vec::new() })
+                Ok(QueryAnswer {
+                    device_id,
+                    metric,
+                    points,
+                    truncated,
+                    summarized: Vec::new(),
+                    warnings: Warnings::default(),
+                })
             }
         }
     }
 
-    async fn devices(&self, asked: DevicesAsked) -> Result<Vec<Device>, AskError> {
+    async fn devices(&self, asked: DevicesAsked) -> Result<Listed<Device>, AskError> {
         let DevicesAsked { after, tenant, limit, .. } = asked;
         self.called(match tenant {
             None => format!("devices {after:?} {limit}"),
             Some(tenant) => format!("devices {after:?} {limit} of {tenant}"),
         });
-        Ok(vec![named("a")])
+        Ok(Listed::complete(vec![named("a")]))
     }
 
     async fn metric_names(&self, _: Option<&str>) -> Result<Vec<String>, AskError> {
         Ok(vec!["temperature".into()])
     }
 
-    async fn metric_units(&self, _: Option<&str>) -> Result<BTreeMap<String, String>, AskError> {
-        Ok(BTreeMap::from([("temperature".into(), "Cel".into())]))
+    async fn metric_units(&self, _: Option<&str>) -> Result<MetricUnits, AskError> {
+        Ok(BTreeMap::from([("temperature".into(), ["Cel".into()].into())]))
     }
 
     async fn device(&self, device: &str) -> Result<Device, AskError> {
@@ -172,12 +194,12 @@ impl Backend for MemoryBackend {
         Ok(named(device))
     }
 
-    async fn window(&self, asked: PanesAsked) -> Result<Vec<Pane>, AskError> {
+    async fn window(&self, asked: PanesAsked) -> Result<Listed<Pane>, AskError> {
         let PanesAsked { window, key, tenant, start, end, limit } = asked;
         let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
         let (start, end) = (start.map(|at| at.0), end.map(|at| at.0));
         self.called(format!("window {window} {key:?} {start:?} {end:?} {limit}{tenant}"));
-        Ok(vec![])
+        Ok(Listed::complete(vec![]))
     }
 
     async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, AskError> {

@@ -23,6 +23,7 @@ use crate::{
         other_sites::OtherSiteApi,
         series::SeriesApi,
         twins::{Reported, TwinApi},
+        warnings::Listed,
         windows::{LateEvent, Pane},
     },
     backend::{
@@ -147,7 +148,7 @@ impl Backend for FakeBackend {
     async fn query(&self, _: Query) -> Result<QueryAnswer, AskError> {
         Err(AskError::Unavailable)
     }
-    async fn devices(&self, _: DevicesAsked) -> Result<Vec<Device>, AskError> {
+    async fn devices(&self, _: DevicesAsked) -> Result<Listed<Device>, AskError> {
         Err(AskError::Unavailable)
     }
     async fn device(&self, _: &str) -> Result<Device, AskError> {
@@ -156,7 +157,7 @@ impl Backend for FakeBackend {
     async fn quarantine(&self, _: &str, _: bool) -> Result<Device, AskError> {
         Err(AskError::Unavailable)
     }
-    async fn window(&self, _: PanesAsked) -> Result<Vec<Pane>, AskError> {
+    async fn window(&self, _: PanesAsked) -> Result<Listed<Pane>, AskError> {
         Err(AskError::Unavailable)
     }
     async fn late(&self, _: &str, _: usize) -> Result<Vec<LateEvent>, AskError> {

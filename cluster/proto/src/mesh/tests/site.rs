@@ -211,6 +211,8 @@ impl Site {
             name: format!("node-{at}"),
             links: links::Settings { me: me.origin, addr: addr(at), versions, first, revoked },
             has_seeds: true,
+            has_peers: true,
+            copies: 1,
             replicas: REPLICAS,
             device_types: vec![("machine".to_owned(), vec![Pattern::new("*")])],
             definitions: DefinitionSet::default(),

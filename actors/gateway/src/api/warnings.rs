@@ -1,0 +1,111 @@
+//! What a response may lack, because it depends on other nodes.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The header that carries the message of a warning, in responses that are not JSON.
+pub const HEADER: &str = "millpond-warning";
+
+/// Something that a response may lack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Warning {
+    /// Name of the node that accepted what may be missing.
+    pub node: String,
+    pub missing: Missing,
+    /// Only what the node accepted after this time, in epoch milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<i64>,
+    /// Only what the node accepted before this time, in epoch milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<i64>,
+    /// The same as a sentence, with the reason.
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Missing {
+    Events,
+    Panes,
+    /// Devices, and their state.
+    Devices,
+    /// Only the state of devices, such as the time of their last event.
+    DeviceState,
+}
+
+/// What a response may lack. A complete response has no such field.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct Warnings(Vec<Warning>);
+
+/// A list that may be incomplete.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Listed<T> {
+    pub items: Vec<T>,
+    pub warnings: Warnings,
+}
+
+impl Warning {
+    /// A warning that is not limited to a time.
+    pub fn new(node: String, missing: Missing, message: String) -> Warning {
+        Warning { node, missing, after: None, before: None, message }
+    }
+}
+
+impl Warnings {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Warning> {
+        self.0.iter()
+    }
+
+    /// Adds those that are new.
+    pub fn add(&mut self, more: impl IntoIterator<Item = Warning>) {
+        for warning in more {
+            if !self.0.contains(&warning) {
+                self.0.push(warning);
+            }
+        }
+    }
+
+    /// Those that matter when only the names of devices are used.
+    pub fn of_names(self) -> Warnings {
+        self.into_iter().filter(|warning| warning.missing != Missing::DeviceState).collect()
+    }
+
+    /// The warnings in a response.
+    pub fn in_json(response: &serde_json::Value) -> Warnings {
+        Warnings::deserialize(&response["warnings"]).unwrap_or_default()
+    }
+}
+
+impl FromIterator<Warning> for Warnings {
+    fn from_iter<I: IntoIterator<Item = Warning>>(all: I) -> Warnings {
+        let mut warnings = Warnings::default();
+        warnings.add(all);
+        warnings
+    }
+}
+
+impl IntoIterator for Warnings {
+    type Item = Warning;
+    type IntoIter = std::vec::IntoIter<Warning>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<T> Listed<T> {
+    pub fn complete(items: Vec<T>) -> Listed<T> {
+        Listed { items, warnings: Warnings::default() }
+    }
+
+    /// Returns the items, and adds the warnings to those of a larger response.
+    pub fn noting(self, warnings: &mut Warnings) -> Vec<T> {
+        warnings.add(self.warnings);
+        self.items
+    }
+}

@@ -1,0 +1,52 @@
+//! Finds the newest values of a device, also when the time of its last event is unknown.
+
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+use millpond_core::time::{Span, Timestamp};
+use millpond_gateway::backend::{AskError, Json, NEWEST_WITHIN, Query};
+use serde_json::json;
+
+use super::{Journal, Wanted, each_event, json_of};
+use crate::backend::unreadable;
+
+/// The searched range grows by this factor while it has no event of the device.
+const GROWTH: i64 = 8;
+
+/// The time, the value and the unit of each metric.
+type Newest = BTreeMap<String, (Timestamp, Json, String)>;
+
+/// The result of a query for [`NEWEST_VALUES`](millpond_gateway::backend::NEWEST_VALUES) in one journal.
+pub(super) fn values(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, AskError> {
+    let groups = journal.reader.earliest_times(query.start, query.end).map_err(unreadable)?;
+    let Some(top) = groups.into_iter().map(|(_, time)| time).max() else { return Ok(Vec::new()) };
+    let mut start = top.saturating_sub(NEWEST_WITHIN).max(query.start);
+    loop {
+        let newest = since(journal, query, start)?;
+        let needed = match newest.values().map(|(time, ..)| *time).max() {
+            Some(last) => last.saturating_sub(NEWEST_WITHIN),
+            None => top.saturating_sub(Span(top.since(start).0.saturating_mul(GROWTH))),
+        };
+        if needed >= start || start == query.start {
+            return Ok(newest.into_iter().map(event).collect());
+        }
+        start = needed.max(query.start);
+    }
+}
+
+fn since(journal: &Journal, query: &Query, start: Timestamp) -> Result<Newest, AskError> {
+    let mut newest = Newest::new();
+    each_event(journal, &Wanted { device: Some(query.device_id.clone()), start, end: query.end }, |event| {
+        for (metric, value) in event.cells() {
+            if newest.get(metric).is_none_or(|(time, ..)| *time <= event.time) {
+                newest.insert(metric.to_owned(), (event.time, json_of(value), event.unit(metric).to_owned()));
+            }
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(newest)
+}
+
+fn event((metric, (time, value, unit)): (String, (Timestamp, Json, String))) -> (i64, Json) {
+    let units = if unit.is_empty() { json!({}) } else { json!({ &metric: unit }) };
+    (time.0, json!({ "time_ns": time.0, "metrics": { metric: value }, "units": units }))
+}

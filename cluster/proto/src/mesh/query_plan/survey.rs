@@ -1,0 +1,230 @@
+//! From what the nodes have, to what each of them reads.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use millpond_core::{
+    ids::{Incarnation, Origin},
+    planted::{self, Bug},
+    ranges::RangeSet,
+    record::Track,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Holdings, StoreId};
+use crate::replication::{Coverage, JournalId};
+
+/// What the nodes have reported for one query.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// Of this node, and of the peers that responded.
+    pub responses: BTreeMap<Origin, Holdings>,
+    /// Nodes that could not search a store.
+    pub failed: BTreeSet<(Origin, StoreId)>,
+}
+
+/// Which node searches what, and what none can search.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueryPlan {
+    /// By store.
+    pub reads: Vec<Read>,
+    pub gaps: Vec<Gap>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Read {
+    pub store: StoreId,
+    pub node: Origin,
+    /// `None`: all that the node has of the store.
+    pub records: Option<Records>,
+}
+
+/// A part of one replica.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Records {
+    pub incarnation: Incarnation,
+    pub ranges: Vec<(u64, u64)>,
+}
+
+/// Events that a result may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gap {
+    pub store: StoreId,
+    pub cause: Cause,
+}
+
+/// Times are those at which the store's node accepted the events, in epoch milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The node does not respond, and may have events that no responding node has.
+    Unreachable { after_ms: Option<i64> },
+    /// Records exist that no responding node can read.
+    NoCopy { before_ms: Option<i64> },
+    /// The replicas have deleted records that the node itself may still have.
+    Deleted { before_ms: Option<i64> },
+    /// This node does not know the other nodes of its site yet.
+    Isolated,
+}
+
+/// Ranges of records, by journal.
+pub type Needed = Vec<(JournalId, Vec<(u64, u64)>)>;
+
+/// The reads of one store's replicas.
+#[derive(Default)]
+struct Assigned {
+    reads: Vec<Read>,
+    records: RangeSet,
+    /// Responding nodes that may have more than is read.
+    unread: BTreeSet<Origin>,
+}
+
+impl Survey {
+    pub(super) fn plan(&self, me: Origin, is_revoked: impl Fn(Origin) -> bool) -> QueryPlan {
+        let members = self.responses.values().flat_map(|holdings| &holdings.members).copied();
+        let absent: BTreeSet<Origin> =
+            members.filter(|origin| !self.responses.contains_key(origin) && !is_revoked(*origin)).collect();
+        let mut stores = self.stores();
+        for origin in &absent {
+            if !stores.iter().any(|store| store.origin == *origin) {
+                stores.insert(StoreId { origin: *origin, founding: 0 });
+            }
+        }
+        let mut plan = QueryPlan::default();
+        for store in stores.iter().copied() {
+            if self.writer(store).is_some() && !self.failed.contains(&(store.origin, store)) {
+                plan.reads.push(Read { store, node: store.origin, records: None });
+            } else if !planted::is(Bug::QueryOnlyLinkedNodes) {
+                let assigned = self.assign(store, me);
+                plan.gaps.extend(self.gap(store, &assigned, &absent, &stores).map(|cause| Gap { store, cause }));
+                plan.reads.extend(assigned.reads);
+            }
+        }
+        if planted::is(Bug::HideGaps) {
+            plan.gaps.clear();
+        }
+        plan
+    }
+
+    /// The records of a track that the responding nodes have.
+    pub fn needed(&self, track: Track) -> Needed {
+        let mut all: BTreeMap<JournalId, RangeSet> = BTreeMap::new();
+        for holdings in self.responses.values() {
+            all.entry(holdings.journal_id).or_default().insert(1, holdings.last[track as usize].0);
+            for coverage in &holdings.journals {
+                all.entry(coverage.journal_id).or_default().merge(&set(coverage.ranges(track)));
+            }
+        }
+        all.into_iter().map(|(journal_id, ranges)| (journal_id, ranges.iter().collect())).collect()
+    }
+
+    fn stores(&self) -> BTreeSet<StoreId> {
+        let own = self.responses.values().map(|holdings| holdings.journal_id);
+        let others = self.responses.values().flat_map(|holdings| &holdings.journals).map(|of| of.journal_id);
+        own.chain(others).map(StoreId::of).collect()
+    }
+
+    /// The response of the node that writes to a store.
+    fn writer(&self, store: StoreId) -> Option<&Holdings> {
+        self.responses.get(&store.origin).filter(|holdings| StoreId::of(holdings.journal_id) == store)
+    }
+
+    fn coverages(&self, store: StoreId) -> impl Iterator<Item = (&Holdings, &Coverage)> {
+        let all = self.responses.values().flat_map(|holdings| holdings.journals.iter().map(move |of| (holdings, of)));
+        all.filter(move |(_, coverage)| StoreId::of(coverage.journal_id) == store)
+    }
+
+    /// Divides the records of a store among its replicas. After a repair, the newest incarnation decides what a number
+    /// stands for.
+    fn assign(&self, store: StoreId, me: Origin) -> Assigned {
+        let failed = self.failed.iter().filter(|(_, of)| *of == store).map(|(node, _)| *node);
+        let outdated = self.responses.iter().filter(|(_, holdings)| holdings.is_outdated).map(|(node, _)| *node);
+        let mut assigned = Assigned { unread: failed.chain(outdated).collect(), ..Assigned::default() };
+        let mut replicas: Vec<(&Holdings, &Coverage)> = self.coverages(store).collect();
+        replicas.retain(|(holdings, _)| !self.failed.contains(&(holdings.journal_id.origin, store)));
+        replicas.sort_by_cached_key(|(holdings, of)| {
+            let is_here = holdings.journal_id.origin == me;
+            Reverse((of.journal_id.incarnation, set(&of.events).count(), !holdings.is_outdated, is_here))
+        });
+        for (holdings, coverage) in replicas {
+            let node = holdings.journal_id.origin;
+            let more = |(first, last): &(u64, u64)| assigned.records.gaps(*first, *last);
+            let ranges: Vec<(u64, u64)> = coverage.events.iter().flat_map(more).collect();
+            if ranges.is_empty() || holdings.is_outdated && !assigned.reads.is_empty() {
+                continue;
+            }
+            assigned.records.merge(&set(&ranges));
+            if holdings.is_outdated {
+                // It may have more than it has announced, so no other replica can be added.
+                assigned.unread = self.coverages(store).filter_map(|other| fills(other, &assigned.records)).collect();
+                assigned.reads.push(Read { store, node, records: None });
+                break;
+            }
+            let records = Records { incarnation: coverage.journal_id.incarnation, ranges };
+            assigned.reads.push(Read { store, node, records: Some(records) });
+        }
+        assigned
+    }
+
+    /// What the replicas of a store lack.
+    fn gap(
+        &self,
+        store: StoreId,
+        assigned: &Assigned,
+        absent: &BTreeSet<Origin>,
+        stores: &BTreeSet<StoreId>,
+    ) -> Option<Cause> {
+        let is_newest = !stores.iter().any(|other| other.origin == store.origin && other.founding > store.founding);
+        let writer = self.writer(store);
+        let last_event = writer.filter(|writer| !writer.is_outdated).map(|writer| writer.last[Track::Raw as usize].0);
+        let still_exists = writer.is_some() || is_newest && absent.contains(&store.origin);
+        // An acknowledged event is in the store itself, and on `copies` other nodes.
+        let others_unread = absent.union(&assigned.unread).filter(|node| **node != store.origin).count();
+        let has_a_copy = others_unread < usize::from(self.copies(store.origin));
+
+        let coverages = || self.coverages(store).map(|(_, coverage)| coverage);
+        let deleted = coverages().map(|of| of.deleted).max().unwrap_or(0);
+        let mut known = assigned.records.clone();
+        coverages().for_each(|of| known.merge(&set(&of.eventless)));
+        if !still_exists {
+            known.insert(1, deleted);
+        }
+        let mut head = last_event.unwrap_or_else(|| coverages().map(|of| of.head).max().unwrap_or(0));
+        // Records after the last replicated one were not acknowledged, unless a holder has lost them with its disk.
+        let is_lost = |other: &StoreId| {
+            other.origin != store.origin && self.responses.contains_key(&other.origin) && self.writer(*other).is_none()
+        };
+        if has_a_copy && !assigned.records.is_empty() && !stores.iter().any(is_lost) {
+            head = head.min(assigned.records.last());
+        }
+        let last_missing = known.gaps(1, head).last().map(|(_, last)| *last);
+
+        let times = || coverages().flat_map(|of| &of.times);
+        if still_exists && last_event.is_none() && !has_a_copy {
+            let after_ms = times().map(|(_, ms)| *ms).max().filter(|_| last_missing.is_none());
+            return Some(Cause::Unreachable { after_ms });
+        }
+        let last_missing = last_missing?;
+        let before_ms = times().filter(|(seq, _)| *seq > last_missing).map(|(_, ms)| *ms).min();
+        Some(if last_missing <= deleted { Cause::Deleted { before_ms } } else { Cause::NoCopy { before_ms } })
+    }
+
+    /// How many other nodes have an event before this node acknowledges it. If no responding node knows that, it is
+    /// taken to be configured like them.
+    fn copies(&self, origin: Origin) -> u8 {
+        let reported = || self.responses.values().flat_map(|holdings| &holdings.copies);
+        let known = reported().filter(|(of, _)| *of == origin).map(|(_, copies)| *copies).min();
+        known.or_else(|| reported().map(|(_, copies)| *copies).min()).unwrap_or(0)
+    }
+}
+
+/// The node of a replica that has more than these records.
+fn fills((holdings, coverage): (&Holdings, &Coverage), records: &RangeSet) -> Option<Origin> {
+    let has_more = coverage.events.iter().any(|(first, last)| !records.covers(*first, *last));
+    has_more.then_some(holdings.journal_id.origin)
+}
+
+fn set(ranges: &[(u64, u64)]) -> RangeSet {
+    ranges.iter().copied().collect()
+}

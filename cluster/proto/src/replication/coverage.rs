@@ -1,0 +1,102 @@
+//! Which records this node and its peers have, for planning queries.
+
+use std::collections::BTreeMap;
+
+use millpond_core::{
+    ids::{Origin, Seq},
+    ranges::RangeSet,
+    record::Track,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{JournalId, Replication};
+
+/// What a node has and knows of a journal. Ranges are sequence numbers, first and last inclusive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    pub journal_id: JournalId,
+    /// The highest number that the node has, or that a peer has announced to it.
+    pub head: u64,
+    /// Within these ranges, the replica has all records of events.
+    pub events: Vec<(u64, u64)>,
+    /// Retention has deleted its events up to here.
+    pub deleted: u64,
+    /// Within these ranges, it has all results.
+    pub results: Vec<(u64, u64)>,
+    /// Ranges outside of `events` in which every record is a result. Only the replica's file shows them.
+    pub eventless: Vec<(u64, u64)>,
+    /// When some records were committed, in epoch milliseconds by number. Only the replica's file shows them.
+    pub times: Vec<(u64, i64)>,
+}
+
+impl Coverage {
+    pub fn new(journal_id: JournalId) -> Coverage {
+        Coverage {
+            journal_id,
+            head: 0,
+            events: Vec::new(),
+            deleted: 0,
+            results: Vec::new(),
+            eventless: Vec::new(),
+            times: Vec::new(),
+        }
+    }
+
+    pub fn ranges(&self, track: Track) -> &[(u64, u64)] {
+        if track == Track::Raw { &self.events } else { &self.results }
+    }
+
+    fn add(&mut self, track: Track, covered: &RangeSet, floor: u64) {
+        self.head = self.head.max(covered.last());
+        let mut kept = covered.clone();
+        kept.remove(0, floor);
+        match track {
+            Track::Raw => (self.events, self.deleted) = (kept.iter().collect(), floor),
+            Track::Results => self.results = kept.iter().collect(),
+        }
+    }
+}
+
+impl Replication {
+    /// The `wanted` journals that have a replica here, or that a peer has announced, even one that is down now.
+    pub fn coverage(&self, wanted: impl Fn(JournalId) -> bool) -> Vec<Coverage> {
+        let mut all = BTreeMap::new();
+        for ((journal_id, track), copy) in self.copies.iter().filter(|((journal_id, _), _)| wanted(*journal_id)) {
+            entry(&mut all, *journal_id).add(*track, &copy.covered, copy.floor);
+        }
+        let announced = self.peers.values().flat_map(|peer| &peer.held);
+        for ((journal_id, _), heard) in announced.filter(|((journal_id, _), _)| wanted(*journal_id)) {
+            let coverage = entry(&mut all, *journal_id);
+            coverage.head = coverage.head.max(heard.covered.last());
+        }
+        all.into_values().collect()
+    }
+
+    /// The same for the replicas of a peer, as of its last announcement.
+    pub fn coverage_at(&self, peer: Origin, wanted: impl Fn(JournalId) -> bool) -> Vec<Coverage> {
+        let mut all = BTreeMap::new();
+        let announced = self.peers.get(&peer).into_iter().flat_map(|peer| &peer.held);
+        for ((journal_id, track), heard) in announced.filter(|((journal_id, _), _)| wanted(*journal_id)) {
+            entry(&mut all, *journal_id).add(*track, &heard.covered, heard.floor);
+        }
+        all.into_values().collect()
+    }
+
+    /// Whether the replica on this node has got these ranges. Retention may have deleted them since.
+    pub fn has_replicated(&self, journal_id: JournalId, track: Track, ranges: &[(u64, u64)]) -> bool {
+        let copy = self.copies.one(journal_id, track);
+        ranges.iter().all(|(first, last)| {
+            let first = (*first).max(copy.map_or(0, |copy| copy.floor).saturating_add(1));
+            first > *last || copy.is_some_and(|copy| copy.covered.covers(first, *last))
+        })
+    }
+
+    /// The last record of each track of this node's journal (`Track as usize`); 0 for none.
+    pub fn last_records(&self) -> [Seq; 2] {
+        self.last
+    }
+}
+
+fn entry(all: &mut BTreeMap<JournalId, Coverage>, journal_id: JournalId) -> &mut Coverage {
+    all.entry(journal_id).or_insert_with(|| Coverage::new(journal_id))
+}

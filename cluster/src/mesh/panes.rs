@@ -1,0 +1,146 @@
+//! Lists the panes of the site. Every node has the results of all nodes, so it reads its own replicas. When they are
+//! behind or damaged, a peer lists the panes instead.
+
+use std::collections::BTreeSet;
+
+use millpond_actors::site_windows::{self, Selected};
+use millpond_core::{
+    ids::Origin,
+    record::{self, Track},
+    time::{Span, Timestamp},
+    window::{Pane, WindowSpec},
+};
+use millpond_gateway::{
+    api::warnings::{Listed, Missing, Warning, Warnings},
+    backend::{AskError, PanesAsked},
+};
+use millpond_proto::{mesh::query_plan::Needed, wire::Reply};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    actor::Mesh,
+    data_plane_port::DataPlanePort,
+    peer_requests::{ask_packed, respond_packed},
+    query_plan::{CATCH_UP, PATIENCE},
+    survey::noun,
+};
+use crate::transport::{Link, Replies};
+
+/// The request for the panes of a window.
+pub(super) const PANES: &str = "panes";
+const POLL: Span = Span::from_millis(10);
+
+#[derive(Serialize, Deserialize)]
+struct Elsewhere {
+    asked: PanesAsked,
+    /// The peer refuses unless it has these results.
+    needed: Needed,
+}
+
+/// How the replicas on this node compare with the site.
+struct Compared {
+    /// What no node that responds has.
+    warnings: Warnings,
+    /// What they have, and the nodes of whose records this node lacks some.
+    needed: Needed,
+    lagging: BTreeSet<Origin>,
+    peers: Vec<Link>,
+}
+
+impl DataPlanePort {
+    pub(super) async fn list_panes(&self, spec: WindowSpec, asked: PanesAsked) -> Result<Listed<Pane>, AskError> {
+        let start = asked.start.unwrap_or(Timestamp::MIN);
+        let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, start).await?;
+        let question = asked.clone();
+        let here = self.read(move |mesh| mesh.select_panes(spec, question)).await?.await;
+        if !lagging.is_empty() || !here.as_ref().is_ok_and(|here| here.unreadable.is_empty()) {
+            let body = bytes::Bytes::from(record::encode(&Elsewhere { asked, needed }));
+            for link in peers {
+                if let Ok(items) = ask_packed(&self.env, &link, PATIENCE, PANES, body.clone()).await {
+                    return Ok(Listed { items, warnings });
+                }
+            }
+        }
+        let Selected { panes, unreadable } = here?;
+        warnings.add(self.lacking(lagging, Missing::Panes, "they have not reached this node yet").await?);
+        warnings.add(self.lacking(unreadable, Missing::Panes, "this node cannot read its replica").await?);
+        Ok(Listed { items: panes, warnings })
+    }
+
+    /// What the journal and the replicas on this node lack of a track.
+    pub(super) async fn lacking_here(&self, track: Track, start: Timestamp) -> Result<Warnings, AskError> {
+        let Compared { mut warnings, lagging, .. } = self.compare(track, start).await?;
+        warnings.add(self.lacking(lagging, missing_of(track), "this node has no complete replica of them").await?);
+        Ok(warnings)
+    }
+
+    async fn compare(&self, track: Track, start: Timestamp) -> Result<Compared, AskError> {
+        let survey = self.survey(&BTreeSet::new(), &mut BTreeSet::new()).await?;
+        let needed = survey.needed(track);
+        let (warnings, peers) = self
+            .read(move |mesh| {
+                let warnings = mesh.warnings(&mesh.core.plan_query(&survey).gaps, missing_of(track), start);
+                let peers = survey.responses.iter().filter(|(_, of)| !of.is_outdated).map(|(node, _)| *node);
+                (warnings, mesh.connections.links_to(&peers.collect::<Vec<_>>()))
+            })
+            .await?;
+        let begun = self.env.now();
+        loop {
+            let wanted = needed.clone();
+            let lagging = self.read(move |mesh| mesh.core.lagging_behind(track, &wanted)).await?;
+            if lagging.is_empty() || self.env.now().since(begun) >= CATCH_UP {
+                return Ok(Compared { warnings, needed, lagging, peers });
+            }
+            self.env.sleep(POLL).await;
+        }
+    }
+
+    async fn lacking(
+        &self,
+        nodes: impl IntoIterator<Item = Origin> + Send + 'static,
+        missing: Missing,
+        why: &'static str,
+    ) -> Result<Warnings, AskError> {
+        self.read(move |mesh| {
+            let warning = |node: String| {
+                let message = format!("{} of {node} may be missing: {why}", noun(missing));
+                Warning::new(node, missing, message)
+            };
+            nodes.into_iter().map(|node| warning(mesh.core.name_of(node))).collect()
+        })
+        .await
+    }
+}
+
+fn missing_of(track: Track) -> Missing {
+    if track == Track::Raw { Missing::Events } else { Missing::Panes }
+}
+
+impl Mesh {
+    /// Reads the journal and the replicas of this node.
+    fn select_panes(
+        &self,
+        spec: WindowSpec,
+        asked: PanesAsked,
+    ) -> impl Future<Output = Result<Selected, AskError>> + Send + use<> {
+        let (env, node) = (self.context.env.clone(), &self.context.node);
+        let mut own = self.copy_of(self.context.me, &node.reader);
+        own.left_out = node.site.left_out();
+        let replicas = self.replicas.readers().map(|(journal_id, reader)| self.copy_of(journal_id, reader)).collect();
+        async move { site_windows::list(&env, spec, asked, own, replicas).await }
+    }
+
+    /// Lists panes for a peer, if this node has and can read all results.
+    pub(super) fn report_panes(&self, body: &[u8], replies: Replies) {
+        let Ok(Elsewhere { asked, needed }) = record::decode(body) else { return self.reject(replies) };
+        let spec = self.context.settings.now().windows.iter().find(|spec| spec.name == asked.window).cloned();
+        let Some(spec) = spec.filter(|_| self.core.lagging_behind(Track::Results, &needed).is_empty()) else {
+            return self.answer(replies, Reply::Unknown);
+        };
+        let selected = self.select_panes(spec, asked);
+        self.context.env.spawn(async move {
+            let whole = |here: Selected| here.unreadable.is_empty().then_some(here.panes).ok_or(AskError::Unavailable);
+            respond_packed(replies, selected.await.and_then(whole)).await;
+        });
+    }
+}
