@@ -1,6 +1,7 @@
 // Requests to the node. Every answer also shows whether the node can be reached and whether the login is still valid.
 import { signal } from '@preact/signals';
 import { t } from './texts';
+import { noteWarnings } from './warnings';
 
 export const isReachable = signal(true);
 /** A request was refused because the login is missing or has expired. */
@@ -60,12 +61,16 @@ export async function request(
 }
 
 export async function get<T>(url: string, signal?: AbortSignal): Promise<T> {
-  return (await (await request('GET', url, undefined, signal)).json()) as T;
+  const answer: unknown = await (await request('GET', url, undefined, signal)).json();
+  noteWarnings(url, answer);
+  return answer as T;
 }
 
 export async function send<T>(method: string, url: string, body?: object | string): Promise<T> {
   const text = await (await request(method, url, body)).text();
-  return (text ? JSON.parse(text) : undefined) as T;
+  const answer: unknown = text ? JSON.parse(text) : undefined;
+  noteWarnings(url, answer);
+  return answer as T;
 }
 
 async function errorOf(response: Response): Promise<ApiError> {

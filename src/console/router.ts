@@ -35,10 +35,15 @@ export function go(path: string[], params: Record<string, string> = {}): void {
   location.hash = href(path, params);
 }
 
+/** Shows another view in place of the present one, which leaves the history. */
+export function replace(hash: string): void {
+  history.replaceState(null, '', hash);
+  route.value = parse(location.hash);
+}
+
 /** Changes parameters of the present view, without a new entry in the history. An empty value removes one. */
 export function setParams(changes: Record<string, string>): void {
   const { path, params } = route.value;
   const next = { ...Object.fromEntries(params), ...changes };
-  history.replaceState(null, '', href(path, next));
-  route.value = parse(location.hash);
+  replace(href(path, next));
 }

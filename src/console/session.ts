@@ -1,6 +1,7 @@
 // Who uses the console. The browser keeps the login in a cookie that scripts cannot read.
 import { signal } from '@preact/signals';
 import { ApiError, get, needsLogin, send } from './api';
+import { href, replace } from './router';
 import type { Action, Session } from './types';
 
 /** `undefined` until the node has answered, `null` when nobody is logged in. */
@@ -18,11 +19,16 @@ export async function logOut(): Promise<void> {
   session.value = null;
 }
 
+// The link with a token may also be opened in a tab that already shows the console.
+addEventListener('hashchange', () => {
+  if (location.hash.startsWith('#token=')) void openSession();
+});
+
 /** Finds out who is logged in. A token in the address (`#token=…`) logs in, and leaves the address and the history. */
 export async function openSession(): Promise<void> {
   const token = /^#token=([^&]+)/.exec(location.hash)?.[1];
   if (token) {
-    history.replaceState(null, '', '#/');
+    replace(href([]));
     await logIn({ token: decodeURIComponent(token) }).catch(() => undefined);
     if (session.value) return;
   }

@@ -32,6 +32,7 @@ export const t = {
   anonymous: 'No login',
   logOut: 'Log out',
   unreachable: 'The node cannot be reached',
+  incomplete: 'This page may be incomplete.',
   reconnecting: 'The node cannot be reached. The console keeps trying to reconnect.',
   noPage: 'This page does not exist',
   loading: 'Loading',

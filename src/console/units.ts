@@ -1,11 +1,22 @@
-// The units of metrics, from the schemas.
+// The units of metrics. Devices may use the same name for different things.
+import { path } from './api';
 import { useLoaded } from './loaded';
+import type { Reading } from './types';
 
-/** Descriptions of metrics, by name. */
+/** Descriptions of metrics, by name: one for each unit. */
 type Metadata = Record<string, { unit: string }[]>;
 
-/** All metrics of devices with their units, which may be empty. */
+/** All metrics of devices, each with its unit if that is the same for all of them. */
 export function useUnits(): Map<string, string> | undefined {
   const { data } = useLoaded<{ data: Metadata }>('/prometheus/api/v1/metadata');
-  return data && new Map(Object.entries(data.data).map(([metric, [about]]) => [metric, about?.unit ?? '']));
+  const unitOf = (all: { unit: string }[]) => (all.length === 1 ? (all[0]?.unit ?? '') : '');
+  return data && new Map(Object.entries(data.data).map(([metric, all]) => [metric, unitOf(all)]));
+}
+
+/** The unit in which a device sends a metric. `device` may also be the key of a pane, which has no values of its own. */
+export function useUnitOf(device: string, metric: string): string | undefined {
+  const { data, isCurrent } = useLoaded<{ values: Reading[] }>(metric ? path(['devices', device, 'values']) : null);
+  const common = useUnits()?.get(metric);
+  const own = isCurrent ? data?.values.find((reading) => reading.metric === metric) : undefined;
+  return own ? (own.unit ?? undefined) : common;
 }

@@ -202,6 +202,25 @@ const steps = {
     for (const name of ['Acknowledge', 'Resolve', 'Mute'])
       expect((await button(name).count()) === 0, `a viewer sees ${name}`);
   },
+  'a link with a token logs in and opens the overview': async () => {
+    await context.clearCookies();
+    await page.goto('about:blank');
+    await page.goto(`${address}/#token=${login.split(':')[1]}`);
+    await page.getByText('Events per second').first().waitFor();
+    expect(!page.url().includes('token'), 'the token is still in the address');
+  },
+  'a page says what an answer lacks': async () => {
+    const message = 'devices of south may be missing: it does not respond';
+    await page.route(/\/v1\/devices\?/, async (route) => {
+      const answer = await (await route.fetch()).json();
+      await route.fulfill({ json: { ...answer, warnings: [{ node: 'south', missing: 'devices', message }] } });
+    });
+    await open('Devices');
+    await page.getByText(message).waitFor();
+    await page.unrouteAll({ behavior: 'wait' });
+    await open('Firmware');
+    await page.getByText(message).waitFor({ state: 'detached' });
+  },
   'no script failed, and nothing broke the policy': async () => expect(errors.length === 0, errors.join('\n')),
 };
 

@@ -13,7 +13,7 @@ import { deviceLines, type Lines } from '../series';
 import { can } from '../session';
 import { t } from '../texts';
 import type { Alert } from '../types';
-import { useUnits } from '../units';
+import { useUnitOf } from '../units';
 import { MuteDialog } from './mutes';
 
 type Action = 'acknowledge' | 'resolve';
@@ -22,7 +22,7 @@ export function AlertDetail({ alert, onChange }: { alert: Alert; onChange: () =>
   const [open, setOpen] = useState<Action | 'mute'>();
   const isOpen = alert.state !== 'resolved';
   const close = () => setOpen(undefined);
-  const unit = useUnits()?.get(alert.metric);
+  const unit = useUnitOf(alert.key, alert.metric);
   const element = useRef<HTMLDivElement>(null);
   // On a phone the alert takes the place of the list.
   useEffect(() => element.current?.scrollIntoView({ block: 'nearest' }), []);

@@ -11,6 +11,8 @@ export class LiveDevice {
   /** Names of the metrics, sorted. `undefined` until the node has sent the values with their units. */
   readonly names = signal<string[] | undefined>(undefined);
   readonly isConnected = signal(false);
+  /** Why the newest values could not be loaded. */
+  readonly error = signal<Error | undefined>(undefined);
   /** The newest message first. */
   readonly messages: LiveEvent[] = [];
   private readonly readings = new Map<string, Signal<Reading>>();
@@ -40,9 +42,13 @@ export class LiveDevice {
   }
 
   private async load(): Promise<void> {
-    const { values } = await get<{ values: Reading[] }>(path(['devices', this.device, 'values'])).catch(() => ({
-      values: [],
-    }));
+    this.error.value = undefined;
+    const { values } = await get<{ values: Reading[] }>(path(['devices', this.device, 'values'])).catch(
+      (error: Error) => {
+        this.error.value = error;
+        return { values: [] };
+      },
+    );
     batch(() => {
       for (const reading of values) this.set(reading);
       this.names.value = [...this.readings.keys()].sort();

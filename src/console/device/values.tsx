@@ -2,7 +2,7 @@
 import { type Signal, useComputed } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import { MINUTE, now, scalar, unitOf } from '../format';
-import { Ago, Card, Empty, Loading, Name } from '../parts/basics';
+import { Ago, Card, Empty, Loading, Name, Problem } from '../parts/basics';
 import { setParams } from '../router';
 import { t } from '../texts';
 import type { Reading } from '../types';
@@ -19,7 +19,8 @@ export function Values({ live, metric }: { live: LiveDevice; metric: string | un
   return (
     <Card title={t.device.values}>
       {!names && <Loading />}
-      {names?.length === 0 && <Empty title={t.device.noValues} />}
+      {names?.length === 0 && !live.error.value && <Empty title={t.device.noValues} />}
+      <Problem error={live.error.value} />
       {names && names.length > UNFILTERED_MAX && (
         <input
           type="search"

@@ -6,6 +6,7 @@ import { health, overview } from '../node';
 import { go, href, route } from '../router';
 import { logOut, session } from '../session';
 import { t } from '../texts';
+import { forgetWarnings, warnings } from '../warnings';
 import { Badge } from './basics';
 import { Icon, type IconName } from './icon';
 import { Logo } from './logo';
@@ -30,6 +31,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
     document.title = [alerts, [title, node?.name].filter(Boolean).join(' · ')].join(' ').trim();
   }, [viewOf(path), open]);
   useEffect(() => content.current?.scrollTo(0, 0), [viewOf(path)]);
+  useEffect(() => forgetWarnings, [viewOf(path)]);
   useEffect(() => {
     const press = (event: KeyboardEvent) => {
       const isTyping = (event.target as HTMLElement).matches('input, select, textarea, dialog *');
@@ -80,6 +82,17 @@ export function Frame({ children }: { children: ComponentChildren }) {
             <Icon name="off" />
             {t.reconnecting}
           </p>
+        )}
+        {warnings.value.length > 0 && (
+          <output class="incomplete">
+            <Icon name="warning" />
+            <span>
+              <strong>{t.incomplete}</strong>
+              {warnings.value.map((message) => (
+                <span key={message}>{message}</span>
+              ))}
+            </span>
+          </output>
         )}
         {children}
       </main>
