@@ -9,11 +9,12 @@ use std::{
 use crate::support::MILLPOND;
 
 /// The scenarios whose nodes form sites.
-const SITES: [&str; 21] = [
+const SITES: [&str; 22] = [
     "critical_lane",
     "wrong_clocks",
     "node_dies",
     "partition_heals",
+    "queries_in_faults",
     "node_wiped",
     "node_restored",
     "rolling_restart",

@@ -8,6 +8,7 @@ mod costume;
 mod line;
 mod operator;
 mod probe;
+mod reader;
 mod receiver;
 mod rollout;
 mod subscriber;
@@ -28,7 +29,7 @@ pub use self::operator::{read_rule, rule};
 use crate::{
     fleet::Reading,
     promise::Promise,
-    scenario::{FleetSpec, Scenario},
+    scenario::{FleetSpec, NodeSpec, Scenario},
     witness::Witness,
     world::core::Instant,
 };
@@ -110,6 +111,18 @@ impl Floor {
         for operator in &scenario.operators {
             let to = operator.nodes.iter().filter_map(|node| doors.get(node)).cloned().collect();
             env.spawn(operator::operate(env.clone(), self.clone(), operator.clone(), to));
+        }
+        for (number, spec) in scenario.readers.iter().enumerate() {
+            let is_read = |node: &&NodeSpec| match spec.nodes.is_empty() {
+                true => node.site.is_some() && !node.cloud,
+                false => spec.nodes.contains(&node.name),
+            };
+            for node in scenario.nodes.iter().filter(is_read) {
+                let Some(doors) = doors.get(&node.name).cloned() else { continue };
+                let site = scenario.nodes.iter().filter(|peer| peer.site == node.site).map(|peer| peer.name.clone());
+                let name = format!("reader/{number}/{}", node.name);
+                env.spawn(reader::read(env.clone(), self.clone(), name, doors, site.collect(), spec.every));
+            }
         }
         for spec in &scenario.subscribers {
             if let Some(doors) = doors.get(&spec.node) {

@@ -26,10 +26,11 @@ pub enum Promise {
     MessagesArrive,
     ThinnedNotLost,
     CriticalInTime,
+    NoSilentGaps,
 }
 
 impl Promise {
-    pub const ALL: [Promise; 20] = [
+    pub const ALL: [Promise; 21] = [
         Promise::NothingLost,
         Promise::NothingTwice,
         Promise::PanesAgree,
@@ -50,6 +51,7 @@ impl Promise {
         Promise::MessagesArrive,
         Promise::ThinnedNotLost,
         Promise::CriticalInTime,
+        Promise::NoSilentGaps,
     ];
 
     pub fn all() -> Vec<Promise> {
@@ -78,6 +80,7 @@ impl Promise {
             Promise::MessagesArrive => "messages_arrive",
             Promise::ThinnedNotLost => "thinned_not_lost",
             Promise::CriticalInTime => "critical_in_time",
+            Promise::NoSilentGaps => "no_silent_gaps",
         }
     }
 
@@ -165,6 +168,10 @@ impl Promise {
             Promise::CriticalInTime => {
                 "a node with critical devices acknowledges their readings within 200 ms, and its peers and its cloud have \
                  each of its alerts within 2 s; a thin link excuses no late alert, and other faults excuse a minute"
+            }
+            Promise::NoSilentGaps => {
+                "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \
+                 error, or has `warnings`; a minute after the last fault it is neither"
             }
         }
     }

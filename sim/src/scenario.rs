@@ -3,6 +3,7 @@
 mod fault;
 mod operator;
 mod range;
+mod reader;
 mod rollout;
 mod shipped;
 mod subscriber;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use fault::{Fault, Scheduled, Way, When};
 pub use operator::{OperatorSpec, What};
 pub use range::Range;
+pub use reader::ReaderSpec;
 pub use rollout::{Ends, RolloutSpec};
 pub use shipped::{SHIPPED, Shipped, shipped};
 pub use subscriber::SubscriberSpec;
@@ -54,6 +56,8 @@ pub struct Scenario {
     pub fleets: Vec<FleetSpec>,
     #[serde(rename = "operator", default, skip_serializing_if = "Vec::is_empty")]
     pub operators: Vec<OperatorSpec>,
+    #[serde(rename = "reader", default, skip_serializing_if = "Vec::is_empty")]
+    pub readers: Vec<ReaderSpec>,
     /// Definitions that go to the sites of a cloud.
     #[serde(rename = "rollout", default, skip_serializing_if = "Vec::is_empty")]
     pub rollouts: Vec<RolloutSpec>,
@@ -261,6 +265,8 @@ pub struct Expect {
     pub dead_letters: u64,
     pub drops: u64,
     pub changes: u64,
+    /// Responses to readers that name no gap.
+    pub complete_responses: u64,
     /// Acknowledged messages for subscribers.
     pub messages: u64,
     /// The latest epoch of a document of a site.
@@ -402,6 +408,15 @@ impl Scenario {
             }
             if operator.nodes.is_empty() || operator.changes.is_empty() || operator.devices * operator.keys == 0 {
                 return wrong(place, "it has no node, or nothing to change".to_owned());
+            }
+        }
+        for (at, reader) in self.readers.iter().enumerate() {
+            let of_site = |name: &String| self.nodes.iter().any(|node| node.name == *name && node.site.is_some());
+            if let Some(node) = reader.nodes.iter().find(|name| !of_site(name)) {
+                return wrong(
+                    format!("reader[{at}].nodes"),
+                    format!("there is no node `{node}` that belongs to a site"),
+                );
             }
         }
         for (at, rollout) in self.rollouts.iter().enumerate() {

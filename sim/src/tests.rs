@@ -4,6 +4,7 @@ mod cloud;
 mod learned;
 mod other_sites;
 mod planted;
+mod queries;
 mod site;
 mod twins;
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use foldhash::fast::{FixedState, FoldHasher};
-use millpond_core::{time::Timestamp, value::Value};
+use millpond_core::{ranges::RangeSet, time::Timestamp, value::Value};
 
 use crate::{scenario::What, world::core::Instant};
 
@@ -20,6 +20,7 @@ pub struct Witness {
     pub notifications: Vec<Notified>,
     pub probes: Vec<Probe>,
     pub counted: Vec<Counted>,
+    pub queries: Vec<Queried>,
     /// Payloads that were no readings and were acknowledged.
     pub malformed_acked: u64,
     /// Publishes that were refused (507, 503, or a connection closed on them) and had to come again.
@@ -130,6 +131,27 @@ pub enum Answer {
     Said { status: u16, body: String },
     /// No connection, or no answer in time.
     Silent,
+}
+
+/// A node of a site was queried for all readings of a device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Queried {
+    pub node: String,
+    /// Its number.
+    pub device: u32,
+    pub asked: Instant,
+    pub answered: Instant,
+    /// The sequence numbers in the response; `None` when the query failed.
+    pub readings: Option<RangeSet>,
+    /// What the response names as missing.
+    pub warnings: Vec<String>,
+}
+
+impl Queried {
+    /// Whether the node returned readings, and named nothing as missing.
+    pub fn claims_all(&self) -> bool {
+        self.readings.is_some() && self.warnings.is_empty()
+    }
 }
 
 /// A node of a cloud was asked for all readings of a device.

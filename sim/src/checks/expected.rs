@@ -9,6 +9,7 @@ use crate::{
 pub fn check(evidence: &Evidence, found: &Found) -> Vec<Broken> {
     let expect = &evidence.scenario.expect;
     let disks = || evidence.nodes.iter().map(|node| &node.disk);
+    let complete = evidence.witness.queries.iter().filter(|query| query.claims_all());
     let least = [
         ("events stored", expect.events_stored, found.stored),
         ("losses of power", expect.power_losses, disks().map(|disk| disk.power_losses).sum()),
@@ -22,6 +23,7 @@ pub fn check(evidence: &Evidence, found: &Found) -> Vec<Broken> {
         ("dead letters", expect.dead_letters, found.dead_letters),
         ("receipts for what was given up", expect.drops, found.receipts),
         ("acknowledged changes", expect.changes, evidence.witness.acknowledged_changes()),
+        ("responses that name no gap", expect.complete_responses, complete.count() as u64),
         ("acknowledged messages for subscribers", expect.messages, evidence.witness.acknowledged_messages()),
         ("certificates that ran out", expect.certificates_expired, evidence.nodes.iter().map(expired).sum()),
         ("records in the cloud", expect.in_cloud, found.in_cloud),

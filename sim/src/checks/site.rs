@@ -5,6 +5,7 @@
 //! What a checker takes for known: clocks of nodes are right within a second, and a node that was up for a minute before the end, without a
 //! fault, has caught up.
 
+mod answers;
 mod book;
 mod converges;
 mod ledger;
@@ -78,6 +79,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut Found) -> Vec<Broken> 
             Promise::NothingLost => lost::check(&site, &mut said),
             Promise::NothingTwice => found.stored_again += twice::check(&site, &mut said),
             Promise::PanesAgree => found.panes_compared += panes::check(&site, &mut said),
+            Promise::NoSilentGaps => answers::check(&site, &mut said),
             Promise::Converges => converges::check(&site, &mut said),
             Promise::LedgerCloses => ledger::closes(&site, &mut said),
             Promise::NobodyImpersonates => ledger::nobody_impersonates(&site, &mut said),

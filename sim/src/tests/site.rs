@@ -51,7 +51,7 @@ lateness = "10m"
 aggregates = ["count", "sum", "mean"]
 "#;
 
-fn site(ack: &str, scenario: &str, faults: &str) -> String {
+pub(super) fn site(ack: &str, scenario: &str, faults: &str) -> String {
     let nodes: String = ["north", "south", "west"].map(|name| NODE.replace("NAME", name).replace("ACK", ack)).concat();
     SITE.replace("SCENARIO", scenario).replace("NODES", &nodes).replace("FAULTS", faults)
 }
@@ -75,7 +75,7 @@ fn three_boxes_become_a_site() {
 }
 
 /// Nothing is broken without the bug, and with it the promise is, with one of a few seeds.
-fn hunt(bug: Bug, promise: Promise, text: &str) {
+pub(super) fn hunt(bug: Bug, promise: Promise, text: &str) {
     let sound = run(text, 1);
     assert!(sound.report.kept(), "without the bug: {:#?}", sound.report.broken);
     let found = |seed: u64| {

@@ -407,3 +407,25 @@ fn nobody_speaks_for_another() {
     stage.evidence.nodes[WEST].copies.push(copy(&mut stranger, |_, append| Some(append)));
     check(&said(&mut stage, Promise::NobodyImpersonates), "1 copies are of journals of nobody in the site");
 }
+
+#[test]
+fn a_response_has_all_acknowledged_readings_or_says_so() {
+    let said_of = |readings: &[(u64, u64)], warnings: &[&str]| {
+        let mut stage = Pair::honest().stage();
+        // Long after the start, when the site has no excuse.
+        let (node, at) = (stage.evidence.nodes[0].name.clone(), crate::world::core::Instant(1 << 50));
+        let (readings, warnings) = (readings.iter().copied().collect(), warnings.iter().map(|&text| text.into()));
+        stage.evidence.witness.queries.push(crate::witness::Queried {
+            node,
+            device: 0,
+            asked: at,
+            answered: at,
+            readings: Some(readings),
+            warnings: warnings.collect(),
+        });
+        said(&mut stage, Promise::NoSilentGaps)
+    };
+    assert_eq!(said_of(&[(1, 1000)], &[]), [""; 0]);
+    check(&said_of(&[(1, 2), (4, 1000)], &[]), "1 responses lacked acknowledged readings");
+    check(&said_of(&[(1, 1000)], &["events of south may be missing"]), "while the site had no fault");
+}

@@ -1,0 +1,41 @@
+//! Each response to a query has all readings that were acknowledged before it was sent, or names what it lacks. A site
+//! without faults returns all, and names nothing.
+//!
+//! Readings that are in no journal or replica at the end are left to `nothing_lost`: they were rejected, deleted or lost.
+
+use millpond_actors::settings::Ack;
+
+use super::Site;
+use crate::checks::{
+    calm::Troubled,
+    tally::{Findings, Tally},
+};
+
+pub fn check(site: &Site<'_>, said: &mut Findings) {
+    let witness = &site.evidence.witness;
+    let (mut silent, mut needless) = (Tally::default(), Tally::default());
+    // A disk that is lost takes along what its node had not replicated yet, and responses go on naming that.
+    let may_have_lost = !site.lost.is_empty() && site.members.iter().any(|of| of.node.config.site.ack == Ack::Local);
+    for member in &site.members {
+        let (node, troubled) = (&member.node.name, Troubled::of(member.node, site.evidence, true));
+        for query in witness.queries.iter().filter(|query| query.node == *node) {
+            let (device, at) = (&witness.devices[query.device as usize], query.asked.0 as f64 / 1e9);
+            let Some(readings) = query.readings.as_ref().filter(|_| query.claims_all()) else {
+                let is_true = may_have_lost && query.warnings.iter().any(|text| text.contains("can read all its"));
+                if troubled.is_calm(query.asked, query.answered) && !is_true {
+                    needless.add(|| format!("at {node} after {at:.3} s: {:?}", query.warnings));
+                }
+                continue;
+            };
+            let is_stored = |seq: &u64| site.books().any(|(_, book)| book.readings.contains_key(&(query.device, *seq)));
+            let owed = (1..).zip(&device.readings).filter(|(_, sent)| sent.acked < query.asked).map(|(seq, _)| seq);
+            let lacking: Vec<u64> = owed.filter(|seq| !readings.contains(*seq)).filter(is_stored).collect();
+            if let Some(first) = lacking.first() {
+                let (name, count) = (&device.name, lacking.len());
+                silent.add(|| format!("at {node} after {at:.3} s, {count} of {name} from number {first} on"));
+            }
+        }
+    }
+    said.tell(&silent, "responses lacked acknowledged readings and did not say so");
+    said.tell(&needless, "queries failed or had warnings while the site had no fault");
+}

@@ -1,0 +1,45 @@
+//! A client that queries the readings of a site's devices at one node, and notes what the node returns.
+
+use std::collections::BTreeSet;
+
+use millpond_env::Env;
+use millpond_gateway::{
+    api::warnings::Warnings,
+    client::http::{HttpClient, escape},
+};
+use rand::RngExt;
+
+use super::{Doors, Floor, true_time};
+use crate::{scenario::Range, witness::Queried};
+
+/// From before the first reading until long after the last one.
+const ALL: &str = "start=2000-01-01T00:00:00Z&end=2200-01-01T00:00:00Z&limit=500000";
+
+/// `site` has the names of the nodes whose devices are queried.
+pub(super) async fn read(env: Env, floor: Floor, name: String, doors: Doors, site: BTreeSet<String>, every: Range) {
+    let mut rng = env.rng(&name);
+    let url = format!("http://{}:{}", doors.host, doors.http);
+    let Ok(client) = HttpClient::new(env.clone(), &url, Some(&doors.token)) else { return };
+    loop {
+        env.sleep(every.draw(&mut rng)).await;
+        let chosen = floor.with_witness(|witness| {
+            let devices: Vec<_> = (0..).zip(&witness.devices).filter(|(_, of)| site.contains(&of.node)).collect();
+            let (number, device) = devices.get(rng.random_range(0..devices.len().max(1)))?;
+            Some((*number, escape(&device.name)))
+        });
+        let Some((device, device_id)) = chosen else { continue };
+        let asked = true_time(&env);
+        let response = client.get(&format!("/v1/query?device_id={device_id}&metric=*&{ALL}")).await;
+        if floor.is_closed() {
+            return;
+        }
+        let (node, answered) = (doors.host.clone(), true_time(&env));
+        let mut query = Queried { node, device, asked, answered, readings: None, warnings: Vec::new() };
+        if let Ok(response) = response {
+            let events = response["points"].as_array().into_iter().flatten();
+            query.readings = Some(events.filter_map(|point| point[1]["seq"].as_u64()).map(|seq| (seq, seq)).collect());
+            query.warnings = Warnings::in_json(&response).into_iter().map(|warning| warning.message).collect();
+        }
+        floor.with_witness(|witness| witness.queries.push(query));
+    }
+}
