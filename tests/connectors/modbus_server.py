@@ -1,6 +1,10 @@
-"""Two Modbus devices: modbus_server.py PORT|SERIAL-PORT. The register 0 counts how often it was read, and each count is printed."""
+"""Two Modbus devices: modbus_server.py PORT|SERIAL-PORT [SECONDS].
+
+The register 0 counts how often it was read, and each count is printed. The response with the count 3 takes SECONDS.
+"""
 
 import sys
+import time
 from typing import Any
 
 from pymodbus.server import StartSerialServer, StartTcpServer
@@ -11,6 +15,8 @@ async def count(function: int, first: int, address: int, _count: int, registers:
     if (function, address) == (3, 0):
         registers[-first] += 1
         print("count", registers[-first])
+        if registers[-first] == 3 and sys.argv[2:]:
+            time.sleep(float(sys.argv[2]))
 
 
 def device(unit: int) -> SimDevice:

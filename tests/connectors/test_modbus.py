@@ -61,11 +61,21 @@ class Modbus(Case):
     def test_tcp(self) -> None:
         self.reads_and_writes(self.serve()[1], "")
 
-    def test_two_devices_on_a_serial_line(self) -> None:
+    def serve_serial(self, *arguments: object) -> str:
         Process(self, ["socat", "pty,rawer,link=near", "pty,rawer,link=far"], None)
         until("the line", (self.folder / "far").exists)
-        self.script("modbus_server.py", None, self.folder / "far")
-        self.reads_and_writes(f"rtu://{self.folder}/near", 'serial = "9600 8N1"\n')
+        self.script("modbus_server.py", None, self.folder / "far", *arguments)
+        return f"rtu://{self.folder}/near"
+
+    def test_two_devices_on_a_serial_line(self) -> None:
+        self.reads_and_writes(self.serve_serial(), 'serial = "9600 8N1"\n')
+
+    def test_a_late_response_is_not_the_value_of_another_register(self) -> None:
+        registers = 'serial = "9600 8N1"\nregisters = [{ name = "count", address = 0 }, { name = "oil", address = 102, type = "i16" }]'
+        node = Node(self, source("meter", self.serve_serial(0.7), registers).replace('"10s"', '"500ms"'))
+        until("values after the late response", lambda: any(count > 20 for count in node.values("meter", "count")))
+        assert set(node.values("meter", "oil")) == {-215}
+        assert 3 not in node.values("meter", "count"), "that response was late"
 
     def test_an_outage_is_one_alert_and_every_response_is_stored(self) -> None:
         server, url = self.serve()

@@ -1,6 +1,10 @@
 //! Requests to a Modbus device, over a connection or serial port that it may share with others.
+//!
+//! An RTU response does not name its request, and closing the port does not stop a late one. So the bus counts the
+//! requests that each device has left unanswered. The next responses of such a device are dropped, until all have
+//! arrived or the device is silent.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use millpond_actors::config::sources::{ModbusSource, RegisterTable};
@@ -18,8 +22,50 @@ use crate::{
     within,
 };
 
-/// The open connection, and the number of its last request.
-pub type SharedBus = Arc<Mutex<Option<(Box<dyn Stream>, u16)>>>;
+/// The longest wait for a further late response, as a multiple of the timeout.
+const LATE_TIMEOUTS_MAX: u32 = 5;
+const CLOSED: &str = "the device closed the connection";
+
+pub type SharedBus = Arc<Mutex<Bus>>;
+
+#[derive(Default)]
+pub struct Bus {
+    /// The connection, and the number of its last request.
+    open: Option<(Box<dyn Stream>, u16)>,
+    unanswered: Unanswered,
+}
+
+/// The number of RTU requests without a response, by unit.
+#[derive(Default)]
+struct Unanswered(BTreeMap<u8, u32>);
+
+impl Unanswered {
+    fn of(&mut self, unit: u8) -> &mut u32 {
+        self.0.entry(unit).or_default()
+    }
+
+    /// Reads the next frame that is not a late response of another unit.
+    async fn response(&mut self, stream: &mut Box<dyn Stream>, unit: u8) -> Result<Vec<u8>> {
+        loop {
+            let frame = read_frame(stream, ModbusProto::Rtu).await?;
+            let count = self.of(frame[0]);
+            *count = count.checked_sub(1).with_context(|| format!("unexpected response of the unit {}", frame[0]))?;
+            if frame[0] == unit {
+                return Ok(frame);
+            }
+        }
+    }
+}
+
+/// The device has responded, but perhaps to an earlier request. It has no more requests to answer now.
+#[derive(Debug)]
+struct Late;
+
+impl std::fmt::Display for Late {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the response may belong to an earlier request that timed out")
+    }
+}
 
 /// The device does not have the requested registers.
 #[derive(Debug)]
@@ -78,11 +124,15 @@ impl Device {
             RegisterTable::Coil => request.generate_get_coils(first, count, out),
             RegisterTable::Discrete => request.generate_get_discretes(first, count, out),
         };
-        let (request, response) = match self.exchange(generate).await {
-            // Devices close idle connections, and lines have noise. Unlike a write, a read can be repeated.
-            Err(error) if !error.is::<Illegal>() => self.exchange(generate).await?,
-            result => result?,
-        };
+        let mut result = self.exchange(generate).await;
+        // Devices close idle connections, and lines have noise. Unlike a write, a read can be repeated.
+        if result.as_ref().is_err_and(|error| !error.is::<Illegal>()) {
+            result = self.exchange(generate).await;
+        }
+        if result.as_ref().is_err_and(|error| error.is::<Late>()) {
+            result = self.exchange(generate).await;
+        }
+        let (request, response) = result?;
         words(&request, &response, table)
     }
 
@@ -97,10 +147,10 @@ impl Device {
         self.exchange(generate).await.map(drop)
     }
 
-    /// After a failure the connection is closed, so that a late response is not taken for the next one.
+    /// After a failure the connection is closed, so that the rest of a response is not taken for the next one.
     async fn exchange(&self, generate: Generate<'_>) -> Result<(ModbusRequest, Vec<u8>)> {
         let (env, port, mut bus) = (&self.env, Port::of(&self.settings)?, self.bus.lock().await);
-        let (mut stream, last) = match (bus.take(), &port) {
+        let (mut stream, last) = match (bus.open.take(), &port) {
             (Some(open), _) => open,
             (None, Port::Network(address, _)) => (address.connect_plain(env).await?.1, 0),
             (None, Port::Serial(path, mode)) => {
@@ -111,29 +161,28 @@ impl Device {
         let (mut request, mut frame) = (ModbusRequest::new(self.settings.unit_id, proto), Vec::new());
         request.tr_id = last.wrapping_add(1);
         generate(&mut request, &mut frame)?;
+        let (unit, unanswered) = (self.settings.unit_id, &mut bus.unanswered);
         let exchange = async {
-            if proto == ModbusProto::Rtu {
-                // Frames have no numbers. They are separated by 3.5 characters of silence, and stray bytes are dropped.
-                let baud = if let Port::Serial(_, mode) = port { mode.baud } else { 19_200 };
-                let silence = Span::from_millis(2 + 38_500 / i64::from(baud));
-                while let Ok(Ok(1..)) = env.timeout(silence, stream.read(&mut [0; 256])).await {}
+            if proto != ModbusProto::Rtu {
+                stream.write_all(&frame).await?;
+                return read_frame(&mut stream, proto).await;
             }
+            // Frames are separated by 3.5 characters of silence, and stray bytes are dropped.
+            let baud = if let Port::Serial(_, mode) = port { mode.baud } else { 19_200 };
+            let silence = Span::from_millis(2 + 38_500 / i64::from(baud));
+            while let Ok(read) = env.timeout(silence, stream.read(&mut [0; 256])).await {
+                ensure!(read? > 0, CLOSED);
+            }
+            *unanswered.of(unit) = unanswered.of(unit).saturating_add(1);
             stream.write_all(&frame).await?;
-            let start = if proto == ModbusProto::Rtu { 3 } else { 6 };
-            let mut response = vec![0; start];
-            stream.read_exact(&mut response).await.context("the device closed the connection")?;
-            let length = match response[..] {
-                [_, _, 0, 0, 0, length] => start + usize::from(length),
-                _ => rmodbus::guess_response_frame_len(&response, proto)
-                    .ok()
-                    .context("the response is not Modbus")?
-                    .into(),
-            };
-            response.resize(length, 0);
-            stream.read_exact(&mut response[start..]).await?;
-            Ok(response)
+            unanswered.response(&mut stream, unit).await
         };
         let response = within(env, self.settings.timeout, exchange).await?;
+        if *bus.unanswered.of(unit) > 0 {
+            self.drop_late(&mut stream, &mut bus.unanswered).await?;
+            bus.open = Some((stream, request.tr_id));
+            bail!(Late);
+        }
         let illegal = match request.parse_ok(&response) {
             Ok(()) => None,
             Err(ErrorKind::IllegalFunction) => Some("function"),
@@ -141,9 +190,38 @@ impl Device {
             Err(ErrorKind::IllegalDataValue) => Some("data value"),
             Err(error) => bail!("the request failed: {}", error.to_string().to_lowercase()),
         };
-        *bus = Some((stream, request.tr_id));
+        bus.open = Some((stream, request.tr_id));
         illegal.map_or(Ok((request, response)), |what| Err(anyhow!(Illegal(what))))
     }
+
+    /// Drops the responses to unanswered requests. A device that stays silent has lost those requests.
+    async fn drop_late(&self, stream: &mut Box<dyn Stream>, unanswered: &mut Unanswered) -> Result<()> {
+        let unit = self.settings.unit_id;
+        // A device that needed several timeouts for one response may need as long for the next.
+        let timeouts = unanswered.of(unit).saturating_add(1).min(LATE_TIMEOUTS_MAX);
+        let patience = Span(self.settings.timeout.0.saturating_mul(timeouts.into()));
+        while *unanswered.of(unit) > 0 {
+            let response = self.env.timeout(patience, unanswered.response(stream, unit)).await;
+            match response {
+                Ok(response) => drop(response?),
+                Err(_) => *unanswered.of(unit) = 0,
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn read_frame(stream: &mut Box<dyn Stream>, proto: ModbusProto) -> Result<Vec<u8>> {
+    let start = if proto == ModbusProto::Rtu { 3 } else { 6 };
+    let mut frame = vec![0; start];
+    stream.read_exact(&mut frame).await.context(CLOSED)?;
+    let length = match frame[..] {
+        [_, _, 0, 0, 0, length] => start + usize::from(length),
+        _ => rmodbus::guess_response_frame_len(&frame, proto).ok().context("the response is not Modbus")?.into(),
+    };
+    frame.resize(length, 0);
+    stream.read_exact(&mut frame[start..]).await?;
+    Ok(frame)
 }
 
 fn words(request: &ModbusRequest, response: &[u8], table: RegisterTable) -> Result<Vec<u16>> {
