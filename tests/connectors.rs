@@ -113,12 +113,16 @@ python_tests! {
         a_catalog_gets_new_files_and_columns,
         the_archive_of_an_earlier_version_is_a_table,
     }
+    forget, "needs Python with tests/requirements.txt" {
+        a_sink_still_gets_the_events_of_other_devices,
+    }
     learned, "needs Python with tests/requirements.txt" {
         an_alert_after_a_restart_ends_when_it_is_declared_normal,
     }
     modbus, "needs Python with tests/requirements.txt, socat and mosquitto's clients" {
         tcp,
         two_devices_on_a_serial_line,
+        a_late_response_is_not_the_value_of_another_register,
         an_outage_is_one_alert_and_every_response_is_stored,
         from_the_manual_to_values,
     }

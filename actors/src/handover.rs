@@ -12,6 +12,8 @@
 //! Invariants
 //! 1. Submissions with a common device are passed on in the order in which they arrived.
 //! 2. What other nodes report about a device is journaled before the first event of the device.
+//! 3. A device is not counted as this node's own after the mesh has released it, even during its arrival. Its next event
+//!    then records the move again, so a home that was recorded with too few moves does not last.
 //!
 //! If a node does not respond within [`PATIENCE`], the events are accepted and counted as unverified; resent events may
 //! then be stored twice. To avoid this, a waiting submission is dropped when its sender has disconnected in the
@@ -48,7 +50,8 @@ pub const PATIENCE: Span = Span::from_secs(5);
 const GRACE: Span = Span::from_secs(1);
 /// Assumed number of moves when no node responded: the device has moved at least once.
 const UNKNOWN_MOVES: u64 = 2;
-const PLANE_POLL: Span = Span::from_millis(20);
+/// How often a handover checks whether the mesh or the data plane is running.
+const POLL: Span = Span::from_millis(20);
 /// Prefix of the rows in [`Table::Meta`] with reports about a device. The device's name follows, and from the second
 /// row on a zero byte and a number.
 const LEARNT_PREFIX: &[u8] = b"learnt/";
@@ -66,6 +69,8 @@ struct State {
     ours: FixedSet<u64>,
     /// Devices that other nodes are being asked about.
     asking: BTreeSet<String>,
+    /// Those of them that were released meanwhile.
+    released: BTreeSet<String>,
     waiting: VecDeque<Submission>,
     /// Hashes of the devices in waiting submissions, with the number of submissions.
     held: FixedMap<u64, u32>,
@@ -100,24 +105,23 @@ impl Handover {
     /// These devices now have another home node.
     pub fn release<'a>(&self, devices: impl Iterator<Item = &'a str>) {
         let mut state = self.lock();
-        devices.for_each(|device| {
-            state.ours.remove(&device_hash(device));
-        });
+        devices.for_each(|device| state.release(device));
     }
 
     async fn ask(&self, env: &Env, site: &Site, front: &Ingress, devices: Vec<String>) {
-        let moves = |moves: u64| devices.iter().map(|device| Home { device: device.clone(), moves }).collect();
-        let arrived = match site.others() {
-            Some(others) => {
-                env.timeout(PATIENCE + GRACE, others.arrive(&devices, PATIENCE)).await.unwrap_or_else(|_| Arrived {
-                    homes: moves(UNKNOWN_MOVES),
-                    unverified: devices.len(),
-                    ..Arrived::default()
-                })
-            }
-            None => Arrived { homes: moves(1), ..Arrived::default() },
+        // The listeners open before the mesh runs.
+        while site.others().is_none() && !front.is_closed() {
+            env.sleep(POLL).await;
+        }
+        let Some(others) = site.others() else {
+            return self.lock().settle(&devices, |submission| front.submit(submission));
         };
-        let Arrived { known, homes, unverified } = arrived;
+        let arrived = env.timeout(PATIENCE + GRACE, others.arrive(&devices, PATIENCE)).await;
+        let Arrived { known, homes, unverified } = arrived.unwrap_or_else(|_| Arrived {
+            homes: devices.iter().map(|device| Home { device: device.clone(), moves: UNKNOWN_MOVES }).collect(),
+            unverified: devices.len(),
+            ..Arrived::default()
+        });
         if unverified > 0 {
             tracing::warn!(
                 devices = unverified,
@@ -140,7 +144,7 @@ impl Handover {
         let received = env.wall();
         // While the data plane is being rebuilt it cannot receive them.
         while front.plane().is_none() && !front.is_closed() && !known.is_empty() {
-            env.sleep(PLANE_POLL).await;
+            env.sleep(POLL).await;
         }
         if let Some(plane) = front.plane() {
             for known in known {
@@ -158,6 +162,11 @@ impl Handover {
 }
 
 impl State {
+    fn release(&mut self, device: &str) {
+        self.ours.remove(&device_hash(device));
+        self.released.extend(self.asking.get(device).cloned());
+    }
+
     fn admit(&mut self, submission: Submission) -> Way {
         let (mut unknown, mut is_held): (BTreeSet<&str>, bool) = (BTreeSet::new(), false);
         for device in devices(&submission) {
@@ -188,7 +197,9 @@ impl State {
     fn settle(&mut self, done: &[String], mut go: impl FnMut(Submission)) {
         for device in done {
             self.asking.remove(device);
-            self.ours.insert(device_hash(device));
+            if !self.released.remove(device) {
+                self.ours.insert(device_hash(device));
+            }
         }
         self.held.clear();
         for submission in std::mem::take(&mut self.waiting) {
@@ -301,6 +312,17 @@ mod tests {
         drop(goes);
         assert_eq!(handed_on(&mut state, &["stays", "goes", "keeps-nothing"]), ["stays", "keeps-nothing"]);
         assert!(told[1].try_recv().is_err(), "it is not acknowledged");
+    }
+
+    #[test]
+    fn a_device_that_is_released_during_its_arrival_arrives_again() {
+        let mut state = State::default();
+        state.admit(submission("a", None).0);
+        state.release("a");
+        assert_eq!(handed_on(&mut state, &["a"]), ["a"]);
+        assert!(matches!(state.admit(submission("a", None).0), Way::Ask(devices) if devices == ["a"]));
+        assert_eq!(handed_on(&mut state, &["a"]), ["a"]);
+        assert!(matches!(state.admit(submission("a", None).0), Way::Open(_)));
     }
 
     #[test]

@@ -136,11 +136,9 @@ impl Ingress {
     }
 
     pub fn open(&self, plane: Arc<Pipeline>) {
-        let before = {
-            let mut way = self.way.write().unwrap_or_else(PoisonError::into_inner);
-            std::mem::replace(&mut *way, Way::Open(plane.clone()))
-        };
-        if let Way::Waiting(submissions) = before {
+        // The lock is held to the end, so that no new submission overtakes one that has waited.
+        let mut way = self.way.write().unwrap_or_else(PoisonError::into_inner);
+        if let Way::Waiting(submissions) = std::mem::replace(&mut *way, Way::Open(plane.clone())) {
             submissions.into_iter().for_each(|submission| hand_over(&plane, submission));
         }
     }

@@ -8,6 +8,7 @@
 
 mod delivered;
 pub mod group;
+mod parties;
 pub mod saved;
 mod unit;
 
@@ -41,6 +42,7 @@ use crate::{
 };
 use delivered::Delivered;
 use group::{Group, Next, Room};
+use parties::Parties;
 use saved::{CheckpointRow, Saved, part_key};
 use unit::give_back;
 pub use unit::{Unit, Work};
@@ -82,7 +84,14 @@ pub enum JournalMsg {
     },
     Done(Outcome),
     /// A new data plane, which gets verdicts and barriers from now on.
-    Pipeline(Arc<Pipeline>),
+    Pipeline {
+        plane: Arc<Pipeline>,
+        /// The newest checkpoint contains events that were excluded after it.
+        is_stale: bool,
+    },
+    /// Ignores further units of the data plane, whose actors may still be running. The reply is sent when all of its
+    /// events are committed or refused.
+    Retire(oneshot::Sender<()>),
     /// Free and total bytes of the file system.
     Space {
         free: u64,
@@ -128,7 +137,7 @@ pub struct State {
     store: Arc<Mutex<Store>>,
     worker: Box<dyn Worker>,
     group: Group<Unit>,
-    plane: Option<Arc<Pipeline>>,
+    parties: Parties,
     hlc: Hlc,
     /// Sequence number of the last record that is on disk.
     committed: Seq,
@@ -188,7 +197,7 @@ impl Actor for Journal {
         Ok(State {
             worker: args.env.blocking.worker("journal"),
             group: Group::new(args.settings.store.linger, may_give_way),
-            plane: None,
+            parties: Parties::default(),
             hlc: args.hlc,
             committed: Seq(args.next_seq.0 - 1),
             waking_at: None,
@@ -219,9 +228,17 @@ impl Actor for Journal {
             JournalMsg::Append(unit) => state.append(unit),
             JournalMsg::Done(outcome) => state.done(outcome, &me),
             JournalMsg::Part { checkpoint, name, state: part } => state.part(checkpoint, name, part),
-            JournalMsg::Pipeline(plane) => {
-                state.plane = Some(plane);
+            JournalMsg::Pipeline { plane, is_stale } => {
+                state.parties.connect(plane);
                 state.checkpoints.give_up();
+                state.saved.is_stale = is_stale && !planted::is(Bug::RebuildFromStaleCheckpoint);
+                state.checkpoints.behind |= state.saved.is_stale;
+            }
+            JournalMsg::Retire(reply) => {
+                state.parties.retire(reply);
+                if state.checkpoints.open.as_ref().is_some_and(|open| open.kept.is_none()) {
+                    state.checkpoints.give_up();
+                }
             }
             JournalMsg::Space { free, total } => state.space(free, total),
             JournalMsg::Drain(reply) => state.drains.push(reply),
@@ -239,6 +256,9 @@ impl Actor for Journal {
 
 impl State {
     fn append(&mut self, unit: Unit) {
+        if !self.parties.accepts(&unit) {
+            return;
+        }
         if let Some(refused) = self.group.push(self.env.now(), unit) {
             self.metrics.refused.inc();
             self.tell(vec![refused], None);
@@ -388,26 +408,10 @@ impl State {
     }
 
     /// Sends each party one verdict per commit. `stored` is the time of the commit, if it succeeded.
-    fn tell(&self, units: Vec<Unit>, stored: Option<Timestamp>) {
+    fn tell(&mut self, units: Vec<Unit>, stored: Option<Timestamp>) {
         let (stored, at) = (stored.is_some(), stored.unwrap_or_default());
-        let mut verdicts: BTreeMap<Party, Verdict> = BTreeMap::new();
         let disk_fails = !stored && matches!(self.group.room(), Room::Failing { .. });
-        for unit in units {
-            if let Some(done) = unit.done {
-                let _ = done.send(stored);
-            }
-            if self.plane.as_ref().is_some_and(|plane| plane.generation == unit.generation)
-                && unit.party.hears_verdicts()
-            {
-                let fresh = Verdict { units: Vec::new(), stored, disk_fails, through: self.committed, at };
-                verdicts.entry(unit.party).or_insert(fresh).units.push(unit.no);
-            }
-        }
-        if let Some(plane) = &self.plane {
-            for (party, verdict) in verdicts {
-                plane.tell(party, verdict);
-            }
-        }
+        self.parties.report(units, &Verdict { units: Vec::new(), stored, disk_fails, through: self.committed, at });
     }
 
     fn space(&mut self, free: u64, total: u64) {
@@ -455,7 +459,7 @@ impl State {
         let enough = settings.after_bytes.max(checkpoints.bytes_last.saturating_mul(CHECKPOINT_SHARE));
         let by_bytes = checkpoints.bytes_since >= enough && has_paused;
         let due = by_time || by_bytes || checkpoints.behind || !checkpoints.wanted.is_empty();
-        let Some(plane) = self.plane.as_ref().filter(|_| due && checkpoints.open.is_none()) else { return };
+        let Some(plane) = self.parties.plane().filter(|_| due && checkpoints.open.is_none()) else { return };
         checkpoints.last_id += 1;
         checkpoints.bytes_since = 0;
         checkpoints.open = Some(OpenCheckpoint {

@@ -16,9 +16,10 @@ use std::{
 
 use millpond_core::{
     block::{self, BlockError},
+    exclusions::Exclusions,
     ids::{Seq, device_hash},
     ranges::RangeSet,
-    record::{self, Class, LeftOut, RecordKind},
+    record::{Class, RecordKind},
     time::Timestamp,
     value::{Quality, Value},
 };
@@ -339,7 +340,7 @@ fn shaped(query: &Query, number: i64, step: &Step) -> (f64, Json) {
 /// Calls `f` for each value in the range that counts in this journal, in the journal's order.
 /// Bad readings are returned, but are not part of aggregates.
 fn each(journal: &Journal, query: &Query, mut f: impl FnMut(Timestamp, Value<'_>)) -> Result<(), AskError> {
-    let left_out = left_out(&journal.reader, &query.device_id)?;
+    let left_out = exclusions(&journal.reader)?;
     let mut damaged = None;
     let scanned = journal.reader.scan_series(query.start, query.end, device_hash(&query.device_id), |row| {
         if row.kind != RecordKind::Events || journal.without.contains(row.seq.0) {
@@ -351,9 +352,9 @@ fn each(journal: &Journal, query: &Query, mut f: impl FnMut(Timestamp, Value<'_>
                 f(time, value);
             }
         };
-        let read = match left_out.get(&row.seq) {
-            None => block::read_series(row.payload, &query.device_id, &query.metric, &mut point).map(drop),
-            Some(without) => read_without(row.payload, query, without, &mut point),
+        let read = match left_out.has(row.seq.0) {
+            false => block::read_series(row.payload, &query.device_id, &query.metric, &mut point).map(drop),
+            true => read_without((row.seq, row.payload), query, &left_out, &mut point),
         };
         if let Err(error) = read {
             damaged = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
@@ -433,43 +434,27 @@ pub fn json_of(value: Value<'_>) -> Json {
     }
 }
 
-/// Like [`block::read_series`], but without the events that have these sequence numbers.
+/// Like [`block::read_series`], but without the excluded events.
 fn read_without(
-    block: &[u8],
+    (record, block): (Seq, &[u8]),
     query: &Query,
-    without: &RangeSet,
+    exclusions: &Exclusions,
     point: &mut dyn FnMut(Timestamp, Quality, Value<'_>),
 ) -> Result<(), BlockError> {
     let batch = block::Decoder::new().decode(block)?;
     let Some(column) = batch.shape.position(&query.metric).and_then(|at| batch.columns.get(at)) else { return Ok(()) };
+    let excluded = exclusions.rows(record.0, &batch);
     for run in batch.runs().iter().filter(|run| batch.device(run) == query.device_id) {
-        for row in run.rows().filter(|row| !batch.seq(*row).is_some_and(|seq| without.contains(seq))) {
+        for row in run.rows().filter(|row| !excluded.has(*row)) {
             column.value(row).into_iter().for_each(|value| point(batch.times[row], batch.quality_of(row), value));
         }
     }
     Ok(())
 }
 
-/// The events of the device that count in another node's journal, by record.
-fn left_out(reader: &Reader, device: &str) -> Result<BTreeMap<Seq, RangeSet>, AskError> {
-    let mut all: BTreeMap<Seq, RangeSet> = BTreeMap::new();
-    each_left_out(reader, |left| {
-        if left.device == device {
-            let seqs = all.entry(Seq(left.record)).or_default();
-            left.seqs.iter().for_each(|seq| seqs.insert(*seq, *seq));
-        }
-    })?;
-    Ok(all)
-}
-
-pub(crate) fn each_left_out(reader: &Reader, mut each: impl FnMut(LeftOut)) -> Result<(), AskError> {
-    let scanned = reader.scan(Class::State, Seq(0), |row| {
-        if row.kind == RecordKind::LeftOut {
-            record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default().into_iter().for_each(&mut each);
-        }
-        ControlFlow::Continue(())
-    });
-    scanned.map_err(crate::backend::unreadable)
+/// The events of a journal that count in another one.
+fn exclusions(reader: &Reader) -> Result<Exclusions, AskError> {
+    reader.exclusions(Seq(0)).map_err(crate::backend::unreadable)
 }
 
 /// Whole milliseconds are exact; a fraction is rounded to about 200 ns.

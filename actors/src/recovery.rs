@@ -15,13 +15,14 @@ use millpond_core::{
     alert::{Alert, Alerts},
     batch::Batch,
     block,
+    exclusions::Exclusions,
     ids::Seq,
     planted::{self, Bug},
     problem::SpecProblem,
     record::{self, Class, Hlc, RecordKind},
     rule::Signal,
     time::Timestamp,
-    window::{GroupBy, LateEvent, Pane, WindowEffect, decode_panes},
+    window::{LateEvent, Pane, WindowEffect, decode_panes},
 };
 use millpond_store::{Put, ReadError, Reader, Table};
 
@@ -54,6 +55,8 @@ pub struct Recovered {
     pub alerts: Alerts,
     pub defined: Defined,
     pub hlc: Hlc,
+    /// The newest checkpoint contains events that were excluded after it.
+    pub is_stale: bool,
     /// Number of records and events that were replayed.
     pub records: u64,
     pub events: u64,
@@ -95,12 +98,12 @@ pub fn culprits(
     names.into_iter().filter(fails).map(str::to_owned).collect()
 }
 
-/// The rows for which `wanted` returns true, given device and sequence number.
-fn rows_of(batch: &Batch, wanted: impl Fn(&str, Option<u64>) -> bool) -> Batch {
+/// The rows for which `wanted` returns true, given device and position.
+fn rows_of(batch: &Batch, wanted: impl Fn(&str, usize) -> bool) -> Batch {
     let mut part = Batch::empty(batch.shape.clone());
     for run in batch.runs() {
         let device = batch.device(run);
-        for row in run.rows().filter(|row| wanted(device, batch.seq(*row))) {
+        for row in run.rows().filter(|row| wanted(device, *row)) {
             part.push_row_of(batch, device, row);
         }
     }
@@ -110,13 +113,14 @@ fn rows_of(batch: &Batch, wanted: impl Fn(&str, Option<u64>) -> bool) -> Batch {
 /// # Errors
 /// See [`RecoveryError`]. The store is only read.
 pub fn recover(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Recovered, RecoveryError> {
-    let (begin, left) = Saved::read(reader)?.begin(reader)?;
+    let (begin, is_stale) = Saved::read(reader)?.begin(reader)?;
     let found = begin.map(|row| from_checkpoint(settings, reader, trips, row)).transpose()?.flatten();
     let (mut recovered, cursor) = match found {
         Some(found) => found,
         None => (fresh(settings, reader, trips)?, Seq(0)),
     };
-    let left_out = left_out(reader, left)?;
+    recovered.is_stale = is_stale;
+    let left_out = LeftOut { events: reader.exclusions(cursor.next())?, poisoned: poisoned(reader)? };
     let (mut journaled, mut late): (Vec<Pane>, Vec<LateEvent>) = (Vec::new(), Vec::new());
     reader.scan(Class::Pane, cursor.next(), |row| {
         recovered.hlc = recovered.hlc.max(row.hlc);
@@ -143,7 +147,9 @@ pub fn recover(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Re
         }
     }
     replay(settings, trips, &mut recovered, reader, cursor, &left_out)?;
-    take_back(settings, &mut recovered, &journaled, &left_out);
+    if !left_out.events.is_empty() {
+        take_back(&mut recovered);
+    }
     for pane in journaled.iter().filter(|pane| !pane.open) {
         if let Some(index) = settings.windows.iter().position(|spec| spec.name == pane.window) {
             recovered.windows[index].rules.apply(pane, &mut recovered.signals);
@@ -173,6 +179,7 @@ pub fn redefine(
     flush(&mut recovered);
     let mut redefined = Recovered {
         hlc: recovered.hlc,
+        is_stale: recovered.is_stale,
         records: recovered.records,
         events: recovered.events,
         ..fresh(settings, reader, trips)?
@@ -215,19 +222,11 @@ fn inform_gates(recovered: &mut Recovered, reader: &Reader) -> Result<(), ReadEr
     Ok(())
 }
 
-/// Panes that are empty because all their events were excluded are no longer published, so the published ones must be
-/// retracted.
-fn take_back(settings: &Settings, recovered: &mut Recovered, journaled: &[Pane], left_out: &LeftOut) {
-    let devices: BTreeSet<&str> = left_out.values().flat_map(|parts| parts.events.keys()).map(String::as_str).collect();
-    if devices.is_empty() {
-        return;
-    }
+/// Corrects the panes that were published with events that are excluded now.
+fn take_back(recovered: &mut Recovered) {
     flush(recovered);
-    for pane in journaled.iter().filter(|pane| !pane.merged) {
-        let Some(index) = settings.windows.iter().position(|spec| spec.name == pane.window) else { continue };
-        if settings.windows[index].by != GroupBy::Device || devices.contains(pane.key.as_str()) {
-            recovered.windows[index].panes.take_back(pane, &mut recovered.effects[index]);
-        }
+    for (window, effects) in recovered.windows.iter_mut().zip(&mut recovered.effects) {
+        window.panes.take_back(effects);
     }
 }
 
@@ -255,6 +254,7 @@ fn fresh(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Recovere
         alerts,
         defined: Defined::read(reader)?,
         hlc: Hlc::default(),
+        is_stale: false,
         records: 0,
         events: 0,
     })
@@ -311,36 +311,21 @@ fn load_alerts(reader: &Reader) -> Result<Vec<Alert>, ReadError> {
     }
 }
 
-/// The excluded parts of records, by sequence number.
-type LeftOut = BTreeMap<Seq, Parts>;
-
-/// The excluded parts of one record.
-#[derive(Debug, Default)]
-struct Parts {
-    /// Excluded devices; an empty name stands for all.
-    devices: BTreeSet<String>,
-    /// Excluded events by device and sequence number: another node's journal has them as well, and they count there.
-    events: BTreeMap<String, BTreeSet<u64>>,
+/// What windows and rules do not get.
+struct LeftOut {
+    /// Events that count in another node's journal.
+    events: Exclusions,
+    /// By record, the devices whose data makes the data plane fail. An empty name stands for all.
+    poisoned: BTreeMap<Seq, BTreeSet<String>>,
 }
 
-impl Parts {
-    fn holds(&self, device: &str, seq: Option<u64>) -> bool {
-        let event = |seq| self.events.get(device).is_some_and(|events| events.contains(&seq));
-        self.devices.contains(device) || self.devices.contains("") || seq.is_some_and(event)
-    }
-}
-
-fn left_out(reader: &Reader, events: Vec<record::LeftOut>) -> Result<LeftOut, ReadError> {
-    let mut marks = LeftOut::new();
-    for left in events {
-        marks.entry(Seq(left.record)).or_default().events.entry(left.device).or_default().extend(left.seqs);
-    }
+fn poisoned(reader: &Reader) -> Result<BTreeMap<Seq, BTreeSet<String>>, ReadError> {
+    let mut marks: BTreeMap<Seq, BTreeSet<String>> = BTreeMap::new();
     reader.range(Table::Meta, POISON_PREFIX, |key, _| {
         let Some((seq, device)) = key.strip_prefix(POISON_PREFIX).and_then(|rest| rest.split_first_chunk()) else {
             return ControlFlow::Break(());
         };
-        let device = String::from_utf8_lossy(device).into_owned();
-        marks.entry(Seq(u64::from_be_bytes(*seq))).or_default().devices.insert(device);
+        marks.entry(Seq(u64::from_be_bytes(*seq))).or_default().insert(String::from_utf8_lossy(device).into_owned());
         ControlFlow::Continue(())
     })?;
     Ok(marks)
@@ -369,8 +354,7 @@ fn replay(
                 return ControlFlow::Continue(());
             }
         };
-        let parts = left_out.get(&row.seq);
-        let outcome = catch_unwind(AssertUnwindSafe(|| apply(recovered, &batch, parts, received)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| apply(recovered, (row.seq, &batch), left_out, received)));
         if outcome.is_err() {
             let devices = culprits(settings, trips, &batch, |core, alone| {
                 let mut devices = Vec::new();
@@ -389,14 +373,25 @@ fn replay(
 
 /// Events that are excluded from windows and rules are still known to the gate: when they are resent, they are
 /// duplicates.
-fn apply(recovered: &mut Recovered, batch: &Batch, left_out: Option<&Parts>, received: Timestamp) {
-    let Some(left_out) = left_out else { return apply_all(recovered, batch, received) };
+fn apply(recovered: &mut Recovered, (record, batch): (Seq, &Batch), left_out: &LeftOut, received: Timestamp) {
+    let (excluded, poisoned) = (left_out.events.rows(record.0, batch), left_out.poisoned.get(&record));
+    if excluded.is_empty() && poisoned.is_none() {
+        return apply_all(recovered, batch, received);
+    }
+    let elsewhere = rows_of(batch, |_, row| excluded.has(row));
+    for run in elsewhere.runs().iter().filter(|_| !planted::is(Bug::KeepExcludedInPanes)) {
+        let (device, times) = (elsewhere.device(run), elsewhere.times_of(run));
+        recovered.windows.iter_mut().for_each(|window| window.panes.doubt(device, times));
+    }
+    let is_out = |device: &str, row| {
+        excluded.has(row) || poisoned.is_some_and(|devices| devices.contains(device) || devices.contains(""))
+    };
     let shards = recovered.shards.len();
     for shard in 0..shards {
-        let part = rows_of(batch, |device, seq| left_out.holds(device, seq) && shard_of(device, shards) == shard);
+        let part = rows_of(batch, |device, row| is_out(device, row) && shard_of(device, shards) == shard);
         recovered.shards[shard].gate.observe(received, &part, &mut Vec::new());
     }
-    let rest = rows_of(batch, |device, seq| !left_out.holds(device, seq));
+    let rest = rows_of(batch, |device, row| !is_out(device, row));
     if rest.rows() > 0 {
         apply_all(recovered, &rest, received);
     }

@@ -3,7 +3,13 @@
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use millpond_core::{ids::Seq, problem::SpecProblem, record::Class, time::Span};
+use millpond_core::{
+    ids::Seq,
+    planted::{self, Bug},
+    problem::SpecProblem,
+    record::Class,
+    time::Span,
+};
 use millpond_env::Env;
 use millpond_gateway::{broker::Broker, tap::Tap};
 use millpond_store::{Put, Reader, Store};
@@ -24,7 +30,7 @@ use crate::{
     recovery::{self, Recovered, RecoveryError},
     settings::{Current, Settings},
     shard::{
-        self, Shard,
+        self, Shard, ShardMsg,
         core::{ShardCore, Trips},
     },
     site::Site,
@@ -241,16 +247,28 @@ impl State {
     ) -> Result<(), ActorProcessingErr> {
         self.args.front.hold();
         self.args.pulse.rebuilding(true);
-        for (_, branch, cell) in &self.members {
-            if *branch == Branch::Pipeline {
-                cell.kill();
-            }
-        }
-        self.members.retain(|(_, branch, _)| *branch != Branch::Pipeline);
-        self.plane = None;
+        self.stop_plane().await;
         self.drain().await;
         let recovered = recover(&self.args, before, Some(&self.journal)).await?;
         self.start_plane(me, recovered).await
+    }
+
+    /// Afterwards no event of this data plane can reach the disk, so a recovery sees all of them. The waits have no
+    /// timeout: every commit ends, and a recovery that missed events would accept them a second time.
+    async fn stop_plane(&mut self) {
+        // A submission without a verdict would be refused, which closes its MQTT connection.
+        let plane = self.plane.take().filter(|_| !planted::is(Bug::RebuildWithoutWaiting));
+        for shard in plane.iter().flat_map(|plane| &plane.shards) {
+            let (tx, rx) = oneshot::channel();
+            let _ = shard.cast(ShardMsg::Drain(tx));
+            let _ = rx.await;
+        }
+        for (.., cell) in self.members.extract_if(.., |(_, branch, _)| *branch == Branch::Pipeline) {
+            cell.kill();
+        }
+        let (tx, rx) = oneshot::channel();
+        let _ = self.journal.cast(JournalMsg::Retire(tx));
+        let _ = rx.await;
     }
 
     /// Starts the alerts first, then windows, then shards: each needs references to those before it.
@@ -322,7 +340,7 @@ impl State {
         for window in &plane.windows {
             let _ = window.cast(WindowMsg::Pipeline(plane.clone()));
         }
-        let _ = self.journal.cast(JournalMsg::Pipeline(plane.clone()));
+        let _ = self.journal.cast(JournalMsg::Pipeline { plane: plane.clone(), is_stale: recovered.is_stale });
         args.front.open(plane.clone());
         args.pulse.rebuilding(false);
         tracing::info!(generation, records, events, "the data plane is running");

@@ -108,6 +108,8 @@ pub enum ShardMsg {
         devices: Vec<String>,
         reply: oneshot::Sender<Vec<Known>>,
     },
+    /// The reply is sent when every submission received before has its verdict.
+    Drain(oneshot::Sender<()>),
     /// A read of the shard's state, or a change of it that does not concern the data plane.
     Ask(Box<dyn FnOnce(&mut ShardCore) + Send>),
     Tick,
@@ -151,6 +153,7 @@ pub struct State {
     clocks: (Mono, Timestamp),
     /// Requests that wait for the verdict on the unit with this number.
     questions: Vec<(u64, Vec<String>, oneshot::Sender<Vec<Known>>)>,
+    drains: Vec<oneshot::Sender<()>>,
 }
 
 struct InFlight {
@@ -184,6 +187,7 @@ impl Actor for Shard {
             applied_until: Timestamp::MIN,
             clocks,
             questions: Vec::new(),
+            drains: Vec::new(),
         })
     }
 
@@ -221,6 +225,10 @@ impl Actor for Shard {
                 state.answer_known();
             }
             ShardMsg::Known { devices, reply } => state.ask_known(devices, reply),
+            ShardMsg::Drain(reply) => {
+                state.flush();
+                state.drains.push(reply);
+            }
             ShardMsg::Barrier(id) => state.barrier(id),
             ShardMsg::Learn { window, key, watermark } => state.args.core.learn(window, &key, watermark),
             ShardMsg::Ask(question) => question(&mut state.args.core),
@@ -239,6 +247,9 @@ impl Actor for Shard {
                 state.send(out);
                 state.noisy.tick(clocks.0, &state.args.core.gate);
             }
+        }
+        if state.in_flight.is_empty() {
+            state.drains.drain(..).for_each(|reply| _ = reply.send(()));
         }
         Ok(())
     }

@@ -119,8 +119,8 @@ pub struct Site {
     others: OnceLock<Arc<dyn ClusterPort>>,
     /// The mesh is running, but the node's part of a cloud is not.
     starting: AtomicBool,
-    /// Devices whose clients subscribed to their messages before the mesh was running.
-    early: Mutex<BTreeSet<String>>,
+    /// Devices whose clients subscribed to their messages before the mesh was running, once for each client.
+    early: Mutex<Vec<String>>,
     tally: Arc<Mutex<Tally>>,
     tracer: OnceLock<Arc<Tracer>>,
 }
@@ -187,8 +187,8 @@ impl Site {
         let mut early = self.early.lock().unwrap_or_else(PoisonError::into_inner);
         match (self.others.get(), on) {
             (Some(others), _) => others.listens(device, on),
-            (None, true) => _ = early.insert(device.to_owned()),
-            (None, false) => _ = early.remove(device),
+            (None, true) => early.push(device.to_owned()),
+            (None, false) => _ = early.iter().rposition(|known| known == device).map(|at| early.swap_remove(at)),
         }
     }
 

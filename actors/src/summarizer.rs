@@ -1,12 +1,11 @@
 //! Writes [summaries](millpond_core::summary) of the node's events, and keeps them within their limits.
 
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+use std::{ops::ControlFlow, sync::Arc};
 
 use millpond_core::{
     block::Decoder,
     ids::Seq,
     planted::{self, Bug},
-    ranges::RangeSet,
     record::{Class, DropReason, Track},
     schema::Importances,
     summary::{self, Builder, Head, Limits, Resolution, Summary},
@@ -23,7 +22,6 @@ use crate::{
     backend::unreadable,
     ingress::Ingress,
     metrics::SummaryMetrics,
-    query::each_left_out,
     settings::{Current, RetentionSettings},
     site::Site,
 };
@@ -163,13 +161,7 @@ fn waiting_bytes(usage: &Usage, cursor: u64) -> u64 {
 
 /// Summarizes the records after `cursor`, without events that count in another journal.
 fn build(reader: &Reader, cursor: u64, bytes_max: u64, importances: &Importances) -> Result<Option<Summary>, AskError> {
-    let mut excluded: BTreeMap<u64, BTreeMap<String, RangeSet>> = BTreeMap::new();
-    each_left_out(reader, |left| {
-        if left.record > cursor {
-            let seqs = excluded.entry(left.record).or_default().entry(left.device).or_default();
-            left.seqs.iter().for_each(|seq| seqs.insert(*seq, *seq));
-        }
-    })?;
+    let exclusions = reader.exclusions(Seq(cursor).next()).map_err(unreadable)?;
     let (mut builder, mut decoder) = (Builder::new(bytes_max), Decoder::new());
     let first = cursor + if planted::is(Bug::SummariesLeaveGaps) { 400 } else { 1 };
     let scanned = reader.scan(Class::Raw, Seq(first), |record| {
@@ -178,15 +170,10 @@ fn build(reader: &Reader, cursor: u64, bytes_max: u64, importances: &Importances
         }
         // Queries and `journal verify` report a damaged record.
         let Ok(mut batch) = decoder.decode(record.payload) else { return ControlFlow::Continue(()) };
-        if let Some(excluded) = excluded.get(&record.seq.0) {
-            let mut quality = Vec::with_capacity(batch.rows());
-            for run in batch.runs() {
-                let seqs = excluded.get(batch.device(run));
-                let is_excluded = |row| seqs.zip(batch.seq(row)).is_some_and(|(seqs, seq)| seqs.contains(seq));
-                quality
-                    .extend(run.rows().map(|row| if is_excluded(row) { Quality::Bad } else { batch.quality_of(row) }));
-            }
-            batch.quality = quality;
+        let excluded = exclusions.rows(record.seq.0, &batch);
+        if !excluded.is_empty() {
+            let quality = |row| if excluded.has(row) { Quality::Bad } else { batch.quality_of(row) };
+            batch.quality = (0..batch.rows()).map(quality).collect();
         }
         builder.add(record.seq.0, record.stored_bytes(), record.written_ms, &batch);
         ControlFlow::Continue(())

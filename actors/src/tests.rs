@@ -170,7 +170,12 @@ async fn what_counts_in_another_journal_is_no_part_of_an_answer() {
         std::ops::ControlFlow::Continue(())
     });
     scan.expect("a journal");
-    let left = records.iter().map(|record| LeftOut { record: *record, device: "a".into(), seqs: vec![7, 9, 39, 40] });
+    let left = records.iter().map(|record| LeftOut {
+        record: *record,
+        device: "a".into(),
+        seqs: vec![7, 9, 39, 40],
+        times: Vec::new(),
+    });
     let record = Append {
         kind: RecordKind::LeftOut,
         hlc: Hlc::default(),
@@ -187,6 +192,21 @@ async fn what_counts_in_another_journal_is_no_part_of_an_answer() {
     let values: Vec<f64> = answer.points.iter().filter_map(|(_, value)| value.as_f64()).collect();
     let expected: Vec<f64> = (0..39_u8).filter(|value| ![7, 9].contains(value)).map(f64::from).collect();
     assert_eq!(values, expected);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_that_arrive_while_definitions_change_are_stored_once_and_never_refused() {
+    let node = start(&Memory::default(), 2).await;
+    for round in 0..30 {
+        let mut changed = settings(2);
+        changed.windows.truncate(1 + round as usize % 2);
+        let events = || publish(&node, &["a", "b", "c"], round * 10..round * 10 + 10);
+        let (receipt, applied) = tokio::join!(biased; events(), async { node.reconfigure()(changed).await });
+        assert_eq!((receipt, applied), (stored(30, 0), Ok(Ok(()))));
+        assert_eq!(events().await, stored(0, 30));
+    }
+    assert_eq!(count(&node, "b").await, 300);
     node.stop().await;
 }
 

@@ -30,17 +30,23 @@ mod site;
 mod sql;
 mod summaries;
 
-use std::sync::{Arc, Mutex, Weak};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
 
 use async_trait::async_trait;
 use millpond_actors::{
     DataPlane,
     ages::Ages,
     config::CloudSettings,
-    feed::{Feed, Ready},
+    feed::{Feed, Forgotten, Forwarded, Ready},
     traces::Tracer,
 };
-use millpond_core::{ids::Origin, record::Class};
+use millpond_core::{
+    ids::{Origin, Seq},
+    record::Class,
+};
 use millpond_env::Env;
 use millpond_gateway::catalog::Register;
 #[cfg(feature = "s3")]
@@ -108,6 +114,8 @@ pub(crate) struct Inner {
     archive: Option<Arc<Archive>>,
     /// How long replicas keep archived events.
     retention: Retention,
+    /// What each sink has reported since the start.
+    forwarded: Mutex<BTreeMap<String, Forwarded>>,
     cache: Mutex<query::Cache>,
     devices: Arc<Devices>,
     /// Permits one SQL query at a time.
@@ -115,6 +123,23 @@ pub(crate) struct Inner {
     sql: tokio::sync::Semaphore,
     control: Arc<Control>,
     root: std::sync::OnceLock<ActorRef<RootMsg>>,
+}
+
+impl Inner {
+    /// No sink waits for the events of a journal up to this record.
+    fn forwarded(&self, JournalId { origin, incarnation }: JournalId) -> Seq {
+        let reports = self.forwarded.lock().unwrap_or_else(PoisonError::into_inner);
+        let of_sink = |name: &str| reports.get(name)?.get(&(origin, incarnation)).copied();
+        self.settings.sinks.iter().map(|sink| of_sink(&sink.name).unwrap_or_default()).min().unwrap_or(Seq(u64::MAX))
+    }
+
+    /// The forgotten devices of a site's tenant.
+    fn forgotten(&self, site: &str) -> Forgotten {
+        let Some(archive) = &self.archive else { return Forgotten::new() };
+        let (manifest, tenant) = (archive.lake().manifest(), self.settings.site(site).tenant);
+        let of_tenant = manifest.forgotten.iter().filter(|tombstone| *tombstone.tenant == *tenant);
+        of_tenant.map(|tombstone| (tombstone.device.clone(), tombstone.until)).collect()
+    }
 }
 
 /// The state of a journal of a site.
@@ -187,6 +212,7 @@ impl Cloud {
             consumers,
             archive,
             retention,
+            forwarded: Mutex::default(),
             cache: Mutex::default(),
             devices,
             #[cfg(feature = "sql")]
@@ -269,5 +295,9 @@ impl Feed for Cloud {
             }
         }
         journals
+    }
+
+    fn forwarded(&self, sink: &str, through: Forwarded) {
+        self.0.forwarded.lock().unwrap_or_else(PoisonError::into_inner).insert(sink.to_owned(), through);
     }
 }

@@ -4,6 +4,7 @@
 //! speak. What it sees it writes down for the checkers.
 
 mod census;
+mod commander;
 mod costume;
 mod line;
 mod operator;
@@ -169,6 +170,9 @@ impl Floor {
                 queue: queue.clone(),
             };
             env.spawn(line.run());
+        }
+        if let Some((every, line)) = spec.commands_every.zip(queues.first().cloned()) {
+            env.spawn(commander::command(env.clone(), self.clone(), (spec.name.clone(), every), line, doors.to_vec()));
         }
         let controls = Arc::new(Controls { lines: queues, ..Controls::default() });
         self.lock().fleets.insert(spec.name.clone(), controls.clone());

@@ -159,7 +159,7 @@ impl Promise {
             }
             Promise::MessagesArrive => {
                 "each MQTT message that a node acknowledged reaches every client that had subscribed before it was \
-                 sent with a session that outlives its connection"
+                 sent with a session that outlives its connection; each accepted command reaches its device"
             }
             Promise::ThinnedNotLost => {
                 "a node with `retention.summaries` has the extremes of each minute in which it deleted acknowledged \

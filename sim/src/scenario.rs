@@ -179,7 +179,16 @@ pub struct FleetSpec {
     /// Nodes that its connections turn to when theirs cannot be reached, in this order. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
+    /// After each broken connection they turn to the next node, although theirs may be reachable. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub roams: bool,
     pub devices: u32,
+    /// Readings have no `seq`. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unnumbered: bool,
+    /// Pause between two commands for its devices, each of which is sent to one of its nodes. Default: no commands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commands_every: Option<Range>,
     /// One of the configuration's device types: the devices have names and metrics as it and its schema say. Default: none; then they are
     /// presses, ovens, conveyors and compressors with metrics of their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -253,7 +262,7 @@ pub struct Break {
     pub repaired: Span,
 }
 
-/// Least counts; a run with fewer fails, because it shows less than it claims. And a greatest one.
+/// Least counts; a run with fewer fails, because it shows less than it claims. And greatest ones.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Expect {
@@ -267,7 +276,7 @@ pub struct Expect {
     pub changes: u64,
     /// Responses to readers that name no gap.
     pub complete_responses: u64,
-    /// Acknowledged messages for subscribers.
+    /// Acknowledged messages for subscribers, and commands.
     pub messages: u64,
     /// The latest epoch of a document of a site.
     pub epoch: u32,
@@ -286,6 +295,9 @@ pub struct Expect {
     /// The program of no node may have been started more often.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starts_max: Option<u32>,
+    /// Publishes may not have been refused more often.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusals_max: Option<u64>,
 }
 
 fn is_own(dialect: &Dialect) -> bool {
@@ -390,6 +402,18 @@ impl Scenario {
             }
             if fleet.every.0 <= 0 {
                 return wrong(format!("fleet[{at}].every"), "must be more than nothing".to_owned());
+            }
+            if fleet.unnumbered && fleet.mischief.future > 0.0 {
+                return wrong(
+                    format!("fleet[{at}].unnumbered"),
+                    "cannot be combined with `mischief.future`".to_owned(),
+                );
+            }
+            if fleet.commands_every.is_some() && (fleet.via != Via::Mqtt || fleet.connections > 0) {
+                return wrong(
+                    format!("fleet[{at}].commands_every"),
+                    "needs an MQTT connection for each device".to_owned(),
+                );
             }
         }
         for (at, subscriber) in self.subscribers.iter().enumerate() {

@@ -31,6 +31,8 @@ pub struct Witness {
     pub stranded: BTreeMap<(u32, u64), BTreeSet<String>>,
     /// By subscribers of the scenario.
     pub chats: Vec<Chat>,
+    /// The id of each is its position.
+    pub commands: Vec<Command>,
     /// What operators asked for; the value of each change is its place in here.
     pub changes: Vec<Change>,
     /// By rollout of the scenario: the number that the cloud gave it, or why it has none.
@@ -91,6 +93,15 @@ pub struct Subscriber {
     pub since: Instant,
     /// Numbers of the messages that it has received.
     pub received: BTreeSet<usize>,
+}
+
+/// A command that was sent to a node for a device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Command {
+    pub device: String,
+    pub node: String,
+    pub is_accepted: bool,
+    pub has_arrived: bool,
 }
 
 /// Somebody asked a node to change something.
@@ -189,6 +200,15 @@ impl Witness {
         readings.push(sent);
     }
 
+    /// The number of a stored reading: its own, or else that of the device's reading with this time.
+    pub fn number(&self, device: u32, seq: Option<u64>, time: Timestamp) -> Option<u64> {
+        seq.or_else(|| {
+            let readings = &self.devices.get(device as usize)?.readings;
+            let at = readings.binary_search_by_key(&time.as_millis(), |sent| sent.stamp.as_millis()).ok()?;
+            Some(at as u64 + 1)
+        })
+    }
+
     pub fn acked(&mut self, device: u32, seq: u64, at: Instant) {
         if let Some(sent) = self.devices[device as usize].readings.get_mut(seq as usize - 1) {
             sent.acked = sent.acked.min(at);
@@ -205,10 +225,11 @@ impl Witness {
         self.changes.iter().filter(|change| change.acked != Sent::NEVER).count() as u64
     }
 
-    /// Messages for subscribers that a node acknowledged.
+    /// Messages for subscribers, and commands, that a node acknowledged.
     pub fn acknowledged_messages(&self) -> u64 {
         let messages = self.chats.iter().flat_map(|chat| &chat.messages);
-        messages.filter(|message| message.acked != Sent::NEVER).count() as u64
+        let commands = self.commands.iter().filter(|command| command.is_accepted);
+        (messages.filter(|message| message.acked != Sent::NEVER).count() + commands.count()) as u64
     }
 
     pub fn published(&self) -> u64 {

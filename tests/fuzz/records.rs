@@ -82,7 +82,8 @@ fn panes(bytes: &[u8]) {
         let mut out = Vec::new();
         for pane in &panes {
             own.emitted(pane);
-            own.take_back(pane, &mut out);
+            own.doubt(&pane.key, (pane.start, pane.end));
+            own.take_back(&mut out);
         }
         own.load(&own.save()).expect("it is its own state");
     }

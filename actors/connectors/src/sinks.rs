@@ -188,7 +188,7 @@ impl Connector for Forwarder {
                 (reader, is_full) = next?;
                 while let Err(error) = delivered {
                     status.failed(&format!("{error:#}")).await;
-                    self.show_waiting(reader.waiting(&self.feed.journals().await, &saved));
+                    self.report(&reader, &self.feed.journals().await, &saved);
                     delivered = sink.deliver(&load).await;
                 }
                 self.count(&load, &delivered?);
@@ -208,7 +208,7 @@ impl Connector for Forwarder {
 impl Forwarder {
     async fn read_on(&self, reader: Reader, saved: &cursors::Cursors, bytes: usize) -> Result<(Reader, bool)> {
         let journals = self.feed.journals().await;
-        self.show_waiting(reader.waiting(&journals, saved));
+        self.report(&reader, &journals, saved);
         self.read(reader, journals, bytes).await
     }
 
@@ -220,8 +220,11 @@ impl Forwarder {
         unblock(&self.setup.node.env, move || reader.read(journals, bytes).map(|is_full| (reader, is_full))).await
     }
 
-    fn show_waiting(&self, waiting: u64) {
-        self.setup.node.metrics.sink_waiting.with_label_values(&[&self.setup.settings.name]).set(waiting as i64);
+    /// Reports how far the sink is.
+    fn report(&self, reader: &Reader, journals: &[Ready], saved: &cursors::Cursors) {
+        let name = &self.setup.settings.name;
+        self.setup.node.metrics.sink_waiting.with_label_values(&[name]).set(reader.waiting(journals, saved) as i64);
+        self.feed.forwarded(name, reader.forwarded(journals, saved));
     }
 
     fn count(&self, load: &Load, Rejected { count, example }: &Rejected) {

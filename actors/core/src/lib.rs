@@ -14,6 +14,7 @@ pub mod dead_letter;
 pub mod definitions;
 pub mod disk;
 pub mod downsample;
+pub mod exclusions;
 pub mod expr;
 pub mod ids;
 pub mod learned;

@@ -72,10 +72,24 @@ pub enum Bug {
     AlertsBehindEvents,
     /// Commits events of critical devices like all others.
     NothingIsCritical,
+    /// Replaces the shards while their events wait for a commit.
+    RebuildWithoutWaiting,
+    /// Leaves a published pane as it is when events of it are excluded.
+    KeepExcludedInPanes,
+    /// Keeps a checkpoint with excluded events as the one from which windows are rebuilt.
+    RebuildFromStaleCheckpoint,
+    /// Compares only events with sequence numbers with those of other nodes.
+    CompareOnlyNumbered,
+    /// Prefers a node's own older events of a returning device to those that its last home node reports.
+    ForgetReportedEvents,
+    /// Counts a device as connected once for each of its subscriptions, and as gone once for its connection.
+    CountEachSubscription,
+    /// Makes events final without comparing them with the replicas of absent nodes.
+    IgnoreAbsentJournals,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 33] = [
+    pub const ALL: [Bug; 40] = [
         Bug::AckBeforeCommit,
         Bug::CursorOutsideTransaction,
         Bug::ForgetCheckpoint,
@@ -109,6 +123,13 @@ impl Bug {
         Bug::SummariesLeaveGaps,
         Bug::AlertsBehindEvents,
         Bug::NothingIsCritical,
+        Bug::RebuildWithoutWaiting,
+        Bug::KeepExcludedInPanes,
+        Bug::RebuildFromStaleCheckpoint,
+        Bug::CompareOnlyNumbered,
+        Bug::ForgetReportedEvents,
+        Bug::CountEachSubscription,
+        Bug::IgnoreAbsentJournals,
     ];
 }
 

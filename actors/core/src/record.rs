@@ -158,13 +158,24 @@ pub struct Home {
 }
 
 /// Events of a device in a record of this journal that another node's journal also has, and that count there.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftOut {
     /// The record's sequence number.
     pub record: u64,
     pub device: String,
     /// The events' own sequence numbers.
     pub seqs: Vec<u64>,
+    /// Events without a sequence number, by time. If the record has several of the device with that time, the position
+    /// among them follows, from 0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub times: Vec<(Timestamp, Option<u32>)>,
+}
+
+impl LeftOut {
+    /// The number of events.
+    pub fn events(&self) -> usize {
+        self.seqs.len() + self.times.len()
+    }
 }
 
 /// A hybrid logical clock: 48 bits of wall-clock milliseconds, and 16 bits that order the events of one millisecond

@@ -28,6 +28,7 @@ mod connect;
 mod connection;
 mod ingest;
 mod input;
+mod listening;
 mod metrics;
 mod pending;
 mod requests;

@@ -59,7 +59,7 @@ fn journal(node: usize, records: &[Append]) -> (Reader, millpond_store::Store) {
 }
 
 fn left_out() -> Append {
-    let left = vec![LeftOut { record: 1, device: "d".into(), seqs: vec![1] }];
+    let left = vec![LeftOut { record: 1, device: "d".into(), seqs: vec![1], times: Vec::new() }];
     let payload = Bytes::from(record::encode(&left));
     let time = Timestamp(0);
     let kind = RecordKind::LeftOut;

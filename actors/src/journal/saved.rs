@@ -1,17 +1,12 @@
 //! The stored checkpoints.
 //!
 //! Recovery starts from the newest one. When it turns out later that events before it count in another journal
-//! ([`LeftOut`]), the windows must be rebuilt without them, which needs an older checkpoint. So the last checkpoint
+//! ([`LeftOut`](record::LeftOut)), the windows must be rebuilt without them, which needs an older checkpoint. So the last checkpoint
 //! before which no such events can be found any more is stored too. Each has its own slot. Two rows, written in one
 //! commit with the parts, define which slot is which.
 
-use std::ops::ControlFlow;
-
 use bytes::Bytes;
-use millpond_core::{
-    ids::Seq,
-    record::{self, Class, LeftOut, RecordKind},
-};
+use millpond_core::{ids::Seq, record};
 use millpond_store::{Put, ReadError, Reader, Table};
 use serde::{Deserialize, Serialize};
 
@@ -39,34 +34,29 @@ pub struct Saved {
     /// An older checkpoint, as long as events before `current` may have to be excluded. With cursor 0 it stands for the
     /// start of the journal.
     pub base: Option<CheckpointRow>,
+    /// `current` contains events that were excluded after it, so it must never become the base. This is not stored:
+    /// each recovery finds it in the journal.
+    pub is_stale: bool,
 }
 
 impl Saved {
     /// # Errors
     /// When the store cannot be read.
     pub fn read(reader: &Reader) -> Result<Saved, ReadError> {
-        Ok(Saved { current: row(reader, CURRENT_ROW)?, base: row(reader, BASE_ROW)? })
+        Ok(Saved { current: row(reader, CURRENT_ROW)?, base: row(reader, BASE_ROW)?, is_stale: false })
     }
 
     /// The checkpoints that are on disk after `new` is written, when deduplication is final up to `settled`. Chooses
     /// the slot of the new one.
     pub fn next(&self, new: CheckpointRow, settled: Seq) -> Saved {
         let slot = self.current.as_ref().map_or(0, |current| current.slot);
-        if settled.0 >= new.cursor {
-            return Saved { current: Some(CheckpointRow { slot, ..new }), base: None };
-        }
-        match (&self.current, &self.base) {
-            (Some(current), Some(base)) if settled.0 < current.cursor => {
-                Saved { current: Some(CheckpointRow { slot, ..new }), base: Some(base.clone()) }
-            }
-            (Some(current), _) => {
-                Saved { current: Some(CheckpointRow { slot: 1 - slot.min(1), ..new }), base: Some(current.clone()) }
-            }
-            (None, _) => {
-                let beginning = CheckpointRow { cursor: 0, shards: new.shards, parts: Vec::new(), hlc: 0, slot: 1 };
-                Saved { current: Some(CheckpointRow { slot: 0, ..new }), base: Some(beginning) }
-            }
-        }
+        let (slot, base) = match (&self.current, &self.base) {
+            _ if settled.0 >= new.cursor => (slot, None),
+            (Some(current), Some(base)) if settled.0 < current.cursor || self.is_stale => (slot, Some(base.clone())),
+            (Some(current), _) => (1 - slot.min(1), Some(current.clone())),
+            (None, _) => (0, Some(CheckpointRow { cursor: 0, shards: new.shards, parts: Vec::new(), hlc: 0, slot: 1 })),
+        };
+        Saved { current: Some(CheckpointRow { slot, ..new }), base, is_stale: false }
     }
 
     /// The rows that describe these checkpoints.
@@ -85,31 +75,16 @@ impl Saved {
         Seq(row.map_or(0, |row| row.cursor))
     }
 
-    /// The checkpoint from which recovery starts, and the events to exclude after it. `None` stands for the start of
-    /// the journal.
+    /// The checkpoint from which recovery starts, where `None` stands for the start of the journal, and whether the
+    /// newest one [is stale](Self::is_stale).
     ///
     /// # Errors
     /// When the journal cannot be read.
-    pub fn begin(self, reader: &Reader) -> Result<(Option<CheckpointRow>, Vec<LeftOut>), ReadError> {
-        let from = Seq(self.settled().0);
-        let (mut left_out, mut since) = (Vec::new(), Vec::new());
-        let cursor = self.current.as_ref().map_or(0, |current| current.cursor);
-        reader.scan(Class::State, from.next(), |row| {
-            if row.kind == RecordKind::LeftOut {
-                let found = record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default();
-                if row.seq.0 > cursor { since.extend(found) } else { left_out.extend(found) }
-            }
-            ControlFlow::Continue(())
-        })?;
-        // The newest checkpoint still contains events that were excluded after it was made. Events after the checkpoint
-        // are not in it.
-        let is_older = |left: &LeftOut| left.record <= cursor;
-        let row = match self.base {
-            Some(base) if since.iter().any(is_older) => (base.cursor > 0).then_some(base),
-            _ => self.current,
-        };
-        left_out.append(&mut since);
-        Ok((row, left_out))
+    pub fn begin(self, reader: &Reader) -> Result<(Option<CheckpointRow>, bool), ReadError> {
+        let (Some(current), Some(base)) = (&self.current, self.base) else { return Ok((self.current, false)) };
+        let mut is_stale = false;
+        reader.left_out(Seq(current.cursor).next(), |left| is_stale |= left.record <= current.cursor)?;
+        Ok((if is_stale { (base.cursor > 0).then_some(base) } else { self.current }, is_stale))
     }
 }
 
@@ -153,5 +128,13 @@ mod tests {
         let saved = saved.next(at(40), Seq(40));
         assert_eq!(cursors(&saved), (Some(40), None));
         assert_eq!(saved.settled(), Seq(40));
+    }
+
+    #[test]
+    fn a_checkpoint_with_excluded_events_never_becomes_the_older_one() {
+        let saved = Saved::default().next(at(10), Seq(10)).next(at(20), Seq(10));
+        let saved = Saved { is_stale: true, ..saved }.next(at(30), Seq(25));
+        assert_eq!(cursors(&saved), (Some(30), Some(10)));
+        assert_eq!(cursors(&saved.next(at(40), Seq(30))), (Some(40), Some(30)));
     }
 }

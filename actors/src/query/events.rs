@@ -1,12 +1,11 @@
 //! Reads all events of a journal one by one.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::ops::ControlFlow;
 
 use millpond_core::{
     batch::Batch,
     block::Decoder,
-    ids::{Seq, device_hash},
-    ranges::RangeSet,
+    ids::device_hash,
     record::RecordKind,
     time::Timestamp,
     value::{Quality, Value},
@@ -14,7 +13,7 @@ use millpond_core::{
 use millpond_gateway::backend::{AskError, Json};
 use serde_json::json;
 
-use super::{Journal, each_left_out, json_of};
+use super::{Journal, exclusions, json_of};
 
 /// Selects events from `start` (inclusive) to `end` (exclusive), of one device or of all.
 #[derive(Clone, Debug)]
@@ -73,13 +72,7 @@ pub fn each_event(
 ) -> Result<(), AskError> {
     let device = wanted.device.as_deref();
     let is_wanted = |name: &str| device.is_none_or(|device| device == name);
-    let mut left_out: BTreeMap<Seq, BTreeMap<String, RangeSet>> = BTreeMap::new();
-    each_left_out(&journal.reader, |left| {
-        if is_wanted(&left.device) {
-            let seqs = left_out.entry(Seq(left.record)).or_default().entry(left.device).or_default();
-            left.seqs.iter().for_each(|seq| seqs.insert(*seq, *seq));
-        }
-    })?;
+    let exclusions = exclusions(&journal.reader)?;
     let mut decoder = Decoder::new();
     let mut damaged = None;
     let scanned = journal.reader.scan_events(wanted.start, wanted.end, device.map(device_hash), |record| {
@@ -93,17 +86,15 @@ pub fn each_event(
                 return ControlFlow::Break(());
             }
         };
-        let left_out = left_out.get(&record.seq);
+        let excluded = exclusions.rows(record.seq.0, &batch);
         for run in batch.runs() {
             let device = batch.device(run);
             if !is_wanted(device) {
                 continue;
             }
-            let left_out = left_out.and_then(|left_out| left_out.get(device));
             for row in run.rows() {
                 let time = batch.times[row];
-                let is_out = || left_out.zip(batch.seq(row)).is_some_and(|(out, seq)| out.contains(seq));
-                if time < wanted.start || time >= wanted.end || is_out() {
+                if time < wanted.start || time >= wanted.end || excluded.has(row) {
                     continue;
                 }
                 see(&Event { device, time, quality: batch.quality_of(row), batch: &batch, row })?;

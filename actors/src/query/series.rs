@@ -11,9 +11,9 @@ use std::{
 use millpond_core::{
     batch::ColumnValues,
     block::{MetricReader, Readings},
+    exclusions::ExcludedRows,
     ids::Seq,
     map::{FixedMap, FixedSet},
-    ranges::RangeSet,
     record::RecordKind,
     schema::Pattern,
     time::Timestamp,
@@ -25,7 +25,7 @@ use millpond_gateway::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Found, Journal, Step, Summaries, each_left_out, step_length};
+use super::{Found, Journal, Step, Summaries, exclusions, step_length};
 
 /// What a peer needs to know of a query over many devices, in addition to [`Query`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -340,9 +340,6 @@ impl Numbers {
     }
 }
 
-/// Events that count in other journals, by device.
-pub type LeftOutOf = BTreeMap<String, RangeSet>;
-
 /// Calls `see` for the readings of one metric that may be in a range, block by block, until it breaks or fails. `None`
 /// stands for a block without this metric. Names of devices are only there if `are_named`, or if events of the block
 /// count in other journals.
@@ -351,21 +348,19 @@ pub fn each_block(
     metric: &str,
     are_named: bool,
     (start, end): (Timestamp, Timestamp),
-    mut see: impl FnMut(Seq, Option<&Readings>, Option<&LeftOutOf>) -> Result<ControlFlow<()>, AskError>,
+    mut see: impl FnMut(Seq, Option<&Readings>, &ExcludedRows) -> Result<ControlFlow<()>, AskError>,
 ) -> Result<(), AskError> {
-    let mut left_out: BTreeMap<Seq, LeftOutOf> = BTreeMap::new();
-    each_left_out(&journal.reader, |left| {
-        let seqs = left_out.entry(Seq(left.record)).or_default().entry(left.device).or_default();
-        left.seqs.iter().for_each(|seq| seqs.insert(*seq, *seq));
-    })?;
+    let exclusions = exclusions(&journal.reader)?;
     let (mut reader, mut failed) = (MetricReader::default(), None);
     let scanned = journal.reader.scan_events(start, end, None, |record| {
         if record.kind != RecordKind::Events || journal.without.contains(record.seq.0) {
             return ControlFlow::Continue(());
         }
-        let left_out = left_out.get(&record.seq);
-        let seen = match reader.read(record.payload, metric, are_named || left_out.is_some()) {
-            Ok(readings) => see(record.seq, readings, left_out),
+        let seen = match reader.read(record.payload, metric, are_named || exclusions.has(record.seq.0)) {
+            Ok(readings) => {
+                let excluded = readings.map(|readings| exclusions.rows_of_metric(record.seq.0, readings));
+                see(record.seq, readings, &excluded.unwrap_or_default())
+            }
             Err(error) => Err(AskError::Failed(format!("record {} is damaged (MP0402): {error}", record.seq.0))),
         };
         seen.unwrap_or_else(|error| {
@@ -377,16 +372,9 @@ pub fn each_block(
     failed.map_or(Ok(()), Err)
 }
 
-/// The events of each device in a block that count in other journals; empty if there are none.
-pub fn left_out_in<'a>(readings: &Readings, left_out: Option<&'a LeftOutOf>) -> Vec<Option<&'a RangeSet>> {
-    left_out.map(|left_out| readings.devices().map(|device| left_out.get(device)).collect()).unwrap_or_default()
-}
-
 /// Whether a row has a good value that counts in this journal.
-pub fn counts(readings: &Readings, left_out: Option<&RangeSet>, row: usize) -> bool {
-    readings.column.is_present(row)
-        && readings.quality_of(row) != Quality::Bad
-        && !left_out.zip(readings.seq(row)).is_some_and(|(out, seq)| out.contains(seq))
+pub fn counts(readings: &Readings, excluded: &ExcludedRows, row: usize) -> bool {
+    readings.column.is_present(row) && readings.quality_of(row) != Quality::Bad && !excluded.has(row)
 }
 
 struct Scan<'a> {
@@ -447,7 +435,7 @@ impl<'a> Scan<'a> {
         last.1.and_then(|_| self.check_size())
     }
 
-    fn add_readings(&mut self, readings: &Readings, left_out: Option<&LeftOutOf>) -> Result<(), AskError> {
+    fn add_readings(&mut self, readings: &Readings, left_out: &ExcludedRows) -> Result<(), AskError> {
         match &readings.column.values {
             ColumnValues::F64(values) => self.add(readings, left_out, |row| values[row]),
             ColumnValues::I64(values) => self.add(readings, left_out, |row| values[row] as f64),
@@ -459,11 +447,11 @@ impl<'a> Scan<'a> {
     fn add(
         &mut self,
         readings: &Readings,
-        left_out: Option<&LeftOutOf>,
+        left_out: &ExcludedRows,
         number: impl Fn(usize) -> f64,
     ) -> Result<(), AskError> {
         // Most blocks have only good readings, and a value in each row.
-        let is_plain = readings.is_plain() && left_out.is_none();
+        let is_plain = readings.is_plain() && left_out.is_empty();
         if self.classes.is_all() && is_plain {
             let row = self.all()?;
             self.add_rows(row, readings, 0..readings.times.len(), |_| true, &number);
@@ -471,7 +459,6 @@ impl<'a> Scan<'a> {
             let mut rows = std::mem::take(&mut self.rows_of_devices);
             let is_of_all = self.classes.is_all().then(|| self.all()).transpose()?;
             let known = if is_of_all.is_some() { &[][..] } else { rows.of(readings, |device| self.row(device))? };
-            let left_out = left_out_in(readings, left_out);
             for (place, run) in readings.runs().enumerate() {
                 let row = is_of_all.unwrap_or_else(|| known[place]);
                 if row == NO_ROW {
@@ -480,7 +467,6 @@ impl<'a> Scan<'a> {
                 if is_plain {
                     self.add_rows(row, readings, run, |_| true, &number);
                 } else {
-                    let left_out = left_out.get(place).copied().flatten();
                     self.add_rows(row, readings, run, |row| counts(readings, left_out, row), &number);
                 }
             }

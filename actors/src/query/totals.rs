@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use millpond_core::{batch::ColumnValues, block::Readings, time::Timestamp};
+use millpond_core::{batch::ColumnValues, block::Readings, exclusions::ExcludedRows, time::Timestamp};
 use millpond_gateway::{
     api::series::{Total, Totals, TotalsQuery, TypePatterns},
     backend::{AskError, QueryAggregate},
@@ -13,7 +13,7 @@ use millpond_gateway::{
 
 use super::{
     Journal, Summaries,
-    series::{Classes, LeftOutOf, Numbers, Sought, counts, each_block, left_out_in},
+    series::{Classes, Numbers, Sought, counts, each_block},
 };
 
 /// Maximum number of values that wait for their time.
@@ -112,7 +112,7 @@ impl<'a> Sweep<'a> {
         self.waiting.len() > WAITING_MAX
     }
 
-    fn add_readings(&mut self, readings: &Readings, left_out: Option<&LeftOutOf>) -> Result<(), AskError> {
+    fn add_readings(&mut self, readings: &Readings, left_out: &ExcludedRows) -> Result<(), AskError> {
         match &readings.column.values {
             ColumnValues::F64(values) => self.add_rows(readings, left_out, |row| values[row]),
             ColumnValues::I64(values) => self.add_rows(readings, left_out, |row| values[row] as f64),
@@ -124,20 +124,18 @@ impl<'a> Sweep<'a> {
     fn add_rows(
         &mut self,
         readings: &Readings,
-        left_out: Option<&LeftOutOf>,
+        left_out: &ExcludedRows,
         number: impl Fn(usize) -> f64,
     ) -> Result<(), AskError> {
-        let is_plain = readings.is_plain() && left_out.is_none();
+        let is_plain = readings.is_plain() && left_out.is_empty();
         let mut numbers = std::mem::take(&mut self.numbers);
         let devices = numbers.of(readings, |name| Ok(self.add_device(name)))?;
-        let left_out = left_out_in(readings, left_out);
         if is_plain && devices.len() == readings.times.len() {
             // A gateway mostly sends one reading of each device.
             let rows = devices.iter().zip(&readings.times).enumerate();
             self.add_values(rows.map(|(row, (device, time))| (*device, time.0, number(row))));
         } else {
-            for ((place, run), device) in readings.runs().enumerate().zip(devices) {
-                let left_out = left_out.get(place).copied().flatten();
+            for (run, device) in readings.runs().zip(devices) {
                 let rows = run.filter(|row| is_plain || counts(readings, left_out, *row));
                 self.add_values(rows.map(|row| (*device, readings.times[row].0, number(row))));
             }

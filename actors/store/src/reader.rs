@@ -7,7 +7,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_core::{ids::Seq, record::Class, time::Timestamp};
+use millpond_core::{
+    exclusions::Exclusions,
+    ids::Seq,
+    record::{self, Class, LeftOut, RecordKind},
+    time::Timestamp,
+};
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 
 use crate::{
@@ -111,6 +116,23 @@ impl Reader {
         each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
         self.scan_events(start, end, Some(device_hash), each)
+    }
+
+    /// Calls `each` for the exclusions in the records from `from` on. Each follows the record that it is about.
+    pub fn left_out(&self, from: Seq, mut each: impl FnMut(LeftOut)) -> Result<(), ReadError> {
+        self.scan(Class::State, from, |row| {
+            if row.kind == RecordKind::LeftOut {
+                record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default().into_iter().for_each(&mut each);
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// The excluded events of the records from `from` on.
+    pub fn exclusions(&self, from: Seq) -> Result<Exclusions, ReadError> {
+        let mut exclusions = Exclusions::default();
+        self.left_out(from, |left| exclusions.add(left))?;
+        Ok(exclusions)
     }
 
     /// Calls `each` for the records of events that may contain readings from `start` (inclusive) to `end` (exclusive),

@@ -90,7 +90,7 @@ impl Fleet {
                 site: "north".into(),
                 record: record(self.record),
                 batch,
-                left_out: Vec::new(),
+                left_out: Default::default(),
             });
         }
         pieces
@@ -243,8 +243,13 @@ async fn recorded(folder: &Path) {
             *time = Timestamp::from_millis(START_MS + at as i64 * 1000);
         }
         let lake = Lake::open(store(folder, name), Options::default()).await.expect("it opens");
-        let piece =
-            Piece { tenant: "acme".into(), site: "north".into(), record: record(1), batch, left_out: Vec::new() };
+        let piece = Piece {
+            tenant: "acme".into(),
+            site: "north".into(),
+            record: record(1),
+            batch,
+            left_out: Default::default(),
+        };
         let range = taken(std::slice::from_ref(&piece));
         let manifest = lake.append(&[piece], &[range], START_MS).await.expect("it is appended");
         println!("{name}: {:.3} bytes/sample of {rows}", manifest.bytes() as f64 / rows as f64);

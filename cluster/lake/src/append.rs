@@ -8,6 +8,7 @@ use std::{
 use bytes::Bytes;
 use millpond_core::{
     batch::Batch,
+    exclusions::ExcludedRows,
     ids::{Incarnation, Origin, RecordId},
     map::FixedMap,
     ranges::RangeSet,
@@ -32,8 +33,8 @@ pub struct Piece {
     pub site: Arc<str>,
     pub record: RecordId,
     pub batch: Batch,
-    /// Events that count at another node, as devices and sequence numbers.
-    pub left_out: Vec<(Arc<str>, Vec<u64>)>,
+    /// Events that count at another node.
+    pub left_out: ExcludedRows,
 }
 
 /// The records `first..=last` of a source: those among the pieces, and those that have no events or do not exist.
@@ -184,19 +185,12 @@ fn parts_of(pieces: &[Piece], wanted: &Wanted) -> BTreeMap<(Arc<str>, i32, Strin
         for run in piece.batch.runs() {
             let device = piece.batch.device(run);
             let rank = ranks[device];
-            let left_out: BTreeSet<u64> = piece
-                .left_out
-                .iter()
-                .filter(|(of, _)| **of == *device)
-                .flat_map(|(_, seqs)| seqs.iter().copied())
-                .collect();
             let key = (piece.tenant.clone(), devices.0[rank as usize].clone());
             let forgotten = wanted.forgotten.get(&key).copied();
             let mut open: Option<(i32, &mut Part)> = None;
             for row in run.rows() {
                 let time = piece.batch.times[row];
-                let counts_elsewhere = piece.batch.seq(row).is_some_and(|seq| left_out.contains(&seq));
-                if counts_elsewhere || forgotten.is_some_and(|until| time <= until) {
+                if piece.left_out.has(row) || forgotten.is_some_and(|until| time <= until) {
                     continue;
                 }
                 let day = names::day_of(time.0);

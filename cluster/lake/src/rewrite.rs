@@ -24,6 +24,8 @@ pub struct LeftOut {
     pub device: Arc<str>,
     /// The device's sequence numbers.
     pub seqs: Vec<u64>,
+    /// The times of events without a sequence number.
+    pub times: Vec<Timestamp>,
 }
 
 /// The remaining rows of a device in a file.
@@ -35,7 +37,13 @@ pub struct Remains {
     pub counts: bool,
 }
 
-type Marks = BTreeMap<(Source, u64), BTreeMap<Arc<str>, BTreeSet<u64>>>;
+type Marks = BTreeMap<(Source, u64), BTreeMap<Arc<str>, BTreeSet<Mark>>>;
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Mark {
+    Seq(u64),
+    Time(i64),
+}
 
 impl Lake {
     /// Removes events. Events that are not there are ignored.
@@ -46,7 +54,9 @@ impl Lake {
         let mut marks = Marks::new();
         for event in events {
             let record = (Source::of(&event.site, &event.record), event.record.seq.0);
-            marks.entry(record).or_default().entry(event.device.clone()).or_default().extend(&event.seqs);
+            let of_device = marks.entry(record).or_default().entry(event.device.clone()).or_default();
+            of_device.extend(event.seqs.iter().copied().map(Mark::Seq));
+            of_device.extend(event.times.iter().map(|time| Mark::Time(time.0)));
         }
         let may_hold = |manifest: &Manifest, file: &File| {
             marks.iter().any(|((source, record), devices)| {
@@ -59,8 +69,8 @@ impl Lake {
         };
         let gone = |head: &Head<'_>| {
             let key = (head.source.clone(), head.record);
-            let seqs = marks.get(&key).and_then(|devices| devices.get(head.device));
-            head.seq.is_some_and(|seq| seqs.is_some_and(|seqs| seqs.contains(&seq)))
+            let of_device = marks.get(&key).and_then(|devices| devices.get(head.device));
+            of_device.is_some_and(|marks| marks.contains(&head.seq.map_or(Mark::Time(head.time), Mark::Seq)))
         };
         self.rewrite(&may_hold, &gone, None, &hash_of(format!("{marks:?}").as_bytes()), now_ms).await
     }

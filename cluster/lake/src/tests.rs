@@ -89,7 +89,7 @@ pub fn batches(events: &[Event]) -> Vec<Batch> {
 
 pub fn piece(number: u64, events: &[Event]) -> Piece {
     let batch = batches(events).pop().expect("events of one shape");
-    Piece { tenant: TENANT.into(), site: "north".into(), record: record(number), batch, left_out: Vec::new() }
+    Piece { tenant: TENANT.into(), site: "north".into(), record: record(number), batch, left_out: Default::default() }
 }
 
 pub fn taken(first: u64, last: u64) -> Taken {

@@ -172,6 +172,8 @@ pub struct Commands {
     up: BTreeSet<String>,
     /// Commands that are being handed to another node.
     moving: BTreeSet<CommandId>,
+    /// Those of them that a node has handed back meanwhile. That node deletes its own, so they must stay here.
+    returned: BTreeSet<CommandId>,
     clock: Hlc,
 }
 
@@ -214,7 +216,7 @@ impl Commands {
         Ok(Command { id, device, name, body, deadline, created })
     }
 
-    /// Checks a command that another node forwards.
+    /// Checks a command that another node forwards, and will delete when this node has it.
     ///
     /// # Errors
     /// When this node would not have created it.
@@ -225,6 +227,7 @@ impl Commands {
             return Err(Invalid::Malformed);
         }
         self.clock = self.clock.max(command.created);
+        self.returned.extend(self.moving.get(&command.id).cloned());
         Ok(())
     }
 
@@ -271,7 +274,7 @@ impl Commands {
             }
             Input::Moved { id, stored } => {
                 self.moving.remove(&id);
-                if stored {
+                if !self.returned.remove(&id) && stored {
                     self.moved(id, effects);
                 }
             }
@@ -333,7 +336,6 @@ impl Commands {
     }
 
     fn saved(&mut self, id: &CommandId, effects: &mut Vec<Effect>) {
-        self.moving.remove(id);
         let Some(kept) = self.all.get_mut(id) else { return };
         kept.saving = kept.saving.saturating_sub(1);
         if kept.saving > 0 {

@@ -19,10 +19,12 @@
 //! 4. After a start, arriving devices wait until all peers have reported which devices have published to them, but at
 //!    most for [`PATIENCE`]. Otherwise a device could resend events that this node does not know to be stored.
 //!
-//! Only events with sequence numbers can be deduplicated. Time is monotonic.
+//! Events are identified by their sequence numbers ([`events`]), or else by time and content ([`timed`]). The clock is
+//! monotonic.
 
 pub mod events;
 pub mod round;
+pub mod timed;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -24,7 +24,7 @@ use millpond_core::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub use self::dialect::Dialect;
-use crate::lineage::Stamp;
+use crate::{lineage::Stamp, replication::JournalId};
 
 /// The ALPN protocol of a connection between members of a site.
 pub const ALPN: &[u8] = b"millpond/1";
@@ -168,15 +168,43 @@ pub enum Request {
     Known { claims: Vec<Claim> },
     /// Which of these events of a device are also in the receiver's journal and count there.
     Doubles { device: String, events: Vec<Claimed> },
+    /// The same for events without sequence numbers. Only sent to a node whose [`Claim`] had times.
+    Equal { device: String, events: Vec<Timed> },
+    /// One of the two requests above, for the receiver's replicas of these journals.
+    InReplicas { journals: Vec<JournalId>, request: Box<Request> },
     /// For each number, the newest record up to it that the receiver has of a journal. See [`lineage`](crate::lineage).
     Stamps { origin: Origin, incarnation: Incarnation, at: Vec<Seq> },
 }
 
-/// Events of a device: ranges of their sequence numbers, ascending.
+/// Events of a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     pub device: String,
+    /// Ranges of their sequence numbers, ascending.
     pub seqs: Vec<(u64, u64)>,
+    /// The first and the last time of those without a number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub times: Option<(Timestamp, Timestamp)>,
+}
+
+/// Identifies an event of a device that has no sequence number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Timed {
+    pub time: Timestamp,
+    /// The hash from `millpond_core::admission::content::hashes`.
+    pub content: u64,
+}
+
+/// Events in the journal of the replying node that equal one of the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Equal {
+    pub event: Timed,
+    /// How many it has stored, and how many of those it has excluded.
+    pub stored: u32,
+    pub excluded: u32,
+    /// As in [`Double`], of the last one.
+    pub moves: u64,
+    pub settled: bool,
 }
 
 /// Distinguishes an event from another one with the same sequence number.
@@ -224,6 +252,7 @@ pub enum Reply {
     /// The known ones, in the order of the request.
     Known(Vec<Claim>),
     Doubles(Vec<Double>),
+    Equal(Vec<Equal>),
     /// In the order of the request.
     Stamps(Vec<Option<Stamp>>),
 }

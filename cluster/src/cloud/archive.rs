@@ -8,7 +8,6 @@
 //! once: in the lake if the manifest lists it, otherwise in the replicas.
 
 use std::{
-    collections::BTreeMap,
     ops::ControlFlow,
     sync::{Arc, OnceLock, Weak},
 };
@@ -343,6 +342,8 @@ impl Archive {
                 },
                 device: left.device.as_str().into(),
                 seqs: left.seqs.clone(),
+                // The archive cannot distinguish events of a record that have the same time.
+                times: left.times.iter().filter(|(_, position)| position.is_none()).map(|(time, _)| *time).collect(),
             })
             .collect();
         if events.is_empty() {
@@ -397,15 +398,7 @@ fn read_life(
     load: &mut Load,
 ) -> Result<(), ReadError> {
     let first_of_all = wanted.first().map_or(1, |(first, _)| *first);
-    let mut left_out: BTreeMap<u64, Vec<(Arc<str>, Vec<u64>)>> = BTreeMap::new();
-    reader.scan(Class::State, Seq(first_of_all), |row| {
-        if row.kind == RecordKind::LeftOut {
-            for left in record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default() {
-                left_out.entry(left.record).or_default().push((left.device.as_str().into(), left.seqs));
-            }
-        }
-        ControlFlow::Continue(())
-    })?;
+    let exclusions = reader.exclusions(Seq(first_of_all))?;
     let mut decoder = Decoder::new();
     let (origin, incarnation) = (journal_id.origin, journal_id.incarnation);
     for (first, last) in wanted.iter().copied() {
@@ -426,7 +419,7 @@ fn read_life(
                 Ok(batch) => {
                     load.events += batch.rows();
                     let record = RecordId { origin, incarnation, seq: row.seq };
-                    let left_out = left_out.get(&row.seq.0).cloned().unwrap_or_default();
+                    let left_out = exclusions.rows(row.seq.0, &batch);
                     load.pieces.push(Piece { tenant: tenant.clone(), site: site.clone(), record, batch, left_out });
                 }
                 // The record stays in the replica, so that it can still be examined.

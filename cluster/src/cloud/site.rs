@@ -55,8 +55,8 @@ pub(super) enum SiteMsg {
     Archived(JournalId, Seq),
     /// The last records of each journal that can be forwarded to sinks.
     Ready(oneshot::Sender<Vec<Ready>>),
-    /// Deletes all archived events from the replicas, and a device from their summaries. The sender gets the failures, and
-    /// is dropped when that is done.
+    /// Deletes a device from the summaries, and all archived events from the replicas. Events for which a sink waits are
+    /// deleted later. The sender gets the failures, and is dropped when that is done.
     Purge(String, mpsc::UnboundedSender<String>),
 }
 
@@ -353,37 +353,60 @@ impl State {
         if let Some(entry) = self.journals.get_mut(&journal_id) {
             entry.intake.set_archived(through);
         }
+        self.purge_events(journal_id);
     }
 
     fn ready(&self) -> Vec<Ready> {
+        let forgotten = Arc::new(self.cloud.forgotten(&self.site));
         let ready = |(JournalId { origin, incarnation }, intake, reader): (_, &Intake<Sender>, &Reader)| {
             let (results, raw) = (intake.account().applied, intake.forwardable());
-            Ready { site: self.site.clone(), origin, incarnation, reader: reader.clone(), results, raw }
+            Ready {
+                site: self.site.clone(),
+                origin,
+                incarnation,
+                reader: reader.clone(),
+                results,
+                raw,
+                forgotten: forgotten.clone(),
+            }
         };
         self.readers().map(ready).collect()
     }
 
     /// Each replica is purged by its own worker, after its pending commits.
-    fn purge(&self, device: &str, failures: &mpsc::UnboundedSender<String>) {
-        let mut retention = Retention::default();
-        // Deletes every record, whatever its timestamp.
-        retention.rules[Class::Raw as usize].max_age_ms = i64::MIN + 1;
-        let now_ms = self.cloud.ages.stamp_ms();
+    fn purge(&mut self, device: &str, failures: &mpsc::UnboundedSender<String>) {
+        for journal_id in self.readers().map(|(journal_id, ..)| journal_id).collect::<Vec<_>>() {
+            self.journals.entry(journal_id).and_modify(|entry| entry.intake.forget());
+            self.work(journal_id);
+            self.purge_events(journal_id);
+        }
         for entry in self.journals.values() {
             let Some(open) = &entry.open else { continue };
             let (replica, device, failures) = (open.replica.clone(), device.to_owned(), failures.clone());
-            let (retain, keep_from) = (Some(retention), Some(entry.intake.archived().next()));
-            let commit = ReplicaCommit { retain, keep_from, now_ms, ..ReplicaCommit::default() };
             entry.worker.run(Box::new(move || {
                 let mut replica = replica.lock().unwrap_or_else(PoisonError::into_inner);
-                if let Err(error) = replica.commit(&commit) {
-                    tracing::warn!(%error, "archived events could not be deleted from a replica");
-                }
                 if let Err(why) = summaries::forget(&mut replica, &device) {
                     let _ = failures.send(why);
                 }
             }));
         }
+    }
+
+    /// Deletes the archived events that may be of a forgotten device, except those for which a sink waits.
+    fn purge_events(&mut self, journal_id: JournalId) {
+        let Some(Entry { worker, open: Some(open), intake, .. }) = self.journals.get_mut(&journal_id) else { return };
+        let Some(through) = intake.next_purge(self.cloud.forwarded(journal_id)) else { return };
+        let mut retention = Retention::default();
+        // Deletes every record, whatever its timestamp.
+        retention.rules[Class::Raw as usize].max_age_ms = i64::MIN + 1;
+        let (retain, keep_from, now_ms) = (Some(retention), Some(through.next()), self.cloud.ages.stamp_ms());
+        let commit = ReplicaCommit { retain, keep_from, now_ms, ..ReplicaCommit::default() };
+        let replica = open.replica.clone();
+        worker.run(Box::new(move || {
+            if let Err(error) = replica.lock().unwrap_or_else(PoisonError::into_inner).commit(&commit) {
+                tracing::warn!(%error, "archived events could not be deleted from a replica");
+            }
+        }));
     }
 
     fn due(&self) -> causal_order::Due {

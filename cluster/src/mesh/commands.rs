@@ -92,13 +92,13 @@ impl Mesh {
     }
 
     fn hand_over(&self, to: millpond_core::ids::Origin, command: Command) {
-        let Some(link) = self.connections.link(to).cloned() else { return };
         let (actor, id) = (self.context.actor.clone(), command.id.clone());
-        let body = json!({ "command": command });
-        ask_json(&self.context.env, link, "command_here", &body, move |answer: Result<Json, AskError>| {
+        let report = move |answer: Result<Json, AskError>| {
             let moved = commands::Input::Moved { id, stored: answer.is_ok() };
             let _ = actor.cast(MeshMsg::Input(Input::Command(moved)));
-        });
+        };
+        let Some(link) = self.connections.link(to).cloned() else { return report(Err(AskError::Unavailable)) };
+        ask_json(&self.context.env, link, "command_here", &json!({ "command": command }), report);
     }
 
     /// A command or its outcome is on disk.

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use millpond_actors::{JournalWriter, site::Site};
 use millpond_core::{
+    admission::Known,
     ids::{Origin, Seq},
-    ranges::RangeSet,
+    planted::{self, Bug},
     record::{self, Class, Hlc, LeftOut, RecordKind, Track},
     time::{Span, Timestamp},
 };
@@ -17,10 +18,11 @@ use millpond_proto::{
     dedup::{
         HomesQuery, Next, Reported, Shared,
         events::{self, Arrivals},
-        round::{Round, Step},
+        round::{self, REPLICAS, Round, Step},
     },
     mesh::Input,
-    wire::{Claim, Claimed, Reply, Request},
+    replication::JournalId,
+    wire::{Claim, Reply, Request},
 };
 use millpond_store::{Append, Reader};
 use ractor::ActorRef;
@@ -46,6 +48,16 @@ struct Task {
     records: (Seq, Seq),
     peers: Vec<(Link, HomesQuery)>,
     arrivals: Arc<Arrivals>,
+    absent: Absent,
+    known: Arc<dyn Fn(Vec<String>) -> oneshot::Receiver<Vec<Known>> + Send + Sync>,
+}
+
+/// The journals that no peer of a round has as its own, with their replicas on this node.
+struct Absent {
+    journals: Vec<JournalId>,
+    readers: Vec<Reader>,
+    /// The devices that have left this node.
+    devices: Vec<String>,
 }
 
 impl Mesh {
@@ -67,13 +79,16 @@ impl Mesh {
         };
         let node = &self.context.node;
         let with_link = |query: HomesQuery| Some((self.connections.link(query.peer)?.clone(), query));
+        let peers: Vec<_> = queries.into_iter().filter_map(with_link).collect();
         let task = Task {
             env: self.context.env.clone(),
             actor: self.context.actor.clone(),
             reader: node.reader.clone(),
             me: self.context.me.origin,
             records: (settled.next(), head),
-            peers: queries.into_iter().filter_map(with_link).collect(),
+            absent: self.absent(&peers),
+            known: node.known.clone(),
+            peers,
             arrivals: self.core.dedup().arrivals(),
         };
         let excluded_events = self.context.metrics.left_out.clone();
@@ -83,8 +98,13 @@ impl Mesh {
                 Some(excluded) if excluded.is_empty() => true,
                 Some(excluded) => {
                     tracing::info!(records = excluded.len(), "excluding events that count at other nodes");
-                    let _ = task.actor.cast(MeshMsg::Input(Input::Excluding));
-                    let events: usize = excluded.iter().map(|excluded| excluded.seqs.len()).sum();
+                    // Until the mesh knows, it could allow checkpoints again.
+                    call(&task.actor, |mesh, reply| {
+                        mesh.input(Input::Excluding);
+                        let _ = reply.send(());
+                    })
+                    .await;
+                    let events: usize = excluded.iter().map(LeftOut::events).sum();
                     let is_done = exclude(&writer, &site, excluded, rebuild).await;
                     excluded_events.inc_by(if is_done { events as u64 } else { 0 });
                     is_done
@@ -138,27 +158,40 @@ impl Mesh {
     }
 
     /// Responds with those of the peer's events of a device that this journal also has.
-    pub(super) fn report_doubles(&self, device: String, claimed: Vec<Claimed>, replies: Replies) {
-        let (env, node) = (self.context.env.clone(), &self.context.node);
-        let (reader, site, arrivals) = (node.reader.clone(), node.site.clone(), self.core.dedup().arrivals());
+    pub(super) fn report_doubles(&self, request: Request, replies: Replies) {
+        // Read before the exclusions, so that an event which is excluded meanwhile is not reported as final.
+        let settled = self.context.node.site.settled();
+        let (reader, arrivals) = (self.context.node.reader.clone(), self.core.dedup().arrivals());
+        self.respond_with(replies, move || scan::compare(&reader, &arrivals, settled, &request));
+    }
+
+    /// The same for the replicas of these journals.
+    pub(super) fn report_doubles_in(&self, journals: &[JournalId], request: Request, replies: Replies) {
+        let readers: Vec<Reader> = journals.iter().filter_map(|id| self.replicas.reader(*id)).cloned().collect();
+        self.respond_with(replies, move || scan::compare_replicas(&readers, &request));
+    }
+
+    fn respond_with(&self, replies: Replies, read: impl FnOnce() -> Option<Reply> + Send + 'static) {
+        let env = self.context.env.clone();
         self.context.env.spawn(async move {
-            let settled = site.settled();
-            let found = env.unblock(move || {
-                let Some(first) = arrivals.get(&device).and_then(|all| all.first()).map(|(record, _)| *record) else {
-                    return Ok(Vec::new());
-                };
-                let seqs: RangeSet = claimed.iter().map(|event| (event.seq, event.seq)).collect();
-                let wanted = [(device.clone(), seqs)].into();
-                let mut own = scan::events(&reader, (first, Seq(u64::MAX)), &wanted, &arrivals)?;
-                let own = own.remove(&device).unwrap_or_default();
-                Ok::<_, millpond_store::ReadError>(events::doubles(&own, &claimed, settled))
-            });
-            let reply = match found.await {
-                Some(Ok(doubles)) => Reply::Doubles(doubles),
-                _ => Reply::Unknown,
-            };
-            respond(replies, reply).await;
+            respond(replies, env.unblock(read).await.flatten().unwrap_or(Reply::Unknown)).await;
         });
+    }
+
+    /// What a round with these peers compares with replicas.
+    fn absent(&self, peers: &[(Link, HomesQuery)]) -> Absent {
+        let me = self.context.me.origin;
+        let takes_part = |id: &JournalId| {
+            let is_its_store = |query: &HomesQuery| query.incarnation.founding() == id.incarnation.founding();
+            id.origin == me || peers.iter().any(|(_, query)| query.peer == id.origin && is_its_store(query))
+        };
+        let replicas =
+            self.replicas.readers().filter(|(id, _)| !takes_part(id) && !planted::is(Bug::IgnoreAbsentJournals));
+        let (journals, readers): (Vec<_>, Vec<_>) = replicas.map(|(id, reader)| (id, reader.clone())).unzip();
+        let arrivals = self.core.dedup().arrivals();
+        let candidates = arrivals.keys().take_while(|_| !journals.is_empty());
+        let devices = candidates.filter(|device| self.core.devices().home(device) != Some(me)).cloned().collect();
+        Absent { journals, readers, devices }
     }
 }
 
@@ -169,7 +202,10 @@ impl Task {
         for (link, query) in &self.peers {
             shared = homes_of(&self.env, &self.actor, link, *query).await?;
         }
-        let peers = self.peers.iter().map(|(link, _)| link.peer()).collect();
+        for device in &self.absent.devices {
+            shared.entry(device.clone()).or_default().insert(REPLICAS);
+        }
+        let peers = self.peers.iter().map(|(link, _)| link.peer()).chain([REPLICAS]).collect();
         let (mut round, records) = (Round::new(self.me, &peers, shared), self.records);
         loop {
             let reader = self.reader.clone();
@@ -183,6 +219,7 @@ impl Task {
                     let read = move || scan::events(&reader, records, &wanted, &arrivals);
                     round.events(&self.env.unblock(read).await?.ok()?);
                 }
+                Step::Ask { peer: REPLICAS, request } => round.answered(self.ask_replicas(request).await?)?,
                 Step::Ask { peer, request } => {
                     let (link, _) = self.peers.iter().find(|(link, _)| link.peer() == peer)?;
                     round.answered(ask(&self.env, link, ANSWER, &request).await?)?;
@@ -190,6 +227,22 @@ impl Task {
                 Step::Done(excluded) => return Some(excluded),
             }
         }
+    }
+
+    /// Responds in place of the absent journals, from their replicas on this node and on the peers.
+    async fn ask_replicas(&self, request: Request) -> Option<Reply> {
+        if let Request::Known { claims } = &request {
+            // They may have any event that this node's gate would recognize.
+            let known = (self.known)(claims.iter().map(|claim| claim.device.clone()).collect()).await.ok()?;
+            return Some(Reply::Known(events::known_claims(&known, claims)));
+        }
+        let (readers, here) = (self.absent.readers.clone(), request.clone());
+        let mut found = self.env.unblock(move || scan::compare_replicas(&readers, &here)).await??;
+        let request = Request::InReplicas { journals: self.absent.journals.clone(), request: Box::new(request) };
+        for (link, _) in &self.peers {
+            found = round::joined(found, ask(&self.env, link, ANSWER, &request).await?);
+        }
+        Some(found)
     }
 }
 

@@ -39,7 +39,14 @@ pub fn check(evidence: &Evidence, found: &Found) -> Vec<Broken> {
         broken("", format!("the run shows less than it claims: {got} {what}, at least {wanted} were expected"))
     });
     let restless = evidence.nodes.iter().filter(|node| expect.starts_max.is_some_and(|most| node.boots > most));
+    let refusals = evidence.witness.refusals;
+    let refused = expect.refusals_max.filter(|most| refusals > *most);
     short
+        .chain(
+            refused.map(|most| {
+                broken("", format!("publishes were refused {refusals} times, at most {most} were expected"))
+            }),
+        )
         .chain(restless.map(|node| {
             broken(&node.name, format!("the program was started {} times: {:?}", node.boots, node.failed_starts))
         }))

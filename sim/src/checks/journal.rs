@@ -49,8 +49,8 @@ pub struct Journal {
     pub poisoned: BTreeSet<u64>,
     /// Devices with events in such records: their windows may have been computed before the record was found to do harm.
     pub poisoned_devices: BTreeSet<u32>,
-    /// Events by record, device and number that the node leaves out of its windows, because they count at another one.
-    pub left_out: BTreeMap<u64, BTreeSet<(String, u64)>>,
+    /// Events that the node excludes from its windows, because they count at another one.
+    pub left_out: Vec<LeftOut>,
     /// Changes of alerts, in the order of the journal, and alerts as the table has them.
     pub alerts: Vec<Alert>,
     pub alert_table: Vec<Alert>,
@@ -124,10 +124,7 @@ impl Journal {
                 Err(error) => self.unreadable.add(|| bad(error.to_string())),
             },
             RecordKind::LeftOut => match record::decode::<Vec<LeftOut>>(row.payload) {
-                Ok(all) => all.into_iter().for_each(|left| {
-                    let events = left.seqs.iter().map(|seq| (left.device.clone(), *seq));
-                    self.left_out.entry(left.record).or_default().extend(events);
-                }),
+                Ok(all) => self.left_out.extend(all),
                 Err(error) => self.unreadable.add(|| bad(error.to_string())),
             },
             RecordKind::Panes | RecordKind::Late | RecordKind::Homes | RecordKind::Twin => {}
@@ -164,7 +161,7 @@ impl Journal {
                         )
                     });
                 }
-                let seq = batch.seq(row);
+                let seq = known.map_or(batch.seq(row), |device| witness.number(device, batch.seq(row), time));
                 let sent = known.zip(seq).and_then(|(number, seq)| sent(witness, number, seq));
                 let (Some(number), Some(seq), Some(sent)) = (known, seq, sent) else {
                     self.strangers.add(|| format!("{name} seq {seq:?} in record {}", record.seq.0));

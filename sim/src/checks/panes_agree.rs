@@ -13,7 +13,7 @@ use millpond_core::{
     batch::{Batch, DeviceRef},
     block,
     ids::Seq,
-    record::{Class, RecordKind},
+    record::{Class, LeftOut, RecordKind},
     time::{Span, Timestamp},
     window::GroupBy,
 };
@@ -31,11 +31,17 @@ use crate::{
 };
 
 /// The rows that count here.
-fn without(batch: &Batch, left_out: &BTreeSet<(String, u64)>) -> Batch {
+fn without(batch: &Batch, left_out: &[&LeftOut]) -> Batch {
     let mut rest = Batch::empty(batch.shape.clone());
     for run in batch.runs() {
         let name = batch.device(run);
-        let is_out = |row: usize| batch.seq(row).is_some_and(|seq| left_out.contains(&(name.to_owned(), seq)));
+        // No two readings of a device have the same time.
+        let is_out = |row: usize| {
+            left_out.iter().filter(|left| left.device == name).any(|left| match batch.seq(row) {
+                Some(seq) => left.seqs.contains(&seq),
+                None => left.times.contains(&(batch.times[row], None)),
+            })
+        };
         run.rows().filter(|row| !is_out(*row)).for_each(|row| rest.push_row_of(batch, name, row));
     }
     rest
@@ -145,7 +151,7 @@ impl<'a> Checker<'a> {
             names: panes.names.clone(),
             explained: BTreeSet::new(),
             poisoned: journal.poisoned_devices.clone(),
-            left_out: journal.left_out.values().flatten().map(|(device, _)| device.clone()).collect(),
+            left_out: journal.left_out.iter().map(|left| left.device.clone()).collect(),
             trouble: Trouble::default(),
             late,
             without: Vec::new(),
@@ -158,6 +164,8 @@ impl<'a> Checker<'a> {
     fn replay(&mut self, journal: &Journal) -> Result<(), String> {
         let reader = self.node.reader().map_err(str::to_owned)?;
         let (mut decoder, mut next_late) = (block::Decoder::new(), 0);
+        let mut left_out: BTreeMap<u64, Vec<&LeftOut>> = BTreeMap::new();
+        journal.left_out.iter().for_each(|left| left_out.entry(left.record).or_default().push(left));
         let scan = reader.scan(Class::Raw, Seq(0), |row| {
             while let Some(late) = self.panes.late.get(next_late).filter(|late| late.record < row.seq.0) {
                 self.judge_late_of_group(*late);
@@ -168,7 +176,7 @@ impl<'a> Checker<'a> {
                 // What cannot be decoded was said elsewhere, and is in no window.
                 if let Ok(batch) = decoder.decode(row.payload) {
                     let is_poisoned = journal.poisoned.contains(&row.seq.0);
-                    match journal.left_out.get(&row.seq.0) {
+                    match left_out.get(&row.seq.0) {
                         Some(left_out) => self.take(&without(&batch, left_out), is_poisoned),
                         None => self.take(&batch, is_poisoned),
                     }

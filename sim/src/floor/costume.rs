@@ -21,6 +21,7 @@ pub(super) struct Costume {
     pub names: Vec<Arc<str>>,
     /// `None`: as they are.
     metrics: Option<Vec<(String, MetricSpec)>>,
+    unnumbered: bool,
 }
 
 impl Costume {
@@ -29,7 +30,7 @@ impl Costume {
         let device_type = spec.device_type.as_ref();
         let Some(device_type) = device_type.and_then(|name| config.device_types.iter().find(|spec| spec.name == *name))
         else {
-            return Costume { names: own, metrics: None };
+            return Costume { names: own, metrics: None, unnumbered: spec.unnumbered };
         };
         let pattern = device_type.devices.first().map_or("device-*", String::as_str);
         let name = |number: usize| -> Arc<str> {
@@ -42,7 +43,7 @@ impl Costume {
         };
         let schema = config.schemas.iter().rev().find(|schema| Some(&schema.name) == device_type.schema.as_ref());
         let metrics = schema.map(|schema| schema.metrics.clone().into_iter().collect());
-        Costume { names: (0..own.len()).map(name).collect(), metrics }
+        Costume { names: (0..own.len()).map(name).collect(), metrics, unnumbered: spec.unnumbered }
     }
 
     /// Shows `each` the names and values of a reading as this fleet sends it.
@@ -72,7 +73,10 @@ impl Costume {
         if names_device {
             let _ = write!(out, "\"device\":{},", serde_json::Value::from(&*self.names[reading.machine as usize]));
         }
-        let _ = write!(out, "\"ts\":{},\"seq\":{}", reading.ts.as_millis(), reading.seq);
+        let _ = write!(out, "\"ts\":{}", reading.ts.as_millis());
+        if !self.unnumbered {
+            let _ = write!(out, ",\"seq\":{}", reading.seq);
+        }
         self.each_metric(reading, |name, value| {
             // Names of the user's own may need escaping.
             let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));

@@ -61,6 +61,11 @@ impl Line {
                 Err(_) => backoff.wait(&self.env, &mut rng).await,
             }
         };
+        if let Some(costume) = self.queue.costume.get().filter(|_| self.spec.commands_every.is_some()) {
+            for topic in ["twin/delta", "commands/+"] {
+                connection.session().subscribe(&format!("devices/{}/{topic}", costume.names[self.number]), 1);
+            }
+        }
         let mut flying: BTreeMap<u64, Content> = BTreeMap::new();
         let (mut tag, mut at) = (0, 0);
         loop {
@@ -74,6 +79,10 @@ impl Line {
                 }
             });
             let mut backoff = Backoff::new(&mut rng);
+            if self.spec.roams {
+                at = (at + 1) % self.doors.len();
+                connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
+            }
             while connection.reopen(&self.env).await.is_err() {
                 at = (at + 1) % self.doors.len();
                 connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
@@ -115,6 +124,7 @@ impl Line {
                 () = self.env.clock.timer(waiting.unwrap_or_default()), if waiting.is_some() => Ok(()),
             };
             self.note_acks(connection.session(), flying);
+            self.note_commands(connection.session());
             if let Err(error) = pumped {
                 return Some(error);
             }
@@ -129,6 +139,16 @@ impl Line {
                 witness.malformed_acked += u64::from(content.is_empty());
                 content.iter().for_each(|(device, seq)| witness.acked(*device, *seq, at));
             });
+        }
+    }
+
+    /// The device sends no result, so its commands follow it from node to node until the end.
+    fn note_commands(&self, session: &mut Session) {
+        for message in session.messages() {
+            let id = message.topic.rsplit_once("/commands/").and_then(|(_, id)| id.parse::<usize>().ok());
+            if let Some(id) = id {
+                self.floor.with_witness(|witness| witness.commands[id].has_arrived = true);
+            }
         }
     }
 

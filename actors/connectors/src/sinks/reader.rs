@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, fmt::Write, ops::ControlFlow};
 
 use anyhow::Result;
-use millpond_actors::feed::Ready;
+use millpond_actors::feed::{Forgotten, Forwarded, Ready};
 use millpond_core::{
     alert::Alert,
     batch::Batch,
     block::Decoder,
+    exclusions::{ExcludedRows, Exclusions},
     ids::{Incarnation, Origin, Seq},
     record::{self, Class, DropRange, LeftOut, RecordKind, Track},
     time::Timestamp,
@@ -44,8 +45,8 @@ pub struct Reader {
 #[derive(Default)]
 struct Notes {
     read_through: Seq,
-    /// Events that count in another journal, by record.
-    excluded: BTreeMap<u64, Vec<LeftOut>>,
+    /// Events that count in another journal.
+    excluded: Exclusions,
 }
 
 impl Reader {
@@ -71,6 +72,16 @@ impl Reader {
             tracks.map(|track| ends[track].0.saturating_sub(done[track].0)).max()
         };
         journals.iter().filter(|journal| self.wants(journal)).filter_map(of_journal).sum()
+    }
+
+    /// The events that the sink no longer needs when it has delivered everything up to `cursors`.
+    pub fn forwarded(&self, journals: &[Ready], cursors: &Cursors) -> Forwarded {
+        let of_journal = |journal: &Ready| {
+            let is_selected = self.wants(journal) && self.items.selection.classes.contains(&Class::Raw);
+            let through = if is_selected { cursors::of(cursors, journal)[Track::Raw as usize] } else { Seq(u64::MAX) };
+            ((journal.origin, journal.incarnation), through)
+        };
+        journals.iter().map(of_journal).collect()
     }
 
     fn wants(&self, journal: &Ready) -> bool {
@@ -117,10 +128,7 @@ impl Reader {
             }
             if row.kind == RecordKind::LeftOut {
                 for left in record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default() {
-                    let known = notes.excluded.entry(left.record).or_default();
-                    if !known.contains(&left) {
-                        known.push(left);
-                    }
+                    notes.excluded.add(left);
                 }
             } else if row.kind == RecordKind::DropRange && self.scope == Scope::Own && oldest > Seq(0) {
                 lost += DropRange::decode(row.payload)
@@ -128,7 +136,11 @@ impl Reader {
             }
             ControlFlow::Continue(())
         })?;
-        notes.excluded.retain(|record, _| pending(Class::Raw, *record) > 0);
+        notes.excluded.forget_through(if classes.contains(&Class::Raw) {
+            done[Track::Raw as usize].0
+        } else {
+            u64::MAX
+        });
         self.lose(lost, "retention has deleted them");
         Ok(())
     }
@@ -166,8 +178,8 @@ impl Reader {
         records.sort_by_key(|record| record.0);
         for (seq, key, kind, payload) in records.into_iter().filter(|record| record.0 <= last) {
             let notes = self.notes.get(&(journal.origin, journal.incarnation));
-            let excluded = notes.and_then(|notes| notes.excluded.get(&seq.0)).map_or(&[][..], Vec::as_slice);
-            if let Err(error) = self.items.add(&key, &journal.site, kind, &payload, excluded) {
+            let excluded = |batch: &Batch| notes.map(|notes| notes.excluded.rows(seq.0, batch)).unwrap_or_default();
+            if let Err(error) = self.items.add(&key, journal, kind, &payload, excluded) {
                 self.lose(1, &format!("{key}: {error}"));
             }
             if self.items.load.bodies.len() >= bytes {
@@ -193,8 +205,15 @@ struct Items {
 }
 
 impl Items {
-    fn add(&mut self, record: &str, site: &str, kind: RecordKind, payload: &[u8], excluded: &[LeftOut]) -> Result<()> {
-        let before = self.load.len();
+    fn add(
+        &mut self,
+        record: &str,
+        journal: &Ready,
+        kind: RecordKind,
+        payload: &[u8],
+        excluded: impl Fn(&Batch) -> ExcludedRows,
+    ) -> Result<()> {
+        let (site, before) = (journal.site.as_str(), self.load.len());
         let mut add = |n: usize, device: &str, at_ms: i64, document: Json| {
             let (key, time) = (&format!("{record}/{n}"), Timestamp::from_millis(at_ms));
             let (class, quality, document) = (kind.class(), Quality::Good, Some(&document));
@@ -202,7 +221,10 @@ impl Items {
                 .add(&Item { key, site, class, device, time, seq: None, quality, cells: &[], document }, self.encode);
         };
         match kind {
-            RecordKind::Events => self.add_events(record, site, &Decoder::new().decode(payload)?, excluded),
+            RecordKind::Events => {
+                let batch = Decoder::new().decode(payload)?;
+                self.add_events(record, site, &batch, &excluded(&batch), &journal.forgotten);
+            }
             RecordKind::Panes => {
                 for (n, pane) in decode_panes(payload)?.iter().enumerate() {
                     let Some(pane) = self.selection.pane(pane.into()) else { continue };
@@ -221,7 +243,7 @@ impl Items {
         Ok(())
     }
 
-    fn add_events(&mut self, record: &str, site: &str, batch: &Batch, excluded: &[LeftOut]) {
+    fn add_events(&mut self, record: &str, site: &str, batch: &Batch, excluded: &ExcludedRows, forgotten: &Forgotten) {
         let selection = &self.selection;
         let mut columns = Vec::new();
         for (metric, column) in
@@ -234,9 +256,7 @@ impl Items {
         let (mut key, mut cells) = (record.to_owned(), Vec::new());
         for run in batch.runs() {
             let Some(device) = &selection.device(batch.device(run)) else { continue };
-            let of_device = excluded.iter().filter(|left| left.device == batch.device(run));
-            let mut excluded: Vec<u64> = of_device.flat_map(|left| &left.seqs).copied().collect();
-            excluded.sort_unstable();
+            let forgotten = forgotten.get(batch.device(run));
             for row in run.rows() {
                 cells.clear();
                 cells.extend(columns.iter().filter_map(|(metric, column, tokens)| match tokens {
@@ -244,7 +264,7 @@ impl Items {
                     None => Some((*metric, column.value(row)?)),
                 }));
                 let (time, seq, quality) = (batch.times[row], batch.seq(row), batch.quality_of(row));
-                if cells.is_empty() || seq.is_some_and(|seq| excluded.binary_search(&seq).is_ok()) {
+                if cells.is_empty() || excluded.has(row) || forgotten.is_some_and(|until| time <= *until) {
                     continue;
                 }
                 key.truncate(record.len());
@@ -273,20 +293,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_that_counts_in_another_journal_is_not_forwarded_and_the_others_keep_their_keys() {
+    fn excluded_and_forgotten_events_are_not_forwarded_and_the_others_keep_their_keys() {
         let settings = toml::from_str("name = 'a'\nkind = 'file'\ntarget = 'a.jsonl'").unwrap();
         let mut items =
             Items { selection: Selection::new(&settings), encode: format::of(&settings), load: Load::default() };
         let mut builder = BatchBuilder::default();
-        for (device, seq) in [("press", 1), ("press", 2), ("oven", 2)] {
+        for (device, seq) in [("press", 1), ("press", 2), ("oven", 2), ("badge", 1)] {
             builder.begin(device);
             builder.time(Timestamp::from_millis(5));
             builder.seq(seq);
             builder.cell("t", Value::F64(1.5));
             builder.end();
         }
-        let excluded = [LeftOut { record: 7, device: "press".into(), seqs: vec![2] }];
-        items.add_events("ab/1/7", "mill", &builder.finish()[0], &excluded);
+        let left = LeftOut { record: 7, device: "press".into(), seqs: vec![2], times: Vec::new() };
+        let (batch, exclusions) = (builder.finish().remove(0), Exclusions::from_iter([left]));
+        let forgotten = [("badge", 5), ("oven", 4)].map(|(device, ms)| (device.into(), Timestamp::from_millis(ms)));
+        items.add_events("ab/1/7", "mill", &batch, &exclusions.rows(7, &batch), &forgotten.into());
         let load = items.load.finish();
         assert_eq!(load.messages().map(|message| message.key).collect::<Vec<_>>(), ["ab/1/7/0", "ab/1/7/2"]);
         let line = r#"{"class":"raw","item":{"device":"oven","metrics":{"t":1.5},"seq":2,"ts":5},"key":"ab/1/7/2","site":"mill"}"#;

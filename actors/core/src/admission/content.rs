@@ -11,7 +11,7 @@ const B: u64 = 0xd6e8_feb8_6659_fd93;
 const C: u64 = 0xa076_1d64_78bd_642f;
 
 /// Writes a hash of the cells and the quality of each row into `out`.
-pub(super) fn hashes(batch: &Batch, out: &mut Vec<u64>) {
+pub fn hashes(batch: &Batch, out: &mut Vec<u64>) {
     values(batch, out);
     for (hash, &quality) in out.iter_mut().zip(&batch.quality) {
         if quality != Quality::Good {

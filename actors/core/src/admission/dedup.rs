@@ -287,9 +287,10 @@ pub(super) fn observe(gate: &mut Gate, received: Timestamp, batch: &Batch, devic
     if gate.remembers() {
         content::hashes(batch, &mut gate.hashes);
     }
-    let remembers = gate.remembers();
     for (run, device) in batch.runs().iter().zip(devices) {
         let Some(slot) = gate.slots.get_mut(device.index as usize) else { continue };
+        let device_type = gate.types.get(usize::from(slot.device_type));
+        let remembers = device_type.and_then(|of| of.dedup).unwrap_or(gate.policy.dedup) != Dedup::Never;
         for row in run.rows() {
             let time = batch.times[row];
             if remembers {

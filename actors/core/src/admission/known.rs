@@ -7,7 +7,10 @@ use super::{
     Gate, Slot,
     seen::{Generation, RANGES_MAX, Ring, Seen},
 };
-use crate::time::Timestamp;
+use crate::{
+    planted::{self, Bug},
+    time::Timestamp,
+};
 
 /// The known events of a device.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,11 +56,14 @@ impl Gate {
             (None, None) => None,
         };
         slot.seen = Seen::of(&union(&slot.seen.ranges(), &known.seen), previous);
+        let is_newer = known.last_time > slot.last_time.0 && !planted::is(Bug::ForgetReportedEvents);
         slot.last_time = slot.last_time.max(Timestamp(known.last_time));
         if !known.ring.is_empty() {
+            // The ring is limited, and a device resends its last events.
             let mine = slot.ring.take().map(|ring| ring.keys()).unwrap_or_default();
-            let mut keys: Vec<u64> = known.ring.iter().copied().filter(|key| !mine.contains(key)).collect();
-            keys.extend(mine);
+            let (older, newer) = if is_newer { (&mine, &known.ring) } else { (&known.ring, &mine) };
+            let mut keys: Vec<u64> = older.iter().copied().filter(|key| !newer.contains(key)).collect();
+            keys.extend(newer);
             let from = keys.len().saturating_sub(super::seen::RING_MAX);
             slot.ring = Some(Box::new(Ring::of(keys.split_off(from))));
         }
@@ -106,18 +112,24 @@ mod tests {
 
     /// Number of events that are new to the gate.
     fn admit(gate: &mut Gate, seqs: &[u64]) -> u32 {
+        admit_as(gate, seqs.iter().copied(), true)
+    }
+
+    fn admit_as(gate: &mut Gate, seqs: impl Iterator<Item = u64>, are_numbered: bool) -> u32 {
         let mut builder = BatchBuilder::default();
         for seq in seqs {
             builder.begin("d");
-            builder.time(Timestamp::from_millis(*seq as i64));
-            builder.seq(*seq);
+            builder.time(Timestamp::from_millis(1_760_000_000_000 + seq as i64));
+            if are_numbered {
+                builder.seq(seq);
+            }
             builder.cell("t", Value::F64(1.0));
             builder.end();
         }
         let mut accepted = 0;
         for mut batch in builder.finish() {
             let mut out = Admitted::default();
-            gate.admit(Timestamp::from_millis(1_000_000), &mut batch, &mut out);
+            gate.admit(Timestamp::from_millis(1_760_001_000_000), &mut batch, &mut out);
             accepted += out.accepted;
         }
         accepted
@@ -132,6 +144,16 @@ mod tests {
         first.learn(&second.known("d").unwrap(), Timestamp(0));
         assert_eq!(admit(&mut first, &[4, 8, 9]), 1);
         assert_eq!(first.known("other"), None);
+    }
+
+    #[test]
+    fn a_device_without_numbers_that_returns_is_known_by_its_newest_events() {
+        let (mut first, mut second) = (gate(), gate());
+        assert_eq!((admit_as(&mut first, 0..100, false), admit_as(&mut second, 100..200, false)), (100, 100));
+        let (old, new) = (first.known("d").unwrap(), second.known("d").unwrap());
+        first.learn(&new, Timestamp(0));
+        first.learn(&old, Timestamp(0));
+        assert_eq!(admit_as(&mut first, 150..210, false), 10);
     }
 
     fn any_known() -> impl Strategy<Value = Known> {

@@ -22,7 +22,8 @@
 //! **Recovery.** After a crash the window actor starts from a checkpoint, gets the panes that the journal contains
 //! since then ([`emitted`](Panes::emitted), [`emitted_late`](Panes::emitted_late)), and processes the same deltas
 //! again. It compares the results with the panes in the journal, in the order of revisions, and publishes only new
-//! ones.
+//! ones. When events were excluded, the deltas may end at an earlier revision, or at none. The window then publishes what
+//! remains of the pane with the next revision ([`doubt`](Panes::doubt)).
 //!
 //! Invariants
 //! 1. A pane is emitted only if it differs from the last one emitted under its name, and then with the next revision.
@@ -223,12 +224,21 @@ impl Panes {
         self.newest = self.newest.max(pane.revision);
     }
 
-    /// Handles a pane in the journal whose events, or the event that closed it, are now excluded: retracts it, or
-    /// publishes its present state. Call it after applying the deltas again.
-    pub fn take_back(&mut self, pane: &Pane, out: &mut Vec<WindowEffect>) {
-        if let Some(key) = self.keys.get_mut(pane.key.as_str()) {
-            key.take_back(&self.definition, pane, out);
+    /// Reports that the deltas which follow lack events of a device from `first` to `last`, because they are excluded
+    /// now. Call [`take_back`](Self::take_back) after the last delta.
+    pub fn doubt(&mut self, device: &str, (first, last): (Timestamp, Timestamp)) {
+        let doubt = |key: &mut Key| key.doubt(&self.definition, (first.0, last.0));
+        match self.definition.spec.by {
+            GroupBy::Device => self.keys.get_mut(device).into_iter().for_each(doubt),
+            _ => self.keys.values_mut().for_each(doubt),
         }
+    }
+
+    /// Publishes or retracts the panes whose last revision in the journal contains excluded events.
+    pub fn take_back(&mut self, out: &mut Vec<WindowEffect>) {
+        let from = out.len();
+        self.keys.iter_mut().for_each(|(name, key)| key.take_back(&self.definition, name, out));
+        self.note_revisions(&out[from..]);
     }
 
     /// Reports that the journal already contains this late event.
@@ -293,7 +303,7 @@ impl Panes {
             // Windows that were dropped when these rows were evaluated must not accept them.
             key.reach(delta.judged.0);
             key.fire_closed(&self.definition, &delta.key, out);
-            key.forget(&self.definition);
+            key.forget(&self.definition, &delta.key, out);
         }
         for part in delta.parts {
             self.left_out += key.add(&self.definition, &delta.key, part, delta.judged.0, out);
@@ -307,7 +317,7 @@ impl Panes {
             key.fire_open(&self.definition, &delta.key, out);
             self.idle.extend(key.next_end().map(|end| (end, delta.key.clone())));
         }
-        key.forget(&self.definition);
+        key.forget(&self.definition, &delta.key, out);
         if !by_device && key.watermark != watermark {
             out.push(WindowEffect::Watermark { key: delta.key.to_string(), at: Timestamp(key.watermark) });
         }

@@ -135,34 +135,32 @@ async fn enter(server: &Arc<Server>, client: Client, placement: Placement) -> Bo
     server.metrics.connects.inc();
     server.node.presence(&admitted.client_id, true);
     // Subscriptions from its earlier connections.
-    server.listens(&admitted.login, &admitted.client_id, &server.broker.filters(&attached.session), true);
+    let filters = server.broker.filters(&attached.session);
     let mut out = BytesMut::new();
     let session_present = attached.present && admitted.version != Version::V31;
     let connack = ConnAck { session_present, code: 0, properties: answer };
     encode(admitted.version, &Packet::ConnAck(connack), &mut out);
     let traffic = Traffic::new(server.env.now(), placement, server.node.is_critical(&admitted.client_id));
-    Box::new(Connection::new(server.clone(), stream, buffer, out, admitted, attached, traffic))
+    let mut connection = Box::new(Connection::new(server.clone(), stream, buffer, out, admitted, attached, traffic));
+    filters.iter().for_each(|filter| connection.listen(filter));
+    connection
 }
 
 /// Ends the session or leaves it to the client's next connection, and publishes the will if it is due.
 async fn leave(server: &Arc<Server>, connection: Box<Connection>, ended: Ended) {
     let (session, epoch) = (connection.session.clone(), connection.epoch);
-    let (client_id, login) = (connection.client_id.clone(), connection.login.clone());
+    let client_id = connection.client_id.clone();
     drop(connection);
     server.metrics.disconnects.with_label_values(&[ended.why]).inc();
     tracing::debug!(client = %client_id, why = ended.why, "disconnected");
-    let filters = server.broker.filters(&session);
     let is_stopping = matches!(ended.reason, Some(Reason::ServerShuttingDown));
     let (had_session, will) = if is_stopping && server.broker.suspend(&session, epoch) {
         (true, None)
     } else {
         server.broker.detach(&session, epoch, ended.good_bye, ended.expiry_s, server.env.now())
     };
-    if had_session {
-        if !server.broker.is_connected(&client_id) {
-            server.node.presence(&client_id, false);
-        }
-        server.listens(&login, &client_id, &filters, false);
+    if had_session && !server.broker.is_connected(&client_id) {
+        server.node.presence(&client_id, false);
     }
     if let Some(will) = will {
         server.publish_will(will);

@@ -340,7 +340,7 @@ impl Connection {
         }
         match self.server.broker.subscribe(&self.session, self.epoch, filter, options, subscription, rows) {
             Ok(qos) => {
-                self.server.listens(&self.login, &self.client_id, &[(&**filter).into()], true);
+                self.listen(filter);
                 self.traffic.listens_to(topics);
                 Ok(Ok(qos))
             }
@@ -358,6 +358,7 @@ impl Connection {
             let had = self.server.broker.unsubscribe(&self.session, self.epoch, filter, &mut rows);
             codes.push(if had { Reason::Success as u8 } else { Reason::NoSubscriptionExisted as u8 });
         }
+        self.stop_listening();
         let answer = SubAck { id: packet.id, properties: Properties::default(), codes };
         let stored = self.server.broker.save(rows);
         self.answer_when(stored, vec![Answer::Packet(Packet::UnsubAck(answer))])

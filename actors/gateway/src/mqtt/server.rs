@@ -1,7 +1,6 @@
 //! State that all connections of the listener share.
 
 use std::{
-    collections::BTreeSet,
     future::poll_fn,
     pin::{Pin, pin},
     sync::{
@@ -20,11 +19,11 @@ use tokio_util::sync::CancellationToken;
 use super::{
     MqttMetrics, MqttSettings,
     codec::Text,
-    ingest::{Held, Ingest, Route, device_of, route},
+    ingest::{Held, Ingest, Route, route},
     topics::{Address, Topics, setting_for},
 };
 use crate::{
-    auth::{Auth, Login},
+    auth::Auth,
     backend::{AskError, Backend, Receipt, Source},
     broker::{Broker, DueWill, Will},
 };
@@ -133,17 +132,6 @@ impl Server {
             }
             drop(due);
         });
-    }
-
-    /// Reports to the node which devices a client subscribes for (or no longer does): those named in its filters for
-    /// which it may publish.
-    pub(super) fn listens(&self, login: &Login, client_id: &str, filters: &[Box<str>], on: bool) {
-        let named: BTreeSet<&str> = filters.iter().filter_map(|filter| device_of(filter)).collect();
-        for device in named {
-            if login.may_publish(client_id, &format!("devices/{device}/twin/reported")) {
-                self.node.listens(device, on);
-            }
-        }
     }
 
     /// Passes reported state or a command response to the site. If the site rejects it, it becomes a dead letter. On a

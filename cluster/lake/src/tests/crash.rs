@@ -88,7 +88,8 @@ fn events_left_out_by_a_call_that_fails_anywhere_are_out() {
     let gone = |said: &Said| said.4 == 3 && said.1 == "press-2";
     let seqs: Vec<u64> = said(&pieces).into_iter().filter(gone).filter_map(|said| said.3).collect();
     assert!(!seqs.is_empty());
-    let events = [LeftOut { site: "north".into(), record: record(3), device: "press-2".into(), seqs }];
+    let events =
+        [LeftOut { site: "north".into(), record: record(3), device: "press-2".into(), seqs, times: Vec::new() }];
     check(
         async |lake| {
             lake.append(&pieces[..4], &[taken(1, 4)], T0).await.unwrap();

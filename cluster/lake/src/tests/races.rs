@@ -88,7 +88,8 @@ fn what_is_forgotten_or_left_out_while_others_write_is_gone() {
         let gone = |said: &Said| said.4 == 9 && said.1 == "press-3";
         let seqs: Vec<u64> = said(&pieces).into_iter().filter(gone).filter_map(|said| said.3).collect();
         assert!(!seqs.is_empty());
-        let event = LeftOut { site: "north".into(), record: record(9), device: "press-3".into(), seqs };
+        let event =
+            LeftOut { site: "north".into(), record: record(9), device: "press-3".into(), seqs, times: Vec::new() };
         // This handle does not know of the forgotten device.
         a.leave_out(&[event], T0).await.unwrap();
         let mut expected = said(&pieces);

@@ -108,6 +108,18 @@ fn a_command_moves_once_at_a_time_to_where_its_device_is() {
 }
 
 #[test]
+fn a_command_that_two_nodes_hand_to_each_other_is_not_deleted_by_both() {
+    let restart = command("1", "press", 9_000, 1);
+    let mut commands = Commands::new([Entry { command: restart.clone(), status: Status::Queued }]);
+    let moved = || Input::Moved { id: restart.id.clone(), stored: true };
+    commands.relocate(|_| Some(Origin([2; 16])), &mut Vec::new());
+    assert_eq!(commands.accept(&restart), Ok(()));
+    assert_eq!(give(&mut commands, 1, moved()), []);
+    commands.relocate(|_| Some(Origin([2; 16])), &mut Vec::new());
+    assert_eq!(give(&mut commands, 2, moved()), [Effect::Save(restart.id.clone(), None)]);
+}
+
+#[test]
 fn what_a_caller_describes_becomes_a_command_or_is_rejected() {
     let (now, me) = (Timestamp::from_millis(1_000), Origin([1; 16]));
     let draft = |id: Option<&str>, device: &str, name: &str, deadline_s| Draft {

@@ -7,7 +7,7 @@ use millpond_core::{
     ids::{Origin, Seq},
     ranges::RangeSet,
     record::LeftOut,
-    time::Span,
+    time::{Span, Timestamp},
 };
 
 use crate::wire::{Claim, Claimed, Double};
@@ -34,20 +34,28 @@ pub struct OwnEvent {
     pub moves: u64,
 }
 
-/// The sequence numbers of a peer's events that this node also knows, in the order of the request.
+/// Those of a peer's events that this node may also have, in the order of the request.
 pub fn known_claims(known: &[Known], claims: &[Claim]) -> Vec<Claim> {
-    let mut seen: BTreeMap<&str, RangeSet> = BTreeMap::new();
-    for known in known {
-        let before = known.previous.iter().flat_map(|(_, ranges)| ranges);
-        let seen = seen.entry(&known.device).or_default();
-        known.seen.iter().chain(before).for_each(|(first, last)| seen.insert(*first, *last));
-    }
+    let known: BTreeMap<&str, &Known> = known.iter().map(|known| (known.device.as_str(), known)).collect();
     let both = claims.iter().filter_map(|claim| {
+        let known = known.get(claim.device.as_str())?;
+        let before = known.previous.iter().flat_map(|(_, ranges)| ranges);
+        let seen: RangeSet = known.seen.iter().chain(before).copied().collect();
         let claimed: RangeSet = claim.seqs.iter().copied().filter(|(first, last)| first <= last).collect();
-        let both = seen.get(claim.device.as_str())?.intersection(&claimed);
-        (!both.is_empty()).then(|| Claim { device: claim.device.clone(), seqs: both.iter().collect() })
+        let seqs: Vec<_> = seen.intersection(&claimed).iter().collect();
+        // The gate keeps no hashes of a device with `dedup = "never"`.
+        let times = claim.times.filter(|_| !known.ring.is_empty());
+        let times = times.map(|(first, last)| (first, last.min(Timestamp(known.last_time))));
+        let times = times.filter(|(first, last)| first <= last);
+        (!seqs.is_empty() || times.is_some()).then(|| Claim { device: claim.device.clone(), seqs, times })
     });
     both.collect()
+}
+
+/// The range of time, both ends inclusive, in which a journal can have the same events.
+pub fn times_of(claimed: &[Claimed]) -> Option<(Timestamp, Timestamp)> {
+    let times = claimed.iter().map(|event| event.time);
+    Some((times.clone().min()?.saturating_sub(APART), times.max()?.saturating_add(APART)))
 }
 
 /// The claimed events of a device that are also among `own`, with the number of moves that decides which node keeps
@@ -68,28 +76,38 @@ fn is_same(one: &Claimed, other: &Claimed) -> bool {
     (one.seq, one.values) == (other.seq, other.values) && apart <= APART.0.unsigned_abs()
 }
 
-/// Whether this node excludes its event, which it accepted after `moves` moves, because it counts at `other`.
-fn is_excluded(me: Origin, moves: u64, other: Origin, double: &Double) -> bool {
-    double.settled || (double.moves, other) > (moves, me)
+/// Whether this node excludes an event because it counts at the other one. Each node is given with the number of moves
+/// after which it accepted the event.
+pub(super) fn is_excluded(here: (u64, Origin), there: (u64, Origin), is_final_there: bool) -> bool {
+    is_final_there || there > here
 }
 
 /// The events of a device to exclude, by record, according to the response of `other`.
 pub fn excluded(me: Origin, device: &str, own: &[OwnEvent], other: Origin, doubles: &[Double]) -> Vec<LeftOut> {
-    let doubles: BTreeMap<u64, &Double> = doubles.iter().map(|double| (double.seq, double)).collect();
+    // Several replicas may have an event. The last in this order decides.
+    let mut doubles = doubles.to_vec();
+    doubles.sort_by_key(|double| (double.settled, double.moves));
+    let doubles: BTreeMap<u64, Double> = doubles.into_iter().map(|double| (double.seq, double)).collect();
     let mut by_record: BTreeMap<Seq, Vec<u64>> = BTreeMap::new();
     for own in own {
-        if doubles.get(&own.event.seq).is_some_and(|double| is_excluded(me, own.moves, other, double)) {
+        if doubles
+            .get(&own.event.seq)
+            .is_some_and(|double| is_excluded((own.moves, me), (double.moves, other), double.settled))
+        {
             by_record.entry(own.record).or_default().push(own.event.seq);
         }
     }
-    let left = |(record, seqs): (Seq, Vec<u64>)| LeftOut { record: record.0, device: device.to_owned(), seqs };
+    let left = |(record, seqs): (Seq, Vec<u64>)| LeftOut {
+        record: record.0,
+        device: device.to_owned(),
+        seqs,
+        times: Vec::new(),
+    };
     by_record.into_iter().map(left).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use millpond_core::time::Timestamp;
-
     use super::*;
 
     fn event(seq: u64, values: u64) -> Claimed {
@@ -107,7 +125,7 @@ mod tests {
         let claimed = |all: &[OwnEvent]| all.iter().map(|own| own.event).collect::<Vec<_>>();
         let of_b = doubles(&at_b, &claimed(&at_a), Seq(0));
         let of_a = doubles(&at_a, &claimed(&at_b), Seq(0));
-        let left = [LeftOut { record: 5, device: "d".into(), seqs: vec![11] }];
+        let left = [LeftOut { record: 5, device: "d".into(), seqs: vec![11], times: Vec::new() }];
         assert_eq!(excluded(a, "d", &at_a, b, &of_b), left);
         assert_eq!(excluded(b, "d", &at_b, a, &of_a), [], "one node keeps the event");
         // Events that are final at one node stay there.
@@ -130,10 +148,21 @@ mod tests {
 
     #[test]
     fn numbers_from_before_a_device_restarted_its_numbering_are_known_too() {
-        let claim = |device: &str, seqs: &[(u64, u64)]| Claim { device: device.to_owned(), seqs: seqs.to_vec() };
+        let claim =
+            |device: &str, seqs: &[(u64, u64)]| Claim { device: device.to_owned(), seqs: seqs.to_vec(), times: None };
         let previous = Some((0, vec![(90, 99)]));
         let known = Known { device: "d".to_owned(), seen: vec![(1, 5)], previous, ..Known::default() };
         let claims = [claim("d", &[(4, 7), (99, 120), (9, 8)]), claim("d", &[(50, 60)]), claim("e", &[(1, 5)])];
         assert_eq!(known_claims(&[known], &claims), [claim("d", &[(4, 5), (99, 99)])]);
+    }
+
+    #[test]
+    fn events_without_numbers_may_be_known_up_to_the_newest_time_of_their_device() {
+        let claim =
+            |from, to| Claim { device: "d".into(), seqs: vec![], times: Some((Timestamp(from), Timestamp(to))) };
+        let known = Known { device: "d".into(), last_time: 50, ring: vec![7], ..Known::default() };
+        let claims = [claim(40, 60), claim(51, 60)];
+        assert_eq!(known_claims(std::slice::from_ref(&known), &claims), [claim(40, 50)]);
+        assert_eq!(known_claims(&[Known { ring: Vec::new(), ..known }], &claims), []);
     }
 }

@@ -96,6 +96,9 @@ impl<R: RngExt> MeshCore<R> {
 
     pub(super) fn subscribed(&mut self, time: Time, device: String, on: bool, effects: &mut Vec<Effect>) {
         let any = self.devices.subscribed(&device, on);
+        if any && !on {
+            return;
+        }
         self.twins.touch(device.clone());
         // Commands that were published before the device subscribed have reached no client.
         self.command(time, commands::Input::DeviceDown(device.clone()), effects);

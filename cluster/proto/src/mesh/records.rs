@@ -121,6 +121,7 @@ impl<R: RngExt> MeshCore<R> {
 
     /// Applies what records of this journal say. Devices that had no home before are registered.
     pub(super) fn learn_own(&mut self, records: &[StateRecord], effects: &mut Vec<Effect>) {
+        let mut elsewhere = Vec::new();
         for record in records {
             if record.kind == RecordKind::LeftOut {
                 effects.push(Effect::Excluded(record.seq));
@@ -131,8 +132,15 @@ impl<R: RngExt> MeshCore<R> {
                 if self.devices.is_first_here(&home.device) && self.documents.is_unknown(&home.device) {
                     self.devices.expect(&home.device);
                 }
+                // This node did not know all moves of the device. If it is still here, its next event records another.
+                if self.devices.home(&home.device) != Some(self.me.origin) {
+                    elsewhere.push(home.device.clone());
+                }
                 self.twins.touch(home.device);
             }
+        }
+        if !elsewhere.is_empty() {
+            effects.push(Effect::Release(elsewhere));
         }
     }
 

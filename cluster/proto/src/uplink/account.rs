@@ -40,6 +40,9 @@ pub struct Account {
     /// How far the wall clock of the journal's node was ahead of the cloud's at the last contact, in ms.
     #[serde(default)]
     pub clock_ahead_ms: i64,
+    /// Events up to here may include those of a forgotten device. They are deleted as soon as no sink waits for them.
+    #[serde(default)]
+    pub purge_through: Seq,
 }
 
 /// A line of the ledger. The parts add up to `records`.

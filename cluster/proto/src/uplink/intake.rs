@@ -51,6 +51,8 @@ pub struct Intake<S> {
     idle_since: Mono,
     /// The archive has all events up to here, so retention may delete them.
     archived: Seq,
+    /// Events up to here were deleted since the start because a device was forgotten.
+    purged: Seq,
     retained_at: Mono,
 }
 
@@ -89,6 +91,7 @@ impl<S> Intake<S> {
             streams: BTreeMap::new(),
             idle_since: now,
             archived: Seq(0),
+            purged: Seq(0),
             retained_at: now,
         }
     }
@@ -249,6 +252,23 @@ impl<S> Intake<S> {
 
     pub fn archived(&self) -> Seq {
         self.archived
+    }
+
+    /// A device is forgotten, so the archived events must leave the replica early.
+    pub fn forget(&mut self) {
+        self.account.purge_through = self.account.purge_through.max(self.archived);
+        (self.unsaved, self.purged) = (true, Seq(0));
+    }
+
+    /// The record up to which events are to be deleted now because a device was forgotten. No sink waits for the events
+    /// up to `forwarded`.
+    pub fn next_purge(&mut self, forwarded: Seq) -> Option<Seq> {
+        let through = self.archived.min(forwarded);
+        let is_due = self.purged < self.account.purge_through.min(through);
+        is_due.then(|| {
+            self.purged = through;
+            through
+        })
     }
 
     pub fn account(&self) -> &Account {

@@ -69,7 +69,7 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
 /// The additional messages of version 2.
 fn version_2() -> Vec<(&'static str, Bytes)> {
     let homes = vec![Home { device: "press-1".to_owned(), moves: 2 }];
-    let claim = Claim { device: "press-1".to_owned(), seqs: vec![(5, 7)] };
+    let claim = Claim { device: "press-1".to_owned(), seqs: vec![(5, 7)], times: None };
     let claimed = Claimed { seq: 7, time: Timestamp(1 << 60), values: u64::MAX };
     vec![
         ("request homes", encode(&Request::Homes { after: Seq(9) })),

@@ -93,7 +93,12 @@ fn home() -> impl Strategy<Value = Home> {
 }
 
 fn claim() -> impl Strategy<Value = Claim> {
-    ("\\PC{0,20}", vec(any::<(u64, u64)>(), 0..5)).prop_map(|(device, seqs)| Claim { device, seqs })
+    let times = any::<Option<(i64, i64)>>().prop_map(|times| times.map(|(from, to)| (Timestamp(from), Timestamp(to))));
+    ("\\PC{0,20}", vec(any::<(u64, u64)>(), 0..5), times).prop_map(|(device, seqs, times)| Claim {
+        device,
+        seqs,
+        times,
+    })
 }
 
 fn claimed() -> impl Strategy<Value = Claimed> {

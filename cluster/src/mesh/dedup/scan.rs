@@ -6,92 +6,175 @@ use millpond_core::{
     admission::content,
     batch::Batch,
     block,
-    ids::Seq,
-    ranges::RangeSet,
-    record::{self, Class, LeftOut, RecordKind},
+    exclusions::{Exclusions, Positions},
+    ids::{Seq, device_hash},
+    planted::{self, Bug},
+    record::{Class, RecordKind},
+    time::{Span, Timestamp},
 };
 use millpond_proto::{
-    dedup::events::{Arrivals, OwnEvent, moves_at},
-    wire::Claimed,
+    dedup::{
+        events::{self, Arrivals, OwnEvent, moves_at},
+        round::{self, Extent, Own},
+        timed::{self, OwnTimed},
+    },
+    devices::homes_in,
+    wire::{Claimed, Reply, Request, Timed},
 };
-use millpond_store::{ReadError, Reader};
+use millpond_store::{ReadError, Reader, RecordRef};
 
-/// The sequence numbers of the events in the records `first..=last`, for the wanted devices.
+/// The extent of the events in the records `first..=last`, for the wanted devices.
 pub(super) fn numbers(
     reader: &Reader,
     (first, last): (Seq, Seq),
     wanted: impl Fn(&str) -> bool,
-) -> Result<BTreeMap<String, RangeSet>, ReadError> {
-    let mut found: BTreeMap<String, RangeSet> = BTreeMap::new();
-    each_batch(reader, first, last, |_, batch| {
+) -> Result<BTreeMap<String, Extent>, ReadError> {
+    let mut found: BTreeMap<String, Extent> = BTreeMap::new();
+    let add = |_, batch: &Batch| {
         for run in batch.runs().iter().filter(|run| wanted(batch.device(run))) {
-            let seqs = found.entry(batch.device(run).to_owned()).or_default();
-            run.rows().filter_map(|row| batch.seq(row)).for_each(|seq| seqs.insert(seq, seq));
+            let extent = found.entry(batch.device(run).to_owned()).or_default();
+            for row in run.rows() {
+                match batch.seq(row) {
+                    Some(seq) => extent.seqs.insert(seq, seq),
+                    None if planted::is(Bug::CompareOnlyNumbered) => {}
+                    None => extent.add_time(batch.times[row]),
+                }
+            }
         }
-    })?;
+    };
+    reader.scan(Class::Raw, first, batches_through(last, add))?;
     Ok(found)
 }
 
-/// The events with these devices and sequence numbers in the records `first..=last`, except events that are already
-/// excluded.
+/// The wanted events in the records `first..=last`, by device.
 pub(super) fn events(
     reader: &Reader,
     (first, last): (Seq, Seq),
-    wanted: &BTreeMap<String, RangeSet>,
+    wanted: &BTreeMap<String, Extent>,
     arrivals: &Arrivals,
-) -> Result<BTreeMap<String, Vec<OwnEvent>>, ReadError> {
-    let excluded = excluded(reader, first)?;
-    let mut found: BTreeMap<String, Vec<OwnEvent>> = BTreeMap::new();
-    let mut hashes = Vec::new();
-    each_batch(reader, first, last, |record, batch| {
-        let mut is_hashed = false;
+) -> Result<BTreeMap<String, Own>, ReadError> {
+    let mut search = Search { wanted, arrivals, exclusions: reader.exclusions(first)?, found: BTreeMap::new() };
+    reader.scan(Class::Raw, first, batches_through(last, |record, batch| search.add(record, batch)))?;
+    Ok(search.found)
+}
+
+/// The response of a journal to [`Request::Doubles`] or [`Request::Equal`]. Its events up to `settled` are final. `None`
+/// when it cannot be read.
+pub(super) fn compare(reader: &Reader, arrivals: &Arrivals, settled: Seq, request: &Request) -> Option<Reply> {
+    let read = |device: &String, wanted: Extent, times: Option<_>| {
+        let own = times.map(|times| events_of(reader, (device.clone(), wanted), times, arrivals));
+        Some(own.transpose().ok()?.unwrap_or_default())
+    };
+    match request {
+        Request::Doubles { device, events: claimed } => {
+            let wanted = Extent { seqs: claimed.iter().map(|event| (event.seq, event.seq)).collect(), times: None };
+            let own = read(device, wanted, events::times_of(claimed))?;
+            Some(Reply::Doubles(events::doubles(&own.numbered, claimed, settled)))
+        }
+        Request::Equal { device, events: claimed } => {
+            let mut wanted = Extent::default();
+            claimed.iter().for_each(|event| wanted.add_time(event.time));
+            let times = wanted.times;
+            Some(Reply::Equal(timed::equal(&read(device, wanted, times)?.timed, claimed, settled)))
+        }
+        _ => None,
+    }
+}
+
+/// The same for replicas, which do not show what is final. One that cannot be read must not stop deduplication: its
+/// duplicates then count twice.
+pub(super) fn compare_replicas(readers: &[Reader], request: &Request) -> Option<Reply> {
+    let (device, nothing) = match request {
+        Request::Doubles { device, .. } => (device, Reply::Doubles(Vec::new())),
+        Request::Equal { device, .. } => (device, Reply::Equal(Vec::new())),
+        _ => return None,
+    };
+    let of_replica = |reader: &Reader| {
+        let mut arrivals = Vec::new();
+        let scanned = reader.scan(Class::State, Seq(0), |row| {
+            let homes = homes_in(row.kind, row.payload).into_iter().filter(|home| home.device == *device);
+            arrivals.extend(homes.map(|home| (row.seq, home.moves)));
+            ControlFlow::Continue(())
+        });
+        scanned.ok()?;
+        compare(reader, &[(device.clone(), arrivals)].into(), Seq(0), request)
+    };
+    Some(readers.iter().filter_map(of_replica).fold(nothing, round::joined))
+}
+
+/// The wanted events of a device in the whole journal. Only records with times from `first` to `last` are read.
+fn events_of(
+    reader: &Reader,
+    (device, wanted): (String, Extent),
+    (first, last): (Timestamp, Timestamp),
+    arrivals: &Arrivals,
+) -> Result<Own, ReadError> {
+    let (hash, wanted) = (device_hash(&device), [(device, wanted)].into());
+    let mut search =
+        Search { wanted: &wanted, arrivals, exclusions: reader.exclusions(Seq(0))?, found: BTreeMap::new() };
+    let add = batches_through(Seq(u64::MAX), |record, batch| search.add(record, batch));
+    reader.scan_series(first, last.saturating_add(Span(1)), hash, add)?;
+    Ok(search.found.into_values().next().unwrap_or_default())
+}
+
+struct Search<'a> {
+    wanted: &'a BTreeMap<String, Extent>,
+    arrivals: &'a Arrivals,
+    exclusions: Exclusions,
+    found: BTreeMap<String, Own>,
+}
+
+impl Search<'_> {
+    fn add(&mut self, record: Seq, batch: &Batch) {
+        let (mut rows, mut positions) = (Vec::new(), Positions::default());
         for run in batch.runs() {
-            let Some((device, seqs)) = wanted.get_key_value(batch.device(run)) else { continue };
+            let Some((device, wanted)) = self.wanted.get_key_value(batch.device(run)) else { continue };
             for row in run.rows() {
-                let Some(seq) = batch.seq(row).filter(|seq| seqs.contains(*seq)) else { continue };
-                if excluded.get(&(record, device.clone())).is_some_and(|seqs| seqs.contains(seq)) {
-                    continue;
+                let time = batch.times[row];
+                match batch.seq(row) {
+                    Some(seq) if wanted.seqs.contains(seq) => rows.push((device, row, 0)),
+                    None if wanted.has_time(time) => rows.push((device, row, positions.next(device, time))),
+                    _ => {}
                 }
-                if !is_hashed {
-                    content::values(batch, &mut hashes);
-                    is_hashed = true;
-                }
-                let event = Claimed { seq, time: batch.times[row], values: hashes[row] };
-                let moves = arrivals.get(device).map_or(0, |arrivals| moves_at(arrivals, record));
-                found.entry(device.clone()).or_default().push(OwnEvent { record, event, moves });
             }
         }
-    })?;
-    Ok(found)
-}
-
-/// Events that are already excluded from records from `first` on.
-fn excluded(reader: &Reader, first: Seq) -> Result<BTreeMap<(Seq, String), RangeSet>, ReadError> {
-    let mut all: BTreeMap<(Seq, String), RangeSet> = BTreeMap::new();
-    reader.scan(Class::State, first, |row| {
-        if row.kind == RecordKind::LeftOut {
-            for excluded in record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default() {
-                let seqs = all.entry((Seq(excluded.record), excluded.device)).or_default();
-                excluded.seqs.iter().for_each(|seq| seqs.insert(*seq, *seq));
+        if rows.is_empty() {
+            return;
+        }
+        let (excluded, mut values, mut contents) = (self.exclusions.rows(record.0, batch), Vec::new(), Vec::new());
+        content::values(batch, &mut values);
+        content::hashes(batch, &mut contents);
+        for (device, row, position) in rows {
+            let (time, is_excluded) = (batch.times[row], excluded.has(row));
+            let moves = self.arrivals.get(device).map_or(0, |arrivals| moves_at(arrivals, record));
+            let own = self.found.entry(device.clone()).or_default();
+            match batch.seq(row) {
+                Some(_) if is_excluded => {}
+                Some(seq) => {
+                    own.numbered.push(OwnEvent { record, event: Claimed { seq, time, values: values[row] }, moves })
+                }
+                None => {
+                    let event = Timed { time, content: contents[row] };
+                    let position = (positions.count(device, time) > 1).then_some(position);
+                    own.timed.entry(event).or_default().push(OwnTimed { record, event, position, moves, is_excluded });
+                }
             }
         }
-        ControlFlow::Continue(())
-    })?;
-    Ok(all)
+    }
 }
 
-fn each_batch(reader: &Reader, first: Seq, last: Seq, mut f: impl FnMut(Seq, &Batch)) -> Result<(), ReadError> {
+/// A callback for a scan, which decodes the records of events up to `last`.
+fn batches_through(last: Seq, mut each: impl FnMut(Seq, &Batch)) -> impl FnMut(RecordRef<'_>) -> ControlFlow<()> {
     let mut decoder = block::Decoder::new();
-    reader.scan(Class::Raw, first, |row| {
+    move |row| {
         if row.seq > last {
             return ControlFlow::Break(());
         }
         if row.kind == RecordKind::Events
             && let Ok(batch) = decoder.decode(row.payload)
         {
-            f(row.seq, &batch);
+            each(row.seq, &batch);
         }
         ControlFlow::Continue(())
-    })?;
-    Ok(())
+    }
 }

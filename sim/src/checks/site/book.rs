@@ -121,7 +121,9 @@ impl Book {
             RecordKind::LeftOut => {
                 for left in record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default() {
                     let Some(device) = witness.by_name.get(&*left.device) else { continue };
-                    self.left_out.extend(left.seqs.iter().map(|seq| (left.record, (*device, *seq))));
+                    let timed = left.times.iter().filter_map(|(time, _)| witness.number(*device, None, *time));
+                    let seqs = left.seqs.iter().copied().chain(timed);
+                    self.left_out.extend(seqs.map(|seq| (left.record, (*device, seq))));
                 }
             }
             RecordKind::Panes | RecordKind::Alerts | RecordKind::Twin => {}
@@ -134,7 +136,7 @@ impl Book {
         let Ok(batch) = decoder.decode(row.payload) else { return };
         for run in batch.runs() {
             let Some(device) = witness.by_name.get(batch.device(run)) else { continue };
-            let seqs = run.rows().filter_map(|at| batch.seq(at));
+            let seqs = run.rows().filter_map(|at| witness.number(*device, batch.seq(at), batch.times[at]));
             self.readings.extend(seqs.map(|seq| ((*device, seq), row.seq.0)));
         }
     }

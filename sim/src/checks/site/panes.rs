@@ -27,7 +27,7 @@ use crate::{
     world::core::Instant,
 };
 
-/// A window is compared when its device has come so far beyond its close.
+/// A window is compared when its device has come so far beyond its close, or when its pane is closed and the run has been quiet so long.
 const MARGIN: Span = Span::from_secs(60);
 const AROUND_LOSS: Span = Span::from_secs(60);
 
@@ -78,15 +78,18 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
             }
         };
         let told = told_by(first, spec);
+        // By then each node has published the last panes of its idle devices.
+        let is_over = site.evidence.scenario.settle.0 >= spec.idle_after.0.saturating_add(MARGIN.0);
         let is_known = |start: i64, end: i64| !uncertain.iter().any(|(from, to)| start <= to.0 && from.0 <= end);
         for ((key, start), window) in &modelled.windows {
             let highs = modelled.highs.range((*key, 0)..=(*key, u32::MAX)).map(|(_, high)| *high);
             let high = if spec.by == GroupBy::Device { highs.max() } else { highs.min() };
             let past = plan.rules.is_closed(window.end, high.unwrap_or(i64::MIN).saturating_sub(MARGIN.0));
-            if !past || !is_known(*start, window.end) {
+            let name: Name = (names.name(*key).to_owned(), *start, window.end);
+            let is_closed = is_over && told.get(&name).is_some_and(|pane| !pane.open);
+            if !(past || is_closed) || !is_known(*start, window.end) {
                 continue;
             }
-            let name: Name = (names.name(*key).to_owned(), *start, window.end);
             let Some(pane) = told.get(&name).filter(|pane| !pane.metrics.is_empty()) else {
                 if window.metrics.iter().any(|(_, acc)| acc.count + acc.skipped > window.less) {
                     missing.add(|| describe(spec, &name));
@@ -131,11 +134,12 @@ fn model(
 ) -> Result<Modelled, String> {
     let mut modelled = Modelled::default();
     site.each_batch(|journal_id, record, batch| {
-        let left_out = site.journals.get(&journal_id).map(|(_, book)| &book.left_out);
+        let left_out = site.books().find(|(of, _)| *of == journal_id).map(|(_, book)| &book.left_out);
         let devices = types.devices(batch, &site.evidence.witness);
         plan.read((batch, &devices), types, names, |Seen { key, device, seq, time, values }| {
             let high = modelled.highs.entry((key, device)).or_insert(i64::MIN);
             *high = (*high).max(time);
+            let seq = site.evidence.witness.number(device, seq, Timestamp(time));
             let is_out = |seq| left_out.is_some_and(|all| all.contains(&(record, (device, seq))));
             let counts = values.is_some() && !seq.is_some_and(is_out);
             for (start, end) in plan.rules.windows(time).filter(|_| counts) {

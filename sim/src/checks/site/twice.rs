@@ -9,8 +9,8 @@
 //! 2. everybody who had the first one by then (the node that wrote it, and those who hold a copy that was written earlier) was down or
 //!    cut off at some time while the other node asked; or the other node itself was cut off or had just started.
 //!
-//! However it came about: when the run is over, all but one of the nodes that have a reading leave it out of their windows. Of the journals on
-//! disks that were lost nothing is asked.
+//! However it came about: when the run is over, all but one of the nodes that have a reading leave it out of their windows. The exception is a
+//! journal on a disk that was lost before it was compared: its readings may count there and at one other node.
 
 use std::collections::BTreeMap;
 
@@ -34,15 +34,13 @@ const CUT_LOSS: f64 = 0.5;
 pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     let mut first: BTreeMap<Reading, (JournalId, u64)> = BTreeMap::new();
     let (mut excused, mut twice, mut counted, mut nowhere) = (0, Tally::default(), Tally::default(), Tally::default());
-    let mut doubles: BTreeMap<Reading, u32> = BTreeMap::new();
+    let mut doubles: BTreeMap<Reading, [u32; 2]> = BTreeMap::new();
     let cut: BTreeMap<&str, Vec<(u64, u64)>> =
         site.members.iter().map(|member| (&*member.node.name, cut_off(member.node, site.evidence))).collect();
     for (journal_id, book) in site.books() {
         for (reading, record) in &book.readings {
             let Some(other) = first.insert(*reading, (journal_id, *record)) else { continue };
-            if [journal_id, other.0].iter().all(|journal_id| site.journals.contains_key(journal_id)) {
-                doubles.entry(*reading).or_default();
-            }
+            doubles.entry(*reading).or_default();
             if is_excused(site, &cut, *reading, other, (journal_id, *record)) {
                 excused += 1;
                 continue;
@@ -72,16 +70,16 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     for (journal_id, book) in site.books() {
         for (reading, record) in &book.readings {
             if let Some(counts) = doubles.get_mut(reading) {
-                let counts_there = site.lost.contains_key(&journal_id) || !book.left_out.contains(&(*record, *reading));
-                *counts += u32::from(counts_there);
+                let is_lost = site.lost.contains_key(&journal_id);
+                counts[usize::from(is_lost)] += u32::from(!book.left_out.contains(&(*record, *reading)));
             }
         }
     }
     for ((device, seq), counts) in doubles {
         let name = || format!("{} seq {seq}", site.evidence.witness.devices[device as usize].name);
         match counts {
-            0 => nowhere.add(name),
-            1 => {}
+            [0, 0] => nowhere.add(name),
+            [0 | 1, _] => {}
             _ => counted.add(name),
         }
     }

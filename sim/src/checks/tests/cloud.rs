@@ -294,7 +294,7 @@ fn archived(edit: fn(u64, Batch) -> Option<Batch>, answer: u64) -> Vec<String> {
         if let Some(batch) = edit(row.seq.0, batch).filter(|_| row.seq.0 <= ARCHIVED) {
             let record = RecordId { origin, incarnation, seq: row.seq };
             let site = Arc::clone(&site);
-            pieces.push(Piece { tenant: "default".into(), site, record, batch, left_out: Vec::new() });
+            pieces.push(Piece { tenant: "default".into(), site, record, batch, left_out: Default::default() });
         }
         ControlFlow::Continue(())
     });

@@ -46,6 +46,9 @@ struct State {
     fresh: bool,
     /// `(revision, digest)` of later panes in the journal, in order.
     ahead: Vec<(u32, u64)>,
+    /// The panes in `ahead` may contain events that are excluded now. Only set during a recovery.
+    #[serde(skip)]
+    is_doubted: bool,
 }
 
 /// The content of a pane.
@@ -99,23 +102,35 @@ impl Key {
         }
     }
 
-    pub fn take_back(&mut self, definition: &super::Definition, pane: &Pane, out: &mut Vec<WindowEffect>) {
-        let at = (pane.end.0, pane.start.0);
-        let content = self.content(definition, at);
+    /// Marks the panes in the journal to which events from `first` to `last` may have contributed.
+    pub fn doubt(&mut self, definition: &super::Definition, (first, last): (i64, i64)) {
+        // An event can also join sessions that do not contain it.
+        let is_session = matches!(definition.grid.shape, Shape::Session { .. });
+        for ((end, start), state) in self.panes.iter_mut() {
+            let is_concerned = is_session || (start <= last && first < end);
+            state.is_doubted |= is_concerned && !definition.grid.is_dropped(end, self.watermark);
+        }
+    }
+
+    pub fn take_back(&mut self, definition: &super::Definition, name: &str, out: &mut Vec<WindowEffect>) {
+        let doubted: Vec<_> = self.panes.iter().filter(|(_, state)| state.is_doubted).map(|(at, _)| at).collect();
+        doubted.into_iter().for_each(|at| self.correct(definition, name, at, out));
+    }
+
+    /// Publishes a pane as it is now, if the journal ends with a revision that the deltas have not led to.
+    fn correct(&mut self, definition: &super::Definition, name: &str, at: (i64, i64), out: &mut Vec<WindowEffect>) {
+        let (end, start) = at;
+        let is_session = matches!(definition.grid.shape, Shape::Session { .. });
+        let exists = !is_session || self.parts.get(start).is_some_and(|session| session.end == end);
+        let content = if exists { self.content(definition, at) } else { Content::default() };
         let Some(state) = self.panes.get_mut(at) else { return };
-        let Some((_, last)) = state.ahead.last() else { return };
-        if [false, true].iter().any(|open| *last == digest_of_pane(&content.metrics, *open)) {
-            return;
-        }
-        if content.metrics.is_empty() {
-            self.due.remove(&at);
-            say(definition, &pane.key, at, content, false, state, out);
-        } else if !definition.grid.is_closed(at.0, self.watermark) {
-            // The event that closed it is excluded now.
-            state.revision = state.last_revision();
-            state.ahead.clear();
-            say(definition, &pane.key, at, content, true, state, out);
-        }
+        state.is_doubted = false;
+        let Some((revision, digest)) = std::mem::take(&mut state.ahead).pop() else { return };
+        (state.revision, state.digest, state.fresh) = (Some(revision), Some(digest), false);
+        // A pane that the clock has closed is still due, and stays closed as long as it does not change.
+        let is_due = self.due.contains(&at) && !content.metrics.is_empty();
+        let open = is_due && digest != digest_of_pane(&content.metrics, false);
+        say(definition, name, at, content, open, state, out);
     }
 
     /// Adds a part whose rows were compared with `judged`. Returns the number of values that belong to no window any
@@ -335,14 +350,17 @@ impl Key {
     }
 
     /// Removes dropped windows, once no shard can send rows that were compared with an earlier watermark.
-    pub fn forget(&mut self, definition: &super::Definition) {
+    pub fn forget(&mut self, definition: &super::Definition, name: &str, out: &mut Vec<WindowEffect>) {
         let judged = self.shards.iter().map(|shard| shard.judged).min().unwrap_or(i64::MIN);
         // A device's own watermark applies from the next batch on.
         let own = if definition.spec.by == GroupBy::Device { self.watermark } else { judged };
         let floor = own.max(self.forced);
-        while let Some((at, _)) = self.panes.first()
+        while let Some((at, state)) = self.panes.first()
             && definition.grid.is_dropped(at.0, floor)
         {
+            if state.is_doubted {
+                self.correct(definition, name, at, out);
+            }
             self.panes.pop_first();
         }
         while self.due.first().is_some_and(|(end, _)| definition.grid.is_dropped(*end, floor)) {

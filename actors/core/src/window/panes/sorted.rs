@@ -73,6 +73,10 @@ impl<K: Copy + Ord, V> Sorted<K, V> {
         self.0.iter().map(|(key, value)| (*key, value))
     }
 
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (K, &mut V)> {
+        self.0.iter_mut().map(|(key, value)| (*key, value))
+    }
+
     pub fn range(&self, keys: Range<K>) -> impl DoubleEndedIterator<Item = (K, &V)> {
         let [from, to] = [keys.start, keys.end].map(|key| self.find(key).unwrap_or_else(|at| at));
         self.0.range(from..to.max(from)).map(|(key, value)| (*key, value))

@@ -104,22 +104,62 @@ fn the_last_pane_of_a_silent_device_is_published_closed_and_once() {
     assert_eq!(other.panes.open(), []);
 }
 
-#[test]
-fn a_pane_that_was_closed_by_what_is_left_out_is_said_as_it_stands() {
-    let mut before = Rig::new(tumbling(10), 1);
-    before.push(&[(0, 1, 1.0), (0, 2, 2.0)]);
-    before.push(&[(0, 12, 4.0)]);
-    assert_eq!(before.lines(), ["d0 0..10 n=2 sum=3 r0"]);
-    let mut after = Rig::new(tumbling(10), 1);
-    after.panes.emitted(&before.fired[0]);
-    after.push(&[(0, 1, 1.0)]);
-    after.flush();
-    assert!(after.fired.is_empty());
+/// Recovers a window that has published `journaled` from these batches, of which the events at `excluded` do not count.
+fn recovered(spec: &WindowSpec, journaled: &[Pane], batches: &[&[Event]], excluded: &[i64]) -> Rig {
+    let mut rig = Rig::new(spec.clone(), 1);
+    journaled.iter().for_each(|pane| rig.panes.emitted(pane));
+    for batch in batches {
+        let (left, rest): (Vec<_>, Vec<_>) = batch.iter().copied().partition(|event| excluded.contains(&event.1));
+        left.iter().for_each(|(_, time, _)| rig.panes.doubt("d0", (ms(*time), ms(*time))));
+        if !rest.is_empty() {
+            rig.push(&rest);
+        }
+    }
+    rig.flush();
     let mut effects = Vec::new();
-    after.panes.take_back(&before.fired[0], &mut effects);
-    after.take(effects);
+    rig.panes.take_back(&mut effects);
+    rig.take(effects);
+    rig
+}
+
+#[test]
+fn a_pane_that_was_closed_by_an_excluded_event_is_published_as_open() {
+    let batches: [&[_]; 2] = [&[(0, 1, 1.0), (0, 2, 2.0)], &[(0, 12, 4.0)]];
+    let before = recovered(&tumbling(10), &[], &batches, &[]);
+    assert_eq!(before.lines(), ["d0 0..10 n=2 sum=3 r0"]);
+    let mut after = recovered(&tumbling(10), &before.fired, &batches, &[2, 12]);
     after.push(&[(0, 12, 4.0)]);
     assert_eq!(after.lines(), ["d0 0..10 n=1 sum=1 r1 open", "d0 0..10 n=1 sum=1 r2"]);
+}
+
+#[test]
+fn a_pane_returns_to_an_earlier_content_when_its_late_events_are_excluded() {
+    let spec = late_by(20, tumbling(10));
+    // With the last batch, the window is dropped before the recovery ends.
+    let all: [&[_]; 4] = [&[(0, 1, 1.0)], &[(0, 15, 2.0)], &[(0, 2, 4.0)], &[(0, 100, 8.0)]];
+    for batches in [&all[..3], &all] {
+        let mut journaled = recovered(&spec, &[], batches, &[]).fired;
+        let after = recovered(&spec, &journaled, batches, &[2]);
+        assert_eq!(after.lines(), ["d0 0..10 n=1 sum=1 r2"]);
+        journaled.extend(after.fired);
+        assert_eq!(recovered(&spec, &journaled, batches, &[2]).fired, [], "a second recovery changes nothing");
+    }
+}
+
+#[test]
+fn a_dropped_pane_whose_events_are_all_excluded_is_retracted() {
+    let batches: [&[_]; 3] = [&[(0, 1, 1.0)], &[(0, 15, 2.0)], &[(0, 100, 4.0)]];
+    let before = recovered(&tumbling(10), &[], &batches, &[]);
+    assert_eq!(recovered(&tumbling(10), &before.fired, &batches, &[1]).lines(), ["d0 0..10 retracted r1"]);
+}
+
+#[test]
+fn sessions_part_again_when_the_event_that_joined_them_is_excluded() {
+    let spec = late_by(100, session(10));
+    let batches: [&[_]; 4] = [&[(0, 0, 1.0)], &[(0, 18, 2.0)], &[(0, 40, 4.0)], &[(0, 9, 8.0)]];
+    let before = recovered(&spec, &[], &batches, &[]);
+    let after = recovered(&spec, &before.fired, &batches, &[9]);
+    assert_eq!(after.lines(), ["d0 0..10 n=1 sum=1 r2", "d0 0..28 retracted r3", "d0 18..28 n=1 sum=2 r2"]);
 }
 
 #[test]

@@ -84,3 +84,30 @@ async fn the_node_hears_for_which_device_a_client_listens() {
     }
     assert_eq!(served.node.seen().listening.last(), Some(&("press".to_owned(), false)));
 }
+
+#[tokio::test]
+async fn a_device_counts_once_for_each_connection_that_is_subscribed() {
+    const COMMANDS: &str = "devices/press/commands/+";
+    let served = Served::open();
+    let count = async || {
+        for _ in 0..1000 {
+            tokio::task::yield_now().await;
+        }
+        served.node.seen().listening.iter().map(|(_, on)| if *on { 1 } else { -1 }).sum::<i32>()
+    };
+    let mut first = served.connect(Version::V311, "press").await;
+    for filter in [COMMANDS, "devices/press/twin/delta", COMMANDS] {
+        first.subscribe(filter, 1).await;
+    }
+    assert_eq!(count().await, 1);
+    let mut second = served.connect(Version::V311, "press").await;
+    second.subscribe(COMMANDS, 1).await;
+    drop(first);
+    assert_eq!(count().await, 1, "the second connection has replaced the first");
+    let unsubscribe = Unsubscribe { id: 9, properties: Properties::default(), filters: vec![COMMANDS.into()] };
+    second.send(&Packet::Unsubscribe(unsubscribe)).await;
+    assert!(matches!(second.next().await, Packet::UnsubAck(_)));
+    assert_eq!(count().await, 0);
+    drop(second);
+    assert_eq!(count().await, 0);
+}

@@ -122,3 +122,18 @@ fn a_summary_replaces_only_records_that_the_cloud_lacks() {
     assert_eq!(check(&[]), (vec![Some((3, 6))], 4));
     assert_eq!(check(&[Class::Raw]), (Vec::new(), 0));
 }
+
+#[test]
+fn events_of_a_forgotten_device_leave_the_replica_as_fast_as_sinks_forward_them() {
+    let mut intake: Intake<()> = Intake::new(JOURNAL, START);
+    intake.set_archived(Seq(50));
+    assert_eq!(intake.next_purge(Seq(50)), None, "no device is forgotten");
+    intake.forget();
+    assert_eq!([0, 20, 20].map(|forwarded| intake.next_purge(Seq(forwarded))), [None, Some(Seq(20)), None]);
+    let mut restarted: Intake<()> = Intake::new(JOURNAL, START);
+    restarted.opened(intake.account().clone(), Default::default());
+    restarted.set_archived(Seq(60));
+    assert_eq!(restarted.next_purge(Seq(u64::MAX)), Some(Seq(60)));
+    restarted.set_archived(Seq(70));
+    assert_eq!(restarted.next_purge(Seq(u64::MAX)), None, "later events stay for `cloud.hot`");
+}

@@ -15,7 +15,7 @@ use crate::{
     dedup::{
         HomesQuery, Next, Reported, Shared,
         events::{self, OwnEvent, moves_at},
-        round::{Round, Step},
+        round::{Extent, Own, Round, Step},
     },
     links::LinkId,
     mesh::Input,
@@ -65,12 +65,16 @@ impl Site {
             match round.step() {
                 Step::ReadNumbers(shared) => {
                     let own = self.events(at, records, |device, _| shared.contains_key(device));
-                    let numbers = |own: Vec<OwnEvent>| own.iter().map(|own| (own.event.seq, own.event.seq)).collect();
+                    let numbers = |own: Vec<OwnEvent>| Extent {
+                        seqs: own.iter().map(|own| (own.event.seq, own.event.seq)).collect(),
+                        times: None,
+                    };
                     round.numbers(&own.into_iter().map(|(device, own)| (device, numbers(own))).collect());
                 }
                 Step::ReadEvents(wanted) => {
-                    let is_wanted = |device: &str, seq| wanted.get(device).is_some_and(|seqs| seqs.contains(seq));
-                    round.events(&self.events(at, records, is_wanted));
+                    let is_wanted = |device: &str, seq| wanted.get(device).is_some_and(|of| of.seqs.contains(seq));
+                    let own = |(device, numbered)| (device, Own { numbered, ..Own::default() });
+                    round.events(&self.events(at, records, is_wanted).into_iter().map(own).collect());
                 }
                 Step::Ask { peer, request } => round.answered(self.answer(peer, request)?)?,
                 Step::Done(excluded) => return Some(excluded),
