@@ -9,12 +9,14 @@ use std::{
 use crate::support::MILLPOND;
 
 /// The scenarios whose nodes form sites.
-const SITES: [&str; 22] = [
+const SITES: [&str; 24] = [
     "critical_lane",
     "wrong_clocks",
     "node_dies",
     "partition_heals",
     "queries_in_faults",
+    "devices_move",
+    "rules_change",
     "node_wiped",
     "node_restored",
     "rolling_restart",

@@ -2,6 +2,7 @@
 
 mod cloud;
 mod learned;
+mod once;
 mod other_sites;
 mod planted;
 mod queries;
@@ -325,7 +326,8 @@ fn version_skew_keeps_its_promises() {
 }
 
 /// Each is what was left of a bug.
-const REGRESSIONS: [(&str, &str); 4] = [
+const REGRESSIONS: [(&str, &str); 5] = [
+    ("new_home_is_down", include_str!("../regressions/new_home_is_down.toml")),
     ("poison_among_others", include_str!("../regressions/poison_among_others.toml")),
     ("little_space", include_str!("../regressions/little_space.toml")),
     ("device_moves_on", include_str!("../regressions/device_moves_on.toml")),

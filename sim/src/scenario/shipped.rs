@@ -8,7 +8,7 @@ pub struct Shipped {
 }
 
 /// In the order of `sim list`.
-pub const SHIPPED: [Shipped; 30] = [
+pub const SHIPPED: [Shipped; 32] = [
     Shipped { name: "offline_24h", text: include_str!("../../scenarios/offline_24h.toml") },
     Shipped { name: "crash_storm", text: include_str!("../../scenarios/crash_storm.toml") },
     Shipped { name: "disk_full", text: include_str!("../../scenarios/disk_full.toml") },
@@ -21,6 +21,8 @@ pub const SHIPPED: [Shipped; 30] = [
     Shipped { name: "node_dies", text: include_str!("../../scenarios/node_dies.toml") },
     Shipped { name: "partition_heals", text: include_str!("../../scenarios/partition_heals.toml") },
     Shipped { name: "queries_in_faults", text: include_str!("../../scenarios/queries_in_faults.toml") },
+    Shipped { name: "devices_move", text: include_str!("../../scenarios/devices_move.toml") },
+    Shipped { name: "rules_change", text: include_str!("../../scenarios/rules_change.toml") },
     Shipped { name: "node_wiped", text: include_str!("../../scenarios/node_wiped.toml") },
     Shipped { name: "node_restored", text: include_str!("../../scenarios/node_restored.toml") },
     Shipped { name: "rolling_restart", text: include_str!("../../scenarios/rolling_restart.toml") },
