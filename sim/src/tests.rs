@@ -326,7 +326,9 @@ fn version_skew_keeps_its_promises() {
 }
 
 /// Each is what was left of a bug.
-const REGRESSIONS: [(&str, &str); 5] = [
+const REGRESSIONS: [(&str, &str); 7] = [
+    ("two_outages", include_str!("../regressions/two_outages.toml")),
+    ("device_returns", include_str!("../regressions/device_returns.toml")),
     ("new_home_is_down", include_str!("../regressions/new_home_is_down.toml")),
     ("poison_among_others", include_str!("../regressions/poison_among_others.toml")),
     ("little_space", include_str!("../regressions/little_space.toml")),

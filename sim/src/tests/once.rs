@@ -3,54 +3,65 @@
 use millpond_core::planted::{Bug, plant};
 
 use super::run;
-use crate::{promise::Promise, scenario::shipped};
+use crate::promise::Promise;
 
-/// `None` stands for an expectation of the scenario. The bug must show with one of a few seeds, from `seed` on.
-fn finds(scenario: &str, bug: Bug, promise: Option<Promise>, seed: u64) {
+const RULES_CHANGE: &str = include_str!("../../scenarios/rules_change.toml");
+const DEVICES_MOVE: &str = include_str!("../../scenarios/devices_move.toml");
+
+/// The bug must show with one of a few seeds. `None` stands for an expectation of the scenario.
+fn finds(scenario: &str, bug: Bug, promise: Option<Promise>) {
     let found = |seed: u64| {
         plant(Some(bug));
-        let report = run(shipped(scenario).expect("it is shipped").text, seed).report;
+        let report = run(scenario, seed).report;
         plant(None);
         let mut broken = report.broken.iter().filter(|broken| broken.promise == promise);
         broken.next().inspect(|broken| println!("{bug:?}: seed {seed}: {}", broken.detail)).is_some()
     };
-    assert!((seed..seed + 20).any(found), "{bug:?} was not found within 20 seeds");
+    assert!((1..=20).any(found), "{bug:?} was not found within 20 seeds");
 }
 
 #[test]
 fn without_bugs_all_promises_hold() {
-    for scenario in ["rules_change", "devices_move"] {
-        let report = run(shipped(scenario).expect("it is shipped").text, 1).report;
-        assert!(report.kept(), "{scenario}: {:#?}", report.broken);
+    for scenario in [RULES_CHANGE, DEVICES_MOVE] {
+        let report = run(scenario, 1).report;
+        assert!(report.kept(), "{:#?}", report.broken);
     }
 }
 
 #[test]
 fn a_new_rule_that_refuses_events_is_found() {
-    finds("rules_change", Bug::RebuildWithoutWaiting, None, 1);
+    finds(RULES_CHANGE, Bug::RebuildWithoutWaiting, None);
 }
 
 #[test]
 fn a_pane_that_keeps_excluded_events_is_found() {
-    finds("devices_move", Bug::KeepExcludedInPanes, Some(Promise::PanesAgree), 1);
+    finds(DEVICES_MOVE, Bug::KeepExcludedInPanes, Some(Promise::PanesAgree));
 }
 
 #[test]
 fn excluded_events_that_return_with_a_checkpoint_are_found() {
-    finds("devices_move", Bug::RebuildFromStaleCheckpoint, Some(Promise::PanesAgree), 1);
+    finds(
+        include_str!("../../regressions/two_outages.toml"),
+        Bug::RebuildFromStaleCheckpoint,
+        Some(Promise::PanesAgree),
+    );
 }
 
 #[test]
 fn events_without_numbers_that_count_at_two_nodes_are_found() {
-    finds("devices_move", Bug::CompareOnlyNumbered, Some(Promise::NothingTwice), 1);
+    finds(DEVICES_MOVE, Bug::CompareOnlyNumbered, Some(Promise::NothingTwice));
 }
 
 #[test]
 fn events_without_numbers_that_are_stored_again_at_an_earlier_home_are_found() {
-    finds("devices_move", Bug::ForgetReportedEvents, Some(Promise::NothingTwice), 12);
+    finds(
+        include_str!("../../regressions/device_returns.toml"),
+        Bug::ForgetReportedEvents,
+        Some(Promise::NothingTwice),
+    );
 }
 
 #[test]
 fn a_command_that_stays_where_its_device_was_is_found() {
-    finds("devices_move", Bug::CountEachSubscription, Some(Promise::MessagesArrive), 1);
+    finds(DEVICES_MOVE, Bug::CountEachSubscription, Some(Promise::MessagesArrive));
 }
