@@ -69,6 +69,11 @@ impl RangeSet {
         first > last || self.range_of(first).is_some_and(|(_, end)| end >= last)
     }
 
+    /// Whether the set contains all numbers of another one.
+    pub fn includes(&self, other: &RangeSet) -> bool {
+        other.iter().all(|(first, last)| self.covers(first, last))
+    }
+
     /// The numbers of `first..=last` that are not in the set, as ranges from the lowest on.
     pub fn gaps(&self, first: u64, last: u64) -> Vec<(u64, u64)> {
         let mut gaps = Vec::new();

@@ -5,7 +5,7 @@ mod logged;
 use std::{
     io,
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -13,7 +13,7 @@ use std::{
 use millpond_core::{
     disk::BlockDevice,
     ids::{Incarnation, Origin},
-    record::DropRange,
+    record::{Class, DropRange},
 };
 use redb::{Database, Durability, ReadableDatabase, TableError, WriteTransaction};
 
@@ -33,6 +33,7 @@ use crate::{
     tables::{SCHEMA_VERSION, STORE, WITHOUT_LOG, names},
     transaction::{self, Identity},
     usage::Usage,
+    verify::guarded,
 };
 
 /// When the file has holes, a multiple of the requested amount is deleted at once.
@@ -77,6 +78,7 @@ enum Health {
 pub(crate) struct Shared {
     pub db: RwLock<Option<Database>>,
     pub watch: Arc<Watch>,
+    pub suspect: Mutex<Option<(Class, u64)>>,
 }
 
 /// The store is not open. The file is unchanged unless a variant states otherwise.
@@ -119,8 +121,8 @@ impl File {
         let device = open().map_err(OpenError::Device)?;
         salvage::clear_unfinished(device.as_ref()).map_err(OpenError::Device)?;
         let watch = Arc::new(Watch::default());
-        let (db, repaired) = open_database(device, watch.clone(), &options).map_err(open_error)?;
-        let found = load(&db, &watch).map_err(open_error)?;
+        let (db, repaired) = guarded(|| open_database(device, watch.clone(), &options)).map_err(open_error)?;
+        let found = guarded(|| load(&db, &watch)).map_err(open_error)?;
         if let Some(found) = &found {
             if found.schema > SCHEMA_VERSION {
                 return Err(OpenError::TooNew { found: found.schema, known: SCHEMA_VERSION });
@@ -129,7 +131,7 @@ impl File {
         }
         let created = found.is_none();
         let Found { schema, mut identity, state, ballast } = found.unwrap_or(fresh);
-        let shared = Arc::new(Shared { db: RwLock::new(Some(db)), watch });
+        let shared = Arc::new(Shared { db: RwLock::new(Some(db)), watch, suspect: Mutex::default() });
         identity.boots += 1;
         let (health, log) =
             (Health::Good, log.map(|log| open_log(&log, &identity, state.logged)).transpose()?.flatten());

@@ -3,7 +3,7 @@
 use std::{
     io,
     ops::ControlFlow,
-    sync::{Arc, PoisonError},
+    sync::{Arc, MutexGuard, PoisonError},
 };
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use crate::{
     index::{Filter, IndexRow},
     layout::{RecordRef, Value},
     tables::{self, PIECES, STORE, Table, names},
+    transaction::Identity,
     usage::Usage,
 };
 
@@ -70,7 +71,7 @@ impl Reader {
         };
         for entry in journal.range(start..).map_err(Fault::from)? {
             let (key, value) = entry.map_err(Fault::from)?;
-            let flow = each_record(class, key.value(), value.value(), |record| {
+            let flow = self.each_record(class, key.value(), value.value(), |record| {
                 if record.seq < from { ControlFlow::Continue(()) } else { each(record) }
             })?;
             if flow.is_break() {
@@ -91,7 +92,7 @@ impl Reader {
         for entry in journal.range(..before.0).map_err(Fault::from)?.rev() {
             let (key, value) = entry.map_err(Fault::from)?;
             let mut records = Vec::new();
-            let _ = each_record(class, key.value(), value.value(), |record| {
+            let _ = self.each_record(class, key.value(), value.value(), |record| {
                 records.push(record);
                 ControlFlow::Continue(())
             })?;
@@ -163,7 +164,7 @@ impl Reader {
                 continue;
             }
             let value = journal.get(first).map_err(Fault::from)?.ok_or_else(|| missing(Class::Raw, first))?;
-            let flow = each_record(Class::Raw, first, value.value(), |record| {
+            let flow = self.each_record(Class::Raw, first, value.value(), |record| {
                 if record.min_time < end && record.max_time >= start { each(record) } else { ControlFlow::Continue(()) }
             })?;
             if flow.is_break() {
@@ -202,13 +203,21 @@ impl Reader {
         &self,
         table: Table,
         from: &[u8],
-        mut each: impl FnMut(&[u8], Bytes) -> ControlFlow<()>,
+        each: impl FnMut(&[u8], Bytes) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
+        Ok(self.entries(table, from, each)?)
+    }
+
+    pub(crate) fn entries(
+        &self,
+        table: Table,
+        from: &[u8],
+        mut each: impl FnMut(&[u8], Bytes) -> ControlFlow<()>,
+    ) -> Result<(), Fault> {
         let txn = self.begin()?;
-        let rows = txn.open_table(table.definition()).map_err(Fault::from)?;
-        let pieces = txn.open_table(PIECES).map_err(Fault::from)?;
-        for entry in rows.range(from..).map_err(Fault::from)? {
-            let (key, row) = entry.map_err(Fault::from)?;
+        let (rows, pieces) = (txn.open_table(table.definition())?, txn.open_table(PIECES)?);
+        for entry in rows.range(from..)? {
+            let (key, row) = entry?;
             let value = entries::read_value(row.value(), table, key.value(), &pieces)?;
             if each(key.value(), value).is_break() {
                 break;
@@ -231,10 +240,43 @@ impl Reader {
 
     /// The usage of the store, which is a single row.
     pub fn stats(&self) -> Result<Usage, ReadError> {
-        let store = self.begin()?.open_table(STORE).map_err(Fault::from)?;
-        let row = store.get(names::USAGE).map_err(Fault::from)?;
+        Ok(self.usage()?)
+    }
+
+    pub(crate) fn usage(&self) -> Result<Usage, Fault> {
+        let row = self.begin()?.open_table(STORE)?.get(names::USAGE)?;
         let row = row.ok_or_else(|| Fault::corrupt("the row with the usage of the store is missing"))?;
-        Ok(Usage::decode(row.value(), self.shared.watch.len())?)
+        Usage::decode(row.value(), self.shared.watch.len())
+    }
+
+    pub(crate) fn identity(&self) -> Result<Identity, Fault> {
+        let row = self.begin()?.open_table(STORE)?.get(names::IDENTITY)?;
+        Identity::decode(row.ok_or_else(|| Fault::corrupt("the row with the identity is missing"))?.value())
+    }
+
+    /// The class and the key of the last value that could not be read.
+    pub(crate) fn suspect(&self) -> MutexGuard<'_, Option<(Class, u64)>> {
+        self.shared.suspect.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Calls `each` for the records of a value. An error contains the name of the value.
+    fn each_record<'a>(
+        &self,
+        class: Class,
+        first: u64,
+        value: &'a [u8],
+        mut each: impl FnMut(RecordRef<'a>) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, Fault> {
+        let bad = |error| {
+            *self.suspect() = Some((class, first));
+            Fault::corrupt(format!("journal.{}, value {first}: {error}", class.name()))
+        };
+        for record in Value::parse(value).map_err(bad)?.records() {
+            if each(record.map_err(bad)?).is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
     }
 
     pub(crate) fn begin(&self) -> Result<Arc<ReadTransaction>, Fault> {
@@ -246,23 +288,7 @@ impl Reader {
     }
 }
 
-/// Calls `each` for the records of a value. An error contains the name of the value.
-fn each_record<'a>(
-    class: Class,
-    first: u64,
-    value: &'a [u8],
-    mut each: impl FnMut(RecordRef<'a>) -> ControlFlow<()>,
-) -> Result<ControlFlow<()>, Fault> {
-    let bad = |error| Fault::corrupt(format!("journal.{}, value {first}: {error}", class.name()));
-    for record in Value::parse(value).map_err(bad)?.records() {
-        if each(record.map_err(bad)?).is_break() {
-            return Ok(ControlFlow::Break(()));
-        }
-    }
-    Ok(ControlFlow::Continue(()))
-}
-
-fn may_hold(
+pub(crate) fn may_hold(
     filter: &Filter,
     first: u64,
     device_hash: u64,

@@ -73,18 +73,58 @@ pub enum RepairError {
     TooNew { found: u32 },
 }
 
-/// Copies every readable record and entry of `from` into the empty file `to`.
-pub fn repair(from: &OpenDevice, to: &OpenDevice, options: Options, now_ms: i64) -> Result<Repaired, RepairError> {
+/// The result of a [`rescue`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rescued {
+    pub origin: Origin,
+    pub incarnation: Incarnation,
+    /// The last sequence number that is known to be assigned.
+    pub head: Seq,
+    /// The numbers whose records may be lost: ranges, both ends inclusive.
+    pub missing: Vec<(u64, u64)>,
+}
+
+/// Like [`repair`] for a journal of which other nodes have replicas. The new file has the same incarnation, and gaps
+/// instead of drop ranges. It must not be continued, but [retired](crate::retire), so that the gaps can be fetched.
+pub fn rescue(from: &OpenDevice, to: &OpenDevice, options: Options) -> Result<Rescued, RepairError> {
+    let (source, mut survey, identity, db) = begin(from, to, &options)?;
+    let (usage, ..) = rebuild(&db, &source, &mut survey, identity, options, None).map_err(unwritable)?;
+    let head = Seq(usage.next_seq.0 - 1);
+    let mut missing: RangeSet = survey.accounted().gaps(1, head.0).into_iter().collect();
+    // A damaged value can lie within a drop range of another class.
+    for (first, last) in survey.hints.iter().flat_map(|hint| survey.present.gaps(hint.first, hint.last.min(head.0))) {
+        missing.insert(first, last);
+    }
+    Ok(Rescued { origin: identity.origin, incarnation: identity.incarnation, head, missing: missing.iter().collect() })
+}
+
+/// Reads the old file, and opens the new one.
+fn begin(
+    from: &OpenDevice,
+    to: &OpenDevice,
+    options: &Options,
+) -> Result<(Arc<dyn BlockDevice>, Survey, Identity, Database), RepairError> {
     let source: Arc<dyn BlockDevice> = Arc::from(from().map_err(RepairError::Source)?);
     let target = to().map_err(|error| RepairError::Target { detail: error.to_string() })?;
     if target.len().map_err(|error| RepairError::Target { detail: error.to_string() })? > 0 {
         return Err(RepairError::TargetInUse);
     }
-    let mut survey = survey(&source)?;
-    let Some(identity) = survey.identity else { return Err(RepairError::NothingFound) };
-    let failed = |fault: Fault| RepairError::Target { detail: fault.detail() };
-    let (db, _) = file::open_database(target, Arc::new(Watch::default()), &options).map_err(failed)?;
-    let (usage, lost, entries) = rebuild(&db, &source, &mut survey, identity, options, now_ms).map_err(failed)?;
+    let survey = survey(&source)?;
+    let identity = survey.identity.ok_or(RepairError::NothingFound)?;
+    let (db, _) = file::open_database(target, Arc::new(Watch::default()), options).map_err(unwritable)?;
+    Ok((source, survey, Identity { boots: identity.boots + 1, ..identity }, db))
+}
+
+fn unwritable(fault: Fault) -> RepairError {
+    RepairError::Target { detail: fault.detail() }
+}
+
+/// Copies every readable record and entry of `from` into the empty file `to`.
+pub fn repair(from: &OpenDevice, to: &OpenDevice, options: Options, now_ms: i64) -> Result<Repaired, RepairError> {
+    let (source, mut survey, mut identity, db) = begin(from, to, &options)?;
+    identity.incarnation.0 += 1;
+    let rebuilt = rebuild(&db, &source, &mut survey, identity, options, Some(now_ms));
+    let (usage, lost, entries) = rebuilt.map_err(unwritable)?;
     Ok(Repaired {
         origin: identity.origin,
         incarnation: identity.incarnation,
@@ -112,7 +152,6 @@ struct Saved {
 /// The content of the old file.
 struct Survey {
     db: Option<Database>,
-    /// Identity of the new file, with the new incarnation.
     identity: Option<Identity>,
     /// The stored usage, if it is readable.
     kept: Option<Usage>,
@@ -151,10 +190,6 @@ fn survey(source: &Arc<dyn BlockDevice>) -> Result<Survey, RepairError> {
     }
     if !survey.is_complete() {
         survey.search_raw(source).map_err(RepairError::Source)?;
-    }
-    if let Some(identity) = &mut survey.identity {
-        identity.incarnation.0 += 1;
-        identity.boots += 1;
     }
     Ok(survey)
 }
@@ -257,13 +292,18 @@ impl Survey {
         foreign || uncommitted || dropped
     }
 
+    /// The numbers of the records that exist, or are in a drop range.
+    fn accounted(&self) -> RangeSet {
+        let mut accounted = self.present.clone();
+        self.receipts.iter().for_each(|range| accounted.insert(range.first, range.last));
+        accounted
+    }
+
     /// Drop ranges for every record that neither exists nor is in another drop range.
     fn lost(&mut self, next_seq: Seq) -> Vec<DropRange> {
         let given = next_seq.0 - 1;
-        let mut accounted = self.present.clone();
-        self.receipts.iter().for_each(|range| accounted.insert(range.first, range.last));
         let mut lost = Vec::new();
-        for (first, last) in accounted.gaps(1, given) {
+        for (first, last) in self.accounted().gaps(1, given) {
             let hint = self.hints.iter_mut().find(|hint| hint.first <= last && first <= hint.last);
             let (class, events) = hint.map_or((Class::Raw, 0), |hint| (hint.class, std::mem::take(&mut hint.events)));
             lost.push(DropRange { class, first, last, records: last - first + 1, events, reason: DropReason::Damaged });
@@ -281,14 +321,15 @@ impl Survey {
     }
 }
 
-/// Writes the new file. Returns its usage, the drop ranges for lost records, and the number of entries.
+/// Writes the new file, with drop ranges of the time `lost_ms` if there is one. Returns its usage,
+/// the drop ranges for lost records, and the number of entries.
 fn rebuild(
     db: &Database,
     source: &Arc<dyn BlockDevice>,
     survey: &mut Survey,
     identity: Identity,
     options: Options,
-    now_ms: i64,
+    lost_ms: Option<i64>,
 ) -> Result<(Usage, Vec<DropRange>, u64), Fault> {
     let mut usage = transaction::empty_usage();
     if let Some(kept) = survey.kept {
@@ -296,7 +337,7 @@ fn rebuild(
         (usage.dead_letters.count, usage.dead_letters.bytes) = (0, 0);
     }
     usage.next_seq = usage.next_seq.max(Seq(survey.present.last() + 1));
-    let lost = survey.lost(usage.next_seq);
+    let (lost, now_ms) = lost_ms.map(|now_ms| (survey.lost(usage.next_seq), now_ms)).unwrap_or_default();
     in_transaction(db, |txn| transaction::found(txn, identity, &State { usage, held: None, logged: 0 }))?;
     copy_values(db, source, survey, &mut usage)?;
     let entries = in_transaction(db, |txn| copy_entries(txn, survey, &mut usage))?;

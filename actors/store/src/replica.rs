@@ -16,6 +16,7 @@ use crate::{
     held::Held,
     options::Options,
     reader::Reader,
+    scrub::{self, Hole},
     store::Opened,
     usage::Usage,
 };
@@ -124,5 +125,13 @@ impl Replica {
         )?;
         committed.dropped.splice(0..0, shed);
         Ok(committed)
+    }
+
+    /// Fills a hole that [`Reader::check`] has found, with the records of a good copy if it needs them.
+    ///
+    /// # Errors
+    /// [`CommitError::Refused`] when these are other records than the damaged ones.
+    pub fn fill(&mut self, hole: Hole, records: &[(Seq, Append)]) -> Result<(), CommitError> {
+        scrub::fill(&mut self.file, hole, records)
     }
 }

@@ -5,11 +5,12 @@ use millpond_core::ids::{Incarnation, Origin, Seq};
 use redb::WriteTransaction;
 
 use crate::{
-    commit::{Commit, CommitError, Committed},
+    commit::{Append, Commit, CommitError, Committed},
     device::OpenDevice,
     file::{File, Found, OpenError, OpenedFile, State},
     options::Options,
     reader::Reader,
+    scrub::{self, Hole},
     transaction,
     usage::Usage,
 };
@@ -109,5 +110,13 @@ impl Store {
         )?;
         committed.dropped.splice(0..0, shed);
         Ok(committed)
+    }
+
+    /// Fills a hole that [`Reader::check`] has found, with the records of a good copy if it needs them.
+    ///
+    /// # Errors
+    /// [`CommitError::Refused`] when these are other records than the damaged ones.
+    pub fn fill(&mut self, hole: Hole, records: &[(Seq, Append)]) -> Result<(), CommitError> {
+        scrub::fill(&mut self.file, hole, records)
     }
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use millpond_core::{
     block,
     ids::{Incarnation, Seq},
+    ranges::RangeSet,
     record::{Class, RecordKind, Track},
 };
 use redb::{ReadableTable, WriteTransaction};
@@ -119,22 +120,30 @@ fn append_of(record: &RecordRef<'_>) -> Append {
     }
 }
 
-/// Turns a journal into a replica, in the same file, that ends with `common`. A file that is already a replica stays
-/// unchanged.
+/// Turns a journal into a replica, in the same file, that ends with `common` and does not cover the ranges `missing`.
+/// A file that is already a replica stays unchanged.
 ///
 /// # Errors
 /// When the file cannot be opened or written. It is unchanged then.
-pub fn retire(journal: OpenDevice, common: Seq) -> Result<(), SuccessionError> {
+pub fn retire(journal: OpenDevice, common: Seq, missing: &[(u64, u64)]) -> Result<(), SuccessionError> {
     let fresh = Found::fresh(Default::default(), Incarnation(0), None);
     let (mut file, _) = File::open(journal, None, Options::default(), fresh, |_| Ok(()))?;
     if file.state.held.is_some() {
         return Ok(());
     }
-    file.commit(None, |_, _, _| Ok(Vec::new()), |txn, state, author| end_at(txn, state, author, common), 0)?;
+    let covered = missing.iter().copied().collect::<RangeSet>().gaps(1, common.0);
+    let write = |txn: &WriteTransaction, state: &mut State, author| end_at(txn, state, author, common, &covered);
+    file.commit(None, |_, _, _| Ok(Vec::new()), write, 0)?;
     Ok(())
 }
 
-fn end_at(txn: &WriteTransaction, state: &mut State, author: Author, common: Seq) -> Result<(), Fault> {
+fn end_at(
+    txn: &WriteTransaction,
+    state: &mut State,
+    author: Author,
+    common: Seq,
+    covered: &[(u64, u64)],
+) -> Result<(), Fault> {
     for class in Class::ALL {
         let kept = cut(txn, class, common)?;
         let usage = state.usage.class_mut(class);
@@ -146,11 +155,11 @@ fn end_at(txn: &WriteTransaction, state: &mut State, author: Author, common: Seq
         let kept: Vec<(Seq, &Append)> = kept.iter().map(|(seq, append)| (*seq, append)).collect();
         packing::append_numbered(txn, &mut state.usage, author, &kept)?;
     }
-    state.usage.next_seq = common.next();
     let mut held = Held::default();
-    if common > Seq(0) {
-        Track::ALL.into_iter().for_each(|track| held.cover(track, 1, common.0));
+    for (first, last) in covered {
+        Track::ALL.into_iter().for_each(|track| held.cover(track, *first, *last));
     }
+    state.usage.next_seq = held.last().next();
     txn.open_table(STORE)?.insert(names::FLOORS, held.encode_floors().as_slice())?;
     held.save(txn, &Held::default())?;
     state.held = Some(held);

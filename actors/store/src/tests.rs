@@ -9,6 +9,7 @@ mod queries;
 mod repairs;
 mod replicas;
 mod retention;
+mod scrub;
 
 use std::ops::ControlFlow;
 

@@ -26,7 +26,7 @@ impl File {
             return Ok(());
         }
         let log = log().and_then(|device| Log::open(device, &identity, state.logged)).map_err(Fault::io)?;
-        let shared = Arc::new(Shared { db: RwLock::new(Some(db)), watch });
+        let shared = Arc::new(Shared { db: RwLock::new(Some(db)), watch, suspect: Default::default() });
         let (health, log) = (Health::Good, Some(log));
         let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health, log };
         file.replay()

@@ -75,8 +75,8 @@ fn a_journal_continues_with_its_state_and_the_records_after_the_last_common_one(
 #[test]
 fn a_journal_becomes_a_copy_that_ends_with_the_last_common_record() {
     let disk = journal();
-    retire(disk.opener(), Seq(13)).unwrap();
-    retire(disk.opener(), Seq(13)).expect("once more changes nothing");
+    retire(disk.opener(), Seq(13), &[]).unwrap();
+    retire(disk.opener(), Seq(13), &[]).expect("once more changes nothing");
     let (mut copy, opened) = Replica::open(disk.opener(), small_options(), ORIGIN, INCARNATION).unwrap();
     assert_eq!(opened.next_seq, Seq(14));
     assert_eq!(payloads(&copy.reader(), Class::Raw).into_keys().collect::<Vec<_>>(), (1..=13).collect::<Vec<_>>());
