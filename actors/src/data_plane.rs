@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
 };
 
 use millpond_core::{
@@ -21,7 +21,9 @@ use millpond_gateway::{
     broker::Broker,
     tap::Tap,
 };
-use millpond_store::{Commit, CommitError, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store, with_log};
+use millpond_store::{
+    Append, Commit, CommitError, Hole, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store, with_log,
+};
 use prometheus::Registry;
 use ractor::{Actor, ActorRef};
 use rand::RngExt;
@@ -72,6 +74,8 @@ pub struct DataPlane {
     pub ages: Arc<Ages>,
     /// The open journals, for backups.
     pub journals: Journals,
+    /// The journal's actor keeps it open.
+    store: Weak<Mutex<Store>>,
     handover: Option<Arc<Handover>>,
     front: Arc<Ingress>,
     root: ActorRef<RootMsg>,
@@ -87,6 +91,9 @@ pub enum DevicesAsked {
 
 /// The requested devices.
 pub type Found = Pin<Box<dyn Future<Output = Result<Vec<Device>, AskError>> + Send>>;
+
+/// Replaces a damaged value of a journal by these records.
+pub type Fill = Arc<dyn Fn(Hole, &[(Seq, Append)]) -> Result<(), CommitError> + Send + Sync>;
 
 /// Resolves when merged panes are on disk, or could not be stored.
 pub type Merging = Pin<Box<dyn Future<Output = bool> + Send>>;
@@ -138,11 +145,13 @@ impl DataPlane {
         let site = Arc::new(Site::new(ack, Seq(opened.next_seq.0 - 1), settled));
         site.doubt(settings.membership.is_some() && !opened.created);
         let (ended_tx, ended) = oneshot::channel();
+        let store = Arc::new(Mutex::new(store));
+        let weak_store = Arc::downgrade(&store);
         let arguments = root::Arguments {
             env: env.clone(),
             settings: settings.clone(),
             current: current.clone(),
-            store: Arc::new(Mutex::new(store)),
+            store,
             reader: reader.clone(),
             next_seq: opened.next_seq,
             front: front.clone(),
@@ -207,6 +216,7 @@ impl DataPlane {
             writer,
             ages,
             journals,
+            store: weak_store,
             handover,
             front,
             root,
@@ -330,6 +340,22 @@ impl DataPlane {
                 handover.release(devices.iter().map(String::as_str));
             }
         }
+    }
+
+    /// Sets what health says of the site, and whether the site keeps this node from acknowledging.
+    pub fn site_problems(&self) -> impl Fn(Vec<String>, bool) + Send + Sync + 'static {
+        let pulse = self.api.pulse.clone();
+        move |problems, is_held_up| pulse.set_site_problems(problems, is_held_up)
+    }
+
+    /// Fills a hole of the node's own journal, between two commits. Blocks.
+    pub fn fill(&self) -> Fill {
+        let store = self.store.clone();
+        Arc::new(move |hole, records| {
+            let store =
+                store.upgrade().ok_or_else(|| CommitError::Unusable { detail: "the store is closed".into() })?;
+            store.lock().unwrap_or_else(PoisonError::into_inner).fill(hole, records)
+        })
     }
 
     /// Stops the node for a reason that [`ended`](Self::ended) then returns. No more events are accepted.

@@ -14,6 +14,8 @@ use crate::journal::group::Room;
 
 /// A journal without progress for this time counts as stalled.
 const STALLED_AFTER: Span = Span::from_secs(10);
+/// A rebuild of the data plane may take this long before the node is not ready.
+const BRIEF: Span = Span::from_secs(1);
 
 /// The node's progress. Its actors write it, and `/healthz` reads it.
 #[derive(Debug)]
@@ -24,9 +26,13 @@ struct Beats {
     beat: Mono,
     room: Room,
     failure: Option<String>,
-    rebuilding: bool,
+    /// While the data plane is being rebuilt: from when the node is not ready.
+    rebuilding: Option<Mono>,
     ended: Option<String>,
     schema_problems: Vec<String>,
+    site_problems: Vec<String>,
+    /// The site keeps the node from acknowledging.
+    is_held_up: bool,
 }
 
 impl Pulse {
@@ -35,9 +41,11 @@ impl Pulse {
             beat: now,
             room: Room::Enough,
             failure: None,
-            rebuilding: true,
+            rebuilding: Some(now),
             ended: None,
             schema_problems: Vec::new(),
+            site_problems: Vec::new(),
+            is_held_up: false,
         }))
     }
 
@@ -60,13 +68,23 @@ impl Pulse {
         self.with(|beats| beats.schema_problems = reasons.collect());
     }
 
+    /// Reports what is wrong in the site. None of it makes the node fail, because a restart would not help.
+    pub fn set_site_problems(&self, problems: Vec<String>, is_held_up: bool) {
+        self.with(|beats| (beats.site_problems, beats.is_held_up) = (problems, is_held_up));
+    }
+
     pub fn set_room(&self, room: Room) {
         self.with(|beats| beats.room = room);
     }
 
-    /// Reports that the data plane is being rebuilt, or is complete again.
-    pub fn rebuilding(&self, yes: bool) {
-        self.with(|beats| beats.rebuilding = yes);
+    /// Reports that the data plane is being rebuilt. Events wait meanwhile, so the node stays ready if that is brief.
+    pub fn rebuilding(&self, now: Mono) {
+        self.with(|beats| beats.rebuilding = beats.rebuilding.or(Some(now.after(BRIEF))));
+    }
+
+    /// Reports that the data plane is complete.
+    pub fn running(&self) {
+        self.with(|beats| beats.rebuilding = None);
     }
 
     pub fn ended(&self, why: String) {
@@ -85,7 +103,7 @@ impl Pulse {
                     Span::from_secs(now.since(beats.beat).0 / 1_000_000_000)
                 ));
             }
-            if beats.rebuilding {
+            if beats.rebuilding.is_some() {
                 reasons.push("the data plane is being rebuilt from the journal".into());
             }
             match beats.room {
@@ -94,7 +112,7 @@ impl Pulse {
                 Room::Refusing { .. } => reasons.push("the disk is full: new events are refused (MP0401)".into()),
                 Room::Failing { .. } => reasons.push("the disk reports errors: new events are refused (MP0405)".into()),
             }
-            reasons.extend(beats.schema_problems.iter().cloned());
+            reasons.extend(beats.schema_problems.iter().chain(&beats.site_problems).cloned());
             let disk_fails = matches!(beats.room, Room::Failing { .. });
             let failing = stalled || disk_fails || beats.ended.is_some() || beats.failure.is_some();
             let status = match (failing, reasons.is_empty()) {
@@ -102,8 +120,9 @@ impl Pulse {
                 (false, true) => "ok",
                 (false, false) => "degraded",
             };
+            let is_held_up = beats.is_held_up || beats.rebuilding.is_some_and(|from| now >= from);
             let ready = planted::is(Bug::AlwaysReady)
-                || !failing && !beats.rebuilding && !matches!(beats.room, Room::Refusing { .. });
+                || !failing && !is_held_up && !matches!(beats.room, Room::Refusing { .. });
             Health { status, ready, reasons }
         })
     }
@@ -118,9 +137,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_node_stays_ready_during_a_brief_rebuild() {
+        let pulse = Pulse::new(Mono(0));
+        assert!(!pulse.health(Mono(0)).ready);
+        pulse.running();
+        pulse.rebuilding(Mono(0));
+        assert!(pulse.health(Mono(1)).ready);
+        assert!(!pulse.health(Mono(0).after(BRIEF)).ready);
+    }
+
+    #[test]
     fn a_failing_disk_is_not_called_full() {
         let pulse = Pulse::new(Mono(0));
-        pulse.rebuilding(false);
+        pulse.running();
         pulse.set_room(Room::Failing { probe_at: Mono(0) });
         let health = pulse.health(Mono(0));
         assert_eq!((health.status, health.ready), ("failing", false));

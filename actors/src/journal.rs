@@ -499,7 +499,7 @@ impl State {
             hlc: open.hlc.0,
             slot: 0,
         };
-        let saved = self.saved.next(row, self.site.settled());
+        let saved = self.saved.next(row, self.site.compared());
         if planted::is(Bug::CursorOutsideTransaction) {
             let commit = Commit { puts: saved.puts(), now_ms: self.env.wall().as_millis(), ..Commit::default() };
             let store = self.store.clone();

@@ -2,6 +2,7 @@
 //! decisions. An actor owns such a struct, passes input to it and carries out its effects.
 
 pub mod backup;
+pub mod built_in_alerts;
 pub mod config;
 pub mod configured_files;
 mod credits;
@@ -55,7 +56,7 @@ mod tests;
 
 pub use backend::Reloading;
 pub use data_plane::{
-    DataPlane, DevicesAsked, Found, LOG_FILE, Merging, STORE_FILE, StartError, device, stopped_journal,
+    DataPlane, DevicesAsked, Fill, Found, LOG_FILE, Merging, STORE_FILE, StartError, device, stopped_journal,
 };
 pub use journal_writer::JournalWriter;
 pub use metrics::describe as describe_metrics;

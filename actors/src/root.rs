@@ -246,7 +246,7 @@ impl State {
         before: Option<Arc<Settings>>,
     ) -> Result<(), ActorProcessingErr> {
         self.args.front.hold();
-        self.args.pulse.rebuilding(true);
+        self.args.pulse.rebuilding(self.args.env.now());
         self.stop_plane().await;
         self.drain().await;
         let recovered = recover(&self.args, before, Some(&self.journal)).await?;
@@ -342,7 +342,7 @@ impl State {
         }
         let _ = self.journal.cast(JournalMsg::Pipeline { plane: plane.clone(), is_stale: recovered.is_stale });
         args.front.open(plane.clone());
-        args.pulse.rebuilding(false);
+        args.pulse.running();
         tracing::info!(generation, records, events, "the data plane is running");
         self.plane = Some(plane);
         Ok(())

@@ -128,6 +128,10 @@ pub struct SiteSettings {
     /// Maximum size in bytes of the replica of one other node's events; beyond it the oldest are deleted. At least
     /// 1048576 (1 MiB). Default: 1073741824 (1 GiB).
     pub replica_max_bytes: u64,
+    /// While nodes are missing, a node forwards its events to sinks and to the archive after ten seconds if it reaches a
+    /// majority of its site, and otherwise after this time. Events that a device sent to both sides of a longer
+    /// partition can reach a sink twice. Default: `5m`.
+    pub forward_alone_after: Span,
     /// This node's addresses in two to four separate networks, such as `["10.1.0.5/24", "10.2.0.5/24"]`. The node sends
     /// everything for its peers over all of them. Each node needs the same host number in each network, and the same order
     /// of networks. Default: empty.
@@ -157,6 +161,7 @@ impl Default for SiteSettings {
             replicas: 1,
             ack: Ack::Local,
             replica_max_bytes: 1 << 30,
+            forward_alone_after: Span::from_secs(300),
             paths: Vec::new(),
             alert_dscp: None,
             alert_priority: None,

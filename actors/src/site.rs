@@ -107,8 +107,10 @@ pub struct Site {
     moved: Notify,
     listeners: Mutex<Vec<Weak<Notify>>>,
     waiting: Mutex<Waiting>,
-    /// Deduplication is final up to this record.
+    /// Events are final up to this record.
     settled: AtomicU64,
+    /// They were compared with all peers up to this one.
+    compared: AtomicU64,
     /// By track: a cloud has all records up to this one.
     delivered: [AtomicU64; 2],
     /// The last record that excludes events.
@@ -149,6 +151,7 @@ impl Site {
             listeners: Mutex::default(),
             waiting: Mutex::default(),
             settled: AtomicU64::new(settled.0),
+            compared: AtomicU64::new(settled.0),
             delivered: Default::default(),
             left_out: AtomicU64::new(0),
             doubtful: AtomicBool::new(false),
@@ -291,14 +294,25 @@ impl Site {
         self.unverified.load(Ordering::Relaxed)
     }
 
-    /// Deduplication is final up to this record: all events that also stand in other journals and count there have been
-    /// excluded. A node without a site needs no deduplication with others.
+    /// Events are final up to this record, so that sinks and the archive may have them. A node without a site needs no
+    /// deduplication with others.
     pub fn settled(&self) -> Seq {
         Seq(self.settled.load(Ordering::Acquire))
     }
 
     pub fn settle(&self, through: Seq) {
         self.settled.fetch_max(through.0, Ordering::AcqRel);
+    }
+
+    /// No events up to this record will be excluded any more. It stays behind [`settled`](Self::settled) while a peer is
+    /// away.
+    pub fn compared(&self) -> Seq {
+        Seq(self.compared.load(Ordering::Acquire))
+    }
+
+    pub fn set_compared(&self, through: Seq) {
+        self.settle(through);
+        self.compared.fetch_max(through.0, Ordering::AcqRel);
     }
 
     /// The last record of this node that excludes events from its windows; 0 for none.

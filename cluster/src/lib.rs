@@ -8,6 +8,7 @@ pub mod mesh;
 pub mod node;
 pub mod quic;
 pub mod rehearsal;
+pub mod rescue;
 pub mod sites;
 pub mod succession;
 pub mod transport;

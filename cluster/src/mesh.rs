@@ -41,8 +41,11 @@ pub(crate) mod record_reader;
 pub(crate) mod replicas;
 mod replication;
 mod restored;
+mod roster;
+mod scrub;
 mod start;
 mod survey;
+mod troubles;
 mod twins;
 
 use std::{net::SocketAddr, sync::Arc};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millpond_actors::{
-    STORE_FILE,
+    STORE_FILE, StartError,
     config::Config,
     edge::{self, Edge},
     settings::Membership,
@@ -17,6 +17,7 @@ use crate::{
     identity::{IdentityError, NodeIdentity, files},
     mesh::{MeshError, MeshHandle},
     rehearsal::RehearsalOptions,
+    rescue,
     succession::{Succession, Unfinished},
 };
 
@@ -43,6 +44,24 @@ pub enum OpenError {
     NotEnrolled,
     #[error("the cloud part of the node could not be started")]
     Cloud(#[from] CloudError),
+}
+
+impl OpenError {
+    /// Whether a damaged journal can be the cause.
+    fn may_be_damage(&self) -> bool {
+        match self {
+            OpenError::Edge(edge::OpenError::Start(error)) => {
+                matches!(error, StartError::Store(millpond_store::OpenError::Corrupt { .. }) | StartError::Tree(_))
+            }
+            OpenError::Mesh(error) => matches!(error, MeshError::Actor(_) | MeshError::Journal(_)),
+            _ => false,
+        }
+    }
+}
+
+/// Whether the next start has work to do on the journal, for which the node has ended. Blocks.
+pub fn must_restart(disk: &dyn Disk) -> bool {
+    matches!(Succession::pending(disk), Ok(Some(_))) || rescue::is_pending(disk).unwrap_or(false)
 }
 
 impl Node {
@@ -73,12 +92,32 @@ impl Node {
     ) -> Result<Node, OpenError> {
         let disk = env.disk.clone();
         let found = env.unblock(move || {
+            let was_checked = rescue::finish(&disk)?;
             if let Some(succession) = Succession::pending(disk.as_ref()).map_err(Unfinished::from)? {
                 succession.finish(&disk)?;
             }
-            Ok::<_, OpenError>(enrolled(disk.as_ref())?)
+            Ok::<_, OpenError>((enrolled(disk.as_ref())?, was_checked))
         });
-        let found = found.await.unwrap_or(Ok(None))?;
+        let (found, was_checked) = found.await.unwrap_or(Ok((None, false)))?;
+        let has_replicas = found.is_some() && config.site.replicas > 0;
+        let started = Node::start(env.clone(), config, cores, provider, habits, found).await;
+        if has_replicas && !was_checked && started.as_ref().is_err_and(OpenError::may_be_damage) {
+            let disk = env.disk.clone();
+            if let Some(Err(error)) = env.unblock(move || rescue::suspect(disk.as_ref())).await {
+                tracing::warn!(%error, "a check of the journal could not be prepared");
+            }
+        }
+        started
+    }
+
+    async fn start(
+        env: Env,
+        config: &Config,
+        cores: usize,
+        provider: Arc<CryptoProvider>,
+        habits: RehearsalOptions,
+        found: Option<(NodeIdentity, Incarnation)>,
+    ) -> Result<Node, OpenError> {
         let (ack, replicas) = (config.site.ack, config.site.replicas);
         let membership = found.as_ref().map(|(identity, founds)| Membership {
             ack,

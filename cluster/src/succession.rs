@@ -14,7 +14,7 @@ use millpond_actors::{LOG_FILE, STORE_FILE};
 use millpond_core::ids::{Incarnation, Origin, Seq};
 use millpond_env::Disk;
 use millpond_proto::replication::JournalId;
-use millpond_store::{OpenDevice, SuccessionError, Table, merge_log, retire, succeed};
+use millpond_store::{OpenDevice, RepairError, SuccessionError, Table, merge_log, retire, succeed};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -24,8 +24,8 @@ use crate::{
 
 const FILE: &str = "identity/succession";
 
-/// A journal that differs from the replicas that other nodes have of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A journal that differs from the replicas that other nodes have of it, or has gaps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Succession {
     pub origin: Origin,
     pub incarnation: Incarnation,
@@ -33,6 +33,9 @@ pub struct Succession {
     pub common: Seq,
     /// The newest incarnation that other nodes know.
     pub newest: Incarnation,
+    /// Ranges of records that were damaged. They are fetched from peers.
+    #[serde(default)]
+    pub missing: Vec<(u64, u64)>,
 }
 
 /// The new journal could not be completed. The next start retries.
@@ -44,6 +47,8 @@ pub enum Unfinished {
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Journal(#[from] SuccessionError),
+    #[error(transparent)]
+    Rescue(#[from] RepairError),
 }
 
 impl Succession {
@@ -89,7 +94,7 @@ impl Succession {
         if exists(&next)? {
             disk.rename(&next, STORE_FILE)?;
         }
-        retire(device(disk, &old), self.common)?;
+        retire(device(disk, &old), self.common, &self.missing)?;
         disk.remove(FILE)?;
         Ok(())
     }
@@ -102,7 +107,7 @@ fn stays(table: Table, key: &[u8]) -> bool {
         && !millpond_actors::names_a_record(table, key)
 }
 
-fn device(disk: &Arc<dyn Disk>, path: &str) -> OpenDevice {
+pub(crate) fn device(disk: &Arc<dyn Disk>, path: &str) -> OpenDevice {
     let (disk, path) = (disk.clone(), path.to_owned());
     Box::new(move || disk.open(&path))
 }

@@ -64,6 +64,34 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} receives nothing over the network of {{ $labels.path }}"
+      - alert: MillpondPeerDown
+        expr: max by (job) (millpond_site_troubles{kind="node_down"}) > 0
+        for: 1m
+        annotations:
+          summary: "a node of the site is down; see millpond members"
+      - alert: MillpondCannotAcknowledge
+        expr: sum by (instance) (millpond_site_troubles{kind=~"too_few_peers|stalled_peers"}) > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} acknowledges nothing, because too few peers store its records (millpond explain MP0222)"
+      - alert: MillpondTooFewCopies
+        expr: max by (job) (millpond_site_records_lacking_copies) > 0
+        for: 10m
+        annotations:
+          summary: "events of the site have fewer copies than configured; see millpond ledger"
+      - alert: MillpondEventsHeldBack
+        expr: millpond_site_held_back_seconds > 60
+        annotations:
+          summary: "{{ $labels.instance }} forwards no events to sinks and the archive, because it reaches no majority of its site"
+      - alert: MillpondCertificateNotRenewed
+        expr: millpond_site_troubles{kind="certificate"} > 0
+        for: 1h
+        annotations:
+          summary: "{{ $labels.instance }} cannot renew its certificate; is the founder of the site up?"
+      - alert: MillpondDataDamaged
+        expr: millpond_site_troubles{kind="damage"} > 0 or ignoring (kind) increase(millpond_site_repairs_total[1d]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} has found damage in stored data (millpond explain MP0402)"
       - alert: MillpondActorsFail
         expr: increase(millpond_actor_failures_total[10m]) > 0
         annotations:

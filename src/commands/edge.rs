@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 
 use anyhow::Context;
 use millpond_actors::edge::Reload;
-use millpond_cluster::succession::Succession;
+use millpond_cluster::node::must_restart;
 use millpond_gateway::{api::configuration::Reloaded, backend::AskError};
 
 use crate::{
@@ -102,6 +102,7 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
         Told::new("MILLPOND_LOG is invalid").hint("for example MILLPOND_LOG=info,millpond_gateway=debug").because(error)
     })?;
     let mut signals = Signals::new()?;
+    let was_restarted = continues(&config.node.data);
     let opening = Edge::open(&config, role);
     let mut edge = tokio::select! {
         biased;
@@ -109,7 +110,13 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
             tracing::info!(signal, "stopped before the node was ready");
             return Ok(exit::OK);
         }
-        edge = opening => edge?,
+        edge = opening => match edge {
+            Err(error) if !was_restarted && continues(&config.node.data) => {
+                tracing::warn!(error = format!("{error:#}"), "restarting the node to check its journal");
+                return Err(os::start_again(&[])).context("the program cannot restart itself");
+            }
+            edge => edge?,
+        },
     };
     out(edge.ready_line(&config.node.name) + "\n")?;
     tracing::info!(node = %config.node.name, mqtt = %edge.mqtt, http = %edge.http, incarnation = edge.running.opened.incarnation.0, "ready");
@@ -171,5 +178,5 @@ fn addresses(edge: &Edge) -> Vec<String> {
 
 /// Whether the node ended only to continue with a new incarnation.
 fn continues(data: &std::path::Path) -> bool {
-    World::new(data).is_ok_and(|env| matches!(Succession::pending(env.disk.as_ref()), Ok(Some(_))))
+    World::new(data).is_ok_and(|env| must_restart(env.disk.as_ref()))
 }

@@ -13,7 +13,8 @@ use crate::{
 /// Show the nodes of the site, with their state, latency and clock
 ///
 /// STATE is the view of the queried node: `up`, `suspected` (the node did not respond, and its peers are checking it) or `down`. When a node is down,
-/// the nodes that hold its replicas take over. CLOCK MS is how far a node's wall clock is ahead of that of the queried node.
+/// the nodes that hold its replicas take over. It stays in the list until `millpond node revoke` removes it.
+/// CLOCK MS is how far a node's wall clock is ahead of that of the queried node.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond members

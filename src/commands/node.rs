@@ -69,9 +69,11 @@ enum What {
         #[command(flatten)]
         place: Place,
     },
-    /// Revoke a node: close its connections and stop renewing its certificate
+    /// Revoke a node: close its connections, stop renewing its certificate, and remove it from the site
+    ///
+    /// Use it for a node that was stolen, or will not return. Its records stay in the replicas.
     Revoke {
-        /// Origin of the node to revoke, as `millpond node show` prints it there
+        /// Origin of the node to revoke, as `millpond members` prints it
         #[arg(value_parser = origin)]
         origin: Origin,
         #[command(flatten)]
@@ -163,7 +165,10 @@ fn leave(data: &Path) -> anyhow::Result<()> {
     newcomer_of(&env, data, me.node.clone())?;
     files::leave(env.disk.as_ref()).map_err(identity_told)?;
     eprintln!("{} left site {}. Its journal is unchanged.", me.node, me.site);
-    eprintln!("If the machine was stolen or sold, run `millpond node revoke {}` on the founder.", me.origin);
+    eprintln!(
+        "Its peers report it as down. Unless it joins again, run `millpond node revoke {}` on the founder.",
+        me.origin
+    );
     Ok(())
 }
 

@@ -67,6 +67,11 @@ impl Edge {
                 .because(error)
                 .into(),
             node::OpenError::Mesh(error) => not_in_the_mesh(error, config),
+            node::OpenError::Succession(error) => Told::new("the journal could not continue with a new incarnation")
+                .code("MP0405")
+                .hint("check the disk and its free space; the next start retries")
+                .because(error)
+                .into(),
             other => Told::new("the node cannot start as a cloud node").code("MP0502").because(other).into(),
         })?;
         let site = node.site.as_ref().unwrap_or(&config.node.name);

@@ -5,12 +5,9 @@ use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc};
 use anyhow::Result;
 use async_trait::async_trait;
 use futures_util::FutureExt;
-use millpond_core::{limits::LIST_LINES_MAX, rule::Severity, time::Span};
+use millpond_actors::built_in_alerts;
+use millpond_core::time::Span;
 use millpond_env::{Mono, StdRng};
-use millpond_gateway::{
-    api::notifications::NewAlert,
-    backend::{AlertAction, AlertsAsked, AskError},
-};
 use prometheus::{IntCounter, IntGauge};
 use rand::Rng;
 use tokio::sync::oneshot;
@@ -22,8 +19,6 @@ const PAUSE_MIN: Span = Span::from_millis(250);
 const PAUSE_MAX: Span = Span::from_secs(30);
 /// Shorter outages raise no alert.
 const ALERT_AFTER: Span = Span::from_secs(5);
-/// Stands in alerts in place of an operator.
-const BY: &str = "node";
 
 #[async_trait]
 pub(crate) trait Connector: Send + 'static {
@@ -84,7 +79,8 @@ impl Connectors {
         let node = self.node.clone();
         self.node.env.spawn(async move {
             for role in [Role::Source, Role::Sink] {
-                let _ = resolve(&node, role, &|name| !known.contains(&(role, name.to_owned()))).await;
+                let is_removed = |name: &str| !known.contains(&(role, name.to_owned()));
+                let _ = built_in_alerts::end(&*node.backend, &role.rule(), &is_removed).await;
             }
         });
     }
@@ -141,7 +137,8 @@ impl Status {
             tracing::info!(name = self.name, "the {} works again", self.role.name());
         }
         if self.may_fire {
-            self.may_fire = resolve(&self.node, self.role, &|name| name == self.name).await.is_err();
+            let (rule, own) = (self.role.rule(), self.name.as_str());
+            self.may_fire = built_in_alerts::end(&*self.node.backend, &rule, &|name| name == own).await.is_err();
         }
     }
 
@@ -157,27 +154,12 @@ impl Status {
             why.clone_into(&mut outage.why);
         }
         if !outage.is_reported && now.since(outage.since) >= ALERT_AFTER {
-            let message = format!("the {role} {name} is down: {why}").chars().take(1000).collect();
-            let alert =
-                NewAlert { device_id: name.clone(), rule: self.role.rule(), message, severity: Severity::Warning };
+            let (rule, message) = (self.role.rule(), format!("the {role} {name} is down: {why}"));
             self.may_fire = true;
-            outage.is_reported = self.node.backend.report_alert(alert, BY).await.is_ok();
+            outage.is_reported = built_in_alerts::raise(&*self.node.backend, &rule, name, &message).await.is_ok();
         }
         let half = outage.pause.0 / 2;
         outage.pause = (outage.pause + outage.pause).min(PAUSE_MAX);
         self.node.env.sleep(Span(half + (self.jitter.next_u64() % half as u64) as i64)).await;
     }
-}
-
-async fn resolve(node: &Node, role: Role, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), AskError> {
-    let (state, rule) = (Some("firing".to_owned()), Some(role.rule()));
-    let alerts = node.backend.alerts(AlertsAsked { state, rule, limit: LIST_LINES_MAX, ..AlertsAsked::default() });
-    for alert in alerts.await?.iter().filter(|alert| chosen(&alert.key)) {
-        match node.backend.alert_action(&alert.id, AlertAction::Resolve, BY).await {
-            // The list also has the alerts of peers.
-            Ok(_) | Err(AskError::NotFound(_) | AskError::Invalid(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }

@@ -36,6 +36,18 @@ pub enum Bug {
     ForgetToAnnounce,
     /// Replaces a document by a later epoch, and loses edits that only this node has.
     ForgetUnsentEdits,
+    /// Does not save the members of the site.
+    ForgetMembers,
+    /// Pushes events only to the holders that all nodes choose, also when this node cannot reach them.
+    OnlyPlacedHolders,
+    /// Confirms new records only when the same peer has all earlier ones.
+    HistoryBeforeConfirmation,
+    /// Does not copy a journal again whose node is down, or has lost it.
+    NoSecondCopy,
+    /// Holds events back from sinks for as long as a node is down.
+    WaitForAbsentNodes,
+    /// Never checks stored data for damage.
+    NeverScrub,
     /// Does not report what the result of a query lacks.
     HideGaps,
     /// Queries only the journals that linked nodes write to.
@@ -89,7 +101,7 @@ pub enum Bug {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 40] = [
+    pub const ALL: [Bug; 46] = [
         Bug::AckBeforeCommit,
         Bug::CursorOutsideTransaction,
         Bug::ForgetCheckpoint,
@@ -105,6 +117,12 @@ impl Bug {
         Bug::SkipIdentityCheck,
         Bug::ForgetToAnnounce,
         Bug::ForgetUnsentEdits,
+        Bug::ForgetMembers,
+        Bug::OnlyPlacedHolders,
+        Bug::HistoryBeforeConfirmation,
+        Bug::NoSecondCopy,
+        Bug::WaitForAbsentNodes,
+        Bug::NeverScrub,
         Bug::HideGaps,
         Bug::QueryOnlyLinkedNodes,
         Bug::ForgetTerms,

@@ -8,14 +8,14 @@
 //! Each node works through its own records in rounds. In a round it queries all peers for the devices that have
 //! published to them. For devices that have published to both nodes, it then queries which of its events the peer has
 //! too. The node to which the device moved later keeps the event, unless the event is already final at the other one.
-//! After a round the node's records up to that point are *final* (`settled` in the code).
+//! After a round the node's records up to that point are *final* (`settled` in the code; see [`finality`]).
 //!
 //! Invariants
 //! 1. A node queries after its own events are on disk. Of two nodes that have an event, at least the one that queries
 //!    later sees the other's.
-//! 2. Final events are never excluded. Until events are final, an older checkpoint is kept, so that windows can be
-//!    rebuilt without them.
-//! 3. A round waits for known nodes that do not respond, for up to [`ABSENCE`].
+//! 2. Events that were compared with a peer are never excluded in its favor. Until they were compared with all peers,
+//!    an older checkpoint is kept, so that windows can be rebuilt without them.
+//! 3. A round waits only briefly for a node that does not respond, if it has a majority without that node.
 //! 4. After a start, arriving devices wait until all peers have reported which devices have published to them, but at
 //!    most for [`PATIENCE`]. Otherwise a device could resend events that this node does not know to be stored.
 //!
@@ -23,6 +23,7 @@
 //! monotonic.
 
 pub mod events;
+pub mod finality;
 pub mod round;
 pub mod timed;
 
@@ -37,7 +38,10 @@ use millpond_core::{
     time::{Mono, Span},
 };
 
-use self::events::Arrivals;
+use self::{
+    events::Arrivals,
+    finality::{Attendance, Attending, Finality},
+};
 use crate::{
     links::{LinkId, Peer},
     replication::JournalId,
@@ -48,8 +52,6 @@ use crate::{
 const EVERY: Span = Span::from_secs(1);
 /// After a start, how long arriving devices wait for the device homes that peers report.
 const PATIENCE: Span = Span::from_secs(5);
-/// Rounds do not wait for a node that has been away for longer. When it returns, it has to exclude duplicates itself.
-const ABSENCE: Span = Span::from_secs(24 * 3600);
 /// Maximum number of device homes in a response.
 const HOMES_MAX: usize = 10_000;
 
@@ -58,8 +60,9 @@ const HOMES_MAX: usize = 10_000;
 pub struct Dedup {
     begun: Mono,
     tried_at: Mono,
-    /// A round is running.
-    busy: bool,
+    attendance: Attendance,
+    /// The peers and the last record of the round that is running.
+    round: Option<(Vec<Origin>, Seq)>,
     /// Events are being excluded. A checkpoint taken now would still contain them.
     rebuilds: bool,
     /// When devices started to publish here, by record of this journal; `log` has the same in journal order.
@@ -80,7 +83,6 @@ struct Other {
     devices: BTreeSet<String>,
     /// The link over which it last reported device homes.
     heard: Option<LinkId>,
-    linked_at: Option<Mono>,
 }
 
 /// A request for the devices that have published to a peer, according to records of its journal after `after`.
@@ -109,18 +111,39 @@ pub type Shared = BTreeMap<String, BTreeSet<Origin>>;
 pub enum Next {
     /// There is nothing to do, or a node must be waited for.
     Wait,
-    /// There are no events after the final ones, so all records are final.
+    /// All events were compared with all peers, so that holds for all records.
     AllFinal,
-    /// Compare the events of the records that are not final with these peers. Then call [`Dedup::ended`].
-    Round(Vec<HomesQuery>),
+    /// Compare events with peers. Then call [`Dedup::ended`].
+    Round(Plan),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The peers that take part, and how far the events have come with regard to each.
+    pub peers: Vec<(HomesQuery, Finality)>,
+    /// The first and the last record to compare. Afterwards they are final.
+    pub records: (Seq, Seq),
+    /// Afterwards they count as compared with all peers.
+    pub is_complete: bool,
+}
+
+/// How a round has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Done,
+    Unanswered(Origin),
+    /// This node could not read or write.
+    Failed,
 }
 
 impl Dedup {
-    pub fn new(now: Mono) -> Dedup {
+    /// A node without a majority waits for its peers for `alone_after`.
+    pub fn new(now: Mono, alone_after: Span) -> Dedup {
         Dedup {
             begun: now,
             tried_at: now,
-            busy: false,
+            attendance: Attendance::new(alone_after),
+            round: None,
             rebuilds: false,
             arrivals: Arc::default(),
             log: Vec::new(),
@@ -154,43 +177,49 @@ impl Dedup {
         self.excluded.get(&journal_id).copied().unwrap_or_default()
     }
 
-    /// These peers are linked now.
-    pub fn linked(&mut self, now: Mono, peers: impl Iterator<Item = Origin>) {
-        peers.for_each(|peer| self.others.entry(peer).or_default().linked_at = Some(now));
-    }
-
     /// Whether a round may begin.
     pub fn is_due(&self, now: Mono) -> bool {
-        !self.busy && now.since(self.tried_at) >= EVERY
+        self.round.is_none() && now.since(self.tried_at) >= EVERY
     }
 
-    /// Begins a round if all known nodes are linked, or have been away for too long. `last` is the last record of
-    /// events in this node's journal, and its events up to `settled` are final.
+    /// Begins a round unless it must wait for a peer. `last` is the last record of events in this node's journal, which
+    /// ends at `head`.
     pub fn next<'a>(
         &mut self,
         now: Mono,
-        (last, settled): (Seq, Seq),
+        (last, head): (Seq, Seq),
+        finality: Finality,
         known: impl Iterator<Item = (Origin, Option<&'a Peer>)>,
     ) -> Next {
-        if last <= settled {
+        let hellos: BTreeMap<_, _> =
+            known.map(|(origin, peer)| (origin, peer.and_then(|peer| peer.hello.as_ref()))).collect();
+        let linked: Vec<(Origin, bool)> = hellos.iter().map(|(origin, hello)| (*origin, hello.is_some())).collect();
+        let attending = self.attendance.call(now, &linked);
+        if last <= finality.compared {
+            attending.iter().for_each(|attending| self.attendance.attended(&attending.present, head));
             return Next::AllFinal;
         }
+        let Some(Attending { present, is_complete }) = attending else {
+            self.tried_at = now;
+            return Next::Wait;
+        };
+        let of_peer = |origin: &Origin| {
+            let hello = hellos[origin].filter(|hello| hello.version >= wire::SETTLES)?;
+            Some((self.query(*origin, hello.incarnation), self.attendance.with(*origin, finality)))
+        };
+        let peers: Vec<_> = present.iter().filter_map(of_peer).collect();
+        let after = peers.iter().map(|(_, with)| with.compared).fold(finality.settled, Seq::min);
         self.tried_at = now;
-        let mut queries = Vec::new();
-        for (origin, peer) in known {
-            match peer.and_then(|peer| peer.hello.as_ref()) {
-                Some(hello) if hello.version < wire::SETTLES => {}
-                Some(hello) => queries.push(self.query(origin, hello.incarnation)),
-                None => {
-                    let since = self.others.get(&origin).and_then(|other| other.linked_at).unwrap_or(self.begun);
-                    if now.since(since) < ABSENCE {
-                        return Next::Wait;
-                    }
-                }
-            }
+        if last <= after && !is_complete {
+            return Next::Wait;
         }
-        self.busy = true;
-        Next::Round(queries)
+        self.round = Some((present, head));
+        Next::Round(Plan { peers, records: (after.next(), head), is_complete })
+    }
+
+    /// How far this node's events have come with regard to a peer, given how far they have with regard to all.
+    pub fn finality_with(&self, peer: Origin, finality: Finality) -> Finality {
+        self.attendance.with(peer, finality)
     }
 
     /// Requests what a peer has not reported yet.
@@ -205,8 +234,14 @@ impl Dedup {
     }
 
     /// The round has ended.
-    pub fn ended(&mut self) {
-        (self.rebuilds, self.busy) = (false, false);
+    pub fn ended(&mut self, now: Mono, outcome: Outcome) {
+        self.rebuilds = false;
+        let Some((peers, through)) = self.round.take() else { return };
+        match outcome {
+            Outcome::Done => self.attendance.attended(&peers, through),
+            Outcome::Unanswered(peer) => self.attendance.failed(now, peer, self.tried_at),
+            Outcome::Failed => {}
+        }
     }
 
     /// Whether checkpoints are valid: windows are not being rebuilt.
@@ -218,7 +253,7 @@ impl Dedup {
     pub fn reported(&mut self, reported: &Reported) -> Shared {
         let other = self.others.entry(reported.from).or_default();
         if other.incarnation != reported.incarnation {
-            *other = Other { incarnation: reported.incarnation, linked_at: other.linked_at, ..Other::default() };
+            *other = Other { incarnation: reported.incarnation, ..Other::default() };
         }
         other.through = other.through.max(reported.through);
         other.heard = Some(reported.link);

@@ -1,8 +1,9 @@
 //! Recovers the windows and devices of failed nodes from the replicas on this node.
 //!
-//! When a node is down, or has lost its disk, each node with a replica of its events recovers from it: the devices with
-//! their known events, and the partial panes that the node did not publish. It does so again when more records of the
-//! node arrive. One of the holders publishes the panes. When the node is back, it publishes its own.
+//! When a node is down, or has lost its disk, each node with a replica of its events recovers from it, unless a peer has
+//! a better one: the devices with their known events, and the partial panes that the node did not publish. It does so
+//! again when more records of the node arrive. One of the holders publishes the panes. When the node is back, it
+//! publishes its own.
 //!
 //! Invariants
 //! 1. A replica is read up to the last record up to which it gives the same results as its node would
@@ -72,6 +73,11 @@ impl Failover {
     /// Event records of a journal are on this node.
     pub fn hold(&mut self, journal_id: JournalId) {
         self.held.insert(journal_id);
+    }
+
+    /// The nodes of which events are on this one.
+    pub fn origins(&self) -> BTreeSet<Origin> {
+        self.held.iter().map(|journal_id| journal_id.origin).collect()
     }
 
     /// The journals of an origin with events on this node, the last one last.

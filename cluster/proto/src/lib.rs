@@ -17,9 +17,11 @@ pub mod paths;
 pub mod placement;
 pub mod ranges;
 pub mod replication;
+pub mod roster;
 pub mod sites;
 #[cfg(test)]
 mod testing;
+pub mod troubles;
 pub mod twins;
 pub mod uplink;
 pub mod wire;

@@ -9,6 +9,8 @@
 //! 2. A peer's messages are ignored until its `Hello` has arrived.
 //! 3. Revoked nodes are not dialed. A node without a common version is not dialed for [`UNLIKE`]: after an update, it
 //!    dials this node.
+//! 4. A link on which nothing has arrived for [`SILENT`] is closed. Gossip does not find that out while other nodes
+//!    reach the peer.
 //!
 //! Time is monotonic, except for the estimate of how far the wall clocks of peers differ. At most
 //! [`MEMBERS_MAX`](membership::MEMBERS_MAX) addresses are learned from peers.
@@ -31,6 +33,8 @@ use crate::{membership, wire::Hello};
 /// How often the node dials known nodes that it has no link to.
 const DIAL_EVERY: Span = Span::from_secs(1);
 const PING_EVERY: Span = Span::from_secs(5);
+/// Every peer sends more than two pings in this time.
+const SILENT: Span = Span::from_secs(12);
 /// How long the node does not dial a peer without a common protocol version.
 const UNLIKE: Span = Span::from_secs(60);
 
@@ -82,6 +86,8 @@ pub enum Greeting {
 pub struct Links {
     settings: Settings,
     peers: BTreeMap<Origin, Peer>,
+    /// When something last arrived from each of them.
+    heard_at: BTreeMap<Origin, Mono>,
     /// Last known addresses of peers, including those from before a restart.
     addrs: BTreeMap<Origin, SocketAddr>,
     seeds: Seeds,
@@ -99,6 +105,7 @@ impl Links {
         Links {
             settings,
             peers: BTreeMap::new(),
+            heard_at: BTreeMap::new(),
             addrs,
             seeds,
             unlike: BTreeMap::new(),
@@ -116,15 +123,38 @@ impl Links {
         self.peers.insert(peer, Peer { link, addr, hello: None, clock_ahead_ms: None })
     }
 
+    /// Whether a newer link to the peer is up. Each link reports from its own task, so one that was replaced at once can
+    /// report after its successor.
+    pub fn is_replaced(&self, peer: Origin, link: LinkId) -> bool {
+        self.peers.get(&peer).is_some_and(|current| current.link > link)
+    }
+
+    /// Something has arrived from a peer.
+    pub fn heard(&mut self, now: Mono, peer: Origin) {
+        self.heard_at.insert(peer, now);
+    }
+
+    /// The peers whose links must be closed (invariant 4). Each is returned once.
+    pub fn silent(&mut self, now: Mono) -> Vec<Origin> {
+        let mut silent = Vec::new();
+        self.heard_at.retain(|peer, heard_at| {
+            let is_silent = now.since(*heard_at) >= SILENT;
+            silent.extend((is_silent && self.peers.contains_key(peer)).then_some(*peer));
+            !is_silent
+        });
+        silent
+    }
+
     /// A link has closed. Returns the peer if that was its current link.
     pub fn closed(&mut self, peer: Origin, link: LinkId) -> Option<Peer> {
         self.peers.get(&peer).filter(|known| known.link == link)?;
         self.peers.remove(&peer)
     }
 
-    /// The address of a peer can change while it is linked.
-    pub fn moved(&mut self, peer: Origin, addr: SocketAddr) {
-        self.peers.entry(peer).and_modify(|peer| peer.addr = addr);
+    /// The address of a peer can change while it is linked. Returns the earlier one if it has.
+    pub fn moved(&mut self, peer: Origin, addr: SocketAddr) -> Option<SocketAddr> {
+        let before = std::mem::replace(&mut self.peers.get_mut(&peer)?.addr, addr);
+        (before != addr).then_some(before)
     }
 
     pub fn hello(&mut self, now: Mono, from: Origin, hello: Hello) -> Greeting {
@@ -181,9 +211,14 @@ impl Links {
         self.settings.revoked = revoked;
     }
 
-    /// Saves the address of a peer. Returns whether it is new.
-    pub fn remember(&mut self, peer: Origin, addr: SocketAddr) -> bool {
-        self.addrs.insert(peer, addr) != Some(addr)
+    /// Sets the address at which a peer is dialed.
+    pub fn remember(&mut self, peer: Origin, addr: SocketAddr) {
+        self.addrs.insert(peer, addr);
+    }
+
+    /// The last known address of a node.
+    pub fn address_of(&self, peer: Origin) -> Option<SocketAddr> {
+        self.addrs.get(&peer).copied()
     }
 
     /// A peer reports the address of another one. Returns whether to dial it.
@@ -282,7 +317,7 @@ mod tests {
     }
 
     fn hello(version: u16, oldest: u16) -> Hello {
-        Hello { version, oldest, incarnation: Incarnation(1), name: "b".to_owned(), wall_ms: 0, copies: None }
+        Hello { version, oldest, incarnation: Incarnation(1), name: "b".to_owned(), ..Hello::default() }
     }
 
     /// The node with the number 1 at port 1, which knows node 2 at port 2 from before.
@@ -314,9 +349,21 @@ mod tests {
         let mut links = links();
         assert_eq!(links.opened(node(2), LinkId(1), addr(2)), None);
         assert_eq!(links.opened(node(2), LinkId(2), addr(2)).map(|before| before.link), Some(LinkId(1)));
+        assert!(links.is_replaced(node(2), LinkId(1)) && !links.is_replaced(node(2), LinkId(3)));
         assert_eq!(links.closed(node(2), LinkId(1)), None);
         assert!(links.closed(node(2), LinkId(2)).is_some() && links.peer(node(2)).is_none());
         assert_eq!(links.hello(at(0), node(2), hello(3, 2)), Greeting::Gone);
+    }
+
+    #[test]
+    fn a_silent_link_is_closed_once() {
+        let mut links = links();
+        for (peer, second) in [(2, 0), (3, 5)] {
+            links.opened(node(peer), LinkId(peer.into()), addr(peer.into()));
+            links.heard(at(second), node(peer));
+        }
+        let silent = [11, 12, 13, 17].map(|second| links.silent(at(second)));
+        assert_eq!(silent, [vec![], vec![node(2)], vec![], vec![node(3)]]);
     }
 
     #[test]

@@ -22,11 +22,13 @@ mod arrivals;
 mod devices;
 mod edits;
 mod effect;
+mod members;
 mod peers;
 pub mod query_plan;
 mod records;
 #[cfg(test)]
 mod tests;
+mod troubles;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,17 +48,20 @@ pub use self::{
     devices::{CommandError, Placed},
     edits::{CloudEdit, EditError},
     effect::Effect,
+    troubles::{Condition, Facts},
 };
 use crate::{
     commands::{self, Commands, Entry},
-    dedup::Dedup,
+    dedup::{self, Dedup},
     definitions::{Definitions, Heads},
     devices::{DeviceType, Devices},
     documents::{self, Documents, SaveId},
     failover::{Failover, Ranges, Recovered},
     links::{self, LinkId, Links},
-    membership::{self, Health, Member, Membership, TimerToken},
+    membership::{self, Member, Membership, TimerToken},
     replication::{self, Copied, FetchEnd, FetchId, JournalId, Replication, RunKey},
+    roster::{Listed, Roster},
+    troubles::Troubles,
     twins::{Reported, Twins},
     wire::{Message, Run},
 };
@@ -89,6 +94,8 @@ pub struct Settings {
     pub copies: u8,
     /// The number of other nodes that store each event.
     pub replicas: usize,
+    /// After this time, a node without a majority forwards its events although peers are missing.
+    pub forward_alone_after: Span,
     pub device_types: Vec<DeviceType>,
     /// The definitions in the node's configuration.
     pub definitions: DefinitionSet,
@@ -105,7 +112,7 @@ pub struct Saved {
     pub head: Seq,
     pub last: [Seq; 2],
     pub replicas: Vec<Copied>,
-    pub addrs: BTreeMap<Origin, SocketAddr>,
+    pub members: Vec<Listed>,
     pub documents: Vec<(Vec<u8>, Vec<u8>)>,
     pub twins: Vec<(String, Reported)>,
     pub commands: Vec<Entry>,
@@ -209,6 +216,8 @@ pub enum Input {
         track: Track,
         floor: Seq,
     },
+    /// A damaged replica was replaced by an empty one.
+    Discarded(JournalId),
     /// The last record that this node's journal has in common with the peer's replica; `None` when they do not differ.
     Compared {
         with: Origin,
@@ -225,7 +234,7 @@ pub enum Input {
     /// A round of deduplication has found events to exclude: windows are about to be rebuilt.
     Excluding,
     /// The round has ended.
-    Deduplicated,
+    Deduplicated(dedup::Outcome),
 
     DocumentSaved(SaveId),
     DocumentsDue,
@@ -250,6 +259,10 @@ pub struct MeshCore<R> {
     has_peers: bool,
     /// [`Settings::copies`] of this node, and of the peers that it has met since its start.
     copies: BTreeMap<Origin, u8>,
+    started: Mono,
+    /// Every node that is up has had time to be heard of.
+    has_met: bool,
+    roster: Roster,
     links: Links,
     membership: Membership<R>,
     replication: Replication,
@@ -263,6 +276,7 @@ pub struct MeshCore<R> {
     commands: Commands,
     dedup: Dedup,
     failover: Failover,
+    troubles: Troubles,
 }
 
 impl<R: RngExt> MeshCore<R> {
@@ -281,10 +295,13 @@ impl<R: RngExt> MeshCore<R> {
             has_seeds,
             has_peers: settings.has_peers,
             copies: BTreeMap::from([(me.origin, settings.copies)]),
-            links: Links::new(now, links, saved.addrs),
+            started: now,
+            has_met: false,
+            roster: Roster::new(&saved.members),
+            links: Links::new(now, links, saved.members.iter().map(|member| (member.origin, member.addr)).collect()),
             membership: Membership::new(member, rng, membership::Config::default()),
             replication: Replication::new(
-                replication::Settings { me, replicas },
+                replication::Settings { me, replicas, is_awaited: settings.copies > 0 },
                 saved.head,
                 saved.last,
                 saved.replicas,
@@ -296,8 +313,9 @@ impl<R: RngExt> MeshCore<R> {
             devices: Devices::new(me.origin, settings.device_types),
             twins,
             commands: Commands::new(saved.commands),
-            dedup: Dedup::new(now),
+            dedup: Dedup::new(now, settings.forward_alone_after),
             failover: Failover::default(),
+            troubles: Troubles::new(now, saved.last[Track::Raw as usize]),
         }
     }
 
@@ -309,7 +327,7 @@ impl<R: RngExt> MeshCore<R> {
 
             Input::Opened { peer, link, addr } => self.opened(time, peer, link, addr, effects),
             Input::Closed { peer, link } => self.closed(time, peer, link, effects),
-            Input::Moved { peer, addr } => self.links.moved(peer, addr),
+            Input::Moved { peer, addr } => self.moved(peer, addr, effects),
             Input::Message { from, link, message } => self.message(time, from, link, message, effects),
             Input::Datagram { from, bytes } => self.datagram(time, from, &bytes, effects),
             Input::Timer(token) => self.member(time, membership::Input::Timer(token), effects),
@@ -347,14 +365,15 @@ impl<R: RngExt> MeshCore<R> {
             Input::Dropped { journal_id, track, floor } => {
                 self.replicate(time, replication::Input::Dropped { journal_id, track, floor }, effects);
             }
+            Input::Discarded(journal_id) => self.replicate(time, replication::Input::Discarded(journal_id), effects),
             Input::Compared { with, link, common } => self.compared(time, with, link, common, effects),
 
             Input::Recovered { journal_id, events, recovered } => {
                 self.recovered(time, journal_id, events, recovered, effects)
             }
             Input::Excluding => self.dedup.rebuilding(),
-            Input::Deduplicated => {
-                self.dedup.ended();
+            Input::Deduplicated(outcome) => {
+                self.dedup.ended(time.now, outcome);
                 self.allow_checkpoints(effects);
             }
 
@@ -371,7 +390,10 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     fn tick(&mut self, time: Time, effects: &mut Vec<Effect>) {
+        self.has_met = time.now.since(self.started) >= members::MEETING;
         self.member(time, membership::Input::Tick, effects);
+        let silent = self.links.silent(time.now).into_iter();
+        effects.extend(silent.map(|peer| Effect::Close { peer, why: "nothing arrives on the link" }));
         self.replicate(time, replication::Input::Tick, effects);
         if self.links.dial_due(time.now) {
             if self.links.resolve_due(time.now) {
@@ -382,8 +404,6 @@ impl<R: RngExt> MeshCore<R> {
         if self.links.ping_due(time.now) {
             effects.push(Effect::Ping);
         }
-        let linked = self.links.peers().filter(|(_, peer)| peer.hello.is_some()).map(|(origin, _)| origin);
-        self.dedup.linked(time.now, linked);
         self.define(effects);
         self.recover(time, effects);
         self.register_newcomers(time, effects);
@@ -422,30 +442,6 @@ impl<R: RngExt> MeshCore<R> {
 
     pub fn dedup(&self) -> &Dedup {
         &self.dedup
-    }
-
-    /// All known members except this node, by origin.
-    pub fn members(&self) -> impl Iterator<Item = (&Member, Health)> {
-        self.membership.members()
-    }
-
-    /// The display name of a node.
-    pub fn name_of(&self, origin: Origin) -> String {
-        if origin == self.me.origin {
-            return self.name.clone();
-        }
-        let member = self.members().find(|(member, _)| member.origin == origin);
-        member.map_or_else(|| origin.short(), |(member, _)| member.name.clone())
-    }
-
-    /// Whether a node is down.
-    pub fn is_down(&self, origin: Origin) -> bool {
-        origin != self.me.origin && self.membership.health(origin) == Some(Health::Down)
-    }
-
-    /// Whether a peer has a link and is not down.
-    pub fn is_reachable(&self, origin: Origin) -> bool {
-        self.links.peer(origin).is_some() && !self.is_down(origin)
     }
 
     /// The incarnation of a node's journal, as far as it is known.

@@ -7,18 +7,19 @@
 //!
 //! # How records are transferred
 //! - **Push.** An origin sends committed records at once to the nodes that must store them. When a link falls behind,
-//!   pushing continues at the head and leaves a gap.
+//!   pushing continues at the head and leaves a gap. When a holder cannot be reached or stores nothing, the next peer
+//!   gets the events too. The origin fills their gaps in the records that are not confirmed yet.
 //! - **Pull.** All nodes announce what they have ([`Held`]): when a link comes up, soon after a fetch, a little later
 //!   after pushed runs, and from time to time in full. A node fetches what it needs and another one has, in slices:
 //!   results newest first, raw events oldest first.
-//! - When the holders change, the new ones fetch from the old ones, which keep what they have. An origin never fetches
-//!   its own journal.
+//! - When the holders change, the new ones fetch from the old ones, which keep what they have. A journal whose node is
+//!   down gets one more holder. A node with a new store fetches the journals of its earlier ones.
 //!
 //! # Invariants
 //! 1. A pushed run is stored only when it arrived over the link of its origin. A fetched run is stored only when it was
 //!    requested from the node that sent it.
 //! 2. [`Effect::Confirmed`] counts only what peers have reported as being on disk, and only peers whose link is up,
-//!    because a peer that was away may have lost its data.
+//!    because a peer that was away may have lost its data. It never waits for records that were confirmed before.
 //! 3. No record is fetched again while a fetch of it is running, or while it waits for the disk.
 //! 4. Nothing is announced or acknowledged before [`Input::Persisted`] has reported it.
 //! 5. Records below a floor (deleted by retention) are neither offered nor fetched.
@@ -41,18 +42,17 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    placement,
-    wire::{Held, Run, Stored},
-};
+use crate::wire::{Held, Run, Stored};
 
 mod announce;
 mod confirm;
 mod coverage;
+mod holders;
 mod ledger;
 pub mod limits;
 mod peer;
 mod push;
+mod redundancy;
 mod repair;
 mod replicas;
 #[cfg(test)]
@@ -123,6 +123,8 @@ pub enum Input {
     NotPersisted(RunKey),
     /// Retention has deleted records of a replica up to `floor`.
     Dropped { journal_id: JournalId, track: Track, floor: Seq },
+    /// A replica was replaced by an empty one. Its records are fetched again.
+    Discarded(JournalId),
     /// A peer has sent [`Message::Stored`](crate::wire::Message::Stored).
     PeerStored { from: Origin, stored: Vec<Stored> },
     /// A push was not sent, because the queue of the link was full.
@@ -164,8 +166,8 @@ pub enum Effect {
     Keep(RunKey),
     /// Drop the run that has just arrived.
     Ignore(RunKey, Why),
-    /// All records that this node has written since its start, up to `head`, are on `replicas` other nodes, in both
-    /// tracks. Acknowledgements that wait for the site can be sent. Records from before the start are replicated too,
+    /// Each record that this node has written since its start, up to `head`, was stored by `replicas` other nodes.
+    /// Acknowledgements that wait for the site can be sent. Records from before the start are replicated too,
     /// but not waited for.
     Confirmed { head: Seq },
     /// Compare the peer's replica of this node's journal with the journal. If they do not differ, pass
@@ -181,7 +183,7 @@ pub enum Why {
     NotItsOrigin,
     /// A fetched run that was not requested, or not from this peer.
     NotAsked,
-    /// A run of this node's own journal.
+    /// A run of this node's own store.
     Own,
     /// All of it is on disk or waits for the disk.
     Held,
@@ -195,6 +197,8 @@ pub struct Settings {
     pub me: JournalId,
     /// The number of other nodes that store each raw record.
     pub replicas: usize,
+    /// Whether acknowledgements of devices wait for [`Effect::Confirmed`].
+    pub is_awaited: bool,
 }
 
 /// One node's view of which nodes have which records. See the module's documentation.
@@ -204,12 +208,15 @@ pub struct Replication {
     head: Seq,
     last: [Seq; 2],
     alive: Vec<Origin>,
+    /// The time of the first and of the last input.
+    begun: Option<Mono>,
+    now: Mono,
+    /// When members went down.
+    down_since: BTreeMap<Origin, Mono>,
     peers: BTreeMap<Origin, Peer>,
     copies: Replicas,
     fetches: BTreeMap<FetchId, Fetching>,
     next_fetch: FetchId,
-    /// The head at the start.
-    since: Seq,
     confirmed: Seq,
     /// The newest incarnation of this node that other nodes know.
     newest: Incarnation,
@@ -225,11 +232,13 @@ impl Replication {
             head,
             last,
             alive: vec![settings.me.origin],
+            begun: None,
+            now: Mono(0),
+            down_since: BTreeMap::new(),
             peers: BTreeMap::new(),
             copies: Replicas::new(copies),
             fetches: BTreeMap::new(),
             next_fetch: FetchId(1),
-            since: head,
             confirmed: head,
             newest: settings.me.incarnation,
             rests_until: Mono(0),
@@ -238,16 +247,11 @@ impl Replication {
 
     /// Applies an input and appends the effects.
     pub fn handle(&mut self, now: Mono, input: Input, effects: &mut Vec<Effect>) {
+        self.begun.get_or_insert(now);
+        self.now = now;
         match input {
             Input::Members(alive) => {
-                let me = self.settings.me.origin;
-                let before = self.holders(me);
-                self.alive = alive;
-                // New holders of this node's events learn at once which records exist, because acknowledgements may
-                // wait for them.
-                for holder in self.holders(me).into_iter().filter(|holder| !before.contains(holder)) {
-                    self.peers.entry(holder).and_modify(|peer| peer.announce_all_at = now);
-                }
+                self.members_changed(alive);
                 self.forget_peers();
                 self.repair(now, effects);
             }
@@ -275,9 +279,16 @@ impl Replication {
                 self.rests_until = now.after(limits::DISK_PAUSE);
             }
             Input::Dropped { journal_id, track, floor } => self.copies.raise_floor(journal_id, track, floor),
+            Input::Discarded(journal_id) => {
+                self.copies.discard(journal_id);
+                self.peers.values_mut().for_each(|peer| peer.announce_all_at = now);
+            }
             Input::PeerStored { from, stored } => {
-                self.peer_stored(from, &stored);
+                let has_caught_up = self.peer_stored(now, from, &stored);
                 self.confirm(effects);
+                if has_caught_up {
+                    self.catch_up(now, effects);
+                }
             }
             Input::PushFailed { to, track } => self.push_failed(now, to, track),
             Input::FetchEnded { id, how } => {
@@ -291,6 +302,8 @@ impl Replication {
                 self.confirm(effects);
             }
             Input::Tick => {
+                self.watch_pushes(now);
+                self.catch_up(now, effects);
                 self.announce_due(now, effects);
                 self.repair(now, effects);
             }
@@ -319,11 +332,6 @@ impl Replication {
         self.newest
     }
 
-    /// The nodes that should store the raw records of an origin now.
-    pub fn holders(&self, origin: Origin) -> Vec<Origin> {
-        placement::holders(origin, &self.alive, self.settings.replicas)
-    }
-
     /// Peers that offer records of a track of some journals.
     pub fn who_offers(&self, track: Track, wanted: impl Fn(JournalId) -> bool) -> Vec<Origin> {
         let offers = |peer: &Peer| {
@@ -332,23 +340,6 @@ impl Replication {
                 .any(|(journal_id, track)| peer.offers(*journal_id, *track).is_some_and(|offered| !offered.is_empty()))
         };
         self.peers.iter().filter(|(_, known)| offers(known)).map(|(peer, _)| *peer).collect()
-    }
-
-    /// Whether this node should store a journal. It has no replica of its own journal, except of one from before a
-    /// restore, and of the results of a store that it has lost.
-    fn is_for_me(&self, journal_id: JournalId, track: Track) -> bool {
-        let JournalId { origin, incarnation } = self.settings.me;
-        let is_lost = journal_id.origin == origin && journal_id.incarnation.founding() < incarnation.founding();
-        self.is_for(origin, journal_id.origin, track)
-            || is_lost && track == Track::Results
-            || journal_id.origin == origin
-                && journal_id != self.settings.me
-                && self.copies.one(journal_id, track).is_some()
-    }
-
-    /// Whether a node should store a track of an origin.
-    fn is_for(&self, node: Origin, origin: Origin, track: Track) -> bool {
-        node != origin && (track == Track::Results || self.holders(origin).contains(&node))
     }
 
     fn peer_up(&mut self, now: Mono, peer: Origin, effects: &mut Vec<Effect>) {

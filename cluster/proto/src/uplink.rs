@@ -130,7 +130,7 @@ pub struct Brought {
     /// The node that delivers it now.
     #[serde(default)]
     pub by: Option<Origin>,
-    /// For how many ms no node has delivered it; 0 while one does.
+    /// For how many ms nothing of it has been delivered.
     #[serde(default)]
     pub idle_ms: u64,
 }

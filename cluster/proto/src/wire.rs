@@ -24,7 +24,7 @@ use millpond_core::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub use self::dialect::Dialect;
-use crate::{lineage::Stamp, replication::JournalId};
+use crate::{lineage::Stamp, replication::JournalId, roster::Listed};
 
 /// The ALPN protocol of a connection between members of a site.
 pub const ALPN: &[u8] = b"millpond/1";
@@ -77,7 +77,7 @@ pub enum Message {
     Bye,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     pub version: u16,
     pub oldest: u16,
@@ -85,6 +85,9 @@ pub struct Hello {
     /// The node's display name.
     pub name: String,
     pub wall_ms: i64,
+    /// The other members of the site that it knows, also those that are down.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<Listed>,
     /// How many other nodes have an event before this one acknowledges it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u8>,
@@ -205,6 +208,7 @@ pub struct Equal {
     /// As in [`Double`], of the last one.
     pub moves: u64,
     pub settled: bool,
+    pub provisional: bool,
 }
 
 /// Distinguishes an event from another one with the same sequence number.
@@ -224,6 +228,9 @@ pub struct Double {
     pub moves: u64,
     /// ... unless it is already final at one of them.
     pub settled: bool,
+    /// It became final without having been compared with the requesting node.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub provisional: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -224,8 +224,9 @@ impl State {
             return;
         }
         self.open(journal_id);
+        let now = self.cloud.env.now();
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
-        if let Err(taken) = entry.intake.begin(from, name) {
+        if let Err(taken) = entry.intake.begin(now, from, name) {
             return drop(reply.send(Err(taken)));
         }
         let stream = self.next_stream;

@@ -10,7 +10,7 @@ use millpond_actors::{config::Config, settings::Current, site::Copy};
 use millpond_core::{definitions::DefinitionSet, ids::Seq, record::Track, time::Span};
 use millpond_env::{Env, StdRng};
 use millpond_proto::{
-    mesh::{Input, MeshCore, StateRecord, Time},
+    mesh::{Effect, Input, MeshCore, StateRecord, Time},
     replication::JournalId,
     wire::{self, Message},
 };
@@ -32,7 +32,8 @@ use super::{
     metrics::MeshMetrics,
     record_reader::{heads, state_records},
     replicas::{Done, Open, Replicas},
-    replication, start,
+    replication, scrub, start,
+    troubles::Reports,
 };
 use crate::{
     identity::NodeIdentity,
@@ -128,6 +129,7 @@ pub(crate) struct Mesh {
     /// Limits how many fetches of peers are served concurrently.
     pub(super) permits: Arc<Semaphore>,
     pub(super) alerts: Alerts,
+    pub(super) reports: Reports,
     pub(super) edits: PendingEdits,
     pub(super) commands: PendingCommands,
     /// Arriving devices that wait until the peers have reported the homes of their devices.
@@ -144,7 +146,7 @@ impl Mesh {
             env, config, settings, identity, provider, node, transport, options, found, shared, sites, ..
         } = args;
         let found: Vec<(JournalId, Open)> = found.into_iter().filter(|(journal_id, _)| *journal_id != me).collect();
-        let saved = start::saved(&node.reader, &found)?;
+        let saved = start::saved(&node.reader, &identity, &found)?;
         let last = saved.last[Track::Results as usize];
         let core = MeshCore::new(env.now(), fixed, saved, env.rng("membership"));
         let unreadable = core.documents().counts().unreadable;
@@ -166,6 +168,7 @@ impl Mesh {
             permits: Arc::new(Semaphore::new(replication::PERMITS)),
             connections: Connections::default(),
             alerts: Alerts { sent: node.site.head(), published: Default::default() },
+            reports: Reports::default(),
             edits: PendingEdits::default(),
             commands: PendingCommands::default(),
             arriving: Vec::new(),
@@ -187,11 +190,14 @@ impl Mesh {
         mesh.resolve_seeds();
         mesh.discover();
         mesh.read_own(last)?;
+        mesh.resume_finality()?;
         for (journal_id, open) in found {
             mesh.replica_found(journal_id, open);
         }
         mesh.share_replicas();
         mesh.measure();
+        mesh.report_troubles();
+        scrub::start(&mesh.context, mesh.shared.clone());
         Ok(mesh)
     }
 
@@ -212,8 +218,14 @@ impl Mesh {
     /// Passes an input to the core and carries out the effects.
     pub(super) fn input(&mut self, input: Input) {
         let mut effects = Vec::new();
+        let is_compared = matches!(input, Input::Compared { .. });
         self.core.handle(self.context.time(), input, &mut effects);
+        // Health must not lag behind the list of members.
+        let affects_health = is_compared || effects.iter().any(|effect| matches!(effect, Effect::Member { .. }));
         self.carry_out(effects);
+        if affects_health {
+            self.report_troubles();
+        }
     }
 
     /// Called after a panic. The state may no longer match what the peers were sent, so all links are closed and opened
@@ -249,7 +261,7 @@ impl Mesh {
 
     fn tick(&mut self) {
         for (peer, addr) in self.connections.addresses() {
-            self.core.handle(self.context.time(), Input::Moved { peer, addr }, &mut Vec::new());
+            self.input(Input::Moved { peer, addr });
         }
         self.input(Input::Tick);
         self.deduplicate();
@@ -257,6 +269,7 @@ impl Mesh {
         self.answer_edits();
         self.share_replicas();
         self.measure();
+        self.report_troubles();
     }
 
     fn journal_grew(&mut self) {

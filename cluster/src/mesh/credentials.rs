@@ -7,7 +7,11 @@
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
-use millpond_core::{ids::Origin, record::Class, time::Span};
+use millpond_core::{
+    ids::Origin,
+    record::Class,
+    time::{Span, Timestamp},
+};
 use millpond_env::{Disk, Env, Mono};
 use millpond_proto::{mesh::Input, wire::Message};
 use rustls::crypto::CryptoProvider;
@@ -45,6 +49,8 @@ pub(super) struct Credentials {
     tried_at: Option<Mono>,
     tries: u64,
     renewing: bool,
+    /// The last attempt to renew the certificate has failed.
+    has_failed: bool,
     /// How long the certificates that this node issues are valid.
     validity: Span,
 }
@@ -63,12 +69,18 @@ impl Credentials {
             tried_at: None,
             tries: 0,
             renewing: false,
+            has_failed: false,
             validity,
         }
     }
 
     pub fn identity(&self) -> &NodeIdentity {
         &self.identity
+    }
+
+    /// While the certificate must be renewed: when it expires, and whether an attempt has failed.
+    pub fn renewal(&self, wall: Timestamp) -> Option<(Timestamp, bool)> {
+        (wall >= self.identity.renew_at()).then_some((self.identity.expires, self.has_failed))
     }
 
     /// Issues certificates to nodes that have none.
@@ -209,12 +221,12 @@ impl Mesh {
     }
 
     fn renewed(&mut self, identity: Option<NodeIdentity>) {
-        self.credentials.renewing = false;
+        (self.credentials.renewing, self.credentials.has_failed) = (false, true);
         let Some(identity) = identity.map(Arc::new) else { return };
         match self.context.transport.replace_identity(&identity) {
             Ok(()) => {
                 tracing::info!(expires = %identity.expires, "the node's certificate was renewed");
-                self.credentials.identity = identity;
+                (self.credentials.identity, self.credentials.has_failed) = (identity, false);
             }
             Err(error) => tracing::error!(%error, "the renewed certificate cannot be used"),
         }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use millpond_actors::{DataPlane, DevicesAsked, Found, JournalWriter, Settings, ages::Ages, site::Site};
+use millpond_actors::{DataPlane, DevicesAsked, Fill, Found, JournalWriter, Settings, ages::Ages, site::Site};
 use millpond_core::{admission::Known, ids::Incarnation, problem::SpecProblem};
-use millpond_gateway::broker::Broker;
+use millpond_gateway::{backend::Backend, broker::Broker};
 use millpond_store::Reader;
 use prometheus::Registry;
 use tokio::sync::oneshot;
@@ -24,6 +24,10 @@ pub(super) struct DataPlaneAccess {
     pub reconfigure: Reconfigure,
     pub end: Arc<dyn Fn(String) + Send + Sync>,
     pub devices: Arc<dyn Fn(DevicesAsked) -> Found + Send + Sync>,
+    pub site_problems: Arc<dyn Fn(Vec<String>, bool) + Send + Sync>,
+    pub fill: Fill,
+    /// For alerts.
+    pub backend: Arc<dyn Backend>,
     pub broker: Arc<Broker>,
     pub incarnation: Incarnation,
     pub boots: u32,
@@ -43,6 +47,9 @@ impl DataPlaneAccess {
             reconfigure: Arc::new(running.reconfigure()),
             end: Arc::new(running.end()),
             devices: Arc::new(running.devices()),
+            site_problems: Arc::new(running.site_problems()),
+            fill: running.fill(),
+            backend: running.node.clone(),
             broker: running.broker.clone(),
             incarnation: running.opened.incarnation,
             boots: running.opened.boots,

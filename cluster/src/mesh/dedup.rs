@@ -3,12 +3,12 @@
 
 mod scan;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_actors::{JournalWriter, site::Site};
 use millpond_core::{
     admission::Known,
-    ids::{Origin, Seq},
+    ids::{Incarnation, Origin, Seq},
     planted::{self, Bug},
     record::{self, Class, Hlc, LeftOut, RecordKind, Track},
     time::{Span, Timestamp},
@@ -16,15 +16,16 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_proto::{
     dedup::{
-        HomesQuery, Next, Reported, Shared,
+        HomesQuery, Next, Outcome, Reported, Shared,
         events::{self, Arrivals},
+        finality::Finality,
         round::{self, REPLICAS, Round, Step},
     },
     mesh::Input,
     replication::JournalId,
     wire::{Claim, Reply, Request},
 };
-use millpond_store::{Append, Reader};
+use millpond_store::{Append, Put, ReadError, Reader, Table};
 use ractor::ActorRef;
 use tokio::sync::oneshot;
 
@@ -37,6 +38,9 @@ use super::{
 use crate::transport::{Link, Replies};
 
 const ANSWER: Span = Span::from_secs(5);
+/// The row of [`Table::Meta`] with the last record that became final while a peer was away. After a restart, the node
+/// would otherwise give way to that peer for events that its sinks already have.
+const SETTLED_ROW: &[u8] = b"settled";
 
 /// A round of deduplication, with what it needs of the node.
 struct Task {
@@ -44,9 +48,10 @@ struct Task {
     actor: ActorRef<MeshMsg>,
     reader: Reader,
     me: Origin,
-    /// From the first record that is not final to the end of the journal.
+    /// From the first record that was not compared with all of `peers` to the end of the journal.
     records: (Seq, Seq),
     peers: Vec<(Link, HomesQuery)>,
+    finality: BTreeMap<Origin, Finality>,
     arrivals: Arc<Arrivals>,
     absent: Absent,
     known: Arc<dyn Fn(Vec<String>) -> oneshot::Receiver<Vec<Known>> + Send + Sync>,
@@ -71,32 +76,37 @@ impl Mesh {
         if self.read_own(last[Track::Results as usize]).is_err() {
             return;
         }
-        let settled = self.context.node.site.settled();
-        let queries = match self.core.deduplicate(time, last[Track::Raw as usize], settled) {
+        let before = finality_of(&self.context.node.site);
+        let plan = match self.core.deduplicate(time, (last[Track::Raw as usize], head), before) {
             Next::Wait => return,
-            Next::AllFinal => return self.context.node.site.settle(head),
-            Next::Round(queries) => queries,
+            Next::AllFinal => return self.context.node.site.set_compared(head),
+            Next::Round(plan) => plan,
         };
         let node = &self.context.node;
-        let with_link = |query: HomesQuery| Some((self.connections.link(query.peer)?.clone(), query));
-        let peers: Vec<_> = queries.into_iter().filter_map(with_link).collect();
+        let with_link =
+            |(query, _): &(HomesQuery, Finality)| Some((self.connections.link(query.peer)?.clone(), *query));
+        let peers: Vec<_> = plan.peers.iter().filter_map(with_link).collect();
+        let finality = plan.peers.iter().map(|(query, finality)| (query.peer, *finality));
         let task = Task {
             env: self.context.env.clone(),
             actor: self.context.actor.clone(),
             reader: node.reader.clone(),
             me: self.context.me.origin,
-            records: (settled.next(), head),
+            records: plan.records,
+            finality: finality.chain([(REPLICAS, before)]).collect(),
             absent: self.absent(&peers),
             known: node.known.clone(),
             peers,
             arrivals: self.core.dedup().arrivals(),
         };
-        let excluded_events = self.context.metrics.left_out.clone();
+        let (excluded_events, twice) =
+            (self.context.metrics.left_out.clone(), self.context.metrics.forwarded_twice.clone());
         let (writer, rebuild, site) = (node.writer.clone(), node.rebuild.clone(), node.site.clone());
+        let incarnation = node.incarnation;
         self.context.env.spawn(async move {
-            let is_done = match task.run().await {
-                Some(excluded) if excluded.is_empty() => true,
-                Some(excluded) => {
+            let round = async {
+                let excluded = task.run().await?;
+                if !excluded.is_empty() {
                     tracing::info!(records = excluded.len(), "excluding events that count at other nodes");
                     // Until the mesh knows, it could allow checkpoints again.
                     call(&task.actor, |mesh, reply| {
@@ -104,18 +114,32 @@ impl Mesh {
                         let _ = reply.send(());
                     })
                     .await;
-                    let events: usize = excluded.iter().map(LeftOut::events).sum();
-                    let is_done = exclude(&writer, &site, excluded, rebuild).await;
-                    excluded_events.inc_by(if is_done { events as u64 } else { 0 });
-                    is_done
+                    exclude(&writer, &site, &excluded, rebuild).await.then_some(()).ok_or(Outcome::Failed)?;
+                    excluded_events.inc_by(excluded.iter().map(LeftOut::events).sum::<usize>() as u64);
+                    twice.inc_by(report_final(&excluded, before.settled));
                 }
-                None => false,
+                if plan.is_complete {
+                    site.set_compared(head);
+                } else {
+                    // A full disk is no reason to hold the events back.
+                    writer.write(Class::State, Vec::new(), vec![settled_put(incarnation, head)]).await;
+                    site.settle(head);
+                }
+                Ok(())
             };
-            if is_done {
-                site.settle(task.records.1);
-            }
-            let _ = task.actor.cast(MeshMsg::Input(Input::Deduplicated));
+            let outcome = round.await.err().unwrap_or(Outcome::Done);
+            let _ = task.actor.cast(MeshMsg::Input(Input::Deduplicated(outcome)));
         });
+    }
+
+    /// Events that were final before the start are final again.
+    pub(super) fn resume_finality(&self) -> Result<(), ReadError> {
+        let node = &self.context.node;
+        let row = node.reader.get(Table::Meta, SETTLED_ROW)?.and_then(|row| record::decode(&row).ok());
+        if let Some((_, settled)) = row.filter(|(of, _): &(Incarnation, Seq)| *of == node.incarnation) {
+            node.site.settle(settled);
+        }
+        Ok(())
     }
 
     /// Queries a newly linked peer for its device homes.
@@ -158,11 +182,11 @@ impl Mesh {
     }
 
     /// Responds with those of the peer's events of a device that this journal also has.
-    pub(super) fn report_doubles(&self, request: Request, replies: Replies) {
+    pub(super) fn report_doubles(&self, from: Origin, request: Request, replies: Replies) {
         // Read before the exclusions, so that an event which is excluded meanwhile is not reported as final.
-        let settled = self.context.node.site.settled();
+        let finality = self.core.dedup().finality_with(from, finality_of(&self.context.node.site));
         let (reader, arrivals) = (self.context.node.reader.clone(), self.core.dedup().arrivals());
-        self.respond_with(replies, move || scan::compare(&reader, &arrivals, settled, &request));
+        self.respond_with(replies, move || scan::compare(&reader, &arrivals, finality, &request));
     }
 
     /// The same for the replicas of these journals.
@@ -196,54 +220,82 @@ impl Mesh {
 }
 
 impl Task {
-    /// The events of the round's records that count at other nodes. `None` when a peer did not respond.
-    async fn run(&self) -> Option<Vec<LeftOut>> {
+    /// The events of the round's records that count at other nodes.
+    async fn run(&self) -> Result<Vec<LeftOut>, Outcome> {
         let mut shared = Shared::new();
         for (link, query) in &self.peers {
-            shared = homes_of(&self.env, &self.actor, link, *query).await?;
+            shared = homes_of(&self.env, &self.actor, link, *query).await.ok_or(Outcome::Unanswered(link.peer()))?;
         }
         for device in &self.absent.devices {
             shared.entry(device.clone()).or_default().insert(REPLICAS);
         }
-        let peers = self.peers.iter().map(|(link, _)| link.peer()).chain([REPLICAS]).collect();
-        let (mut round, records) = (Round::new(self.me, &peers, shared), self.records);
+        let (mut round, records) = (Round::new(self.me, self.finality.clone(), shared), self.records);
         loop {
             let reader = self.reader.clone();
             match round.step() {
                 Step::ReadNumbers(shared) => {
                     let read = move || scan::numbers(&reader, records, |device| shared.contains_key(device));
-                    round.numbers(&self.env.unblock(read).await?.ok()?);
+                    round.numbers(&self.env.unblock(read).await.and_then(Result::ok).ok_or(Outcome::Failed)?);
                 }
                 Step::ReadEvents(wanted) => {
                     let arrivals = self.arrivals.clone();
                     let read = move || scan::events(&reader, records, &wanted, &arrivals);
-                    round.events(&self.env.unblock(read).await?.ok()?);
+                    round.events(&self.env.unblock(read).await.and_then(Result::ok).ok_or(Outcome::Failed)?);
                 }
-                Step::Ask { peer: REPLICAS, request } => round.answered(self.ask_replicas(request).await?)?,
+                Step::Ask { peer: REPLICAS, request } => {
+                    round.answered(self.ask_replicas(request).await?).ok_or(Outcome::Failed)?
+                }
                 Step::Ask { peer, request } => {
-                    let (link, _) = self.peers.iter().find(|(link, _)| link.peer() == peer)?;
-                    round.answered(ask(&self.env, link, ANSWER, &request).await?)?;
+                    let (link, _) = self.peers.iter().find(|(link, _)| link.peer() == peer).ok_or(Outcome::Failed)?;
+                    let reply = ask(&self.env, link, ANSWER, &request).await;
+                    reply.and_then(|reply| round.answered(reply)).ok_or(Outcome::Unanswered(peer))?;
                 }
-                Step::Done(excluded) => return Some(excluded),
+                Step::Done(excluded) => return Ok(excluded),
             }
         }
     }
 
     /// Responds in place of the absent journals, from their replicas on this node and on the peers.
-    async fn ask_replicas(&self, request: Request) -> Option<Reply> {
+    async fn ask_replicas(&self, request: Request) -> Result<Reply, Outcome> {
         if let Request::Known { claims } = &request {
             // They may have any event that this node's gate would recognize.
-            let known = (self.known)(claims.iter().map(|claim| claim.device.clone()).collect()).await.ok()?;
-            return Some(Reply::Known(events::known_claims(&known, claims)));
+            let known = (self.known)(claims.iter().map(|claim| claim.device.clone()).collect()).await;
+            return Ok(Reply::Known(events::known_claims(&known.map_err(|_| Outcome::Failed)?, claims)));
         }
         let (readers, here) = (self.absent.readers.clone(), request.clone());
-        let mut found = self.env.unblock(move || scan::compare_replicas(&readers, &here)).await??;
+        let mut found =
+            self.env.unblock(move || scan::compare_replicas(&readers, &here)).await.flatten().ok_or(Outcome::Failed)?;
         let request = Request::InReplicas { journals: self.absent.journals.clone(), request: Box::new(request) };
         for (link, _) in &self.peers {
-            found = round::joined(found, ask(&self.env, link, ANSWER, &request).await?);
+            found = round::joined(
+                found,
+                ask(&self.env, link, ANSWER, &request).await.ok_or(Outcome::Unanswered(link.peer()))?,
+            );
         }
-        Some(found)
+        Ok(found)
     }
+}
+
+fn finality_of(site: &Site) -> Finality {
+    // In this order, so that `settled` is never the lower one.
+    let compared = site.compared();
+    Finality { settled: site.settled(), compared }
+}
+
+fn settled_put(incarnation: Incarnation, settled: Seq) -> Put {
+    Put { table: Table::Meta, key: SETTLED_ROW.to_vec(), value: Some(record::encode(&(incarnation, settled)).into()) }
+}
+
+/// Logs the excluded events that were already final, by device. Returns their number.
+fn report_final(excluded: &[LeftOut], settled: Seq) -> u64 {
+    let mut by_device: BTreeMap<&str, u64> = BTreeMap::new();
+    for left in excluded.iter().filter(|left| left.record <= settled.0) {
+        *by_device.entry(&left.device).or_default() += left.events() as u64;
+    }
+    for (device, events) in &by_device {
+        tracing::warn!(device, events, "another node has these events too, and sinks may have them twice");
+    }
+    by_device.values().sum()
 }
 
 /// Queries a node for the devices that have published to it, up to the end of its journal, and passes them to the mesh.
@@ -270,7 +322,7 @@ async fn homes_of(env: &Env, actor: &ActorRef<MeshMsg>, link: &Link, query: Home
 async fn exclude(
     writer: &JournalWriter,
     site: &Site,
-    excluded: Vec<LeftOut>,
+    excluded: &[LeftOut],
     rebuild: Arc<dyn Fn() -> oneshot::Receiver<()> + Send + Sync>,
 ) -> bool {
     site.doubt(true);
@@ -283,7 +335,7 @@ async fn exclude(
         devices: Vec::new(),
         payload: record::encode(&excluded).into(),
     };
-    if !writer.write(Class::State, Append::split(&excluded, record), Vec::new()).await {
+    if !writer.write(Class::State, Append::split(excluded, record), Vec::new()).await {
         return false;
     }
     let _ = rebuild().await;

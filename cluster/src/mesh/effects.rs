@@ -12,6 +12,7 @@ use super::{
     actor::Mesh,
     journal_writer::{Job, Then},
     replication::Push,
+    roster,
 };
 
 impl Mesh {
@@ -30,7 +31,9 @@ impl Mesh {
                 self.connections.close(peer, "no common version");
             }
             Effect::Ping => self.ping(),
-            Effect::SaveAddress { peer, addr } => self.save_address(peer, addr),
+            Effect::SaveMember(member) => {
+                self.journal.insist(Job { puts: roster::puts(&member, self.credentials.identity()), ..Job::default() });
+            }
             Effect::ResolveSeeds => self.resolve_seeds(),
             Effect::SendRevocations { to } => self.send_revocations(to),
             Effect::CheckRevocations { from, list } => self.revocations_received(from, &list),

@@ -1,12 +1,12 @@
 //! Connections to peers, and the addresses at which they are.
 
-use std::{collections::BTreeMap, net::SocketAddr, ops::ControlFlow};
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use bytes::Bytes;
 use millpond_actors::{config::Config, settings::SiteSettings};
 use millpond_core::{
     ids::Origin,
-    record::{self, Class, Track},
+    record::{Class, Track},
     time::Span,
 };
 use millpond_env::Marks;
@@ -16,7 +16,6 @@ use millpond_proto::{
     paths::Paths,
     wire::{self, Message, Reply},
 };
-use millpond_store::{Put, ReadError, Reader, Table};
 use tokio::sync::mpsc;
 
 use super::{
@@ -29,8 +28,6 @@ use crate::transport::{Link, LinkId, Network};
 
 /// Timeout of a request that only tests how a peer responds to unknown requests.
 const PATIENCE: Span = Span::from_secs(5);
-/// Prefix of the rows in [`Table::Meta`] that hold the last address of each peer; the origin follows it.
-const PEER_PREFIX: &[u8] = b"peer/";
 
 /// The open connections, by peer.
 #[derive(Default)]
@@ -92,8 +89,7 @@ impl Connections {
 impl Mesh {
     pub(super) fn connected(&mut self, link: Link) {
         let (peer, addr) = (link.peer(), link.remote());
-        // Each link reports from its own task, so one that was replaced at once can arrive after its successor.
-        if self.connections.link(peer).is_some_and(|current| current.id() > link.id()) {
+        if self.core.links().is_replaced(peer, link.id()) {
             return;
         }
         tracing::info!(peer = %peer.short(), remote = %addr, "linked");
@@ -145,15 +141,6 @@ impl Mesh {
                 tracing::debug!(peer = %link.peer().short(), known, "a peer responded to a request of a later version");
             });
         }
-    }
-
-    pub(super) fn save_address(&self, peer: Origin, addr: SocketAddr) {
-        let key = [PEER_PREFIX, &peer.0].concat();
-        let put = Put { table: Table::Meta, key, value: Some(record::encode(&addr).into()) };
-        let writer = self.context.node.writer.clone();
-        self.context.env.spawn(async move {
-            writer.write(Class::State, Vec::new(), vec![put]).await;
-        });
     }
 
     pub(super) fn resolve_seeds(&self) {
@@ -210,19 +197,4 @@ pub(super) fn network(config: &Config, registry: &dyn Register) -> prometheus::R
 /// The address at which other nodes reach this one.
 pub(super) fn advertised(config: &Config, local: SocketAddr) -> SocketAddr {
     config.site.advertise.as_deref().and_then(|addr| addr.parse().ok()).unwrap_or(local)
-}
-
-/// The last known addresses of peers.
-pub(super) fn saved_addresses(reader: &Reader) -> Result<BTreeMap<Origin, SocketAddr>, ReadError> {
-    let mut found = BTreeMap::new();
-    reader.range(Table::Meta, PEER_PREFIX, |key, value| {
-        let Some(origin) = key.strip_prefix(PEER_PREFIX).and_then(|key| <[u8; 16]>::try_from(key).ok()) else {
-            return ControlFlow::Break(());
-        };
-        if let Ok(addr) = record::decode(&value) {
-            found.insert(Origin(origin), addr);
-        }
-        ControlFlow::Continue(())
-    })?;
-    Ok(found)
 }

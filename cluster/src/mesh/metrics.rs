@@ -2,7 +2,12 @@
 
 use millpond_core::record::Track;
 use millpond_gateway::catalog::Register;
-use millpond_proto::{membership::Health, wire::Run};
+use millpond_proto::{
+    membership::Health,
+    mesh::Condition,
+    troubles::{Kind, Level},
+    wire::Run,
+};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector};
 
 use super::actor::Mesh;
@@ -26,6 +31,11 @@ pub(super) struct MeshMetrics {
     pub left_out: IntCounter,
     clock_ahead: IntGaugeVec,
     certificate: IntGauge,
+    troubles: IntGaugeVec,
+    lacking_copies: IntGauge,
+    held_back: IntGauge,
+    pub forwarded_twice: IntCounter,
+    pub repaired: IntCounter,
 }
 
 impl MeshMetrics {
@@ -121,6 +131,41 @@ impl MeshMetrics {
                         its validity; below 0, peers reject it",
                 )?,
             )?,
+            troubles: register(
+                registry,
+                IntGaugeVec::new(
+                    Opts::new("millpond_site_troubles", "Problems of the site that this node's health reports"),
+                    &["kind"],
+                )?,
+            )?,
+            lacking_copies: register(
+                registry,
+                IntGauge::new(
+                    "millpond_site_records_lacking_copies",
+                    "Records of this node and of failed nodes that have too few copies; falls while they are copied",
+                )?,
+            )?,
+            held_back: register(
+                registry,
+                IntGauge::new(
+                    "millpond_site_held_back_seconds",
+                    "How long events have been waiting to become final, before sinks and the archive get them",
+                )?,
+            )?,
+            forwarded_twice: register(
+                registry,
+                IntCounter::new(
+                    "millpond_site_forwarded_twice_events_total",
+                    "Events that were final at this node and at another one, so that sinks may have them twice",
+                )?,
+            )?,
+            repaired: register(
+                registry,
+                IntCounter::new(
+                    "millpond_site_repairs_total",
+                    "Damaged places in the journal and in replicas that the node has repaired",
+                )?,
+            )?,
             clock_ahead: register(
                 registry,
                 IntGaugeVec::new(
@@ -129,6 +174,16 @@ impl MeshMetrics {
                 )?,
             )?,
         })
+    }
+
+    pub fn show(&self, condition: &Condition) {
+        for kind in Kind::ALL {
+            let shown =
+                condition.troubles.iter().filter(|trouble| trouble.kind == kind && trouble.level >= Level::Health);
+            self.troubles.with_label_values(&[kind.name()]).set(shown.count() as i64);
+        }
+        self.lacking_copies.set(condition.lacking_copies as i64);
+        self.held_back.set(condition.held_back.as_millis() / 1000);
     }
 
     pub fn kept(&self, run: &Run) {
@@ -158,7 +213,7 @@ impl Mesh {
         let up = self.core.members().filter(|(_, health)| *health != Health::Down).count();
         metrics.members.set(up as i64 + 1);
         metrics.unconfirmed.set(site.unconfirmed() as i64);
-        metrics.unsettled.set(site.head().0.saturating_sub(site.settled().0) as i64);
+        metrics.unsettled.set(site.head().0.saturating_sub(site.compared().0) as i64);
         metrics.unverified.set(site.taken_unverified() as i64);
         metrics.certificate.set(self.credentials.identity().expires.since(wall).0 / 1_000_000_000);
         for row in self.core.replication().ledger() {

@@ -49,7 +49,7 @@ impl Mesh {
             Request::Accepted { .. } => self.answer(replies, Reply::Seen(Vec::new())),
             Request::Homes { after } => self.report_homes(after, replies),
             Request::Known { claims } => self.report_known_claims(claims, replies),
-            Request::Doubles { .. } | Request::Equal { .. } => self.report_doubles(request, replies),
+            Request::Doubles { .. } | Request::Equal { .. } => self.report_doubles(from, request, replies),
             Request::InReplicas { journals, request } => self.report_doubles_in(&journals, *request, replies),
             Request::Stamps { origin, incarnation, at } => {
                 let (env, reader) = (self.context.env.clone(), self.reader_of(JournalId { origin, incarnation }));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_actors::ages::Ages;
+use millpond_actors::{Fill, ages::Ages};
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     limits::STATE_KEY_BYTES_MAX,
@@ -42,6 +42,8 @@ pub enum Done {
         journal_id: JournalId,
         result: Result<Open, OpenError>,
     },
+    /// The file was removed. An empty one is opened next.
+    Discarded(JournalId),
     /// Runs that were committed together.
     Stored {
         journal_id: JournalId,
@@ -91,7 +93,8 @@ impl Replicas {
     /// Opens the replicas that are on disk. Blocks.
     ///
     /// # Errors
-    /// When the folder cannot be listed. A replica that cannot be opened is skipped and logged.
+    /// When the folder cannot be listed. A replica that cannot be opened is skipped and logged, and a damaged one
+    /// is copied again.
     pub fn found(env: &Env) -> io::Result<Vec<(JournalId, Open)>> {
         let journal_ids = env.disk.list(FOLDER)?.into_iter().filter_map(|name| journal_of(&name));
         let open = |journal_id: JournalId| match open_shared(&env.disk, journal_id) {
@@ -140,6 +143,27 @@ impl Replicas {
 
     pub fn reader(&self, journal_id: JournalId) -> Option<&Reader> {
         self.all.get(&journal_id)?.open.as_ref().map(|(_, reader)| reader)
+    }
+
+    /// What fills the holes of a replica.
+    pub fn fill(&self, journal_id: JournalId) -> Option<Fill> {
+        let replica = self.all.get(&journal_id)?.open.as_ref()?.0.clone();
+        Some(Arc::new(move |hole, records| replica.lock().unwrap_or_else(PoisonError::into_inner).fill(hole, records)))
+    }
+
+    /// Starts to replace a damaged replica by an empty one. Returns whether it was open.
+    pub fn discard(&mut self, journal_id: JournalId) -> bool {
+        let Some(copy) = self.all.get_mut(&journal_id) else { return false };
+        let Some((replica, _)) = copy.open.take() else { return false };
+        copy.puts.clear();
+        let (disk, tell) = (self.env.disk.clone(), self.tell.clone());
+        copy.worker.run(Box::new(move || {
+            drop(replica);
+            let removed = disk.remove(&path_of(journal_id)).map_err(OpenError::Device);
+            tell(Done::Discarded(journal_id));
+            tell(Done::Opened { journal_id, result: removed.and_then(|()| open_shared(&disk, journal_id)) });
+        }));
+        true
     }
 
     /// Stores a run. `tell` gets the result.
@@ -238,6 +262,8 @@ pub(crate) struct OnOffer {
     pub journal_id: JournalId,
     /// The name of the journal's node.
     pub name: String,
+    /// That node is down, or has lost the journal.
+    pub is_abandoned: bool,
     /// Ranges of records, by track.
     pub ranges: [RangeSet; 2],
     pub reader: Reader,
@@ -271,6 +297,7 @@ impl Mesh {
                     self.input(Input::Stored { run, is_stored: false });
                 }
             }
+            Done::Discarded(journal_id) => self.input(Input::Discarded(journal_id)),
             Done::Stored { journal_id, runs, result } => {
                 let is_stored = result.is_ok();
                 runs.into_iter().for_each(|run| self.input(Input::Stored { run, is_stored }));
@@ -281,7 +308,14 @@ impl Mesh {
                             self.input(Input::Dropped { journal_id, track, floor });
                         }
                     }
-                    Err(error) => tracing::warn!(origin = %journal_id.origin, %error, "writing to a replica failed"),
+                    Err(error) => {
+                        tracing::warn!(origin = %journal_id.origin, %error, "writing to a replica failed");
+                        // It would refuse every further commit.
+                        let is_damaged = matches!(error, CommitError::Corrupt { .. });
+                        if is_damaged && self.core.replication().is_elsewhere(journal_id) {
+                            self.replicas.discard(journal_id);
+                        }
+                    }
                 }
                 self.replicas.done(journal_id);
             }
@@ -294,7 +328,8 @@ impl Mesh {
         let on_offer = |(journal_id, reader): (JournalId, &Reader)| {
             let offered = |track| self.core.replication().offered(journal_id, track, Seq(1), Seq(u64::MAX - 1));
             let ranges = Track::ALL.map(|track| offered(track).into_iter().collect());
-            OnOffer { journal_id, name: self.core.name_of(journal_id.origin), ranges, reader: reader.clone() }
+            let (name, is_abandoned) = (self.core.name_of(journal_id.origin), self.core.is_abandoned(journal_id));
+            OnOffer { journal_id, name, is_abandoned, ranges, reader: reader.clone() }
         };
         own.chain(self.replicas.readers()).map(on_offer).collect()
     }
@@ -336,8 +371,18 @@ pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, millp
     Ok(rows)
 }
 
+/// A damaged file is renamed, because it may have the only copy of some records.
 fn open_shared(disk: &Arc<dyn Disk>, journal_id: JournalId) -> Result<Open, OpenError> {
-    open_at(disk, path_of(journal_id), journal_id)
+    let path = path_of(journal_id);
+    match open_at(disk, path.clone(), journal_id) {
+        Err(OpenError::Corrupt { detail }) => {
+            let renamed = format!("{path}.damaged");
+            tracing::error!(renamed, detail, "a replica is damaged (MP0402); copying it again");
+            disk.rename(&path, &renamed).map_err(OpenError::Device)?;
+            open_at(disk, path, journal_id)
+        }
+        opened => opened,
+    }
 }
 
 /// Opens a replica, creating it if it does not exist. Blocks.

@@ -66,7 +66,11 @@ impl Mesh {
     /// Serves a range of records to a peer.
     pub(super) fn repair(&self, from: Origin, wanted: RunKey, bytes_max: u64, replies: Replies) {
         let RunKey { journal_id, track, first, last } = wanted;
-        let source = Source { journal_id, track, version: self.core.version_of(from) };
+        // A request can overtake the peer's `Hello`. Runs for an earlier version would omit records for good.
+        let Some(version) = self.core.links().hello_of(from).map(|hello| hello.version) else {
+            return self.context.env.spawn(busy(replies));
+        };
+        let source = Source { journal_id, track, version };
         let ranges = self.core.replication().offered(journal_id, track, first, last);
         let (env, permits, reader) = (self.context.env.clone(), self.permits.clone(), self.reader_of(journal_id));
         self.context.env.spawn(repair(env, permits, reader, source, ranges, bytes_max, replies));
@@ -145,7 +149,13 @@ pub(super) async fn push(
 }
 
 /// Fetches a range of records. Passes each received run to `each`, if it is valid and within the requested range.
-async fn fetch(env: &Env, link: &Link, wanted: RunKey, bytes_max: u64, mut each: impl FnMut(Run)) -> FetchEnd {
+pub(super) async fn fetch(
+    env: &Env,
+    link: &Link,
+    wanted: RunKey,
+    bytes_max: u64,
+    mut each: impl FnMut(Run),
+) -> FetchEnd {
     let RunKey { journal_id: JournalId { origin, incarnation }, track, first, last } = wanted;
     let request = Request::Repair { origin, incarnation, track, first, last, bytes_max };
     let request = link.request(class_of(track), wire::encode(&request));
@@ -188,10 +198,7 @@ async fn repair(
         let _ = replies.send(wire::encode(&Reply::Unknown)).await;
         return replies.finish();
     };
-    let Ok(_permit) = permits.try_acquire_owned() else {
-        let _ = replies.send(wire::encode(&Reply::Busy { retry_ms: RETRY_MS })).await;
-        return replies.finish();
-    };
+    let Ok(_permit) = permits.try_acquire_owned() else { return busy(replies).await };
     let mut left = bytes_max.clamp(RUN_BYTES_MAX as u64, BYTES_MAX);
     let frames = env.unblock(move || {
         let mut frames = Vec::new();
@@ -217,5 +224,11 @@ async fn repair(
             return;
         }
     }
+    replies.finish();
+}
+
+/// Asks the peer to repeat its request later.
+async fn busy(mut replies: Replies) {
+    let _ = replies.send(wire::encode(&Reply::Busy { retry_ms: RETRY_MS })).await;
     replies.finish();
 }

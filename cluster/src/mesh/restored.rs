@@ -64,7 +64,7 @@ impl Mesh {
             "this node was restored from an earlier state of its disk; restarting with a new incarnation"
         );
         let JournalId { origin, incarnation } = self.context.me;
-        let succession = Succession { origin, incarnation, common, newest };
+        let succession = Succession { origin, incarnation, common, newest, missing: Vec::new() };
         let (env, end) = (self.context.env.clone(), self.context.node.end.clone());
         self.context.env.spawn(async move {
             let disk = env.disk.clone();

@@ -12,13 +12,8 @@ use millpond_proto::{
 use millpond_store::{ReadError, Reader, Table};
 use rand::RngExt;
 
-use super::{
-    actor::Arguments,
-    links::{advertised, saved_addresses},
-    record_reader::heads,
-    replicas::Open,
-};
-use crate::identity::files;
+use super::{actor::Arguments, links::advertised, record_reader::heads, replicas::Open, roster};
+use crate::identity::{NodeIdentity, files};
 
 pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
     let Arguments { env, config, identity, node, transport, options, .. } = args;
@@ -40,6 +35,7 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
         has_peers: has_peers(args, me),
         copies: if config.site.ack == Ack::Site { u8::try_from(config.site.replicas).unwrap_or(u8::MAX) } else { 0 },
         replicas: config.site.replicas as usize,
+        forward_alone_after: config.site.forward_alone_after,
         device_types: device_types.collect(),
         definitions: args.definitions.clone(),
         // Each start gets its own number, so that no change reuses the number of an earlier one. After a restore the
@@ -59,13 +55,17 @@ fn has_peers(Arguments { env, config, identity, .. }: &Arguments, me: JournalId)
 
 /// # Errors
 /// When the journal cannot be read. Damaged rows are omitted, except for those of documents, which are counted later.
-pub(super) fn saved(reader: &Reader, replicas: &[(JournalId, Open)]) -> Result<Saved, ReadError> {
+pub(super) fn saved(
+    reader: &Reader,
+    identity: &NodeIdentity,
+    replicas: &[(JournalId, Open)],
+) -> Result<Saved, ReadError> {
     let (head, last) = heads(reader)?;
     Ok(Saved {
         head,
         last,
         replicas: replicas.iter().flat_map(|(_, open)| open.copied.clone()).collect(),
-        addrs: saved_addresses(reader)?,
+        members: roster::saved(reader, identity)?,
         documents: rows(reader, Table::Documents, |key, value| Some((key.to_vec(), value.to_vec())))?,
         twins: rows(reader, Table::Twins, |key, value| {
             Some((std::str::from_utf8(key).ok()?.to_owned(), record::decode(value).ok()?))

@@ -209,7 +209,7 @@ async fn deliver_to(
                 continue;
             }
             let brought = by(offer.journal_id);
-            if offer.journal_id != own.journal_id && !takeover::is_orphan(&offer.ranges, brought) {
+            if offer.journal_id != own.journal_id && !takeover::is_orphan(&offer.ranges, brought, offer.is_abandoned) {
                 continue;
             }
             let held = |track| brought.map(|brought| brought.held(track)).unwrap_or_default();

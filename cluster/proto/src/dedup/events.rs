@@ -10,6 +10,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 
+use super::finality::{Finality, Standing, Title};
 use crate::wire::{Claim, Claimed, Double};
 
 /// Maximum difference between the times of one event at two nodes. Each node assigns its own time to an event without
@@ -58,14 +59,15 @@ pub fn times_of(claimed: &[Claimed]) -> Option<(Timestamp, Timestamp)> {
     Some((times.clone().min()?.saturating_sub(APART), times.max()?.saturating_add(APART)))
 }
 
-/// The claimed events of a device that are also among `own`, with the number of moves that decides which node keeps
-/// them. Events in records up to `settled` are final.
-pub fn doubles(own: &[OwnEvent], claimed: &[Claimed], settled: Seq) -> Vec<Double> {
+/// The claimed events of a device that are also among `own`, with what decides which node keeps them.
+pub fn doubles(own: &[OwnEvent], claimed: &[Claimed], finality: Finality) -> Vec<Double> {
     let mut by_seq: BTreeMap<u64, Vec<&OwnEvent>> = BTreeMap::new();
     own.iter().for_each(|own| by_seq.entry(own.event.seq).or_default().push(own));
     let same = |claimed: &Claimed| {
         let own = by_seq.get(&claimed.seq)?.iter().find(|own| is_same(&own.event, claimed))?;
-        Some(Double { seq: claimed.seq, moves: own.moves, settled: own.record <= settled })
+        let standing = finality.of(own.record);
+        let (settled, provisional) = (standing > Standing::Open, standing == Standing::Provisional);
+        Some(Double { seq: claimed.seq, moves: own.moves, settled, provisional })
     };
     claimed.iter().filter_map(same).collect()
 }
@@ -76,24 +78,27 @@ fn is_same(one: &Claimed, other: &Claimed) -> bool {
     (one.seq, one.values) == (other.seq, other.values) && apart <= APART.0.unsigned_abs()
 }
 
-/// Whether this node excludes an event because it counts at the other one. Each node is given with the number of moves
-/// after which it accepted the event.
-pub(super) fn is_excluded(here: (u64, Origin), there: (u64, Origin), is_final_there: bool) -> bool {
-    is_final_there || there > here
-}
-
 /// The events of a device to exclude, by record, according to the response of `other`.
-pub fn excluded(me: Origin, device: &str, own: &[OwnEvent], other: Origin, doubles: &[Double]) -> Vec<LeftOut> {
-    // Several replicas may have an event. The last in this order decides.
-    let mut doubles = doubles.to_vec();
-    doubles.sort_by_key(|double| (double.settled, double.moves));
-    let doubles: BTreeMap<u64, Double> = doubles.into_iter().map(|double| (double.seq, double)).collect();
+pub fn excluded(
+    (me, finality): (Origin, Finality),
+    device: &str,
+    own: &[OwnEvent],
+    other: Origin,
+    doubles: &[Double],
+) -> Vec<LeftOut> {
+    let title = |double: &Double| Title {
+        standing: Standing::reported(double.settled, double.provisional),
+        moves: double.moves,
+        origin: other,
+    };
+    // Several replicas may have an event. The greatest title decides.
+    let mut titles: Vec<(u64, Title)> = doubles.iter().map(|double| (double.seq, title(double))).collect();
+    titles.sort_unstable();
+    let titles: BTreeMap<u64, Title> = titles.into_iter().collect();
     let mut by_record: BTreeMap<Seq, Vec<u64>> = BTreeMap::new();
     for own in own {
-        if doubles
-            .get(&own.event.seq)
-            .is_some_and(|double| is_excluded((own.moves, me), (double.moves, other), double.settled))
-        {
+        let here = Title { standing: finality.of(own.record), moves: own.moves, origin: me };
+        if titles.get(&own.event.seq).is_some_and(|there| here.yields_to(*there)) {
             by_record.entry(own.record).or_default().push(own.event.seq);
         }
     }
@@ -123,20 +128,30 @@ mod tests {
         let (a, b) = (Origin([1; 16]), Origin([2; 16]));
         let (at_a, at_b) = ([own(4, 10, 1), own(5, 11, 1)], [own(9, 11, 2), own(9, 12, 2)]);
         let claimed = |all: &[OwnEvent]| all.iter().map(|own| own.event).collect::<Vec<_>>();
-        let of_b = doubles(&at_b, &claimed(&at_a), Seq(0));
-        let of_a = doubles(&at_a, &claimed(&at_b), Seq(0));
+        let of_b = doubles(&at_b, &claimed(&at_a), Finality::through(Seq(0)));
+        let of_a = doubles(&at_a, &claimed(&at_b), Finality::through(Seq(0)));
         let left = [LeftOut { record: 5, device: "d".into(), seqs: vec![11], times: Vec::new() }];
-        assert_eq!(excluded(a, "d", &at_a, b, &of_b), left);
-        assert_eq!(excluded(b, "d", &at_b, a, &of_a), [], "one node keeps the event");
+        assert_eq!(excluded((a, Finality::default()), "d", &at_a, b, &of_b), left);
+        assert_eq!(excluded((b, Finality::default()), "d", &at_b, a, &of_a), [], "one node keeps the event");
         // Events that are final at one node stay there.
-        let of_a = doubles(&at_a, &claimed(&at_b), Seq(5));
-        assert_eq!(excluded(b, "d", &at_b, a, &of_a).len(), 1);
+        let of_a = doubles(&at_a, &claimed(&at_b), Finality::through(Seq(5)));
+        assert_eq!(excluded((b, Finality::default()), "d", &at_b, a, &of_a).len(), 1);
+    }
+
+    #[test]
+    fn of_two_nodes_that_made_an_event_final_without_each_other_one_excludes_it() {
+        let (a, b, provisional) = (Origin([1; 16]), Origin([2; 16]), Finality { settled: Seq(9), compared: Seq(0) });
+        let (at_a, at_b) = ([own(5, 11, 1)], [own(9, 11, 2)]);
+        let (of_a, of_b) =
+            (doubles(&at_a, &[at_b[0].event], provisional), doubles(&at_b, &[at_a[0].event], provisional));
+        assert_eq!(excluded((a, provisional), "d", &at_a, b, &of_b).len(), 1);
+        assert_eq!(excluded((b, provisional), "d", &at_b, a, &of_a), []);
     }
 
     #[test]
     fn a_number_that_is_used_again_is_another_event() {
         let claimed = [event(10, 8), Claimed { time: Timestamp::from_millis(86_400_000), ..event(11, 7) }];
-        assert_eq!(doubles(&[own(4, 10, 1), own(4, 11, 1)], &claimed, Seq(0)), []);
+        assert_eq!(doubles(&[own(4, 10, 1), own(4, 11, 1)], &claimed, Finality::through(Seq(0))), []);
     }
 
     #[test]

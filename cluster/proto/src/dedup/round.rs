@@ -13,13 +13,14 @@
 //! what is final, so this node excludes an event only if its device moved there later. The other node never excludes
 //! such an event in favor of one that is not final.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use millpond_core::{ids::Origin, ranges::RangeSet, record::LeftOut, time::Timestamp};
 
 use super::{
     Shared,
     events::{OwnEvent, excluded},
+    finality::Finality,
     timed::{self, Groups},
 };
 use crate::wire::{Claim, Reply, Request};
@@ -90,6 +91,7 @@ enum Query {
 #[derive(Debug)]
 pub struct Round {
     me: Origin,
+    peers: BTreeMap<Origin, Finality>,
     shared: Shared,
     next: Option<Step>,
     /// The first one waits for its response.
@@ -100,14 +102,23 @@ pub struct Round {
 }
 
 impl Round {
-    /// `shared` are the devices that have published here and to other nodes. Only `peers` take part in the round.
-    pub fn new(me: Origin, peers: &BTreeSet<Origin>, mut shared: Shared) -> Round {
+    /// `shared` are the devices that have published here and to other nodes. Only `peers` take part in the round,
+    /// each with how far this node's events have come with regard to it.
+    pub fn new(me: Origin, peers: BTreeMap<Origin, Finality>, mut shared: Shared) -> Round {
         shared.retain(|_, at| {
-            at.retain(|peer| peers.contains(peer));
+            at.retain(|peer| peers.contains_key(peer));
             !at.is_empty()
         });
         let next = if shared.is_empty() { Step::Done(Vec::new()) } else { Step::ReadNumbers(shared.clone()) };
-        Round { me, shared, next: Some(next), queries: VecDeque::new(), known: BTreeMap::new(), excluded: Vec::new() }
+        Round {
+            me,
+            peers,
+            shared,
+            next: Some(next),
+            queries: VecDeque::new(),
+            known: BTreeMap::new(),
+            excluded: Vec::new(),
+        }
     }
 
     pub fn step(&mut self) -> Step {
@@ -147,6 +158,7 @@ impl Round {
     /// The response to the last request. Returns `None` when it is not one.
     pub fn answered(&mut self, reply: Reply) -> Option<()> {
         let (peer, query) = self.queries.pop_front()?;
+        let me = (self.me, *self.peers.get(&peer)?);
         match (query, reply) {
             (Query::Known(_), Reply::Known(both)) => {
                 let known = self.known.entry(peer).or_default();
@@ -158,10 +170,10 @@ impl Round {
                 }
             }
             (Query::Doubles { device, own }, Reply::Doubles(doubles)) => {
-                self.excluded.extend(excluded(self.me, &device, &own, peer, &doubles));
+                self.excluded.extend(excluded(me, &device, &own, peer, &doubles));
             }
             (Query::Equal { device, own }, Reply::Equal(equal)) => {
-                self.excluded.extend(timed::excluded(self.me, &device, &own, peer, &equal));
+                self.excluded.extend(timed::excluded(me, &device, &own, peer, &equal));
             }
             _ => return None,
         }
@@ -210,6 +222,10 @@ mod tests {
     const ME: Origin = Origin([1; 16]);
     const PEER: Origin = Origin([2; 16]);
 
+    fn peers() -> BTreeMap<Origin, Finality> {
+        [(PEER, Finality::default())].into()
+    }
+
     fn shared() -> Shared {
         [("press".to_owned(), [PEER].into())].into()
     }
@@ -232,7 +248,7 @@ mod tests {
         let (times, event) = (Some((Timestamp(5), Timestamp(5))), Timed { time: Timestamp(5), content: 7 });
         let extent: BTreeMap<_, _> = [("press".to_owned(), Extent { times, ..Extent::default() })].into();
         let after = |known: Vec<Claim>| {
-            let mut round = Round::new(ME, &[PEER].into(), shared());
+            let mut round = Round::new(ME, peers(), shared());
             round.step();
             round.numbers(&extent);
             round.answered(Reply::Known(known));
@@ -245,7 +261,14 @@ mod tests {
         round.events(&[("press".to_owned(), Own { timed: [(event, vec![own])].into(), ..Own::default() })].into());
         let request = Request::Equal { device: "press".to_owned(), events: vec![event] };
         assert_eq!(round.step(), Step::Ask { peer: PEER, request });
-        round.answered(Reply::Equal(vec![Equal { event, stored: 1, excluded: 0, moves: 2, settled: false }]));
+        round.answered(Reply::Equal(vec![Equal {
+            event,
+            stored: 1,
+            excluded: 0,
+            moves: 2,
+            settled: false,
+            provisional: false,
+        }]));
         let times = vec![(event.time, Some(1))];
         let excluded = LeftOut { record: 4, device: "press".to_owned(), seqs: Vec::new(), times };
         assert_eq!(round.step(), Step::Done(vec![excluded]));
@@ -253,7 +276,7 @@ mod tests {
 
     #[test]
     fn only_events_that_a_peer_may_have_are_read_and_compared() {
-        let mut round = Round::new(ME, &[PEER].into(), shared());
+        let mut round = Round::new(ME, peers(), shared());
         assert_eq!(round.step(), Step::ReadNumbers(shared()));
         round.numbers(&numbers(1, 9));
         assert_eq!(round.step(), Step::Ask { peer: PEER, request: Request::Known { claims: vec![claim(1, 9)] } });
@@ -263,7 +286,7 @@ mod tests {
         let events = vec![own(4, 8).event, own(5, 9).event];
         let request = Request::Doubles { device: "press".to_owned(), events };
         assert_eq!(round.step(), Step::Ask { peer: PEER, request });
-        let double = Double { seq: 9, moves: 2, settled: false };
+        let double = Double { seq: 9, moves: 2, settled: false, provisional: false };
         assert_eq!(round.answered(Reply::Doubles(vec![double])), Some(()));
         let excluded = LeftOut { record: 5, device: "press".to_owned(), seqs: vec![9], times: Vec::new() };
         assert_eq!(round.step(), Step::Done(vec![excluded]));
@@ -271,13 +294,12 @@ mod tests {
 
     #[test]
     fn a_round_ends_early_when_nothing_is_shared_or_known() {
-        let absent = BTreeSet::new();
-        assert_eq!(Round::new(ME, &absent, shared()).step(), Step::Done(Vec::new()), "no peer takes part");
-        let mut round = Round::new(ME, &[PEER].into(), shared());
+        assert_eq!(Round::new(ME, BTreeMap::new(), shared()).step(), Step::Done(Vec::new()), "no peer takes part");
+        let mut round = Round::new(ME, peers(), shared());
         round.step();
         round.numbers(&BTreeMap::new());
         assert_eq!(round.step(), Step::Done(Vec::new()), "no events since the last round");
-        let mut round = Round::new(ME, &[PEER].into(), shared());
+        let mut round = Round::new(ME, peers(), shared());
         round.step();
         round.numbers(&numbers(1, 9));
         round.step();
@@ -287,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_response_to_another_request_ends_the_round() {
-        let mut round = Round::new(ME, &[PEER].into(), shared());
+        let mut round = Round::new(ME, peers(), shared());
         assert_eq!(round.answered(Reply::Known(Vec::new())), None);
         round.step();
         round.numbers(&numbers(1, 9));

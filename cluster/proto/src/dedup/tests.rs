@@ -16,8 +16,7 @@ fn home(device: &str, moves: u64) -> Home {
 }
 
 fn peer(link: u64, version: u16) -> Peer {
-    let hello =
-        Hello { version, oldest: 1, incarnation: Incarnation(1), name: String::new(), wall_ms: 0, copies: None };
+    let hello = Hello { version, oldest: 1, incarnation: Incarnation(1), name: String::new(), ..Hello::default() };
     let addr = ([127, 0, 0, 1], 7800).into();
     Peer { link: LinkId(link), addr, hello: Some(hello), clock_ahead_ms: None }
 }
@@ -27,34 +26,57 @@ fn reported(from: u8, link: u64, devices: &[&str], through: u64) -> Reported {
     Reported { from: node(from), link: LinkId(link), incarnation: Incarnation(1), homes, through: Seq(through) }
 }
 
+const ALONE_AFTER: Span = Span::from_secs(300);
+
+fn plan(peers: &[(u8, u64)], settled: u64, records: (u64, u64), is_complete: bool) -> Next {
+    let of_peer = |(peer, compared): &(u8, u64)| {
+        let query = HomesQuery { peer: node(*peer), incarnation: Incarnation(1), after: Seq(0) };
+        (query, Finality { settled: Seq(settled), compared: Seq(*compared) })
+    };
+    Next::Round(Plan {
+        peers: peers.iter().map(of_peer).collect(),
+        records: (Seq(records.0), Seq(records.1)),
+        is_complete,
+    })
+}
+
 #[test]
 fn a_round_begins_when_all_known_nodes_are_linked() {
     let (b, old) = (peer(1, wire::VERSION), peer(2, wire::OLDEST));
-    let mut dedup = Dedup::new(at(0));
+    let (mut dedup, records, through) =
+        (Dedup::new(at(0), ALONE_AFTER), (Seq(9), Seq(10)), |record| Finality::through(Seq(record)));
     assert!(!dedup.is_due(at(999)) && dedup.is_due(at(1_000)));
     let known = |c| [(node(2), Some(&b)), (node(3), c)].into_iter();
-    assert_eq!(dedup.next(at(1_000), (Seq(9), Seq(9)), known(None)), Next::AllFinal);
-    assert_eq!(dedup.next(at(1_000), (Seq(9), Seq(5)), known(None)), Next::Wait);
+    assert_eq!(dedup.next(at(1_000), records, through(9), known(None)), Next::AllFinal);
+    assert_eq!(dedup.next(at(1_000), records, through(5), known(None)), Next::Wait);
     assert!(!dedup.is_due(at(1_999)) && dedup.is_due(at(2_000)));
-    let query = HomesQuery { peer: node(2), incarnation: Incarnation(1), after: Seq(0) };
-    assert_eq!(dedup.next(at(2_000), (Seq(9), Seq(5)), known(Some(&old))), Next::Round(vec![query]));
+    assert_eq!(dedup.next(at(2_000), records, through(5), known(Some(&old))), plan(&[(2, 5)], 5, (6, 10), true));
     assert!(!dedup.is_due(at(60_000)), "one round at a time");
-    dedup.ended();
+    dedup.ended(at(60_000), Outcome::Done);
     assert!(dedup.is_due(at(60_000)));
 }
 
 #[test]
-fn a_node_that_is_away_for_a_day_is_not_waited_for() {
-    let (mut dedup, day) = (Dedup::new(at(0)), 24 * 3_600_000);
-    let away = || iter::once((node(2), None));
-    dedup.linked(at(5_000), iter::once(node(2)));
-    assert_eq!(dedup.next(at(day), (Seq(9), Seq(5)), away()), Next::Wait);
-    assert_eq!(dedup.next(at(day + 5_000), (Seq(9), Seq(5)), away()), Next::Round(Vec::new()));
+fn what_became_final_without_a_peer_is_compared_when_it_returns() {
+    let (b, c) = (peer(1, wire::VERSION), peer(2, wire::VERSION));
+    let mut dedup = Dedup::new(at(0), ALONE_AFTER);
+    let mut next = |ms, last, settled, c| {
+        let finality = Finality { settled: Seq(settled), compared: Seq(5) };
+        let next =
+            dedup.next(at(ms), (Seq(last), Seq(last)), finality, [(node(2), Some(&b)), (node(3), c)].into_iter());
+        dedup.ended(at(ms), Outcome::Done);
+        next
+    };
+    assert_eq!(next(1_000, 9, 5, None), Next::Wait);
+    assert_eq!(next(11_000, 9, 5, None), plan(&[(2, 5)], 5, (6, 9), false));
+    assert_eq!(next(12_000, 9, 9, None), Next::Wait, "nothing is new");
+    assert_eq!(next(13_000, 20, 9, None), plan(&[(2, 9)], 9, (10, 20), false));
+    assert_eq!(next(14_000, 20, 20, Some(&c)), plan(&[(2, 20), (3, 5)], 20, (6, 20), true));
 }
 
 #[test]
 fn devices_are_shared_when_both_nodes_have_records_of_them() {
-    let mut dedup = Dedup::new(at(0));
+    let mut dedup = Dedup::new(at(0), ALONE_AFTER);
     dedup.arrived(Seq(3), &home("press", 1));
     assert_eq!(
         dedup.reported(&reported(2, 1, &["press", "oven"], 40)),
@@ -69,7 +91,7 @@ fn devices_are_shared_when_both_nodes_have_records_of_them() {
 
 #[test]
 fn homes_are_reported_in_parts_that_end_with_a_record() {
-    let mut dedup = Dedup::new(at(0));
+    let mut dedup = Dedup::new(at(0), ALONE_AFTER);
     let devices = HOMES_MAX + 5;
     // The last six homes are in one record.
     (0..devices).for_each(|n| dedup.arrived(Seq((n + 1).min(HOMES_MAX) as u64), &home(&n.to_string(), 1)));
@@ -86,7 +108,7 @@ fn homes_are_reported_in_parts_that_end_with_a_record() {
 fn arriving_devices_wait_for_the_reports_of_all_peers() {
     let (b, old) = (peer(1, wire::VERSION), peer(2, wire::OLDEST));
     let known = || [(node(2), Some(&b)), (node(3), Some(&old))].into_iter();
-    let mut dedup = Dedup::new(at(0));
+    let mut dedup = Dedup::new(at(0), ALONE_AFTER);
     assert!(!dedup.is_open(at(10), false, known()));
     assert!(!dedup.is_open(at(10), false, iter::empty()), "others may be found yet");
     dedup.reported(&reported(2, 7, &[], 1));
@@ -94,13 +116,17 @@ fn arriving_devices_wait_for_the_reports_of_all_peers() {
     dedup.reported(&reported(2, 1, &[], 1));
     assert!(dedup.is_open(at(30), false, known()), "nodes of the first version cannot report");
     assert!(dedup.is_open(at(30), false, iter::once((node(4), None))), "it stays so");
-    assert!(Dedup::new(at(0)).is_open(at(0), true, iter::empty()));
-    assert!(Dedup::new(at(0)).is_open(at(5_000), false, iter::once((node(4), None))), "nobody waits for long");
+    assert!(Dedup::new(at(0), ALONE_AFTER).is_open(at(0), true, iter::empty()));
+    assert!(
+        Dedup::new(at(0), ALONE_AFTER).is_open(at(5_000), false, iter::once((node(4), None))),
+        "nobody waits for long"
+    );
 }
 
 #[test]
 fn of_the_records_that_exclude_events_the_last_one_counts() {
-    let (journal_id, mut dedup) = (JournalId { origin: node(2), incarnation: Incarnation(1) }, Dedup::new(at(0)));
+    let (journal_id, mut dedup) =
+        (JournalId { origin: node(2), incarnation: Incarnation(1) }, Dedup::new(at(0), ALONE_AFTER));
     [5, 9, 7].into_iter().for_each(|record| dedup.excludes(journal_id, Seq(record)));
     assert_eq!(
         (dedup.excluded(journal_id), dedup.excluded(JournalId { origin: node(3), ..journal_id })),

@@ -10,7 +10,7 @@ use millpond_core::{
     record::LeftOut,
 };
 
-use super::events::is_excluded;
+use super::finality::{Finality, Standing, Title};
 use crate::wire::{Equal, Timed};
 
 /// An event without a sequence number in this node's journal.
@@ -28,23 +28,37 @@ pub struct OwnTimed {
 /// Events of a device, with the equal ones together in the order of the journal.
 pub type Groups = BTreeMap<Timed, Vec<OwnTimed>>;
 
-/// The claimed events of a device that are also among `own`. Events in records up to `settled` are final.
-pub fn equal(own: &Groups, claimed: &[Timed], settled: Seq) -> Vec<Equal> {
+/// The claimed events of a device that are also among `own`.
+pub fn equal(own: &Groups, claimed: &[Timed], finality: Finality) -> Vec<Equal> {
     let of_group = |event: &Timed| {
         let group = own.get(event)?;
         let last = group.last()?;
         let (stored, excluded) = (group.len() as u32, count_excluded(group) as u32);
-        Some(Equal { event: *event, stored, excluded, moves: last.moves, settled: last.record <= settled })
+        let standing = finality.of(last.record);
+        let (settled, provisional) = (standing > Standing::Open, standing == Standing::Provisional);
+        Some(Equal { event: *event, stored, excluded, moves: last.moves, settled, provisional })
     };
     claimed.iter().filter_map(of_group).collect()
 }
 
 /// The events of a device to exclude, by record, according to the response of `other`.
-pub fn excluded(me: Origin, device: &str, own: &Groups, other: Origin, equal: &[Equal]) -> Vec<LeftOut> {
+pub fn excluded(
+    (me, finality): (Origin, Finality),
+    device: &str,
+    own: &Groups,
+    other: Origin,
+    equal: &[Equal],
+) -> Vec<LeftOut> {
     let mut by_record: BTreeMap<Seq, BTreeSet<_>> = BTreeMap::new();
     for theirs in equal {
         let Some(group) = own.get(&theirs.event) else { continue };
-        if !group.last().is_some_and(|last| is_excluded((last.moves, me), (theirs.moves, other), theirs.settled)) {
+        let here = |last: &OwnTimed| Title { standing: finality.of(last.record), moves: last.moves, origin: me };
+        let there = Title {
+            standing: Standing::reported(theirs.settled, theirs.provisional),
+            moves: theirs.moves,
+            origin: other,
+        };
+        if !group.last().is_some_and(|last| here(last).yields_to(there)) {
             continue;
         }
         // After a restart a node compares events again that it has already handled.
@@ -92,7 +106,13 @@ mod tests {
 
         /// Returns how many of its events count afterwards.
         fn compare(&mut self, other: &Node, settled: u64) -> usize {
-            let left = excluded(self.0, "d", &self.1, other.0, &equal(&other.1, &[EVENT], Seq(settled)));
+            let left = excluded(
+                (self.0, Finality::default()),
+                "d",
+                &self.1,
+                other.0,
+                &equal(&other.1, &[EVENT], Finality::through(Seq(settled))),
+            );
             let group = self.1.get_mut(&EVENT).unwrap();
             left.iter().for_each(|left| group[left.record as usize - 1].is_excluded = true);
             group.len() - count_excluded(group)
@@ -113,7 +133,7 @@ mod tests {
     #[test]
     fn final_events_stay_and_other_content_is_another_event() {
         let (first, mut second) = (Node::new(1, 1), Node::new(2, 3));
-        assert_eq!(equal(&first.1, &[Timed { content: 8, ..EVENT }], Seq(0)), []);
+        assert_eq!(equal(&first.1, &[Timed { content: 8, ..EVENT }], Finality::default()), []);
         assert_eq!(second.compare(&first, 1), 2);
     }
 }

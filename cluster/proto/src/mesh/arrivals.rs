@@ -11,7 +11,7 @@ use rand::RngExt;
 
 use super::{Effect, MeshCore, Time};
 use crate::{
-    dedup::{self, Next, Shared},
+    dedup::{self, Next, Shared, finality::Finality},
     replication::JournalId,
 };
 
@@ -112,7 +112,10 @@ impl<R: RngExt> MeshCore<R> {
     fn known_of(&self, journal_ids: &[JournalId], devices: &[String]) -> Option<Vec<Known>> {
         let mut known = Vec::new();
         for journal_id in journal_ids {
-            known.extend(self.failover.known(*journal_id, &self.records_of(*journal_id, Track::Raw), devices)?);
+            // The peer with the better replica is queried too.
+            let elsewhere = || self.replication.has_better_replica(*journal_id).then(Vec::new);
+            let here = self.failover.known(*journal_id, &self.records_of(*journal_id, Track::Raw), devices);
+            known.extend(here.or_else(elsewhere)?);
         }
         Some(known)
     }
@@ -134,11 +137,10 @@ impl<R: RngExt> MeshCore<R> {
         if orphans.is_empty() { Seen::Busy } else { Seen::Known(known) }
     }
 
-    /// The next step of deduplication, when it [is due](dedup::Dedup::is_due). `last` is the last record of events in this node's journal, and its events up to
-    /// `settled` are final.
-    pub fn deduplicate(&mut self, time: Time, last: Seq, settled: Seq) -> Next {
+    /// The next step of deduplication, when it [is due](dedup::Dedup::is_due). See [`Dedup::next`](dedup::Dedup::next).
+    pub fn deduplicate(&mut self, time: Time, records: (Seq, Seq), finality: Finality) -> Next {
         let known = self.links.known().filter(|(origin, _)| !self.links.is_rejected(*origin));
-        self.dedup.next(time.now, (last, settled), known)
+        self.dedup.next(time.now, records, finality, known)
     }
 
     /// A peer has responded to [`Effect::QueryHomes`]. Returns the devices that have published here and to other nodes.

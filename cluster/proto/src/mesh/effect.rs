@@ -19,6 +19,7 @@ use crate::{
     failover::Recovery,
     membership::{Health, Member, TimerToken},
     replication::{FetchId, JournalId, RunKey},
+    roster::Listed,
     twins::Retain,
     wire::{Checkpoint, Message, Run},
 };
@@ -51,11 +52,8 @@ pub enum Effect {
     },
     /// Send a clock reading to all peers.
     Ping,
-    /// Save the address of a peer, for the next start.
-    SaveAddress {
-        peer: Origin,
-        addr: SocketAddr,
-    },
+    /// Save a member of the site, for the next start.
+    SaveMember(Listed),
     /// Resolve the names of the configured seeds. Then pass [`Input::Resolved`](super::Input::Resolved).
     ResolveSeeds,
     /// Send the authority's list of revoked nodes.

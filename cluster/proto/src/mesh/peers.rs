@@ -13,6 +13,7 @@ use crate::{
     links::{Greeting, LinkId},
     membership::{self, Health, MEMBERS_MAX},
     replication,
+    roster::{self, Listed},
     wire::{self, Hello, Message},
 };
 
@@ -25,6 +26,7 @@ impl<R: RngExt> MeshCore<R> {
         addr: SocketAddr,
         effects: &mut Vec<Effect>,
     ) {
+        self.links.heard(time.now, peer);
         if self.links.opened(peer, link, addr).is_some_and(|before| before.hello.is_some()) {
             self.peer_down(time, peer, effects);
         }
@@ -35,6 +37,7 @@ impl<R: RngExt> MeshCore<R> {
             incarnation: self.me.incarnation,
             name: self.name.clone(),
             wall_ms: time.wall.as_millis(),
+            members: self.listed().filter(|member| roster::is_named(member)).map(Listed::from).collect(),
             copies: self.copies.get(&self.me.origin).copied(),
         };
         effects.push(Effect::Send { to: peer, class: Class::Alert, message: Message::Hello(hello) });
@@ -66,6 +69,7 @@ impl<R: RngExt> MeshCore<R> {
 
     /// A node without a common protocol version is not a member.
     pub(super) fn datagram(&mut self, time: Time, from: Origin, bytes: &[u8], effects: &mut Vec<Effect>) {
+        self.links.heard(time.now, from);
         if self.links.peer(from).is_none_or(|peer| !self.links.is_unlike(peer.addr)) {
             self.member(time, membership::Input::Datagram { from, bytes }, effects);
         }
@@ -80,10 +84,12 @@ impl<R: RngExt> MeshCore<R> {
         effects: &mut Vec<Effect>,
     ) {
         let Some(peer) = self.links.peer(from).filter(|peer| peer.link == link) else { return };
+        let has_hello = peer.hello.is_some();
+        self.links.heard(time.now, from);
         if let Message::Hello(hello) = message {
             return self.hello(time, from, hello, effects);
         }
-        if peer.hello.is_none() {
+        if !has_hello {
             return;
         }
         match message {
@@ -116,8 +122,9 @@ impl<R: RngExt> MeshCore<R> {
         }
     }
 
-    fn hello(&mut self, time: Time, from: Origin, hello: Hello, effects: &mut Vec<Effect>) {
+    fn hello(&mut self, time: Time, from: Origin, mut hello: Hello, effects: &mut Vec<Effect>) {
         let (version, incarnation) = (hello.version, hello.incarnation);
+        let (name, members) = (hello.name.clone(), std::mem::take(&mut hello.members));
         self.copies.extend(hello.copies.map(|copies| (from, copies)));
         let (addr, again) = match self.links.hello(time.now, from, hello) {
             Greeting::Accepted { addr, again } => (addr, again),
@@ -137,7 +144,7 @@ impl<R: RngExt> MeshCore<R> {
         }
         self.replicate(time, replication::Input::PeerUp(from), effects);
         self.document(time, documents::Input::PeerUp(from), effects);
-        self.remember(from, addr, effects);
+        self.greeted(Listed { origin: from, addr, name }, members, effects);
         // A node that listens on all addresses does not know which one others can reach. Its peers know it from the
         // link.
         let others = self.links.peers().filter(|(peer, _)| *peer != from);
@@ -146,14 +153,6 @@ impl<R: RngExt> MeshCore<R> {
         effects.extend(others.iter().map(|(peer, _)| send(*peer, Message::Peers(vec![(from, addr)]))));
         effects.push(send(from, Message::Peers(others)));
         effects.push(Effect::SendRevocations { to: from });
-    }
-
-    fn remember(&mut self, peer: Origin, addr: SocketAddr, effects: &mut Vec<Effect>) {
-        let advertised = self.members().find(|(member, _)| member.origin == peer).map(|(member, _)| member.addr);
-        let addr = advertised.filter(|addr| !addr.ip().is_unspecified()).unwrap_or(addr);
-        if self.links.remember(peer, addr) {
-            effects.push(Effect::SaveAddress { peer, addr });
-        }
     }
 
     /// The document library is not designed for malicious input. If it panics, the message is ignored and the link is
@@ -185,13 +184,11 @@ impl<R: RngExt> MeshCore<R> {
                 membership::Effect::Suspected(member) => (member, Health::Suspected),
                 membership::Effect::Down(member) => (member, Health::Down),
             };
-            let (peer, addr) = (member.origin, member.addr);
+            let (peer, listed) = (member.origin, Listed::from(&member));
             effects.push(Effect::Member { member, health });
             match health {
                 Health::Up => {
-                    if !addr.ip().is_unspecified() {
-                        self.links.remember(peer, addr);
-                    }
+                    self.came_up(listed, effects);
                     self.failover.end(peer);
                 }
                 Health::Suspected => continue,
@@ -207,7 +204,7 @@ impl<R: RngExt> MeshCore<R> {
 
     /// Replication chooses the holders of records among the members that are up.
     fn members_changed(&mut self, time: Time, effects: &mut Vec<Effect>) {
-        let up = self.members().filter(|(_, health)| *health != Health::Down);
+        let up = self.membership.members().filter(|(_, health)| *health != Health::Down);
         let mut up: Vec<Origin> = up.map(|(member, _)| member.origin).chain([self.me.origin]).collect();
         up.sort_unstable();
         self.replicate(time, replication::Input::Members(up), effects);

@@ -158,10 +158,14 @@ impl<R: RngExt> MeshCore<R> {
         self.incarnation_of(journal_id.origin).is_some_and(|now| journal_id.incarnation.founding() < now.founding())
     }
 
-    /// The journals with events here that their node can no longer serve, because it is down or has lost them.
+    /// Whether the node of a journal can no longer serve it, because it is down or has lost it.
+    pub fn is_abandoned(&self, journal_id: JournalId) -> bool {
+        self.is_down(journal_id.origin) || self.is_lost(journal_id)
+    }
+
+    /// The abandoned journals of a node with events here.
     pub(super) fn orphans(&self, origin: Origin) -> Vec<JournalId> {
-        let is_down = self.is_down(origin);
-        self.failover.held(origin).filter(|journal_id| is_down || self.is_lost(*journal_id)).collect()
+        self.failover.held(origin).filter(|journal_id| self.is_abandoned(*journal_id)).collect()
     }
 
     /// The records of a track of a journal that this node has.
@@ -172,15 +176,16 @@ impl<R: RngExt> MeshCore<R> {
     /// Recovers the windows and devices of failed nodes from the replicas on this node, and again when more of their
     /// records arrive.
     pub(super) fn recover(&mut self, time: Time, effects: &mut Vec<Effect>) {
-        let known = self.members().map(|(member, _)| member.origin).chain([self.me.origin]);
-        for journal_id in known.flat_map(|origin| self.orphans(origin)).collect::<Vec<_>>() {
+        let orphans = self.failover.origins().into_iter().flat_map(|origin| self.orphans(origin));
+        let orphans = orphans.filter(|journal_id| !self.replication.has_better_replica(*journal_id));
+        for journal_id in orphans.collect::<Vec<_>>() {
             let (events, results) =
                 (self.records_of(journal_id, Track::Raw), self.records_of(journal_id, Track::Results));
             effects.extend(self.failover.begin(time.now, journal_id, events, &results).map(Effect::Recover));
         }
     }
 
-    /// All holders know the devices of a failed node, but only the first one publishes the panes. If there is no holder
+    /// Only the first holder publishes the panes of a failed node. If there is no holder
     /// and the node itself has a new store, it publishes the panes of the lost one.
     pub(super) fn recovered(
         &mut self,
@@ -192,7 +197,7 @@ impl<R: RngExt> MeshCore<R> {
     ) {
         self.failover.recovered(time.now, journal_id, events, recovered);
         let publisher = self.replication.holders(journal_id.origin).first().copied().unwrap_or(journal_id.origin);
-        if publisher != self.me.origin || !(self.is_down(journal_id.origin) || self.is_lost(journal_id)) {
+        if publisher != self.me.origin || !self.is_abandoned(journal_id) {
             return;
         }
         let panes = self.failover.publish(journal_id);

@@ -27,6 +27,22 @@ fn one_address_is_enough_to_find_all_nodes() {
 }
 
 #[test]
+fn nodes_find_each_other_and_miss_the_founder_after_a_restart_without_it() {
+    let mut site = Site::new(1, 3);
+    site.run(4_000);
+    (0..3).for_each(|at| site.crash(at));
+    (1..3).for_each(|at| site.start(at));
+    site.run(4_000);
+    for (at, other) in [(1, 2), (2, 1)] {
+        let members: Vec<_> = site.core(at).members().map(|(member, health)| (member.name.clone(), health)).collect();
+        assert_eq!(members, [("node-0".to_owned(), Health::Down), (format!("node-{other}"), Health::Up)]);
+        assert!(site.core(at).is_down(node(0)));
+    }
+    site.input(1, Input::Revoked([node(0)].into()));
+    assert_eq!((site.core(1).members().count(), site.core(1).name_of(node(0))), (1, "node-0".to_owned()));
+}
+
+#[test]
 fn a_device_is_registered_by_its_first_home_and_its_delta_follows_it() {
     let mut site = Site::new(2, 3);
     site.run(4_000);
@@ -148,7 +164,7 @@ fn a_peer_without_a_common_version_is_a_member_again_after_its_update() {
     site.run(4_000);
     let link = site.core(0).links().peer(node(1)).expect("it is linked").link;
     let newer =
-        Hello { version: 99, oldest: 99, incarnation: Incarnation(1), name: "b".to_owned(), wall_ms: 0, copies: None };
+        Hello { version: 99, oldest: 99, incarnation: Incarnation(1), name: "b".to_owned(), ..Hello::default() };
     site.input(0, Input::Message { from: node(1), link, message: Message::Hello(newer) });
     assert!(site.core(0).links().peer(node(1)).is_none() && site.core(0).is_down(node(1)));
     // It dials this node, and its own `Hello` names the common version.
@@ -201,7 +217,7 @@ fn ordeal(seed: u64) -> Result<Site, String> {
 #[test]
 fn after_faults_all_nodes_agree_and_no_command_is_lost() {
     let (mut commands, mut recoveries, mut excluded) = (0, 0, 0);
-    for seed in 0..12 {
+    for seed in 0..36 {
         let site = ordeal(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         (commands, recoveries) = (commands + site.accepted.len(), recoveries + site.published.len());
         excluded += site.excluded;

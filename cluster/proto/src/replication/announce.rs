@@ -75,9 +75,9 @@ impl Replication {
             if journal_id.origin == self.settings.me.origin {
                 let last = held.ranges.last().map_or(0, |(_, last)| *last);
                 let covered = &peer.held[&(journal_id, track)].covered;
-                peer.pushes[track as usize]
-                    .unacknowledged
-                    .retain(|(a, b)| journal_id != self.settings.me || !covered.covers(*a, *b));
+                if journal_id == self.settings.me {
+                    peer.pushes[track as usize].acknowledged(now, covered);
+                }
                 self.known_of_me(from, journal_id.incarnation, last, effects);
             }
         }
@@ -90,7 +90,8 @@ impl Replication {
             let ranges = if self.head.0 > 0 { vec![(1, self.head.0)] } else { Vec::new() };
             return Some(Held { origin, incarnation, track, ranges, floor: 0 });
         }
-        let copy = self.copies.one(journal_id, track).filter(|copy| !copy.covered.is_empty())?;
+        // An empty one replaces what peers knew of a replica that was discarded.
+        let copy = self.copies.one(journal_id, track)?;
         let ranges = copy.covered.iter().skip(copy.covered.len().saturating_sub(HELD_RANGES_MAX)).collect();
         Some(Held { origin, incarnation, track, ranges, floor: copy.floor })
     }

@@ -1,10 +1,11 @@
 //! How far this node's records are stored by other nodes.
 //!
-//! Only records since the start count. No acknowledgement waits for earlier ones, and there may be many of them, which
-//! would delay new acknowledgements.
+//! Only records count that were written since the start and are not confirmed yet. No acknowledgement waits for earlier
+//! ones, and a new holder may need hours to copy them.
 
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
+    planted::{self, Bug},
     record::Track,
 };
 
@@ -31,14 +32,15 @@ impl Replication {
             ends.sort_unstable_by(|a, b| b.cmp(a));
             ends.get(nth).copied().unwrap_or(0)
         });
-        Seq(tracks.min().unwrap_or(0)).max(self.since)
+        Seq(tracks.min().unwrap_or(0))
     }
 
-    /// The last record up to which a peer has everything of a track that this node has written since its start.
+    /// The last record up to which a peer has everything of a track that is not confirmed yet.
     pub(super) fn confirmed_end(&self, peer: &super::Peer, track: Track) -> u64 {
         let heard = peer.held.get(&(self.settings.me, track));
+        let confirmed = if planted::is(Bug::HistoryBeforeConfirmation) { 0 } else { self.confirmed.0 };
         // Records that the peer has deleted since then are not waited for, because it has nothing older.
-        let from = self.since.0.max(heard.map_or(0, |heard| heard.floor));
+        let from = confirmed.max(heard.map_or(0, |heard| heard.floor));
         let end = heard.and_then(|heard| heard.covered.range_of(from + 1)).map_or(from, |(_, end)| end);
         // The track has no records after its last one.
         if end >= self.last[track as usize].0 { self.head.0 } else { end.min(self.head.0) }

@@ -72,7 +72,7 @@ impl Replication {
             incarnation: journal_id.incarnation,
             track,
             own: journal_id == me,
-            wanted: self.is_for(me.origin, journal_id.origin, track),
+            wanted: self.is_for_me(journal_id, track),
             held: held.iter().collect(),
             floor,
             head,

@@ -15,6 +15,8 @@ pub const FETCH_NUMBERS_MAX: u64 = 2048;
 /// Maximum number of unacknowledged pushes per peer and track. At this limit pushing pauses, and then continues at the
 /// head.
 pub const PUSHES_MAX: usize = 64;
+/// Maximum number of sequence numbers in a push that fills a gap. One such push runs per peer and track.
+pub const CATCH_UP_NUMBERS_MAX: u64 = 64;
 /// Number of peers above which those that are down are removed.
 pub const PEERS_MAX: usize = 256;
 /// Maximum number of journals that are replicated here, and that are stored per peer.
@@ -28,6 +30,12 @@ pub const ANNOUNCE_LATER: Span = Span::from_millis(2_000);
 pub const ANNOUNCE_ALL: Span = Span::from_millis(10_000);
 /// How long the node waits for an announced record to be pushed before it fetches it.
 pub const LIVE_GRACE: Span = Span::from_millis(1_000);
+/// A peer that leaves its oldest push unacknowledged for this long is stalled, if acknowledgements of devices wait for it.
+pub const STALLED_AFTER: Span = Span::from_millis(1_000);
+/// After this time it is stalled in any case, and its pushes count as lost.
+pub const PUSH_LOST_AFTER: Span = Span::from_millis(10_000);
+/// When a node has been down for this long, its events get one more holder. A restart takes less.
+pub const COPY_AGAIN_AFTER: Span = Span::from_millis(10_000);
 /// Pause of all fetches after a run could not be stored.
 pub const DISK_PAUSE: Span = Span::from_millis(5_000);
 /// Pause after a failed fetch from a peer. It doubles with each failure in a row.

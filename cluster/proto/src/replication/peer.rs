@@ -1,10 +1,10 @@
 //! The state of a peer.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use millpond_core::{ids::Seq, ranges::RangeSet, record::Track, time::Mono};
 
-use super::{JournalId, limits::*};
+use super::{JournalId, limits::*, push::Pushes};
 use crate::wire::Held;
 
 #[derive(Debug)]
@@ -34,14 +34,6 @@ pub(super) struct Heard {
     pub offered: RangeSet,
 }
 
-#[derive(Debug)]
-pub(super) struct Pushes {
-    /// Pushed ranges without an acknowledgement, oldest first.
-    pub unacknowledged: VecDeque<(u64, u64)>,
-    /// The next number to push. Lower numbers were pushed, or are left to be fetched.
-    pub next: u64,
-}
-
 /// Pushed runs and announcements are sent separately, so an announced record may still be pushed. It is fetched only
 /// after some time. Records up to the first announcement on a link are never pushed.
 #[derive(Clone, Copy, Debug)]
@@ -49,24 +41,27 @@ pub(super) struct Settled {
     pub upto: u64,
     seen: u64,
     seen_at: Mono,
+    /// The highest announced number. Its wait begins when that of `seen` has ended.
+    newest: u64,
 }
 
 impl Settled {
     fn new(last: u64, now: Mono) -> Settled {
-        Settled { upto: last, seen: last, seen_at: now }
+        Settled { upto: last, seen: last, seen_at: now, newest: last }
     }
 
     /// Notes that the peer has numbers up to `last`.
     fn see(&mut self, last: u64, now: Mono) {
+        self.newest = self.newest.max(last);
         self.pass(now);
-        if self.seen == self.upto && last > self.seen {
-            (self.seen, self.seen_at) = (last, now);
-        }
     }
 
     pub fn pass(&mut self, now: Mono) {
         if now >= self.seen_at.after(LIVE_GRACE) {
             self.upto = self.seen;
+        }
+        if self.seen == self.upto && self.newest > self.seen {
+            (self.seen, self.seen_at) = (self.newest, now);
         }
     }
 }
@@ -74,12 +69,11 @@ impl Settled {
 impl Peer {
     /// The state of a peer whose link has just come up, when this node's journal ends at `head`.
     pub fn up(now: Mono, head: Seq) -> Peer {
-        let pushes = || Pushes { unacknowledged: VecDeque::new(), next: head.0 + 1 };
         Peer {
             is_up: true,
             is_compared: false,
             held: BTreeMap::new(),
-            pushes: [pushes(), pushes()],
+            pushes: [Pushes::after(head), Pushes::after(head)],
             settled: [None; 2],
             changed: BTreeMap::new(),
             announce_all_at: now.after(ANNOUNCE_ALL),
@@ -93,10 +87,15 @@ impl Peer {
         self.is_up && self.is_compared
     }
 
+    /// Whether it has stopped to acknowledge pushes, because of its link or its disk.
+    pub fn is_stalled(&self) -> bool {
+        self.pushes.iter().any(|pushes| pushes.is_stalled)
+    }
+
     /// Its replica does not differ from this node's journal, which ends at `head`. It fetches earlier records itself.
     pub fn compared(&mut self, head: Seq) {
         self.is_compared = true;
-        self.pushes.iter_mut().for_each(|pushes| pushes.next = head.0 + 1);
+        self.pushes.iter_mut().for_each(|pushes| pushes.skip_to(head));
     }
 
     pub fn compare_again(&mut self) {
@@ -107,7 +106,7 @@ impl Peer {
         self.is_up = false;
         self.is_compared = false;
         self.changed.clear();
-        self.pushes.iter_mut().for_each(|pushes| pushes.unacknowledged.clear());
+        self.pushes.iter_mut().for_each(Pushes::forget);
     }
 
     /// Applies an announcement. `None` when it is malformed or exceeds a limit.

@@ -69,12 +69,18 @@ impl Replicas {
         })
     }
 
+    /// Records that are on disk, or deleted.
+    pub fn stored(&self, journal_id: JournalId, track: Track) -> RangeSet {
+        let Some(copy) = self.one(journal_id, track) else { return RangeSet::default() };
+        let mut stored = copy.covered.clone();
+        stored.insert(1, copy.floor);
+        stored
+    }
+
     /// Records that need no fetch: on disk, being written, or deleted.
     pub fn known(&self, journal_id: JournalId, track: Track) -> RangeSet {
-        let Some(copy) = self.one(journal_id, track) else { return RangeSet::default() };
-        let mut known = copy.covered.clone();
-        known.merge(&copy.expected);
-        known.insert(1, copy.floor);
+        let mut known = self.stored(journal_id, track);
+        self.one(journal_id, track).into_iter().for_each(|copy| known.merge(&copy.expected));
         known
     }
 
@@ -110,6 +116,12 @@ impl Replicas {
         if let Some(copy) = self.tracks.get_mut(&(run.journal_id, run.track)) {
             copy.expected.remove(run.first.0, run.last.0);
             copy.repaired.remove(run.first.0, run.last.0);
+        }
+    }
+
+    pub fn discard(&mut self, journal_id: JournalId) {
+        for (_, copy) in self.tracks.iter_mut().filter(|((of, _), _)| *of == journal_id) {
+            (copy.covered, copy.floor) = (RangeSet::default(), 0);
         }
     }
 

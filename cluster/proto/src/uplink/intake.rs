@@ -19,7 +19,9 @@ use millpond_core::{
     time::{Mono, Span},
 };
 
-use super::{Brought, Delivery, Lane, RANGES_MAX, Receipt, Sent, account::Account, causal_order::Applied};
+use super::{
+    Brought, Delivery, Lane, RANGES_MAX, Receipt, Sent, account::Account, causal_order::Applied, takeover::TAKE_OVER,
+};
 use crate::{
     RangeSet,
     replication::{JournalId, RunKey},
@@ -48,6 +50,9 @@ pub struct Intake<S> {
     committing: Option<Committing<S>>,
     /// The number of open streams of each node.
     streams: BTreeMap<Origin, usize>,
+    /// The node that has taken over from a silent one. The streams of a dead node stay open for minutes.
+    successor: Option<Origin>,
+    /// The last delivery, or when the last stream closed.
     idle_since: Mono,
     /// The archive has all events up to here, so retention may delete them.
     archived: Seq,
@@ -89,6 +94,7 @@ impl<S> Intake<S> {
             unsaved: false,
             committing: None,
             streams: BTreeMap::new(),
+            successor: None,
             idle_since: now,
             archived: Seq(0),
             purged: Seq(0),
@@ -109,14 +115,21 @@ impl<S> Intake<S> {
         self.queue.into_iter().map(|(_, sender)| sender)
     }
 
-    /// Opens a stream of a node. The node that wrote the journal has priority over other nodes.
+    /// Opens a stream of a node. The node that wrote the journal has priority over other nodes, unless it is
+    /// silent.
     ///
     /// # Errors
     /// When another node delivers the journal.
-    pub fn begin(&mut self, from: Origin, name: String) -> Result<(), Receipt> {
-        if from != self.journal_id.origin && self.delivered_by().is_some_and(|by| by != from) {
-            return Err(Receipt::Taken { retry_ms: 2_000 });
+    pub fn begin(&mut self, now: Mono, from: Origin, name: String) -> Result<(), Receipt> {
+        if from == self.journal_id.origin {
+            self.successor = None;
+        } else if self.delivered_by().is_some_and(|by| by != from) {
+            if now.since(self.idle_since) < TAKE_OVER {
+                return Err(Receipt::Taken { retry_ms: 2_000 });
+            }
+            self.successor = Some(from);
         }
+        self.idle_since = now;
         self.rename(name);
         *self.streams.entry(from).or_default() += 1;
         Ok(())
@@ -155,6 +168,9 @@ impl<S> Intake<S> {
 
     /// Takes the waiting deliveries, unless a commit runs.
     pub fn next(&mut self, now: Mono, wall_ms: i64) -> Next<S> {
+        if !self.queue.is_empty() {
+            self.idle_since = now;
+        }
         if self.committing.is_some() || (self.queue.is_empty() && !self.unsaved) {
             return Next::Wait;
         }
@@ -280,15 +296,15 @@ impl<S> Intake<S> {
     }
 
     pub fn delivered_by(&self) -> Option<Origin> {
-        let own = self.streams.contains_key(&self.journal_id.origin).then_some(self.journal_id.origin);
-        own.or_else(|| self.streams.keys().next().copied())
+        let mut preferred = self.successor.into_iter().chain([self.journal_id.origin]);
+        preferred.find(|node| self.streams.contains_key(node)).or_else(|| self.streams.keys().next().copied())
     }
 
     /// What the nodes of the site get to know.
     pub fn brought(&self, now: Mono) -> Brought {
         let newest = |covered: &RangeSet| covered.iter().skip(covered.len().saturating_sub(RANGES_MAX)).collect();
         let (JournalId { origin, incarnation }, by) = (self.journal_id, self.delivered_by());
-        let idle_ms = if by.is_some() { 0 } else { now.since(self.idle_since).as_millis() as u64 };
+        let idle_ms = now.since(self.idle_since).as_millis() as u64;
         Brought { origin, incarnation, ranges: self.covered.each_ref().map(newest), by, idle_ms }
     }
 

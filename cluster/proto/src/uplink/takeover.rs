@@ -16,10 +16,13 @@ pub const TAKE_OVER: Span = Span::from_secs(10);
 /// Maximum number of other nodes' journals that one node delivers concurrently.
 pub const TAKEN_OVER_MAX: usize = 3;
 
-/// Whether no node delivers a journal, while the cloud lacks records of it that are `here`.
-pub fn is_orphan(here: &[RangeSet; 2], brought: Option<&Brought>) -> bool {
+/// Whether no node delivers a journal, while the cloud lacks records of it that are `here`. `is_abandoned`: the
+/// journal's node is down or has lost it, although the cloud may not have noticed.
+pub fn is_orphan(here: &[RangeSet; 2], brought: Option<&Brought>, is_abandoned: bool) -> bool {
     let Some(brought) = brought else { return true };
-    brought.by.is_none() && brought.idle_ms >= TAKE_OVER.as_millis() as u64 && brought.lacks(here) != [0, 0]
+    (brought.by.is_none() || is_abandoned)
+        && brought.idle_ms >= TAKE_OVER.as_millis() as u64
+        && brought.lacks(here) != [0, 0]
 }
 
 /// Since when nothing has been left to deliver of another node's journal.
@@ -55,6 +58,8 @@ mod tests {
         let (origin, ranges) = (Origin([1; 16]), [vec![(1, 9)], vec![(1, 5)]]);
         let idle = Brought { origin, incarnation: Incarnation(1), ranges, by: None, idle_ms: 10_000 };
         let here = |last| [[(1, 9)].into_iter().collect(), [(1, last)].into_iter().collect()];
+        assert!(super::is_orphan(&here(6), Some(&Brought { by: Some(origin), ..idle.clone() }), true));
+        let is_orphan = |here: &[RangeSet; 2], brought: Option<&Brought>| is_orphan(here, brought, false);
         assert!(is_orphan(&here(6), Some(&idle)) && is_orphan(&here(5), None));
         assert!(!is_orphan(&here(5), Some(&idle)));
         assert!(!is_orphan(&here(6), Some(&Brought { idle_ms: 9_999, ..idle.clone() })));

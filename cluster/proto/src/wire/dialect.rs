@@ -91,6 +91,7 @@ mod tests {
             incarnation: INCARNATION,
             name: "x".repeat(40),
             wall_ms: 5,
+            members: Vec::new(),
             copies: Some(1),
         };
         let held = Held { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, ranges: vec![(1, 2)], floor: 0 };

@@ -18,6 +18,7 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         incarnation,
         name: "north".to_owned(),
         wall_ms: 1_760_000_000_000,
+        members: Vec::new(),
         copies: None,
     };
     let held =
@@ -77,7 +78,10 @@ fn version_2() -> Vec<(&'static str, Bytes)> {
         ("request doubles", encode(&Request::Doubles { device: "press-1".to_owned(), events: vec![claimed] })),
         ("reply homes", encode(&Reply::Homes { homes, through: Seq(9), head: Seq(10) })),
         ("reply known", encode(&Reply::Known(vec![claim]))),
-        ("reply doubles", encode(&Reply::Doubles(vec![Double { seq: 7, moves: 2, settled: true }]))),
+        (
+            "reply doubles",
+            encode(&Reply::Doubles(vec![Double { seq: 7, moves: 2, settled: true, provisional: false }])),
+        ),
     ]
 }
 

@@ -64,6 +64,11 @@ fn message() -> impl Strategy<Value = Message> {
         version,
         oldest,
         incarnation: Incarnation(incarnation),
+        members: vec![crate::roster::Listed {
+            origin: Origin([version as u8; 16]),
+            addr: ([10, 0, 0, 1], oldest).into(),
+            name: name.clone(),
+        }],
         name,
         wall_ms,
     });
@@ -131,8 +136,16 @@ fn reply() -> impl Strategy<Value = Reply> {
             head: Seq(head),
         }),
         vec(claim(), 0..5).prop_map(Reply::Known),
-        vec(any::<(u64, u64, bool)>().prop_map(|(seq, moves, settled)| Double { seq, moves, settled }), 0..5)
-            .prop_map(Reply::Doubles),
+        vec(
+            any::<(u64, u64, bool, bool)>().prop_map(|(seq, moves, settled, provisional)| Double {
+                seq,
+                moves,
+                settled,
+                provisional
+            }),
+            0..5
+        )
+        .prop_map(Reply::Doubles),
     ]
 }
 

@@ -15,6 +15,7 @@ use millpond_core::{
 use millpond_proto::{
     dedup::{
         events::{self, Arrivals, OwnEvent, moves_at},
+        finality::Finality,
         round::{self, Extent, Own},
         timed::{self, OwnTimed},
     },
@@ -58,9 +59,8 @@ pub(super) fn events(
     Ok(search.found)
 }
 
-/// The response of a journal to [`Request::Doubles`] or [`Request::Equal`]. Its events up to `settled` are final. `None`
-/// when it cannot be read.
-pub(super) fn compare(reader: &Reader, arrivals: &Arrivals, settled: Seq, request: &Request) -> Option<Reply> {
+/// The response of a journal to [`Request::Doubles`] or [`Request::Equal`]. `None` when it cannot be read.
+pub(super) fn compare(reader: &Reader, arrivals: &Arrivals, finality: Finality, request: &Request) -> Option<Reply> {
     let read = |device: &String, wanted: Extent, times: Option<_>| {
         let own = times.map(|times| events_of(reader, (device.clone(), wanted), times, arrivals));
         Some(own.transpose().ok()?.unwrap_or_default())
@@ -69,13 +69,13 @@ pub(super) fn compare(reader: &Reader, arrivals: &Arrivals, settled: Seq, reques
         Request::Doubles { device, events: claimed } => {
             let wanted = Extent { seqs: claimed.iter().map(|event| (event.seq, event.seq)).collect(), times: None };
             let own = read(device, wanted, events::times_of(claimed))?;
-            Some(Reply::Doubles(events::doubles(&own.numbered, claimed, settled)))
+            Some(Reply::Doubles(events::doubles(&own.numbered, claimed, finality)))
         }
         Request::Equal { device, events: claimed } => {
             let mut wanted = Extent::default();
             claimed.iter().for_each(|event| wanted.add_time(event.time));
             let times = wanted.times;
-            Some(Reply::Equal(timed::equal(&read(device, wanted, times)?.timed, claimed, settled)))
+            Some(Reply::Equal(timed::equal(&read(device, wanted, times)?.timed, claimed, finality)))
         }
         _ => None,
     }
@@ -97,7 +97,7 @@ pub(super) fn compare_replicas(readers: &[Reader], request: &Request) -> Option<
             ControlFlow::Continue(())
         });
         scanned.ok()?;
-        compare(reader, &[(device.clone(), arrivals)].into(), Seq(0), request)
+        compare(reader, &[(device.clone(), arrivals)].into(), Finality::default(), request)
     };
     Some(readers.iter().filter_map(of_replica).fold(nothing, round::joined))
 }

@@ -94,9 +94,9 @@ spec:
             - { name: http, containerPort: 8080 }
             - { name: mqtt, containerPort: 1883 }
             - { name: site, containerPort: 7800, protocol: UDP }
-          # After a crash, the node reads its journal before it is ready.
+          # After a crash, the node reads its journal before it responds. Readiness can also depend on peers.
           startupProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /healthz, port: http }
             periodSeconds: 2
             failureThreshold: 300
           readinessProbe:

@@ -15,7 +15,7 @@ use millpond_core::{
     ranges::RangeSet,
     record::{self, Hlc, RecordKind, Track},
     schema::Pattern,
-    time::{Mono, Timestamp},
+    time::{Mono, Span, Timestamp},
     window::Pane,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -23,10 +23,11 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     commands::{self, Entry},
-    dedup::Reported,
+    dedup::{Reported, finality::Finality},
     documents::OPS_MAX,
     links::{self, LinkId, Versions},
     mesh::*,
+    roster::Listed,
     testing::{Network, pair},
     twins,
     wire::{Record, VERSION},
@@ -61,12 +62,12 @@ fn journal_id(number: usize) -> JournalId {
 struct Disk {
     journal: Vec<Record>,
     replicas: BTreeMap<JournalId, Replica>,
-    addrs: BTreeMap<Origin, SocketAddr>,
+    members: BTreeMap<Origin, Listed>,
     documents: BTreeMap<Vec<u8>, Vec<u8>>,
     twins: BTreeMap<String, twins::Reported>,
     commands: BTreeMap<String, Entry>,
     /// Deduplication is final up to this record.
-    settled: Seq,
+    finality: Finality,
 }
 
 #[derive(Default)]
@@ -214,6 +215,7 @@ impl Site {
             has_peers: true,
             copies: 1,
             replicas: REPLICAS,
+            forward_alone_after: Span::from_secs(300),
             device_types: vec![("machine".to_owned(), vec![Pattern::new("*")])],
             definitions: DefinitionSet::default(),
             document_life: u64::from(node.boots),
@@ -231,7 +233,7 @@ impl Site {
             head,
             last,
             replicas: copied.collect(),
-            addrs: disk.addrs.clone(),
+            members: disk.members.values().cloned().collect(),
             documents: disk.documents.clone().into_iter().collect(),
             twins: disk.twins.clone().into_iter().collect(),
             commands: disk.commands.values().cloned().collect(),
@@ -379,7 +381,7 @@ impl Site {
             }
             Effect::Close { peer, .. } | Effect::Unlike { peer, .. } => self.disconnect(at, number(peer)),
             Effect::Succeed { common, .. } => self.restarts.push((at, common)),
-            Effect::SaveAddress { peer, addr } => drop(self.nodes[at].disk.addrs.insert(peer, addr)),
+            Effect::SaveMember(member) => drop(self.nodes[at].disk.members.insert(member.origin, member)),
             Effect::Timer { after, token } => self.network.after(after.0 as u64, later(Input::Timer(token))),
             Effect::Push { to, track, first, last, .. } => {
                 let run = self.read(at, RunKey { journal_id: journal_id(at), track, first, last });

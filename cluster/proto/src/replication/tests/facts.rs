@@ -11,6 +11,8 @@ use crate::{
     wire::{Held, Stored},
 };
 
+mod failures;
+
 /// The state machine of node 0 in a site of four nodes, and its clock.
 struct Bench {
     machine: Replication,
@@ -35,7 +37,7 @@ fn held(of: JournalId, track: Track, ranges: &[(u64, u64)]) -> Held {
 
 impl Bench {
     fn new(replicas: usize) -> Bench {
-        let settings = Settings { me: journal_id(0), replicas };
+        let settings = Settings { me: journal_id(0), replicas, is_awaited: true };
         let machine = Replication::new(settings, Seq(0), [Seq(0); 2], []);
         let mut bench = Bench { machine, now: Mono(0) };
         bench.tell(Input::Members((0..4).map(node).collect()));
@@ -205,7 +207,12 @@ fn what_may_still_come_live_is_not_fetched_at_once() {
     assert_eq!(bench.heard(1, own(10)).len(), 1);
     assert_eq!(bench.heard(1, own(20)), []);
     assert_eq!(fetches(&bench.later(ms(LIVE_GRACE) - 1)), []);
+    assert_eq!(bench.heard(1, own(30)), []);
     assert_eq!(fetches(&bench.later(1)), [run(journal_id(1), Track::Results, 11, 20)]);
+    bench.tell(Input::Persisted(run(journal_id(1), Track::Results, 1, 20)));
+    (1..3).for_each(|id| drop(bench.tell(Input::FetchEnded { id: FetchId(id), how: FetchEnd::Done })));
+    let later = fetches(&bench.later(ms(LIVE_GRACE)));
+    assert_eq!(later, [run(journal_id(1), Track::Results, 21, 30)], "they need no further announcement");
 }
 
 #[test]
@@ -260,7 +267,7 @@ fn confirmed_is_what_enough_reachable_peers_have_of_both_tracks() {
     assert_eq!(bench.stored(2, Track::Results, 11, 12), []);
     assert_eq!(bench.stored(3, Track::Results, 1, 12), []);
     assert_eq!(bench.stored(3, Track::Raw, 11, 12), [], "a disconnected peer does not count");
-    assert_eq!(bench.stored(2, Track::Raw, 1, 12), confirmed(12));
+    assert_eq!(bench.stored(2, Track::Raw, 11, 12), confirmed(12), "it need not have the earlier events");
     assert_eq!(Bench::new(0).commit(3), confirmed(3));
 }
 
@@ -366,7 +373,7 @@ fn the_ledger_says_what_is_here_and_what_is_missing() {
 fn what_was_found_on_disk_is_not_fetched_again() {
     let covered: RangeSet = [(1, 50)].into_iter().collect();
     let copied = Copied { journal_id: journal_id(2), track: Track::Results, covered, floor: Seq(0) };
-    let settings = Settings { me: journal_id(0), replicas: 1 };
+    let settings = Settings { me: journal_id(0), replicas: 1, is_awaited: true };
     let machine = Replication::new(settings, Seq(0), [Seq(0); 2], [copied]);
     let mut bench = Bench { machine, now: Mono(0) };
     bench.tell(Input::PeerUp(node(1)));

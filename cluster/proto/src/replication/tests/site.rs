@@ -48,8 +48,7 @@ struct Node {
     boot: u64,
     down_since: u64,
     fetches: BTreeMap<FetchId, (Origin, RunKey)>,
-    /// The head at the start, and the last confirmed record since.
-    since: u64,
+    /// The last confirmed record, or the head at the start.
     confirmed: u64,
 }
 
@@ -281,8 +280,9 @@ impl Site {
             })
         });
         let (head, last) = ends(&node.journal);
-        (node.since, node.confirmed) = (head.0, head.0);
-        node.machine = Some(Replication::new(Settings { me, replicas: REPLICAS }, head, last, copies));
+        node.confirmed = head.0;
+        node.machine =
+            Some(Replication::new(Settings { me, replicas: REPLICAS, is_awaited: true }, head, last, copies));
         self.join();
         self.network.after(300, Event::Members);
     }

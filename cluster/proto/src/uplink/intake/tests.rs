@@ -81,10 +81,10 @@ fn a_run_of_another_lane_or_journal_is_not_accepted() {
 #[test]
 fn one_peer_delivers_until_the_writer_returns() {
     let (mut intake, first, second) = (Intake::<char>::new(JOURNAL, START), Origin([2; 16]), Origin([3; 16]));
-    assert_eq!([first, first].map(|from| intake.begin(from, String::new())), [Ok(()), Ok(())]);
+    assert_eq!([first, first].map(|from| intake.begin(START, from, String::new())), [Ok(()), Ok(())]);
     intake.end(START, first);
-    assert!(matches!(intake.begin(second, String::new()), Err(Receipt::Taken { .. })));
-    assert_eq!(intake.begin(JOURNAL.origin, "north".to_owned()), Ok(()));
+    assert!(matches!(intake.begin(START, second, String::new()), Err(Receipt::Taken { .. })));
+    assert_eq!(intake.begin(START, JOURNAL.origin, "north".to_owned()), Ok(()));
     assert_eq!(intake.delivered_by(), Some(JOURNAL.origin));
     intake.opened(Account { name: "old".to_owned(), ..Account::default() }, Default::default());
     assert_eq!(intake.account().name, "north");
@@ -136,4 +136,18 @@ fn events_of_a_forgotten_device_leave_the_replica_as_fast_as_sinks_forward_them(
     assert_eq!(restarted.next_purge(Seq(u64::MAX)), Some(Seq(60)));
     restarted.set_archived(Seq(70));
     assert_eq!(restarted.next_purge(Seq(u64::MAX)), None, "later events stay for `cloud.hot`");
+}
+
+#[test]
+fn a_peer_takes_over_from_a_node_that_is_silent_until_that_one_returns() {
+    let (mut intake, peer) = (Intake::new(JOURNAL, START), Origin([2; 16]));
+    let at = |seconds| START.after(Span::from_secs(seconds));
+    assert_eq!(intake.begin(START, JOURNAL.origin, String::new()), Ok(()));
+    intake.push(events(1, 2, &[]), &[], 'a');
+    intake.next(at(5), 0);
+    assert!(intake.begin(at(14), peer, String::new()).is_err());
+    assert_eq!([15, 15].map(|second| intake.begin(at(second), peer, String::new())), [Ok(()), Ok(())]);
+    assert_eq!(intake.delivered_by(), Some(peer));
+    assert_eq!(intake.begin(at(16), JOURNAL.origin, String::new()), Ok(()));
+    assert_eq!(intake.delivered_by(), Some(JOURNAL.origin));
 }

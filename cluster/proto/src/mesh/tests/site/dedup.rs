@@ -13,8 +13,9 @@ use millpond_core::{
 use super::{Site, ends, node, number};
 use crate::{
     dedup::{
-        HomesQuery, Next, Reported, Shared,
+        HomesQuery, Next, Outcome, Plan, Reported, Shared,
         events::{self, OwnEvent, moves_at},
+        finality::Finality,
         round::{Extent, Own, Round, Step},
     },
     links::LinkId,
@@ -28,39 +29,34 @@ impl Site {
         if !self.core(at).dedup().is_due(time.now) {
             return;
         }
-        let ((head, last), settled) = (ends(&self.nodes[at].disk.journal), self.nodes[at].disk.settled);
+        let ((head, last), finality) = (ends(&self.nodes[at].disk.journal), self.nodes[at].disk.finality);
         let last = last[Track::Raw as usize];
-        let next = self.with(at, |core, time, _| Some(core.deduplicate(time, last, settled)));
-        let is_done = match next {
-            Some(Next::AllFinal) => true,
-            Some(Next::Round(queries)) => {
-                let excluded = self.round(at, (settled.next(), head), &queries);
-                self.input(at, Input::Deduplicated);
-                let is_done = excluded.is_some();
-                if let Some(excluded) = excluded.filter(|excluded| !excluded.is_empty()) {
-                    self.excluded += excluded.iter().map(|excluded| excluded.seqs.len()).sum::<usize>();
-                    self.append(at, vec![(RecordKind::LeftOut, record::encode(&excluded).into())]);
-                }
-                is_done
-            }
-            Some(Next::Wait) | None => false,
+        let plan = match self.with(at, |core, time, _| Some(core.deduplicate(time, (last, head), finality))) {
+            Some(Next::AllFinal) => return self.nodes[at].disk.finality = Finality::through(head),
+            Some(Next::Round(plan)) => plan,
+            Some(Next::Wait) | None => return,
         };
-        if is_done {
-            self.nodes[at].disk.settled = head;
+        let Some(excluded) = self.round(at, &plan) else { return self.input(at, Input::Deduplicated(Outcome::Failed)) };
+        self.input(at, Input::Deduplicated(Outcome::Done));
+        if !excluded.is_empty() {
+            self.excluded += excluded.iter().map(|excluded| excluded.seqs.len()).sum::<usize>();
+            self.append(at, vec![(RecordKind::LeftOut, record::encode(&excluded).into())]);
         }
+        let compared = if plan.is_complete { head } else { finality.compared };
+        self.nodes[at].disk.finality = Finality { settled: head, compared };
     }
 
-    fn round(&mut self, at: usize, records: (Seq, Seq), queries: &[HomesQuery]) -> Option<Vec<LeftOut>> {
-        let mut shared = Shared::new();
-        for HomesQuery { peer, incarnation, after } in queries.iter().copied() {
+    fn round(&mut self, at: usize, plan: &Plan) -> Option<Vec<LeftOut>> {
+        let (mut shared, records) = (Shared::new(), plan.records);
+        for (HomesQuery { peer, incarnation, after }, _) in plan.peers.iter().copied() {
             let link = LinkId(self.network.link(at, number(peer))?);
             let head = ends(&self.nodes[number(peer)].disk.journal).0;
             let (homes, through) = self.core(number(peer)).dedup().report(after, head);
             let reported = Reported { from: peer, link, incarnation, homes, through };
             shared = self.with(at, |core, _, effects| core.homes_reported(&reported, effects));
         }
-        let peers = queries.iter().map(|query| query.peer).collect();
-        let mut round = Round::new(node(at), &peers, shared);
+        let peers = plan.peers.iter().map(|(query, finality)| (query.peer, *finality)).collect();
+        let mut round = Round::new(node(at), peers, shared);
         loop {
             match round.step() {
                 Step::ReadNumbers(shared) => {
@@ -76,13 +72,13 @@ impl Site {
                     let own = |(device, numbered)| (device, Own { numbered, ..Own::default() });
                     round.events(&self.events(at, records, is_wanted).into_iter().map(own).collect());
                 }
-                Step::Ask { peer, request } => round.answered(self.answer(peer, request)?)?,
+                Step::Ask { peer, request } => round.answered(self.answer(node(at), peer, request)?)?,
                 Step::Done(excluded) => return Some(excluded),
             }
         }
     }
 
-    fn answer(&self, peer: Origin, request: Request) -> Option<Reply> {
+    fn answer(&self, from: Origin, peer: Origin, request: Request) -> Option<Reply> {
         let at = number(peer);
         match request {
             Request::Known { claims } => {
@@ -97,7 +93,8 @@ impl Site {
             Request::Doubles { device, events: claimed } => {
                 let own = self.events(at, (Seq(1), Seq(u64::MAX)), |of, _| of == device).remove(&device);
                 let own = own.unwrap_or_default();
-                Some(Reply::Doubles(events::doubles(&own, &claimed, self.nodes[at].disk.settled)))
+                let finality = self.core(at).dedup().finality_with(from, self.nodes[at].disk.finality);
+                Some(Reply::Doubles(events::doubles(&own, &claimed, finality)))
             }
             _ => None,
         }

@@ -33,8 +33,8 @@ impl Site {
         if head.0 <= self.nodes[at].confirmed || head.0 > self.nodes[at].journal.len() as u64 {
             return Err(format!("node {at} confirms {head:?} after {}", self.nodes[at].confirmed));
         }
-        self.nodes[at].confirmed = head.0;
-        for (seq, track) in (1..=head.0).zip(&self.nodes[at].journal).skip(self.nodes[at].since as usize) {
+        let before = std::mem::replace(&mut self.nodes[at].confirmed, head.0);
+        for (seq, track) in (1..=head.0).zip(&self.nodes[at].journal).skip(before as usize) {
             // Or the node had the record, or would delete it at once.
             let holds =
                 |copy: &DiskCopy| copy.covered[*track as usize].contains(seq) || seq <= copy.floors[*track as usize];

@@ -1,0 +1,109 @@
+//! Finds what is wrong in the site, as far as this node can see.
+
+use millpond_core::{
+    ids::{Origin, Seq},
+    time::{Span, Timestamp},
+};
+use rand::RngExt;
+
+use super::{MeshCore, Time};
+use crate::{
+    membership::Health,
+    placement,
+    troubles::{Finding, Kind, Trouble},
+};
+
+/// With a majority, events are final sooner.
+const HELD_BACK_MAX: Span = Span::from_secs(20);
+
+/// What only the caller knows.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// This node's events are final up to this record.
+    pub settled: Seq,
+    /// While the certificate must be renewed: when it expires, and whether an attempt has failed.
+    pub renewal: Option<(Timestamp, bool)>,
+    /// Damage in stored data that is not repaired.
+    pub damage: Vec<String>,
+}
+
+/// How the site is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Condition {
+    pub troubles: Vec<Trouble>,
+    /// The number of records with too few copies.
+    pub lacking_copies: u64,
+    /// How long events have been waiting to become final.
+    pub held_back: Span,
+}
+
+impl<R: RngExt> MeshCore<R> {
+    /// Expected with every tick.
+    pub fn condition(&mut self, time: Time, facts: &Facts) -> Condition {
+        let (me, last) = (self.me.origin, self.replication.last_event());
+        let mut found: Vec<(Kind, Origin, Option<String>)> = Vec::new();
+        found.extend(self.why_unconfirmed().map(|(kind, text)| (kind, me, Some(text))));
+        found.extend(self.listed().filter_map(|member| self.trouble_of(member.origin)));
+
+        let due = self.troubles.due_for_copies(time.now, last);
+        let lacking = self.replication.lacking_copies(self.listed().count() + 1, due);
+        for (origin, records) in &lacking {
+            let name = self.name_of(*origin);
+            let text = format!("{records} records of {name} have fewer copies than `site.replicas` requires");
+            found.push((Kind::TooFewCopies, *origin, self.has_met.then_some(text)));
+        }
+
+        let held_back = self.troubles.held_back(time.now, last, facts.settled);
+        if held_back > HELD_BACK_MAX {
+            let text =
+                "sinks and the archive get no new events: the node cannot compare them with a majority of its site";
+            found.push((Kind::HeldBack, me, Some(text.to_owned())));
+        }
+        if let Some((expires, has_failed)) = facts.renewal {
+            let text = format!("the certificate of {} could not be renewed, and is valid until {expires}", self.name);
+            found.push((Kind::Certificate, me, has_failed.then_some(text)));
+        }
+        if let Some(first) = facts.damage.first() {
+            let (name, count) = (&self.name, facts.damage.len());
+            let text =
+                format!("data of {name} is damaged in {count} places that no peer has repaired (MP0402): {first}");
+            found.push((Kind::Damage, me, Some(text)));
+        }
+
+        let up = self.members().filter(|(_, health)| *health != Health::Down).map(|(member, _)| member.origin);
+        let up: Vec<Origin> = up.chain([me]).collect();
+        let finding = |(kind, origin, text)| {
+            let is_mine = origin == me || placement::holders(origin, &up, 1) == [me];
+            Finding { kind, origin, name: self.name_of(origin), text, is_mine }
+        };
+        let findings = found.into_iter().map(finding).collect();
+        Condition {
+            troubles: self.troubles.review(time.now, findings),
+            lacking_copies: lacking.values().sum(),
+            held_back,
+        }
+    }
+
+    fn why_unconfirmed(&self) -> Option<(Kind, String)> {
+        let (needed, (linked, working)) = (self.replication.awaited_peers(), self.replication.confirming_peers());
+        let text =
+            |what: String| format!("the node acknowledges nothing (MP0222): it needs {needed} peers, and {what}");
+        if linked < needed {
+            return Some((Kind::TooFewPeers, text(format!("reaches {linked}"))));
+        }
+        (working < needed).then(|| (Kind::StalledPeers, text(format!("only {working} store its records"))))
+    }
+
+    fn trouble_of(&self, origin: Origin) -> Option<(Kind, Origin, Option<String>)> {
+        let name = self.name_of(origin);
+        if self.is_down(origin) {
+            let text = format!("the node {name} is down; if it does not return, run `millpond node revoke {origin}`");
+            return Some((Kind::NodeDown, origin, Some(text)));
+        }
+        if self.membership.health(origin).is_none() {
+            return Some((Kind::NodeDown, origin, None));
+        }
+        let text = || format!("there is no connection to {name}, although other nodes reach it");
+        self.links.hello_of(origin).is_none().then(|| (Kind::NoLink, origin, Some(text())))
+    }
+}

@@ -1,0 +1,100 @@
+//! Shows what is wrong in the site in health and metrics, and raises and ends the alerts about it. See
+//! [`millpond_proto::troubles`] for what is decided.
+
+use std::collections::BTreeSet;
+
+use millpond_actors::built_in_alerts;
+use millpond_core::time::{Mono, Span};
+use millpond_gateway::backend::{AskError, Backend};
+use millpond_proto::{
+    mesh::Facts,
+    troubles::{Kind, Level, Trouble},
+};
+
+use super::{MeshMsg, actor::Mesh};
+
+const RETRY_AFTER: Span = Span::from_secs(1);
+
+/// Alerts by their rule and the name of a node.
+type Raised = BTreeSet<(&'static str, String)>;
+
+#[derive(Default)]
+pub(super) struct Reports {
+    /// Damage in stored data that is not repaired.
+    pub damage: Vec<String>,
+    /// The alerts of troubles that have not ended; `None` before the first look. One that an operator has resolved stays
+    /// in here, so that it is not raised again.
+    raised: Option<Raised>,
+    is_busy: bool,
+    rests_until: Mono,
+}
+
+impl Mesh {
+    pub(super) fn report_troubles(&mut self) {
+        let (time, node) = (self.context.time(), &self.context.node);
+        let (renewal, damage) = (self.credentials.renewal(time.wall), self.reports.damage.clone());
+        let condition = self.core.condition(time, &Facts { settled: node.site.settled(), renewal, damage });
+        self.context.metrics.show(&condition);
+        let shown = || condition.troubles.iter().filter(|trouble| trouble.level >= Level::Health);
+        let is_held_up = shown().any(|trouble| trouble.kind.stops_acknowledgements());
+        (node.site_problems)(shown().map(|trouble| trouble.text.clone()).collect(), is_held_up);
+        self.update_alerts(time.now, condition.troubles);
+    }
+
+    fn update_alerts(&mut self, now: Mono, troubles: Vec<Trouble>) {
+        let Reports { raised, is_busy, rests_until, .. } = &mut self.reports;
+        let is_current = |raised: &Raised| due(&troubles, raised).is_empty() && over(&troubles, raised).is_empty();
+        if *is_busy || now < *rests_until || raised.as_ref().is_some_and(is_current) {
+            return;
+        }
+        *is_busy = true;
+        let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
+        let (backend, before) = (self.context.node.backend.clone(), raised.clone());
+        self.context.env.spawn(async move {
+            let after = update(&*backend, &troubles, before).await;
+            let now = env.now();
+            let _ = actor.cast(MeshMsg::Call(Box::new(move |mesh| {
+                mesh.reports.is_busy = false;
+                match after {
+                    Ok(raised) => mesh.reports.raised = Some(raised),
+                    Err(_) => mesh.reports.rests_until = now.after(RETRY_AFTER),
+                }
+            })));
+        });
+    }
+}
+
+fn alert_of(trouble: &Trouble) -> Option<(&'static str, String)> {
+    trouble.kind.alert().map(|(rule, _)| (rule, trouble.name.clone()))
+}
+
+/// The alerts to raise, with their messages.
+fn due<'a>(troubles: &'a [Trouble], raised: &Raised) -> Vec<((&'static str, String), &'a str)> {
+    let alerts = troubles.iter().filter(|trouble| trouble.level == Level::Alert);
+    let alerts = alerts.filter_map(|trouble| Some((alert_of(trouble)?, trouble.text.as_str())));
+    alerts.filter(|(alert, _)| !raised.contains(alert)).collect()
+}
+
+/// The alerts to end.
+fn over(troubles: &[Trouble], raised: &Raised) -> Raised {
+    raised.difference(&troubles.iter().filter_map(alert_of).collect()).cloned().collect()
+}
+
+/// After an error, the same call can be repeated.
+async fn update(node: &dyn Backend, troubles: &[Trouble], before: Option<Raised>) -> Result<Raised, AskError> {
+    let mut raised = before.clone().unwrap_or_default();
+    if before.is_none() {
+        for (rule, _) in Kind::ALL.map(Kind::alert).into_iter().flatten() {
+            raised.extend(built_in_alerts::firing(node, rule).await?.into_iter().map(|alert| (rule, alert.key)));
+        }
+    }
+    for ((rule, name), message) in due(troubles, &raised) {
+        built_in_alerts::raise(node, rule, &name, message).await?;
+        raised.insert((rule, name));
+    }
+    for (rule, name) in over(troubles, &raised) {
+        built_in_alerts::end(node, rule, &|key| key == name).await?;
+        raised.remove(&(rule, name));
+    }
+    Ok(raised)
+}
