@@ -9,16 +9,20 @@ use std::{
 use crate::support::MILLPOND;
 
 /// The scenarios whose nodes form sites.
-const SITES: [&str; 24] = [
+const SITES: [&str; 28] = [
     "critical_lane",
     "wrong_clocks",
     "node_dies",
     "partition_heals",
-    "queries_in_faults",
     "devices_move",
     "rules_change",
+    "queries_in_faults",
     "node_wiped",
     "node_restored",
+    "node_stays_dead",
+    "one_link_broken",
+    "disks_replaced",
+    "damaged_records",
     "rolling_restart",
     "flaky_lte",
     "history_epoch",

@@ -13,6 +13,7 @@
 //! | `alerts_once` | journaled alerts; what receivers were told, and planned faults of machines |
 //! | `health_is_honest` | answers to `/readyz`; faults, refusals and acknowledgements |
 //! | `converges` | the journals and copies of a site's nodes; each other |
+//! | `survivors_continue` | acknowledgements, final events and alerts; which nodes could reach each other |
 //! | `no_silent_gaps` | responses to queries; acknowledged readings, and faults |
 //! | `ledger_closes` | what copies say that they cover; the journals that they are copies of |
 //! | `nobody_impersonates` | records in copies; records in the journals of the nodes that are said to have written them |
@@ -173,6 +174,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut Found) -> Ve
             // Of sites and clouds.
             (
                 Promise::Converges
+                | Promise::SurvivorsContinue
                 | Promise::NoSilentGaps
                 | Promise::LedgerCloses
                 | Promise::NobodyImpersonates

@@ -10,7 +10,8 @@ use millpond_proto::RangeSet;
 use millpond_store::{Reader, Replica, Store};
 
 use crate::{
-    scenario::{Injection, Scenario},
+    rehearsal::authority,
+    scenario::{Fault, Injection, Scenario},
     witness::Witness,
     world::{bucket::StoreStats, clock::EPOCH, core::Instant, disk::DiskStats, net::NetStats, trace::Divergence},
 };
@@ -23,6 +24,7 @@ pub struct Evidence {
     pub scenario: Scenario,
     pub seed: u64,
     pub witness: Witness,
+    /// Without those that were destroyed.
     pub nodes: Vec<NodeEvidence>,
     /// In the order of time.
     pub injections: Vec<Injection>,
@@ -59,6 +61,13 @@ pub struct NodeEvidence {
     pub samples: Vec<Sample>,
     /// Why starts of the program failed, with how often.
     pub failed_starts: BTreeMap<String, u64>,
+}
+
+/// A node that was lost for good.
+pub struct Destroyed<'a> {
+    pub name: &'a str,
+    pub origin: Origin,
+    pub at: Instant,
 }
 
 /// A copy of another node's journal.
@@ -151,6 +160,17 @@ impl Evidence {
             Some(site) => self.nodes.iter().filter(|other| self.site_of(other) == Some(site)).collect(),
             None => vec![node],
         }
+    }
+
+    /// The nodes that a site has lost for good.
+    pub fn destroyed(&self, site: &str) -> Vec<Destroyed<'_>> {
+        let of_site = self.scenario.nodes.iter().filter(|spec| spec.site.as_deref() == Some(site));
+        let destroyed = of_site.filter_map(|spec| {
+            let is_end = |fault: &Fault| matches!(fault, Fault::Destroy { node } if *node == spec.name);
+            let at = Instant(self.injections.iter().find(|injection| is_end(&injection.fault))?.at_ns);
+            Some(Destroyed { name: &spec.name, origin: authority(self.seed, site).origin(&spec.name), at })
+        });
+        destroyed.collect()
     }
 
     /// When nodes were asked to end.

@@ -13,6 +13,7 @@ pub enum Promise {
     AlertsOnce,
     HealthIsHonest,
     Converges,
+    SurvivorsContinue,
     LedgerCloses,
     NobodyImpersonates,
     TwinNeverLost,
@@ -30,7 +31,7 @@ pub enum Promise {
 }
 
 impl Promise {
-    pub const ALL: [Promise; 21] = [
+    pub const ALL: [Promise; 22] = [
         Promise::NothingLost,
         Promise::NothingTwice,
         Promise::PanesAgree,
@@ -38,6 +39,7 @@ impl Promise {
         Promise::AlertsOnce,
         Promise::HealthIsHonest,
         Promise::Converges,
+        Promise::SurvivorsContinue,
         Promise::LedgerCloses,
         Promise::NobodyImpersonates,
         Promise::TwinNeverLost,
@@ -67,6 +69,7 @@ impl Promise {
             Promise::AlertsOnce => "alerts_once",
             Promise::HealthIsHonest => "health_is_honest",
             Promise::Converges => "converges",
+            Promise::SurvivorsContinue => "survivors_continue",
             Promise::LedgerCloses => "ledger_closes",
             Promise::NobodyImpersonates => "nobody_impersonates",
             Promise::TwinNeverLost => "twin_never_lost",
@@ -109,7 +112,13 @@ impl Promise {
             }
             Promise::Converges => {
                 "at the end every node of a site is up, has the results of all other nodes, and returns the same \
-                 panes and home nodes; events are on as many other nodes as `replicas` requires"
+                 panes and home nodes; events are on as many other nodes as `replicas` requires, and on one more \
+                 if their own node or its disk was lost"
+            }
+            Promise::SurvivorsContinue => {
+                "while nodes are down and links are broken, a node that reaches enough peers acknowledges within 3 s, \
+                 and one that reaches a majority makes events final within 15 s; in the end one alert fires for each \
+                 destroyed node; not checked with other faults"
             }
             Promise::LedgerCloses => {
                 "replicas of a journal have the records that they claim to cover, and claim no sequence number that \

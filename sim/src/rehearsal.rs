@@ -5,6 +5,7 @@
 //! function of plan, seed and list of faults.
 
 mod agenda;
+mod damage;
 mod inject;
 
 use std::{
@@ -12,7 +13,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use millpond_actors::{LOG_FILE, STORE_FILE, config::Config, settings::SiteSettings};
+use millpond_actors::{LOG_FILE, STORE_FILE, config::Config};
 use millpond_cluster::{identity::Trusted, mesh};
 use millpond_core::{ids::Origin, time::Span};
 use millpond_env::Env;
@@ -88,6 +89,8 @@ pub struct Rehearsal {
     repairs: Vec<Vec<(Instant, String)>>,
     /// Disks as they were, by the number of the fault that brings them back.
     backups: BTreeMap<usize, Backup>,
+    /// Nodes whose files are damaged before their next start, and how much.
+    damage: BTreeMap<usize, f64>,
     measured_until: Instant,
     done: bool,
     panics: mishap::Watch,
@@ -138,9 +141,8 @@ impl Rehearsal {
                 node.cloud = spec.cloud;
                 node.trusts = spec.trusts.iter().map(|trust| trusted(options.seed, trust, scenario)).collect();
                 node.config.node.name.clone_from(&spec.name);
-                // Who looks around on the local network is told nobody.
-                let looks = node.config.site.seeds.iter().any(|seed| seed == SiteSettings::MDNS);
-                let mates = scenario.nodes.iter().filter(|_| !looks);
+                let has_seeds = !node.config.site.seeds.is_empty();
+                let mates = scenario.nodes.iter().filter(|_| !has_seeds);
                 let mates = mates.filter(|mate| mate.site == spec.site && mate.name != spec.name);
                 node.config.site.seeds.extend(mates.map(|mate| format!("{}:{}", mate.name, SITE_PORT)));
             }
@@ -170,6 +172,7 @@ impl Rehearsal {
             clock_errors: nodes.iter().map(|_| Vec::new()).collect(),
             repairs: nodes.iter().map(|_| Vec::new()).collect(),
             backups: BTreeMap::new(),
+            damage: BTreeMap::new(),
             measured_until: Instant(scenario.duration.0.max(0) as u64),
             done: false,
             panics,
@@ -309,9 +312,7 @@ impl Rehearsal {
             Todo::BackUp(at) => self.back_up(at),
             Todo::Start(at) => {
                 self.awaited.remove(&at);
-                if !self.world.is_up(self.nodes[at].host) {
-                    self.nodes[at].start(&mut self.world);
-                }
+                self.start(at);
             }
             Todo::Sample => {
                 self.sample();
@@ -326,6 +327,7 @@ impl Rehearsal {
                 for at in 0..self.nodes.len() {
                     match self.nodes[at].phase() {
                         Phase::Up => self.nodes[at].stop(&self.world),
+                        _ if self.nodes[at].is_destroyed => {}
                         phase => {
                             let why = format!("at the end of the run it was not up but {phase:?}");
                             *self.nodes[at].failed_starts.entry(why).or_default() += 1;
@@ -379,29 +381,28 @@ impl Rehearsal {
         let samples = std::mem::take(&mut self.samples).into_iter();
         let errors = std::mem::take(&mut self.clock_errors).into_iter();
         let repairs = std::mem::take(&mut self.repairs).into_iter();
-        let nodes = std::mem::take(&mut self.nodes).into_iter().zip(samples.zip(errors.zip(repairs))).map(
-            |(node, (samples, (errors, repairs)))| {
-                let opened = open_journal(&self.world, node.host);
-                let journal_id = opened.as_ref().map(|(_, journal_id)| *journal_id).unwrap_or_default();
-                NodeEvidence {
-                    journal_id,
-                    journal: opened.map(|(store, _)| store),
-                    copies: open_copies(&self.world, node.host),
-                    others: open_others(&self.world, node.host),
-                    given: node.listener.take(),
-                    lake: node.store.as_ref().map(open_lake),
-                    disk: self.world.disk(node.host).map(|disk| disk.stats()).unwrap_or_default(),
-                    boots: self.world.boots(node.host),
-                    name: node.name,
-                    config: node.config,
-                    clock_errors: errors,
-                    repairs,
-                    up: node.up,
-                    samples,
-                    failed_starts: node.failed_starts,
-                }
-            },
-        );
+        let nodes = std::mem::take(&mut self.nodes).into_iter().zip(samples.zip(errors.zip(repairs)));
+        let nodes = nodes.filter(|(node, _)| !node.is_destroyed).map(|(node, (samples, (errors, repairs)))| {
+            let opened = open_journal(&self.world, node.host);
+            let journal_id = opened.as_ref().map(|(_, journal_id)| *journal_id).unwrap_or_default();
+            NodeEvidence {
+                journal_id,
+                journal: opened.map(|(store, _)| store),
+                copies: open_copies(&self.world, node.host),
+                others: open_others(&self.world, node.host),
+                given: node.listener.take(),
+                lake: node.store.as_ref().map(open_lake),
+                disk: self.world.disk(node.host).map(|disk| disk.stats()).unwrap_or_default(),
+                boots: self.world.boots(node.host),
+                name: node.name,
+                config: node.config,
+                clock_errors: errors,
+                repairs,
+                up: node.up,
+                samples,
+                failed_starts: node.failed_starts,
+            }
+        });
         let evidence = Evidence {
             nodes: nodes.collect(),
             scenario: self.plan.scenario.clone(),
@@ -496,7 +497,7 @@ fn trusted(seed: u64, trust: &TrustSpec, scenario: &Scenario) -> Trusted {
     Trusted { uplink, budget: trust.budget.clone(), ..authority(seed, &trust.site).trusted(terms, addresses) }
 }
 
-fn authority(seed: u64, site: &str) -> Authority {
+pub(crate) fn authority(seed: u64, site: &str) -> Authority {
     Authority::named(site_seed(seed, site), site)
 }
 

@@ -193,7 +193,7 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
         nodes: evidence
             .nodes
             .iter()
-            .zip(&evidence.scenario.nodes)
+            .filter_map(|node| Some((node, evidence.scenario.nodes.iter().find(|spec| spec.name == node.name)?)))
             .map(|(node, spec)| node_report(node, spec.disk.bytes))
             .collect(),
     }

@@ -54,6 +54,8 @@ pub struct Node {
     pub trusts: Vec<Trusted>,
     /// Disks that it has lost.
     pub lost_disks: u32,
+    /// It never starts again.
+    pub is_destroyed: bool,
     life: Life,
     /// When its program was up: begin and end.
     pub up: Vec<(Instant, Instant)>,
@@ -112,6 +114,7 @@ impl Node {
             listener: Listener::default(),
             trusts: Vec::new(),
             lost_disks: 0,
+            is_destroyed: false,
             life,
             up: Vec::new(),
             failed_starts: BTreeMap::new(),

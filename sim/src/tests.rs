@@ -7,6 +7,7 @@ mod other_sites;
 mod planted;
 mod queries;
 mod site;
+mod survivors;
 mod twins;
 
 use std::sync::Arc;

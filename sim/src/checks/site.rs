@@ -11,6 +11,7 @@ mod converges;
 mod ledger;
 mod lost;
 mod panes;
+mod survivors;
 mod twice;
 mod twins;
 
@@ -32,7 +33,7 @@ pub(super) use self::{
 };
 use super::{Found, tally::Findings};
 use crate::{
-    evidence::{Evidence, JournalId, NodeEvidence},
+    evidence::{Destroyed, Evidence, JournalId, NodeEvidence},
     promise::{Broken, Promise},
 };
 
@@ -40,6 +41,7 @@ use crate::{
 pub(super) struct Site<'a> {
     pub evidence: &'a Evidence,
     pub members: Vec<Member<'a>>,
+    pub destroyed: Vec<Destroyed<'a>>,
     /// Journals that are there, with the number of the member that has them.
     pub journals: BTreeMap<JournalId, (usize, Book)>,
     /// Journals that are gone, as far as all copies of them together reach.
@@ -79,6 +81,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut Found) -> Vec<Broken> 
             Promise::NothingLost => lost::check(&site, &mut said),
             Promise::NothingTwice => found.stored_again += twice::check(&site, &mut said),
             Promise::PanesAgree => found.panes_compared += panes::check(&site, &mut said),
+            Promise::SurvivorsContinue => survivors::check(&site, &mut said),
             Promise::NoSilentGaps => answers::check(&site, &mut said),
             Promise::Converges => converges::check(&site, &mut said),
             Promise::LedgerCloses => ledger::closes(&site, &mut said),
@@ -106,7 +109,10 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut Found) -> Vec<Broken> 
 impl<'a> Site<'a> {
     /// `None` when the journal of a node cannot be opened.
     pub fn read(nodes: Vec<&'a NodeEvidence>, evidence: &'a Evidence) -> Result<Option<Site<'a>>, String> {
-        let mut site = Site { evidence, members: Vec::new(), journals: BTreeMap::new(), lost: BTreeMap::new() };
+        let name = nodes.first().and_then(|node| evidence.site_of(node));
+        let destroyed = name.map(|name| evidence.destroyed(name)).unwrap_or_default();
+        let mut site =
+            Site { evidence, destroyed, members: Vec::new(), journals: BTreeMap::new(), lost: BTreeMap::new() };
         for (number, node) in nodes.into_iter().enumerate() {
             let Ok(reader) = node.reader() else { return Ok(None) };
             for (incarnation, book) in Book::read(&reader, &evidence.witness)? {
@@ -122,8 +128,8 @@ impl<'a> Site<'a> {
             }
             site.members.push(member);
         }
+        let origins: BTreeSet<Origin> = site.origins().collect();
         let Site { members, journals, lost, .. } = &mut site;
-        let origins: BTreeSet<Origin> = members.iter().map(|member| member.node.journal_id.0).collect();
         for (journal_id, copy) in members.iter().flat_map(|member| &member.copies) {
             if origins.contains(&journal_id.0) && !journals.contains_key(journal_id) {
                 lost.entry(*journal_id).or_default().absorb(&copy.book);
@@ -133,7 +139,18 @@ impl<'a> Site<'a> {
     }
 
     pub fn is_of_member(&self, journal_id: JournalId) -> bool {
-        self.members.iter().any(|member| member.node.journal_id.0 == journal_id.0)
+        self.origins().any(|origin| origin == journal_id.0)
+    }
+
+    fn origins(&self) -> impl Iterator<Item = Origin> {
+        let destroyed = self.destroyed.iter().map(|node| node.origin);
+        self.members.iter().map(|member| member.node.journal_id.0).chain(destroyed)
+    }
+
+    /// Whether a node belongs to the site, or did until it was destroyed.
+    pub fn has(&self, name: &str) -> bool {
+        self.members.iter().any(|member| member.node.name == name)
+            || self.destroyed.iter().any(|node| node.name == name)
     }
 
     /// Each journal once.
@@ -171,13 +188,6 @@ impl<'a> Site<'a> {
     /// The member to which a journal belongs, or did.
     pub fn member_of(&self, journal_id: JournalId) -> Option<&Member<'a>> {
         self.members.iter().find(|member| member.node.journal_id.0 == journal_id.0)
-    }
-
-    /// Members that know of all journals. One that came back without its disk does not ask for what it wrote before, and answers without it.
-    pub fn witnesses(&self) -> impl Iterator<Item = &Member<'a>> {
-        self.members
-            .iter()
-            .filter(|member| !self.lost.keys().any(|journal_id| journal_id.0 == member.node.journal_id.0))
     }
 
     /// How many other nodes are to hold the events of a member.

@@ -3,7 +3,7 @@
 use millpond_actors::repair::{self, Repair};
 use millpond_core::time::Span;
 
-use super::{Rehearsal, Todo, calm};
+use super::{Rehearsal, Todo, calm, damage};
 use crate::{
     scenario::{Fault, Way},
     site::Phase,
@@ -51,6 +51,18 @@ impl Rehearsal {
                 if let Some(disk) = self.world.disk(host) {
                     disk.wipe();
                     backup.into_iter().for_each(|backup| disk.restore(backup));
+                }
+            }
+            Fault::Destroy { .. } => {
+                let Some(at) = at else { return };
+                self.nodes[at].is_destroyed = true;
+                self.power_off(at);
+            }
+            Fault::Damage { share, down, .. } => {
+                if let Some(at) = at.filter(|at| self.nodes[*at].phase() == Phase::Up) {
+                    self.downtime.insert(at, down.0);
+                    self.damage.insert(at, share);
+                    self.nodes[at].stop(&self.world);
                 }
             }
             Fault::Kill { down, .. } => {
@@ -196,6 +208,21 @@ impl Rehearsal {
             self.others(host).into_iter().filter(|other| whom.is_none_or(|name| self.world.name(*other) == name));
         let ways = others.flat_map(|other| [(Way::In, (other, host)), (Way::Out, (host, other))]);
         ways.filter(|(way, _)| only.is_none_or(|only| only == *way)).map(|(_, way)| way).collect()
+    }
+
+    /// Starts a node that is down.
+    pub(super) fn start(&mut self, at: usize) {
+        let host = self.nodes[at].host;
+        if self.world.is_up(host) || self.nodes[at].is_destroyed {
+            return;
+        }
+        if let Some((share, disk)) = self.damage.remove(&at).zip(self.world.disk(host)) {
+            let mut rng = self.world.core().rng(&format!("damage/{}", self.world.now().0));
+            let flipped = damage::flip_values(&*disk.power_on(), share, &mut rng).unwrap_or(0);
+            disk.close();
+            self.world.core().note(host, "damaged values", &flipped.to_le_bytes());
+        }
+        self.nodes[at].start(&mut self.world);
     }
 
     pub(super) fn back_up(&mut self, number: usize) {

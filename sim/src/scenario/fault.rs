@@ -60,6 +60,16 @@ pub enum Fault {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<Range>,
     },
+    /// The node and its disk are lost for good. It does not return when everything else heals.
+    Destroy { node: String },
+    /// The program is stopped in good order, and before its next start one bit flips in this share of the stored values of its journal and
+    /// its replicas.
+    Damage {
+        node: String,
+        share: f64,
+        #[serde(default = "some_seconds")]
+        down: Range,
+    },
     /// Nothing passes between the node and `whom` (a host by name; default: everybody).
     Partition {
         node: String,
@@ -164,6 +174,8 @@ impl Fault {
             | Fault::Kill { node, .. }
             | Fault::Restart { node, .. }
             | Fault::Wipe { node, .. }
+            | Fault::Destroy { node }
+            | Fault::Damage { node, .. }
             | Fault::Partition { node, .. }
             | Fault::Link { node, .. }
             | Fault::ClockStep { node, .. }
@@ -196,6 +208,8 @@ impl Fault {
             Fault::Kill { .. } => "kill",
             Fault::Restart { .. } => "restart",
             Fault::Wipe { .. } => "wipe",
+            Fault::Destroy { .. } => "destroy",
+            Fault::Damage { .. } => "damage",
             Fault::Partition { .. } => "partition",
             Fault::Link { .. } => "link",
             Fault::ClockStep { .. } => "clock_step",
@@ -218,7 +232,14 @@ impl Fault {
 
     /// Whether it changes the world for a while, other than something that happens at once and is repaired after a while.
     pub fn is_state(&self) -> bool {
-        !matches!(self, Fault::PowerLoss { .. } | Fault::Kill { .. } | Fault::Restart { .. } | Fault::Wipe { .. })
+        !matches!(
+            self,
+            Fault::PowerLoss { .. }
+                | Fault::Kill { .. }
+                | Fault::Restart { .. }
+                | Fault::Wipe { .. }
+                | Fault::Damage { .. }
+        )
     }
 
     /// How long it lasts, for one that does; drawn once, a range has one end.
@@ -227,6 +248,7 @@ impl Fault {
             Fault::PowerLoss { down, .. }
             | Fault::Kill { down, .. }
             | Fault::Restart { down, .. }
+            | Fault::Damage { down, .. }
             | Fault::Wipe { down, .. } => Some(down),
             Fault::Partition { lasts, .. }
             | Fault::Link { lasts, .. }

@@ -8,7 +8,7 @@ pub struct Shipped {
 }
 
 /// In the order of `sim list`.
-pub const SHIPPED: [Shipped; 32] = [
+pub const SHIPPED: [Shipped; 36] = [
     Shipped { name: "offline_24h", text: include_str!("../../scenarios/offline_24h.toml") },
     Shipped { name: "crash_storm", text: include_str!("../../scenarios/crash_storm.toml") },
     Shipped { name: "disk_full", text: include_str!("../../scenarios/disk_full.toml") },
@@ -20,11 +20,15 @@ pub const SHIPPED: [Shipped; 32] = [
     Shipped { name: "flash_slow", text: include_str!("../../scenarios/flash_slow.toml") },
     Shipped { name: "node_dies", text: include_str!("../../scenarios/node_dies.toml") },
     Shipped { name: "partition_heals", text: include_str!("../../scenarios/partition_heals.toml") },
-    Shipped { name: "queries_in_faults", text: include_str!("../../scenarios/queries_in_faults.toml") },
     Shipped { name: "devices_move", text: include_str!("../../scenarios/devices_move.toml") },
     Shipped { name: "rules_change", text: include_str!("../../scenarios/rules_change.toml") },
+    Shipped { name: "queries_in_faults", text: include_str!("../../scenarios/queries_in_faults.toml") },
     Shipped { name: "node_wiped", text: include_str!("../../scenarios/node_wiped.toml") },
     Shipped { name: "node_restored", text: include_str!("../../scenarios/node_restored.toml") },
+    Shipped { name: "node_stays_dead", text: include_str!("../../scenarios/node_stays_dead.toml") },
+    Shipped { name: "one_link_broken", text: include_str!("../../scenarios/one_link_broken.toml") },
+    Shipped { name: "disks_replaced", text: include_str!("../../scenarios/disks_replaced.toml") },
+    Shipped { name: "damaged_records", text: include_str!("../../scenarios/damaged_records.toml") },
     Shipped { name: "rolling_restart", text: include_str!("../../scenarios/rolling_restart.toml") },
     Shipped { name: "flaky_lte", text: include_str!("../../scenarios/flaky_lte.toml") },
     Shipped { name: "history_epoch", text: include_str!("../../scenarios/history_epoch.toml") },

@@ -1,6 +1,9 @@
 //! The scenarios in which devices move and definitions change find the bugs that they are there for.
 
-use millpond_core::planted::{Bug, plant};
+use millpond_core::{
+    ids::Seq,
+    planted::{Bug, plant},
+};
 
 use super::run;
 use crate::promise::Promise;
@@ -64,4 +67,22 @@ fn events_without_numbers_that_are_stored_again_at_an_earlier_home_are_found() {
 #[test]
 fn a_command_that_stays_where_its_device_was_is_found() {
     finds(DEVICES_MOVE, Bug::CountEachSubscription, Some(Promise::MessagesArrive));
+}
+
+/// No promise covers this, because the checker excuses the readings of a lost journal.
+#[test]
+fn duplicates_of_a_destroyed_node_are_found_in_its_replicas() {
+    let cut_off = "kind = \"partition\"\nnode = \"south\"\nlasts = \"40s\"";
+    let scenario = include_str!("../../regressions/new_home_is_down.toml");
+    let scenario = scenario.replace(cut_off, "kind = \"destroy\"\nnode = \"south\"");
+    let excluded = |bug| {
+        plant(bug);
+        let outcome = run(&scenario, 1);
+        plant(None);
+        let (north, mut count) = (outcome.evidence.nodes[0].journal.as_ref().expect("a journal").reader(), 0);
+        north.left_out(Seq(1), |_| count += 1).expect("it is readable");
+        count
+    };
+    assert!(excluded(None) > 0);
+    assert_eq!(excluded(Some(Bug::IgnoreAbsentJournals)), 0);
 }

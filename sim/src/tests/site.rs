@@ -105,7 +105,7 @@ devices = 2
 
 #[test]
 fn a_node_that_keeps_what_a_repair_brought_to_itself_is_found() {
-    // What north wrote reaches west by way of south only, and then north has lost it.
+    // What north wrote reaches west by way of south only, and then north is gone.
     let faults = r#"
 [[fault]]
 at = "10s"
@@ -116,9 +116,8 @@ lasts = "80s"
 
 [[fault]]
 at = "40s"
-kind = "wipe"
+kind = "destroy"
 node = "north"
-down = "5s"
 "#;
     hunt(Bug::ForgetToAnnounce, Promise::Converges, &site("site", "", faults));
 }

@@ -24,9 +24,8 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         said.say(format!("of {names:?} only {} were up for the last minute", settled.len()));
     }
     records(site, &settled, said);
-    let witnesses: Vec<&Member<'_>> = site.witnesses().filter(is_settled).collect();
-    homes(site, &witnesses, said);
-    panes_alike(&witnesses, said);
+    homes(site, &settled, said);
+    panes_alike(&settled, said);
 }
 
 /// Whether a member was up for long enough to have caught up.
@@ -49,9 +48,9 @@ fn records(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
             };
             let lacking = others.iter().filter(|member| !has(member));
             match row.class.track() {
-                // A journal that is gone is of no use to its own node, which has another one.
                 Track::Results => {
-                    for member in lacking.filter(|member| member.node.journal_id.0 != journal_id.0) {
+                    // After a repair, a node has its earlier incarnation in its own journal.
+                    for member in lacking.filter(|member| own.is_none_or(|own| own.node.name != member.node.name)) {
                         results.add(|| {
                             let (at, class) = (&member.node.name, row.class.name());
                             format!("at {at}, record {seq} ({class}) of {}", short(journal_id))
@@ -59,11 +58,13 @@ fn records(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
                     }
                 }
                 Track::Raw => {
-                    let Some(own) = own else { continue };
+                    let Some(member) = own.or(site.members.first()) else { continue };
                     let held = others.iter().filter(|member| has(member)).count();
-                    let wanted = site.replicas_of(own).min(others.len());
+                    // A journal that is gone needs one more replica.
+                    let wanted = (site.replicas_of(member) + usize::from(own.is_none())).min(others.len());
                     if held < wanted {
-                        raw.add(|| format!("record {seq} of {}, {held} of {wanted}", own.node.name));
+                        let name = || own.map_or_else(|| short(journal_id), |own| own.node.name.clone());
+                        raw.add(|| format!("record {seq} of {}, {held} of {wanted}", name()));
                     }
                 }
             }

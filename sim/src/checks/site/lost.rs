@@ -13,13 +13,18 @@ use crate::{
     evidence::JournalId,
     scenario::Fault,
     witness::Sent,
+    world::core::Instant,
 };
+
+/// How long an acknowledgement is on its way, and a record to its replica.
+const ACK_NS: u64 = 1_000_000_000;
+const REPLICATED_NS: u64 = 15_000_000_000;
 
 pub fn check(site: &Site<'_>, said: &mut Findings) {
     let witness = &site.evidence.witness;
     let (mut missing, mut few, mut young, mut acked) = (Tally::default(), Tally::default(), Tally::default(), 0u64);
     for (number, device) in (0..).zip(&witness.devices) {
-        if !site.members.iter().any(|member| member.node.name == device.node) {
+        if !site.has(&device.node) {
             continue;
         }
         for (seq, sent) in (1..).zip(&device.readings).filter(|(_, sent)| sent.is_acked()) {
@@ -72,7 +77,11 @@ fn is_excused(site: &Site<'_>, sent: &Sent) -> bool {
             _ => false,
         })
     };
-    site.members.iter().any(|member| member.node.config.site.ack == Ack::Local && lost(member))
+    let is_local = |member: &Member<'_>| member.node.config.site.ack == Ack::Local;
+    // The configuration of a destroyed node is not part of the evidence. That of its peers stands for it.
+    let is_recent = |at: Instant| sent.acked <= at.after(ACK_NS) && at <= sent.acked.after(REPLICATED_NS);
+    let with_node = site.destroyed.iter().any(|node| is_recent(node.at));
+    site.members.iter().any(|member| is_local(member) && (with_node || lost(member)))
 }
 
 /// What stands in a journal that is gone was found in a copy; of who acknowledges by itself no more was asked.

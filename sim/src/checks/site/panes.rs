@@ -58,7 +58,7 @@ pub fn describe(spec: &WindowSpec, (key, start, end): &Name) -> String {
 
 /// Returns how many panes were compared.
 pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
-    let Some(first) = site.witnesses().next() else { return 0 };
+    let Some(first) = site.members.first() else { return 0 };
     let (mut different, mut missing, mut unexplained) = (Tally::default(), Tally::default(), Tally::default());
     let mut compared = 0;
     let types = Types::of(&first.node.config);
@@ -163,9 +163,8 @@ fn window(modelled: &mut Modelled, key: u32, start: i64, end: i64) -> &mut model
 
 /// Stretches of event time of which journals that are gone may have held more than their copies.
 pub fn uncertain(site: &Site<'_>) -> Vec<(Timestamp, Timestamp)> {
-    let member = |name: &str| site.members.iter().any(|member| member.node.name == name);
     let lost = site.evidence.injections.iter().filter_map(|injection| match &injection.fault {
-        Fault::Wipe { node, .. } if member(node) => {
+        Fault::Wipe { node, .. } | Fault::Destroy { node } if site.has(node) => {
             let at = true_time(Instant(injection.at_ns));
             Some((at.saturating_sub(AROUND_LOSS), at.saturating_add(AROUND_LOSS)))
         }
