@@ -184,4 +184,8 @@ python_tests! {
     summaries, "needs Python with tests/requirements.txt" {
         every_minute_of_an_outage_keeps_its_extremes,
     }
+    survivors, "needs Python with tests/requirements.txt" {
+        two_nodes_forward_copy_and_report_without_the_founder,
+        damaged_files_are_replaced_from_the_peers,
+    }
 }

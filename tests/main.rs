@@ -10,6 +10,7 @@ mod control;
 mod crash;
 mod demo;
 mod disk_full;
+mod faults;
 mod house;
 mod import;
 mod logins;
