@@ -171,7 +171,7 @@ fn finds(filter: &Filter, value: &Value<'_>, blooms: &impl ReadableTable<u64, &'
     Ok(true)
 }
 
-/// Fills a hole, unless it is gone. `records` are those of a good copy, if the hole needs them.
+/// Fills a hole, if it still exists. `records` are those of a good copy, if the hole needs them.
 pub(crate) fn fill(file: &mut File, hole: Hole, records: &[(Seq, Append)]) -> Result<(), CommitError> {
     let refused = |fault: Fault| CommitError::Refused { detail: fault.detail() };
     let reader = file.reader();
@@ -195,7 +195,7 @@ pub(crate) fn fill(file: &mut File, hole: Hole, records: &[(Seq, Append)]) -> Re
 
 /// The value and its row in the index, and the size of the value that it replaces.
 fn replacement(reader: &Reader, hole: Hole, records: &[(Seq, Append)]) -> Result<(Vec<u8>, IndexRow, u64), Fault> {
-    let (txn, gone) = (reader.begin()?, || Fault::corrupt("the value is gone"));
+    let (txn, gone) = (reader.begin()?, || Fault::corrupt("the value is missing"));
     let old = txn.open_table(tables::journal(hole.class))?.get(hole.first.0)?.ok_or_else(gone)?.value().to_vec();
     let row_of = |value: &[u8]| {
         seen_row(&Value::parse(value).map_err(|error| Fault::corrupt(error.to_string()))?).map_err(Fault::corrupt)

@@ -61,7 +61,7 @@ impl From<&Member> for Listed {
     }
 }
 
-/// A member without a name was saved by an earlier version, perhaps in another site. Peers are not told of it.
+/// A member without a name was saved by an earlier version, perhaps in another site. It is not sent to peers.
 pub fn is_named(member: &Member) -> bool {
     member.name != member.origin.short()
 }

@@ -52,7 +52,7 @@ struct Elsewhere {
 enum Place {
     Here(Vec<Journal>),
     Peer(Link),
-    /// The link has closed, or the replica is gone.
+    /// The link has closed, or the replica was deleted.
     Nowhere,
 }
 

@@ -119,7 +119,7 @@ fn arriving_devices_wait_for_the_reports_of_all_peers() {
     assert!(Dedup::new(at(0), ALONE_AFTER).is_open(at(0), true, iter::empty()));
     assert!(
         Dedup::new(at(0), ALONE_AFTER).is_open(at(5_000), false, iter::once((node(4), None))),
-        "nobody waits for long"
+        "devices wait only briefly"
     );
 }
 

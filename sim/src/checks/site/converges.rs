@@ -60,7 +60,7 @@ fn records(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
                 Track::Raw => {
                     let Some(member) = own.or(site.members.first()) else { continue };
                     let held = others.iter().filter(|member| has(member)).count();
-                    // A journal that is gone needs one more replica.
+                    // A lost journal needs one more replica.
                     let wanted = (site.replicas_of(member) + usize::from(own.is_none())).min(others.len());
                     if held < wanted {
                         let name = || own.map_or_else(|| short(journal_id), |own| own.node.name.clone());
