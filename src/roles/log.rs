@@ -5,6 +5,7 @@ use std::{fmt, panic};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::{
     EnvFilter,
+    field::RecordFields,
     fmt::{FmtContext, FormatEvent, FormatFields, format::Writer},
     registry::LookupSpan,
     util::{SubscriberInitExt, TryInitError},
@@ -27,19 +28,58 @@ pub fn start(settings: &LogSettings) -> anyhow::Result<()> {
         None => EnvFilter::new(format!("{},opcua=off", settings.level.name())),
     };
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let subscriber =
+        subscriber.with_ansi(crate::commands::styled() && !os::stderr_is_journal()).map_fmt_fields(Escaped);
     let begun: Result<(), TryInitError> = match (settings.format, os::stderr_is_journal()) {
-        (LogFormat::Text, false) => subscriber.with_ansi(crate::commands::styled()).finish().try_init(),
-        (LogFormat::Json, false) => subscriber.json().finish().try_init(),
+        (LogFormat::Text, false) => subscriber.finish().try_init(),
+        (LogFormat::Json, false) => subscriber.json().map_event_format(Escaped).finish().try_init(),
         // The journal notes the time itself.
-        (LogFormat::Text, true) => {
-            subscriber.with_ansi(false).without_time().map_event_format(Prioritized).finish().try_init()
+        (LogFormat::Text, true) => subscriber.without_time().map_event_format(Prioritized).finish().try_init(),
+        (LogFormat::Json, true) => {
+            subscriber.json().map_event_format(|json| Prioritized(Escaped(json))).finish().try_init()
         }
-        (LogFormat::Json, true) => subscriber.json().map_event_format(Prioritized).finish().try_init(),
     };
     // Someone logs already: two nodes in one process share what is there.
     let _ = begun;
     log_panics();
     Ok(())
+}
+
+/// A format of fields, or of events in JSON, whose output is one line without commands for a terminal. Fields and
+/// messages can contain any text of a client.
+struct Escaped<F>(F);
+
+impl<'w, F: for<'a> FormatFields<'a>> FormatFields<'w> for Escaped<F> {
+    fn format_fields<R: RecordFields>(&self, mut out: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        self.0.format_fields(Writer::new(&mut text), fields)?;
+        escape(&text, &mut out)
+    }
+}
+
+impl<S, N, F> FormatEvent<S, N> for Escaped<F>
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+    F: FormatEvent<S, N>,
+{
+    fn format_event(&self, context: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        let mut text = String::new();
+        self.0.format_event(context, Writer::new(&mut text), event)?;
+        escape(text.trim_end_matches('\n'), &mut out)?;
+        writeln!(out)
+    }
+}
+
+/// Escapes as in JSON: control characters, separators of lines, and characters that change the direction of text.
+fn escape(text: &str, out: &mut Writer<'_>) -> fmt::Result {
+    text.chars().try_for_each(|c| match c {
+        '\n' => out.write_str("\\n"),
+        '\0'..='\x1f' | '\x7f'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+            write!(out, "\\u{:04x}", u32::from(c))
+        }
+        c => out.write_char(c),
+    })
 }
 
 /// A format of events with the priority before each line.
