@@ -86,6 +86,7 @@ enum Command {
     Tap(commands::tap::Args),
     Topics(commands::topics::Args),
     Clients(commands::clients::Args),
+    Audit(commands::audit::Args),
     #[command(name = "deadletter", visible_alias = "dead-letters")]
     DeadLetter(commands::dead_letter::Args),
     Journal(commands::journal::Args),
@@ -139,6 +140,7 @@ impl Cli {
             Command::Lake(args) => commands::lake::run(args).await,
             Command::Apply(args) => commands::apply::run(args).await,
             Command::Rollout(args) => commands::rollout::run(args).await,
+            Command::Audit(args) => commands::audit::run(args).await,
             Command::Alerts(args) => commands::alerts::run(args).await,
             Command::Budget(args) => commands::budget::run(args).await,
             Command::Notify(args) => commands::notify::run(args).await,

@@ -4,6 +4,7 @@
 
 pub mod alerts;
 pub mod apply;
+pub mod audit;
 pub mod auth;
 pub mod backup;
 pub mod bench;

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// A user with this role, and its token.
-fn user(name: &str, role: &str) -> (String, String) {
+pub fn user(name: &str, role: &str) -> (String, String) {
     let output = Command::new(MILLPOND).args(["token", "new", name, "--role", role]).output().expect("it runs");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     let (token, config) = (text(output.stdout), text(output.stderr));

@@ -31,6 +31,7 @@ use millpond_env::Env;
 use millpond_gateway::{
     api::{
         self, SiteApi,
+        audit::{AuditApi, Author},
         backup::BackupApi,
         cloud::CloudApi,
         configuration::Reloaded,
@@ -56,6 +57,7 @@ use self::tenants::{is_of_another, tenant_of_alert};
 use self::{dead_letters::each_dead_letter, devices::of_json};
 use crate::{
     alert::AlertMsg,
+    audit::Trail,
     backup::{self, Backups},
     config::schema::problems_of_definition,
     device::{DeviceMsg, DirectoryMsg},
@@ -95,8 +97,9 @@ pub struct Api {
     /// The definitions of a node without a site.
     pub definitions: OnceLock<Arc<LocalDefinitions>>,
     /// Reads the configuration file again.
-    pub reload: OnceLock<Box<dyn Fn() -> Reloading + Send + Sync>>,
+    pub reload: OnceLock<Box<dyn Fn(Author) -> Reloading + Send + Sync>>,
     pub backups: OnceLock<Arc<Backups>>,
+    pub audit: OnceLock<Trail>,
     pub firmware: OnceLock<std::sync::Weak<dyn FirmwareApi>>,
 }
 
@@ -135,9 +138,9 @@ impl Backend for Api {
         let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Presence { connected }));
     }
 
-    async fn reload(&self) -> Result<Reloaded, AskError> {
+    async fn reload(&self, by: Author) -> Result<Reloaded, AskError> {
         match self.reload.get() {
-            Some(reload) => reload().await,
+            Some(reload) => reload(by).await,
             None => Err(AskError::Invalid("the node has no configuration file".into())),
         }
     }
@@ -159,6 +162,10 @@ impl Backend for Api {
             (None, Some(local)) => Ok(local.clone()),
             (None, None) => Err(self.no_site()),
         }
+    }
+
+    fn audit(&self) -> Option<Arc<dyn AuditApi>> {
+        Some(Arc::new(self.audit.get()?.clone()))
     }
 
     fn backups(&self) -> Result<Arc<dyn BackupApi>, AskError> {
@@ -402,6 +409,7 @@ impl Backend for Api {
                 .push(format!("the system's clock was set by {by} without a time server: the node ignores that"));
         }
         health.reasons.extend(self.backups.get().and_then(|backups| backups.problem()));
+        health.reasons.extend(self.audit.get().and_then(Trail::problem));
         if health.status == "ok" && !health.reasons.is_empty() {
             health.status = "degraded";
         }

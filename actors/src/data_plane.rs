@@ -16,7 +16,7 @@ use millpond_core::{
 };
 use millpond_env::{Disk, Env};
 use millpond_gateway::{
-    api::devices::Device,
+    api::{audit::Author, devices::Device},
     backend::{self, AskError, Backend},
     broker::Broker,
     tap::Tap,
@@ -199,6 +199,7 @@ impl DataPlane {
             definitions: OnceLock::new(),
             reload: OnceLock::new(),
             backups: OnceLock::new(),
+            audit: OnceLock::new(),
             firmware: OnceLock::new(),
         });
         let (journals, own) = (Journals::default(), reader.clone());
@@ -303,13 +304,17 @@ impl DataPlane {
     }
 
     /// Sets what reads the configuration file again when a user requests it.
-    pub fn on_reload(&self, reload: impl Fn() -> Reloading + Send + Sync + 'static) {
+    pub fn on_reload(&self, reload: impl Fn(Author) -> Reloading + Send + Sync + 'static) {
         let _ = self.api.reload.set(Box::new(reload));
     }
 
     /// Makes firmware available to users and devices, as long as the caller keeps it.
     pub fn serve_firmware(&self, firmware: &Arc<dyn millpond_gateway::api::firmware::FirmwareApi>) {
         let _ = self.api.firmware.set(Arc::downgrade(firmware));
+    }
+
+    pub(crate) fn audit_with(&self, trail: crate::audit::Trail) {
+        let _ = self.api.audit.set(trail);
     }
 
     /// Makes backups available to users.

@@ -24,6 +24,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::reload::Reload;
 use crate::{
+    audit::Trail,
     backup::{self, Backups},
     broker_store::BrokerStore,
     config::Config,
@@ -44,6 +45,7 @@ pub struct Edge {
     pub more_http: Vec<SocketAddr>,
     pub reload: Arc<Reload>,
     pub auth: Arc<Auth>,
+    pub audit: Trail,
     listeners: OpenListeners,
 }
 
@@ -105,13 +107,22 @@ impl Edge {
         let (name, measures) = (config.node.name.clone(), backup::Measures::new(&running.registry)?);
         let backups = Backups::open(env.clone(), name, config.backup.clone(), running.journals.clone(), measures).await;
         running.back_up(backups.clone());
-        let reload = Arc::new(Reload::new(config, auth.clone(), running.local_definitions()));
+        let audit = match Trail::open(&env, config, &running) {
+            Ok(audit) => audit,
+            Err(error) => {
+                running.stop().await;
+                return Err(StartError::Tree(format!("the audit trail cannot be read: {error}")).into());
+            }
+        };
+        running.audit_with(audit.clone());
+        let reload = Arc::new(Reload::new(config, auth.clone(), running.local_definitions(), audit.clone()));
         match OpenListeners::open(&env, config, &running, auth.clone()).await {
             Ok((listeners, [(mqtt, more_mqtt), (http, more_http)])) => {
                 env.spawn(backups.run(listeners.stop_token.clone()));
-                Ok(Edge { running, mqtt, http, more_mqtt, more_http, reload, auth, listeners })
+                Ok(Edge { running, mqtt, http, more_mqtt, more_http, reload, auth, audit, listeners })
             }
             Err(error) => {
+                audit.close().await;
                 running.stop().await;
                 Err(error)
             }
@@ -121,6 +132,7 @@ impl Edge {
     /// Closes the listeners, commits pending units and saves the state.
     pub async fn close(self) {
         self.listeners.close().await;
+        self.audit.close().await;
         let tracer = self.running.site.tracer().cloned();
         self.running.stop().await;
         if let Some(tracer) = tracer {

@@ -26,8 +26,18 @@ impl JournalWriter {
         records: Vec<Append>,
         puts: Vec<Put>,
     ) -> impl Future<Output = bool> + Send + use<> {
+        self.send(class, Work { records, puts, ..Work::default() }, false)
+    }
+
+    /// The same for entries whose commit does not wait for further work.
+    pub(crate) fn write_now(&self, puts: Vec<Put>) -> impl Future<Output = bool> + Send + use<> {
+        self.send(Class::State, Work { puts, ..Work::default() }, true)
+    }
+
+    fn send(&self, class: Class, work: Work, is_urgent: bool) -> impl Future<Output = bool> + Send + use<> {
         let (tx, rx) = oneshot::channel();
-        let unit = Unit::awaited(class, Work { records, puts, ..Work::default() }, tx);
+        let mut unit = Unit::awaited(class, work, tx);
+        unit.is_urgent |= is_urgent;
         let is_sent = self.journal.cast(JournalMsg::Append(unit)).is_ok();
         async move { is_sent && matches!(rx.await, Ok(true)) }
     }

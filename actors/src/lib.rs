@@ -1,6 +1,7 @@
 //! The actors of the data plane, the journal's thread, and their supervision. Plain structs in `millpond-core` make the
 //! decisions. An actor owns such a struct, passes input to it and carries out its effects.
 
+pub mod audit;
 pub mod backup;
 pub mod built_in_alerts;
 pub mod config;

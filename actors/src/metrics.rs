@@ -274,6 +274,7 @@ impl Metrics {
 pub fn describe(catalog: &dyn Register) -> prometheus::Result<()> {
     Metrics::new(catalog)?;
     crate::backup::Measures::new(catalog)?;
+    crate::audit::Measures::new(catalog)?;
     crate::traces::spans_counter(catalog)?;
     MqttMetrics::new(catalog)?;
     Broker::new().register(catalog)?;
@@ -281,7 +282,7 @@ pub fn describe(catalog: &dyn Register) -> prometheus::Result<()> {
     Ok(())
 }
 
-fn add<C: Collector + Clone + 'static>(registry: &dyn Register, collector: C) -> prometheus::Result<C> {
+pub(crate) fn add<C: Collector + Clone + 'static>(registry: &dyn Register, collector: C) -> prometheus::Result<C> {
     registry.register(Box::new(collector.clone()))?;
     Ok(collector)
 }

@@ -227,6 +227,8 @@ pub struct RetentionSettings {
     pub raw: ClassRetention,
     /// What remains of deleted events: minimum, maximum, sum and count for each second and minute.
     pub summaries: SummaryRetention,
+    /// The audit trail: changes and failed logins.
+    pub audit: crate::audit::AuditRetention,
 }
 
 /// Limits for the summaries of events.
@@ -270,6 +272,7 @@ impl Default for RetentionSettings {
             pane: class(1024, 90, 64),
             raw: class(4096, 30, 8),
             summaries: SummaryRetention::default(),
+            audit: crate::audit::AuditRetention::default(),
         }
     }
 }

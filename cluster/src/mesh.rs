@@ -35,7 +35,7 @@ mod links;
 mod members;
 mod metrics;
 mod panes;
-mod peer_requests;
+pub(crate) mod peer_requests;
 mod query_plan;
 pub(crate) mod record_reader;
 pub(crate) mod replicas;
@@ -216,6 +216,11 @@ impl MeshHandle {
 
     pub fn firmware_links(&self) -> FirmwareLinks {
         FirmwareLinks(self.sites.clone())
+    }
+
+    /// Exchanges the audit trail with peers and clouds until the guard is dropped. `site` is the name of the node's site.
+    pub fn exchange_audit(&self, site: String, trail: millpond_actors::audit::Trail) -> tokio_util::sync::DropGuard {
+        self.sites.exchange_audit(site, trail)
     }
 
     pub fn cloud(&self) -> Option<&Cloud> {

@@ -17,6 +17,7 @@
 //! 2. A record of another site is stored under the name of the site whose authority certified the node that sent it.
 //! 3. Ranges that are reported as stored are on disk.
 
+mod audit;
 mod bandwidth;
 mod cloud_definitions;
 mod delivery;
@@ -59,11 +60,11 @@ use ractor::ActorRef;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::firmware_links::FIRMWARE;
 pub use self::firmware_links::{FirmwareLinks, Responder};
 use self::metrics::Measures;
 pub use self::replica_store::FOLDER;
 pub(crate) use self::replica_store::SiteReplicas;
+pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE};
 use crate::{
     cloud::Cloud,
     identity::{self, Revocations, Trusted},
@@ -104,6 +105,7 @@ pub(crate) struct Inner {
     /// Accepts deliveries of other sites, if this node belongs to a cloud.
     cloud: OnceLock<Cloud>,
     firmware: OnceLock<Weak<dyn Responder>>,
+    audit: OnceLock<Weak<audit::Exchange>>,
     /// The remaining bandwidth for each cloud.
     lines: Mutex<BTreeMap<String, bandwidth::Bandwidth>>,
     state: Mutex<State>,
@@ -188,6 +190,7 @@ impl Sites {
         let firmware = OnceLock::new();
         Ok(Sites(Arc::new(Inner {
             firmware,
+            audit: OnceLock::new(),
             env,
             transport,
             mesh,
@@ -297,6 +300,9 @@ impl Sites {
             (Some(cloud), Ok(question)) if Cloud::takes(&question) => cloud.asked(site, from, question, more, replies),
             (Some(_), Ok(sites::Question::Firmware(body))) => {
                 self.respond_on_firmware(Some(site.to_owned()), body, replies)
+            }
+            (Some(_), Ok(sites::Question::Audit(body))) => {
+                self.respond_on_audit(Some(site.to_owned()), from, body, replies)
             }
             (_, question) => serve::answer(&self.0, site, from, question, replies),
         }

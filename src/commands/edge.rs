@@ -5,7 +5,13 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 use anyhow::Context;
 use millpond_actors::edge::Reload;
 use millpond_cluster::node::must_restart;
-use millpond_gateway::{api::configuration::Reloaded, backend::AskError};
+use millpond_gateway::{
+    api::{
+        audit::{AuditApi, AuditOutcome, AuditRecord, Author, RELOAD},
+        configuration::Reloaded,
+    },
+    backend::AskError,
+};
 
 use crate::{
     commands::{out, styled},
@@ -62,9 +68,9 @@ pub struct Source {
 
 impl Source {
     /// Reads the configuration again, and applies what does not need a restart.
-    async fn reload(self, node: Arc<Reload>) -> Result<Reloaded, AskError> {
+    async fn reload(self, node: Arc<Reload>, by: Author) -> Result<Reloaded, AskError> {
         match config::load(&World::client(), self.file.as_deref(), &self.sets) {
-            Ok(loaded) => node.apply(loaded.config).await,
+            Ok(loaded) => node.apply(loaded.config, by).await,
             Err(problems) => {
                 complain(Priority::Error, &format!("{}\n", problems.render(styled())));
                 let file = self.file.unwrap_or_default();
@@ -121,7 +127,7 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
     out(edge.ready_line(&config.node.name) + "\n")?;
     tracing::info!(node = %config.node.name, mqtt = %edge.mqtt, http = %edge.http, incarnation = edge.running.opened.incarnation.0, "ready");
     let (node, again) = (edge.reload.clone(), source.clone());
-    edge.running.on_reload(move || Box::pin(again.clone().reload(node.clone())));
+    edge.running.on_reload(move |by| Box::pin(again.clone().reload(node.clone(), by)));
     service::tell("READY=1");
     let watchdog = service::watchdog();
     let broken = loop {
@@ -139,11 +145,7 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
                 tracing::info!(signal, "closing the listeners");
                 break None;
             }
-            Request::Reload => {
-                if let Err(error) = source.clone().reload(edge.reload.clone()).await {
-                    tracing::error!(%error, "the configuration was not read again");
-                }
-            }
+            Request::Reload => reload_by_signal(source.clone(), &edge).await,
         }
     };
     service::tell("STOPPING=1");
@@ -167,6 +169,19 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
         }
         Some(why) => Err(Told::new(format!("the node stopped unexpectedly: {why}")).code("MP0502").into()),
     }
+}
+
+async fn reload_by_signal(source: Source, edge: &Edge) {
+    let by = Author { via: "signal".to_owned(), ..Author::default() };
+    let mut record = AuditRecord::new(by.clone(), RELOAD, "configuration");
+    match source.reload(edge.reload.clone(), by).await {
+        Ok(reloaded) => record.after = serde_json::json!(reloaded),
+        Err(error) => {
+            tracing::error!(%error, "the configuration was not read again");
+            (record.outcome, record.reason) = (AuditOutcome::Refused, error.to_string());
+        }
+    }
+    drop(edge.audit.record(record, None));
 }
 
 /// Arguments with which the node gets the same addresses again, also those that the system chose.

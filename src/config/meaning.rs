@@ -137,6 +137,12 @@ fn retention(config: &Config, found: &mut Vec<SpecProblem>) {
             found.push(SpecProblem::new(place("max_age"), format!("{max_age} is too short")).hint("use 1m or more"));
         }
     }
+    if all.audit.max_bytes < 1 << 20 {
+        found.push(SpecProblem::new("retention.audit.max_bytes", "must be at least 1048576 (1 MiB)"));
+    }
+    if all.audit.max_age < Span::from_secs(60) {
+        found.push(SpecProblem::new("retention.audit.max_age", "must be at least 1m"));
+    }
     if (1..1 << 20).contains(&all.summaries.max_bytes) {
         found.push(SpecProblem::new("retention.summaries.max_bytes", "must be 0, or at least 1048576 (1 MiB)"));
     }

@@ -32,6 +32,7 @@ pub struct Edge {
     node: Node,
     pub connectors: Connectors,
     firmware: DropGuard,
+    _audit: Option<DropGuard>,
     _trimming: DropGuard,
     data: PathBuf,
 }
@@ -75,6 +76,7 @@ impl Edge {
             other => Told::new("the node cannot start as a cloud node").code("MP0502").because(other).into(),
         })?;
         let site = node.site.as_ref().unwrap_or(&config.node.name);
+        let _audit = node.mesh.as_ref().map(|mesh| mesh.exchange_audit(site.clone(), node.edge.audit.clone()));
         let started = async {
             let (firmware, onnx) =
                 (millpond_firmware::start(&env, config, &node).await?, Arc::new(crate::world::onnx::Onnx));
@@ -84,7 +86,9 @@ impl Edge {
             ))
         };
         match started.await {
-            Ok((firmware, connectors)) => Ok(Edge { node, connectors, firmware, _trimming: trim_memory(&env), data }),
+            Ok((firmware, connectors)) => {
+                Ok(Edge { node, connectors, firmware, _audit, _trimming: trim_memory(&env), data })
+            }
             Err(error) => {
                 node.close().await;
                 Err(Told::new("the node could not be started").code("MP0502").because(error).into())

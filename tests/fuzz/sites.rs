@@ -48,7 +48,14 @@ fuzz_target!(|data: &[u8]| {
             assert!(left.records.len() <= run.records.len() && (left.first, left.last) == (run.first, run.last));
             assert!(!sound || left.is_sound());
         }
-        Some(Answer::Busy { .. } | Answer::Ledger(_) | Answer::Stamps(_) | Answer::Firmware(_) | Answer::Unknown)
+        Some(
+            Answer::Busy { .. }
+            | Answer::Ledger(_)
+            | Answer::Stamps(_)
+            | Answer::Firmware(_)
+            | Answer::Audit(_)
+            | Answer::Unknown,
+        )
         | None => {}
     }
     let devices = [vec!["press-*".to_owned()], vec!["*".to_owned()], vec!["*e*s*-*".to_owned()], Vec::new()];

@@ -3,6 +3,7 @@
 //! [`Backend`](crate::backend::Backend).
 
 pub mod alerts;
+pub mod audit;
 pub mod backup;
 pub mod claims;
 pub mod clients;
@@ -60,5 +61,6 @@ pub(crate) fn routes() -> Vec<Route> {
     routes.extend(notifications::routes());
     routes.extend(series::routes());
     routes.extend(configuration::routes());
+    routes.extend(audit::routes());
     routes
 }

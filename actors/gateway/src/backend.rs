@@ -23,6 +23,7 @@ use crate::{
     api::{
         SiteApi,
         alerts::Alert,
+        audit::{AuditApi, Author},
         backup::BackupApi,
         cloud::CloudApi,
         configuration::Reloaded,
@@ -403,6 +404,10 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
     fn definitions(&self) -> Result<Arc<dyn DefinitionApi>, AskError> {
         Ok(self.site()?)
     }
+    /// The audit trail. Every node with listeners has one.
+    fn audit(&self) -> Option<Arc<dyn AuditApi>> {
+        None
+    }
     /// The backups of a node that runs by itself.
     fn backups(&self) -> Result<Arc<dyn BackupApi>, AskError> {
         Err(AskError::Unavailable)
@@ -415,7 +420,7 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
         Err(AskError::Unavailable)
     }
     /// Reads the configuration file again.
-    async fn reload(&self) -> Result<Reloaded, AskError> {
+    async fn reload(&self, _by: Author) -> Result<Reloaded, AskError> {
         Err(AskError::Invalid("the node has no configuration file".into()))
     }
     /// The site that the node belongs to.

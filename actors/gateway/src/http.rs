@@ -4,6 +4,7 @@
 //! each route with its access level and parameters. The router, the login check and the OpenAPI document are made from
 //! it.
 
+mod audited;
 pub(crate) mod body;
 mod compressed;
 mod connections;
@@ -44,6 +45,7 @@ use millpond_env::{Env, Placement, yield_now};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use audited::only;
 pub use console::Page;
 pub(crate) use endpoint::{Call, DefinitionBody, JsonBody, OptionalBody, endpoint, endpoint_with_body};
 pub(crate) use login::Access;
@@ -86,6 +88,7 @@ pub(crate) struct Server {
     settings: HttpSettings,
     console: console::Console,
     metrics: HttpMetrics,
+    turns: audited::Turns,
     /// Permits for long polls and for downloads of firmware, so that a fleet leaves connections for others.
     pub polls: Arc<Semaphore>,
     pub downloads: Arc<Semaphore>,
@@ -109,8 +112,22 @@ pub async fn serve(
     let connections = Arc::new(Connections::new(settings.connections_max));
     let console = console::Console::new(settings.pages);
     let [polls, downloads] = [(); 2].map(|()| Arc::new(Semaphore::new(settings.connections_max.div_ceil(3) as _)));
-    let server =
-        Arc::new(Server { polls, downloads, env, node, auth, tap, broker, sockets, settings, console, metrics, stop });
+    let turns = audited::Turns::default();
+    let server = Arc::new(Server {
+        turns,
+        polls,
+        downloads,
+        env,
+        node,
+        auth,
+        tap,
+        broker,
+        sockets,
+        settings,
+        console,
+        metrics,
+        stop,
+    });
     // Cancelled when the grace period is over: the remaining connections are closed.
     let cut = CancellationToken::new();
     accept(&server, listeners, &connections, &cut).await;

@@ -2,34 +2,65 @@
 
 use std::sync::Arc;
 
-use millpond_core::schema::{SchemaSpec, compatible};
-use millpond_gateway::{api::configuration::Reloaded, auth::Auth, backend::AskError};
-use serde_json::Value;
+use millpond_core::{
+    definitions::DefinitionKind,
+    schema::{SchemaSpec, compatible},
+};
+use millpond_gateway::{
+    api::{
+        audit::{AuditApi, AuditRecord, Author, RELOAD},
+        configuration::Reloaded,
+    },
+    auth::Auth,
+    backend::AskError,
+};
+use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 
-use crate::{config::Config, local_definitions::LocalDefinitions};
+use crate::{audit::Trail, config::Config, local_definitions::LocalDefinitions};
 
 /// The parts of a node that can change without a restart.
 pub struct Reload {
     auth: Arc<Auth>,
     /// `None` in a site, whose nodes share their definitions.
     definitions: Option<Arc<LocalDefinitions>>,
+    audit: Trail,
     /// The configuration in force.
     current: Mutex<Config>,
 }
 
 impl Reload {
-    pub(super) fn new(config: &Config, auth: Arc<Auth>, definitions: Option<Arc<LocalDefinitions>>) -> Reload {
-        Reload { auth, definitions, current: Mutex::new(config.clone()) }
+    pub(super) fn new(
+        config: &Config,
+        auth: Arc<Auth>,
+        definitions: Option<Arc<LocalDefinitions>>,
+        audit: Trail,
+    ) -> Reload {
+        Reload { auth, definitions, audit, current: Mutex::new(config.clone()) }
     }
 
-    /// Applies what does not need a restart.
+    /// Applies what does not need a restart. Each user, role and definition that changes gets a record in the audit trail.
     ///
     /// # Errors
     /// When the users or the definitions have problems. Then they stay as they were.
-    pub async fn apply(&self, wanted: Config) -> Result<Reloaded, AskError> {
+    pub async fn apply(&self, wanted: Config, by: Author) -> Result<Reloaded, AskError> {
         let mut current = self.current.lock().await;
         let before = current.clone();
+        let changed = self.change(&mut current, &wanted).await;
+        // The users may have changed although the definitions were refused.
+        for (object, before, after) in different(&objects(&before), &objects(&current)) {
+            drop(
+                self.audit.record(AuditRecord { before, after, ..AuditRecord::new(by.clone(), RELOAD, object) }, None),
+            );
+        }
+        changed?;
+        let reloaded =
+            Reloaded { applied: differences(&before, &current), needs_restart: differences(&current, &wanted) };
+        tracing::info!(applied = ?reloaded.applied, needs_restart = ?reloaded.needs_restart, "configuration read again");
+        Ok(reloaded)
+    }
+
+    async fn change(&self, current: &mut Config, wanted: &Config) -> Result<(), AskError> {
         let (users, roles) = (&wanted.auth.users, &wanted.auth.roles);
         if (users, roles) != (&current.auth.users, &current.auth.roles) {
             let mut auth = current.auth.clone();
@@ -54,11 +85,20 @@ impl Reload {
                 *current = next;
             }
         }
-        let reloaded =
-            Reloaded { applied: differences(&before, &current), needs_restart: differences(&current, &wanted) };
-        tracing::info!(applied = ?reloaded.applied, needs_restart = ?reloaded.needs_restart, "configuration read again");
-        Ok(reloaded)
+        Ok(())
     }
+}
+
+/// What can change without a restart, by its name in the audit trail.
+fn objects(config: &Config) -> Value {
+    let (mut objects, definitions) = (Map::new(), crate::local_definitions::configured(config));
+    objects.extend(config.auth.users.iter().map(|user| (format!("users/{}", user.name), json!(user))));
+    objects.extend(config.auth.roles.iter().map(|role| (format!("roles/{}", role.name), json!(role))));
+    for kind in DefinitionKind::ALL {
+        let texts = definitions.texts(kind).into_iter();
+        objects.extend(texts.map(|(name, text)| (format!("{}/{name}", kind.name()), text.into())));
+    }
+    objects.into()
 }
 
 /// Changes of schemas that would break devices or readers of old events.

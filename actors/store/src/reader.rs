@@ -208,15 +208,36 @@ impl Reader {
         Ok(self.entries(table, from, each)?)
     }
 
+    /// The entries before key `end`, the last one first, until `each` breaks.
+    pub fn range_back(
+        &self,
+        table: Table,
+        end: &[u8],
+        each: impl FnMut(&[u8], Bytes) -> ControlFlow<()>,
+    ) -> Result<(), ReadError> {
+        Ok(self.walk(table, end, true, each)?)
+    }
+
     pub(crate) fn entries(
         &self,
         table: Table,
         from: &[u8],
+        each: impl FnMut(&[u8], Bytes) -> ControlFlow<()>,
+    ) -> Result<(), Fault> {
+        self.walk(table, from, false, each)
+    }
+
+    fn walk(
+        &self,
+        table: Table,
+        from: &[u8],
+        is_backward: bool,
         mut each: impl FnMut(&[u8], Bytes) -> ControlFlow<()>,
     ) -> Result<(), Fault> {
         let txn = self.begin()?;
         let (rows, pieces) = (txn.open_table(table.definition())?, txn.open_table(PIECES)?);
-        for entry in rows.range(from..)? {
+        let mut range = if is_backward { rows.range(..from)? } else { rows.range(from..)? };
+        while let Some(entry) = if is_backward { range.next_back() } else { range.next() } {
             let (key, row) = entry?;
             let value = entries::read_value(row.value(), table, key.value(), &pieces)?;
             if each(key.value(), value).is_break() {

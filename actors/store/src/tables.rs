@@ -41,10 +41,12 @@ pub enum Table {
     Firmware = 13,
     /// What remains of deleted events: see [`summaries`](crate::summaries).
     Summaries = 14,
+    /// The audit trail.
+    Audit = 15,
 }
 
 impl Table {
-    pub const ALL: [Table; 14] = [
+    pub const ALL: [Table; 15] = [
         Table::Meta,
         Table::Cursors,
         Table::Checkpoints,
@@ -59,6 +61,7 @@ impl Table {
         Table::Sessions,
         Table::Firmware,
         Table::Summaries,
+        Table::Audit,
     ];
 
     pub fn name(self) -> &'static str {
@@ -77,6 +80,7 @@ impl Table {
             Table::Sessions => "sessions",
             Table::Firmware => "firmware",
             Table::Summaries => "summaries",
+            Table::Audit => "audit",
         }
     }
 

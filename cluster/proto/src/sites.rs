@@ -85,6 +85,8 @@ pub enum Question {
     Stamps { origin: Origin, incarnation: Incarnation, at: Vec<Seq> },
     /// A request to the cloud about firmware. The response is [`Answer::Firmware`].
     Firmware(Bytes),
+    /// Records of the audit trail, for the cloud. The response is [`Answer::Audit`].
+    Audit(Bytes),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -102,6 +104,7 @@ pub enum Answer {
     /// In the order of the request.
     Stamps(Vec<Option<Stamp>>),
     Firmware(Bytes),
+    Audit(Bytes),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -100,7 +100,7 @@ pub(super) async fn answer(
             }
         }
         Question::Obey { .. } => cloud.0.control.clone().tell(site, from, more, replies).await,
-        Question::Offers { .. } | Question::Range { .. } | Question::Firmware(_) => {
+        Question::Offers { .. } | Question::Range { .. } | Question::Firmware(_) | Question::Audit(_) => {
             if replies.send(wire::encode(&Answer::Unknown)).await.is_ok() {
                 replies.finish();
             }

@@ -1,5 +1,7 @@
 //! Definitions of the site: shows and changes them, and applies them to the data plane.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use millpond_actors::local_definitions::texts_of;
 use millpond_core::definitions::DefinitionSet;
@@ -131,10 +133,16 @@ impl Mesh {
     /// Writes the cloud's definitions that the site does not have yet, if the site can apply them. Responds with the
     /// site's own definitions that were replaced.
     pub(crate) fn apply_cloud_definitions(&mut self, cloud: &str, order: &Order, reply: Reply<Vec<String>>) {
+        let texts = |kind| self.core.documents().texts(kind).into_iter().map(move |(name, text)| ((kind, name), text));
+        let mut before: BTreeMap<_, _> = Kind::ALL.into_iter().filter(|kind| kind.is_text()).flat_map(texts).collect();
         match self.edit(|core, time, effects| core.apply_cloud_definitions(time, cloud, order, effects)) {
             Ok(edit) => {
                 let (head, texts) = (&order.head, edit.edited.len());
                 tracing::info!(cloud, head, number = order.number, texts, "wrote the cloud's definitions");
+                for edited @ (kind, name) in edit.edited.iter().filter(|(kind, _)| kind.definition().is_some()) {
+                    let texts = [before.remove(edited), self.core.documents().text(*kind, name)];
+                    self.context.sites.record_rollout(cloud, order.number, format!("{}/{name}", kind.name()), texts);
+                }
                 self.answer_when_all_saved(edit.edited, edit.replaced, reply);
             }
             Err(error) => drop(reply.send(Err(error))),

@@ -27,7 +27,7 @@ impl MemberApi for DataPlanePort {
 }
 
 impl Mesh {
-    pub(super) fn members(&self) -> Members {
+    pub(crate) fn members(&self) -> Members {
         let devices = |origin| self.core.devices().count_at(origin);
         let JournalId { origin, incarnation } = self.context.me;
         let me = Member {

@@ -68,6 +68,9 @@ impl Mesh {
             Request::Ask { what, body } if what == crate::sites::FIRMWARE => {
                 self.context.sites.respond_on_firmware(None, body, replies)
             }
+            Request::Ask { what, body } if what == crate::sites::AUDIT => {
+                self.context.sites.respond_on_audit(None, from, body, replies)
+            }
             Request::Ask { what, body } => self.asked(&what, &body, replies),
         }
     }
@@ -241,7 +244,7 @@ pub(super) async fn ask_packed<T: DeserializeOwned>(
 
 /// Starts a task for each item at once. The results are in the order of the items, without those of tasks that the
 /// node has ended.
-pub(super) fn concurrently<I, T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+pub(crate) fn concurrently<I, T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     env: &Env,
     items: Vec<I>,
     task: impl Fn(I) -> F,
@@ -266,7 +269,7 @@ fn known_reply(known: &[Known]) -> Reply {
 }
 
 /// Sends a request that has one response.
-pub(super) async fn ask(env: &Env, link: &Link, patience: Span, request: &Request) -> Option<Reply> {
+pub(crate) async fn ask(env: &Env, link: &Link, patience: Span, request: &Request) -> Option<Reply> {
     let answer = async {
         let mut replies = link.request(record::Class::State, wire::encode(request)).await.ok()?;
         wire::decode(&replies.next().await.ok()??).ok()

@@ -146,6 +146,7 @@ pub(super) fn noun(missing: Missing) -> &'static str {
         Missing::Events => "events",
         Missing::Panes => "results",
         Missing::Devices | Missing::DeviceState => "devices",
+        Missing::Audit => "records of the audit trail",
     }
 }
 

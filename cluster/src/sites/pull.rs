@@ -160,7 +160,10 @@ impl Taker {
                 Ok(Answer::Run(run)) => run,
                 Ok(Answer::Busy { retry_ms }) => return FetchEnd::Busy { retry_ms },
                 Ok(Answer::Unknown) => return FetchEnd::Unknown,
-                Ok(Answer::Offers(_) | Answer::Ledger(_) | Answer::Stamps(_) | Answer::Firmware(_)) | Err(_) => {
+                Ok(
+                    Answer::Offers(_) | Answer::Ledger(_) | Answer::Stamps(_) | Answer::Firmware(_) | Answer::Audit(_),
+                )
+                | Err(_) => {
                     return FetchEnd::Failed;
                 }
             };

@@ -98,7 +98,8 @@ impl Inner {
             | Question::Deliver { .. }
             | Question::Obey { .. }
             | Question::Stamps { .. }
-            | Question::Firmware(_) => self.refused(trusted),
+            | Question::Firmware(_)
+            | Question::Audit(_) => self.refused(trusted),
         };
         drop(permit);
         answers

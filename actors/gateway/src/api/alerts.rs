@@ -11,6 +11,7 @@ use millpond_core::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::{
     notifications::NoteBody,
@@ -20,7 +21,8 @@ use crate::{
     backend::{AlertAction, AlertsAsked, AskError},
     http::{
         Access::{Operator, Viewer},
-        Call, Code, LIMIT, OptionalBody, Problem, Route, SITE, TENANT, endpoint, endpoint_with_body, limit, param,
+        Call, Code, LIMIT, OptionalBody, Problem, Route, SITE, TENANT, endpoint, endpoint_with_body, limit, only,
+        param,
     },
 };
 
@@ -179,6 +181,19 @@ async fn act(call: Call, body: NoteBody, action: AlertAction) -> Result<Alert, P
     Ok(call.node().alert_action(call.path("alert"), action, &call.who.login.name).await?)
 }
 
+async fn state(call: Call, _: Value) -> Result<Value, AskError> {
+    let asked = AlertsAsked { id: Some(call.path("alert").to_owned()), limit: 1, ..AlertsAsked::default() };
+    Ok(call.node().alerts(asked).await?.first().map(|alert| summary(json!(alert))).into())
+}
+
+/// An alert in the audit trail.
+pub(super) fn summary(alert: Value) -> Value {
+    let about = alert["key"].clone();
+    let mut summary = only(alert, &["rule", "state", "acknowledged_by", "note", "resolved_by"]);
+    summary["about"] = about;
+    summary
+}
+
 pub(super) fn routes() -> Vec<Route> {
     vec![
         endpoint("get", "/v1/alerts", Viewer, "Lists alerts, newest first.", list)
@@ -202,13 +217,17 @@ pub(super) fn routes() -> Vec<Route> {
             Operator,
             "Acknowledges an alert.",
             |call, OptionalBody(body)| act(call, body, AlertAction::Acknowledge),
-        ),
+        )
+        .state(state)
+        .after(summary),
         endpoint_with_body(
             "post",
             "/v1/alerts/{alert}/resolve",
             Operator,
             "Resolves an alert manually.",
             |call, OptionalBody(body)| act(call, body, AlertAction::Resolve),
-        ),
+        )
+        .state(state)
+        .after(summary),
     ]
 }

@@ -85,6 +85,7 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Starts a backup to a directory on the node's machine. `GET /v1/backup` shows its progress.",
             begin,
-        ),
+        )
+        .request_fields(&["target", "keep"]),
     ]
 }

@@ -138,6 +138,8 @@ pub(super) fn routes() -> Vec<Route> {
             "Creates a claim code for a device, and revokes its earlier code or token.",
             invite,
         ),
-        Route::new("post", "/v1/claim", Access::Open, post(handler), summary, answer).json_body::<Claim>(),
+        Route::new("post", "/v1/claim", Access::Open, post(handler), summary, answer)
+            .object("devices/{device_id}")
+            .json_body::<Claim>(),
     ]
 }

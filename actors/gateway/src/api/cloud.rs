@@ -201,7 +201,8 @@ pub(super) fn routes() -> Vec<Route> {
                 let tenant = call.who.tenant(query.tenant)?;
                 Ok(call.cloud()?.sql(SqlQuery { tenant, ..query }).await?)
             },
-        ),
+        )
+        .changes_nothing(),
     ];
     let mut routes: Vec<Route> = routes.into_iter().map(Route::of_tenants).collect();
     routes.push(endpoint(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     backend::AskError,
@@ -148,6 +148,22 @@ fn with_all_problems(call: &Call, text: &str, error: AskError) -> AskError {
     if problems.is_empty() { error } else { AskError::Invalid(problems.join("; ")) }
 }
 
+/// The definition that applies: that of the site, or else the configured one.
+async fn text(call: Call, _: Value) -> Result<Value, AskError> {
+    let Definitions { texts, configured, .. } = call.node().definitions()?.definitions(call.path("kind")).await?;
+    Ok(texts.into_iter().chain(configured).find(|text| text.name == call.path("name")).map(|found| found.text).into())
+}
+
+/// The values among which a request chooses.
+async fn versions(call: Call, choice: Value) -> Result<Value, AskError> {
+    let path = choice["path"].as_str().unwrap_or_default();
+    let mut conflicts = call.node().site()?.conflicts().await?.conflicts.into_iter();
+    let found = conflicts.find(|of| choice["kind"] == of.kind && choice["name"] == of.name && path == of.path);
+    // Under the path, by which the trail recognizes a secret.
+    let values = |of: Conflict| of.versions.into_iter().map(|version| version.value).collect::<Vec<_>>();
+    Ok(found.map(|of| json!({"name": path, "value": values(of)})).into())
+}
+
 pub(super) fn routes() -> Vec<Route> {
     let mut routes = vec![
         endpoint(
@@ -163,7 +179,10 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Chooses one version of a conflict.",
             |call, JsonBody(choice)| async move { Ok(call.site()?.resolve_conflict(choice).await?) },
-        ),
+        )
+        .object("{kind}/{name}")
+        .state(versions)
+        .after(|resolved| json!({"name": resolved["path"], "value": resolved["value"]})),
     ];
     // The second path is the older name.
     let paths = [
@@ -192,10 +211,12 @@ pub(super) fn routes() -> Vec<Route> {
                     let changed = call.definitions()?.put_definition(kind, name, &text).await;
                     Ok(changed.map_err(|error| with_all_problems(&call, &text, error))?)
                 },
-            ),
+            )
+            .state(text),
             endpoint("delete", one, Admin, "Removes a definition.", |call| async move {
                 Ok(call.definitions()?.remove_definition(call.path("kind"), call.path("name")).await?)
-            }),
+            })
+            .state(text),
         ]);
     }
     routes

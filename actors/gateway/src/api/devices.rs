@@ -16,7 +16,7 @@ use crate::{
     backend::{AskError, Backend, DeviceFilter, DevicesAsked, NEWEST_VALUES, NEWEST_WITHIN, Query},
     http::{
         Access::{Admin, Viewer},
-        JsonBody, LIMIT, Route, TENANT, endpoint, endpoint_with_body, limit, param,
+        Call, JsonBody, LIMIT, Route, TENANT, endpoint, endpoint_with_body, limit, only, param,
     },
 };
 
@@ -234,29 +234,42 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Replaces the registry entry of a device. A deleted device becomes a new one.",
             |call, JsonBody(fields)| async move { Ok(call.site()?.register_device(call.path("device"), fields).await?) },
-        ),
+        ).state(entry),
         endpoint(
             "delete",
             "/v1/devices/{device}",
             Admin,
             "Deletes a device: in a site from the registry, otherwise until it sends again.",
             |call| async move { Ok(delete(call.node(), call.path("device")).await?) },
-        ),
+        ).state(entry),
         endpoint(
             "post",
             "/v1/devices/{device}/quarantine",
             Admin,
             "Puts a device into quarantine: its events become dead letters.",
             |call| async move { Ok(call.node().quarantine(call.path("device"), true).await?) },
-        ),
+        ).state(quarantine).after(|device| only(device, &["quarantined"])),
         endpoint(
             "post",
             "/v1/devices/{device}/release",
             Admin,
             "Releases a device from quarantine.",
             |call| async move { Ok(call.node().quarantine(call.path("device"), false).await?) },
-        ),
+        ).state(quarantine).after(|device| only(device, &["quarantined"])),
     ]
+}
+
+/// The registry entry. Without a site, what the node knows of the device.
+async fn entry(call: Call, _: Value) -> Result<Value, AskError> {
+    let fields = match call.node().site() {
+        Ok(site) => site.registry_entry(call.path("device")).await?,
+        Err(_) => call.node().device(call.path("device")).await?.0,
+    };
+    Ok(if fields.is_empty() { Value::Null } else { fields.into() })
+}
+
+async fn quarantine(call: Call, _: Value) -> Result<Value, AskError> {
+    Ok(only(call.node().device(call.path("device")).await?.0.into(), &["quarantined"]))
 }
 
 async fn delete(node: &dyn Backend, device: &str) -> Result<Deleted, AskError> {

@@ -10,13 +10,14 @@ use bytes::Bytes;
 use millpond_core::time::Span;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::devices::Fields;
 use crate::{
     backend::{AskError, DEFAULT_TENANT},
     http::{
         Access::{Admin, Anyone, Operator, Viewer},
-        JsonBody, Route, endpoint, endpoint_with_body, param,
+        Call, JsonBody, Route, endpoint, endpoint_with_body, only, param,
     },
 };
 
@@ -241,6 +242,16 @@ struct Wait {
     wait: Option<Span>,
 }
 
+async fn image(call: Call, _: Value) -> Result<Value, AskError> {
+    let mut images = call.node().firmware()?.overview().images.into_iter().map(|image| image.signed);
+    Ok(json!(images.find(|image| image.device_type == call.path("type") && image.version == call.path("version"))))
+}
+
+async fn rollout(call: Call, _: Value) -> Result<Value, AskError> {
+    let found = call.node().firmware()?.overview().rollouts.into_iter().find(|rollout| rollout.id == call.path("id"));
+    Ok(only(json!(found), &["type", "firmware_version", "phase", "wave"]))
+}
+
 pub(super) fn routes() -> Vec<Route> {
     vec![
         endpoint(
@@ -263,20 +274,25 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Adds a signed firmware image whose pieces are stored.",
             |call, JsonBody(image)| async move { Ok(call.node().firmware()?.add_image(image).await?) },
-        ),
+        )
+        .object("ota/images/{type}/{version}")
+        .request_fields(&["signed", "public_key"]),
         endpoint("delete", "/v1/ota/images/{type}/{version}", Admin, "Removes a firmware image.", |call| async move {
             Ok(call.node().firmware()?.remove_image(call.path("type"), call.path("version")).await?)
-        }),
+        })
+        .state(image),
         endpoint_with_body(
             "post",
             "/v1/ota/rollout",
             Admin,
             "Starts a rollout of firmware.",
             |call, JsonBody(rollout)| async move { Ok(call.node().firmware()?.roll_out(rollout).await?) },
-        ),
+        )
+        .object("ota/rollout/{id}"),
         endpoint("post", "/v1/ota/rollout/{id}/undo", Operator, "Rolls firmware back.", |call| async move {
             Ok(call.node().firmware()?.roll_back(call.path("id"), &call.who.login.name).await?)
-        }),
+        })
+        .state(rollout),
         endpoint_with_body(
             "post",
             "/v1/devices/{device}/firmware",
@@ -293,6 +309,7 @@ pub(super) fn routes() -> Vec<Route> {
                 Ok(call.node().firmware()?.report(device, report, wait).await?)
             },
         )
+        .changes_nothing()
         .params(const { &[param("wait", "How long to wait for an offer, up to 5m. Default: 0s.")] }),
         download::route(),
     ]

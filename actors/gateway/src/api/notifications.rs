@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use millpond_core::{limits::DEVICE_NAME_BYTES_MAX, problem::is_name, rule::Severity, time::Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::alerts::Alert;
 use crate::{
@@ -217,7 +218,9 @@ pub(super) fn routes() -> Vec<Route> {
             Operator,
             "Raises an alert on behalf of another system. It fires until it is resolved manually.",
             report,
-        ),
+        )
+        .object("alerts/{id}")
+        .after(super::alerts::summary),
         endpoint("get", "/v1/mutes", Viewer, "Lists the mutes that have not ended.", mutes),
         endpoint_with_body(
             "post",
@@ -225,8 +228,11 @@ pub(super) fn routes() -> Vec<Route> {
             Operator,
             "Mutes a rule or a device: no notifications about its alerts are sent for some time.",
             mute,
-        ),
-        endpoint("delete", "/v1/mutes/{mute}", Operator, "Ends a mute.", unmute),
+        )
+        .object("mutes/{id}"),
+        endpoint("delete", "/v1/mutes/{mute}", Operator, "Ends a mute.", unmute).state(|call, _| async move {
+            Ok(json!(call.node().mutes().await?.iter().find(|mute| mute.id == call.path("mute"))))
+        }),
         endpoint(
             "get",
             "/v1/notifications",
@@ -240,6 +246,14 @@ pub(super) fn routes() -> Vec<Route> {
             Operator,
             "Sends an example to a receiver and returns its response.",
             test,
-        ),
+        )
+        .after(|tests| {
+            tests["tests"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|test| json!({"delivered": test["delivered"]}))
+                .collect()
+        }),
     ]
 }

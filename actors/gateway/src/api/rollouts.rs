@@ -4,13 +4,14 @@ use async_trait::async_trait;
 use millpond_core::time::Span;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::cloud::OfTenant;
 use crate::{
     backend::AskError,
     http::{
         Access::{Admin, Viewer},
-        JsonBody, Param, Route, endpoint, endpoint_with_body,
+        JsonBody, Param, Route, endpoint, endpoint_with_body, only,
     },
 };
 
@@ -203,7 +204,8 @@ pub(super) fn routes() -> Vec<Route> {
                 let tenant = call.who.tenant(wanted.tenant)?;
                 Ok(call.cloud()?.roll_out(NewRollout { tenant, ..wanted }).await?)
             },
-        ),
+        )
+        .object("rollouts/{rollout}"),
         endpoint(
             "get",
             "/v1/cloud/rollouts",
@@ -220,7 +222,12 @@ pub(super) fn routes() -> Vec<Route> {
                 let number = call.number("number")?;
                 Ok(call.cloud()?.undo_rollout(call.who.tenant(None)?.as_deref(), number).await?)
             },
-        ),
+        )
+        .state(|call, _| async move {
+            let rollouts = call.node().cloud()?.rollouts(call.who.login.tenant.as_deref()).await?.rollouts;
+            let found = rollouts.iter().find(|of| call.number("number").is_ok_and(|number| number == of.rollout));
+            Ok(only(json!(found), &["tenant", "sites", "head", "step"]))
+        }),
     ];
     routes.into_iter().map(Route::of_tenants).collect()
 }

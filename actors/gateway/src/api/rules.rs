@@ -54,6 +54,7 @@ pub(super) fn routes() -> Vec<Route> {
                 Ok(call.node().preview_rule(&text, start, end).await?)
             },
         )
+        .changes_nothing()
         .params(const { &[START, END] }),
     ]
 }

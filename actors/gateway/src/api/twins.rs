@@ -71,7 +71,9 @@ pub(super) fn routes() -> Vec<Route> {
             |call, JsonBody(patch): JsonBody<Fields>| async move {
                 Ok(call.site()?.set_desired(call.path("device"), patch.into()).await?)
             },
-        ),
+        )
+        .state(|call, _| async move { Ok(call.node().site()?.twin(call.path("device")).await?.desired) })
+        .after(|twin| twin["desired"].clone()),
         endpoint_with_body(
             "patch",
             "/v1/devices/{device}/twin/reported",
@@ -81,7 +83,8 @@ pub(super) fn routes() -> Vec<Route> {
                 may_speak_for(&call, false)?;
                 Ok(call.site()?.report_state(call.path("device"), patch.into()).await?)
             },
-        ),
+        )
+        .changes_nothing(),
     ]
 }
 

@@ -31,6 +31,8 @@ pub enum Missing {
     Devices,
     /// Only the state of devices, such as the time of their last event.
     DeviceState,
+    /// Records of the audit trail.
+    Audit,
 }
 
 /// What a response may lack. A complete response has no such field.

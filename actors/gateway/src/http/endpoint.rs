@@ -1,14 +1,14 @@
 //! Routes whose bodies and responses are Rust types. The OpenAPI document takes its schemas from them.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use axum::{
-    Extension, Json,
-    extract::{RawPathParams, State},
+    Json,
+    extract::{FromRequestParts, RawPathParams},
     handler::Handler,
     routing::{MethodRouter, delete, get, patch, post, put},
 };
-use hyper::Uri;
+use hyper::{Uri, http::request::Parts};
 use millpond_core::time::Timestamp;
 use millpond_env::Mono;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -23,20 +23,40 @@ use super::{
     routes::{Answer, Route},
 };
 use crate::{
-    api::{SiteApi, cloud::CloudApi, definitions::DefinitionApi},
+    api::{SiteApi, audit::Author, cloud::CloudApi, definitions::DefinitionApi},
     backend::Backend,
     broker::Broker,
+    listeners::Caller,
 };
 
 /// A request to an endpoint.
+#[derive(Clone)]
 pub(crate) struct Call {
     server: Arc<Server>,
     pub who: Who,
-    path: RawPathParams,
+    address: Option<IpAddr>,
+    path: Arc<RawPathParams>,
     uri: Uri,
 }
 
+impl FromRequestParts<Arc<Server>> for Call {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, server: &Arc<Server>) -> Result<Call, Problem> {
+        let path = RawPathParams::from_request_parts(parts, server).await;
+        let path = Arc::new(path.map_err(|error| Problem::new(Code::BadParameter).because(error.body_text()))?);
+        let who = parts.extensions.get::<Who>().ok_or_else(|| Problem::new(Code::LoginNeeded))?.clone();
+        let address = parts.extensions.get::<Caller>().map(|caller| caller.peer.ip());
+        Ok(Call { server: server.clone(), who, address, path, uri: parts.uri.clone() })
+    }
+}
+
 impl Call {
+    /// For an operation that writes further records to the audit trail.
+    pub fn author(&self) -> Author {
+        Author::of_request(Some(&self.who.login), self.address)
+    }
+
     pub fn node(&self) -> &dyn Backend {
         &*self.server.node
     }
@@ -182,13 +202,7 @@ where
     A: Serialize + JsonSchema + 'static,
     F: Future<Output = Result<A, Problem>> + Send + 'static,
 {
-    let handler = async move |State(server): State<Arc<Server>>,
-                              Extension(who): Extension<Who>,
-                              path: RawPathParams,
-                              uri: Uri| {
-        let call = Call { server, who, path, uri };
-        run(call).await.map(Json)
-    };
+    let handler = async move |call: Call| run(call).await.map(Json);
     Route::new(
         method,
         path,
@@ -212,14 +226,9 @@ where
     A: Serialize + JsonSchema + 'static,
     F: Future<Output = Result<A, Problem>> + Send + 'static,
 {
-    let handler = async move |State(server): State<Arc<Server>>,
-                              Extension(who): Extension<Who>,
-                              path: RawPathParams,
-                              uri: Uri,
-                              body: axum::body::Body| {
-        let bytes = body::read(&server, body).await?;
+    let handler = async move |call: Call, body: axum::body::Body| {
+        let bytes = body::read(&call.server, body).await?;
         let body = B::read(&bytes).map_err(|error| Problem::new(Code::BadRequestBody).because(error))?;
-        let call = Call { server, who, path, uri };
         run(call, body).await.map(Json)
     };
     let answer = Answer::Type(SchemaGenerator::subschema_for::<A>);

@@ -114,28 +114,27 @@ pub(super) async fn admit(State(gate): State<Gate>, mut request: Request, next: 
     let server = &gate.server;
     let began = server.env.now();
     let is_from_script = request.headers().contains_key("x-requested-with");
-    let mut response =
-        match identify(server, gate.access, request.extensions().get(), request.method(), request.headers()).await {
-            Ok(Some(who))
-                if !who.may(gate.access) || !who.login.may_call(request.method().as_str(), request.uri().path()) =>
-            {
-                let login = &who.login.name;
-                Problem::new(Code::NotAllowed)
-                    .because(format!("the role of `{login}` does not allow this"))
-                    .into_response()
+    let who = identify(server, gate.access, request.extensions().get(), request.method(), request.headers()).await;
+    who.iter().flatten().for_each(|who| super::audited::identified(&request, who));
+    let mut response = match who {
+        Ok(Some(who))
+            if !who.may(gate.access) || !who.login.may_call(request.method().as_str(), request.uri().path()) =>
+        {
+            let login = &who.login.name;
+            Problem::new(Code::NotAllowed).because(format!("the role of `{login}` does not allow this")).into_response()
+        }
+        Ok(Some(Who { login, .. })) if !gate.of_tenants && login.tenant.is_some() => {
+            let because = format!("`{}` is limited to one tenant, and this route is not", login.name);
+            Problem::new(Code::NotAllowed).because(because).into_response()
+        }
+        Ok(who) => {
+            if let Some(who) = who {
+                request.extensions_mut().insert(who);
             }
-            Ok(Some(Who { login, .. })) if !gate.of_tenants && login.tenant.is_some() => {
-                let because = format!("`{}` is limited to one tenant, and this route is not", login.name);
-                Problem::new(Code::NotAllowed).because(because).into_response()
-            }
-            Ok(who) => {
-                if let Some(who) = who {
-                    request.extensions_mut().insert(who);
-                }
-                next.run(request).await
-            }
-            Err(problem) => problem.into_response(),
-        };
+            next.run(request).await
+        }
+        Err(problem) => problem.into_response(),
+    };
     if is_from_script {
         // A browser would ask for a name and a password instead of passing the response to the page.
         response.headers_mut().remove(header::WWW_AUTHENTICATE);

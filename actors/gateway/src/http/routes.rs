@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Server,
+    audited::{self, Audited, Recording},
     compressed::compress,
     console,
     endpoint::{BodyOf, JsonBody, ReadBody, SchemaOf},
@@ -39,6 +40,8 @@ pub(crate) struct Route {
     pub answer: Answer,
     /// The handler restricts the response to the tenant of the login. Users with a tenant cannot use the other routes.
     pub of_tenants: bool,
+    /// `None`: the audit trail omits the route.
+    pub recording: Option<Recording>,
 }
 
 /// The content of a successful response.
@@ -69,9 +72,9 @@ pub(crate) const SITE: Param = param("site", "Another site, whose records this n
 
 pub(super) fn routes() -> Vec<Route> {
     let mut routes = data();
-    routes.extend(influx());
+    routes.extend(influx().into_iter().map(Route::changes_nothing));
     routes.extend(crate::api::routes());
-    routes.extend(grafana());
+    routes.extend(grafana().into_iter().map(Route::changes_nothing));
     routes.extend(node());
     routes.extend(console::own_routes());
     routes.extend(session::own_routes());
@@ -136,7 +139,7 @@ fn data() -> Vec<Route> {
             post(telemetry::post),
             "Stores events. Responds when they are on disk.",
             "Receipt",
-        )
+        ).changes_nothing()
         .params(
             const {
                 &[
@@ -335,7 +338,8 @@ impl Route {
         summary: &'static str,
         answer: Answer,
     ) -> Route {
-        Route { method, path, access, handler, summary, params: &[], body: None, answer, of_tenants: false }
+        let recording = (method != "get").then(Recording::default);
+        Route { method, path, access, handler, summary, params: &[], body: None, answer, of_tenants: false, recording }
     }
 
     pub fn body(self, body: BodyOf) -> Route {
@@ -361,7 +365,16 @@ pub(super) fn router(server: Arc<Server>) -> Router {
     for route in routes() {
         let gate =
             Gate { server: server.clone(), path: route.path, access: route.access, of_tenants: route.of_tenants };
-        let handler = route.handler.route_layer(from_fn(compress)).route_layer(from_fn_with_state(gate, admit));
+        let audited = Audited::of(&server, &route);
+        let mut handler = route.handler;
+        // Each layer is around those before it.
+        if let Some(audited) = audited.clone() {
+            handler = handler.route_layer(from_fn_with_state(audited, audited::changes));
+        }
+        handler = handler.route_layer(from_fn(compress)).route_layer(from_fn_with_state(gate, admit));
+        if let Some(audited) = audited {
+            handler = handler.route_layer(from_fn_with_state(audited, audited::refusals));
+        }
         router = router.route(route.path, handler);
     }
     router.fallback(unknown).method_not_allowed_fallback(wrong_method).with_state(server)

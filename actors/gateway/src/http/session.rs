@@ -27,8 +27,9 @@ use crate::{
 const COOKIE: &str = "millpond_session";
 
 /// What a page may offer, and the route that does it.
-const ABILITIES: [(&str, &str, &str); 11] = [
+const ABILITIES: [(&str, &str, &str); 12] = [
     ("acknowledge", "post", "/v1/alerts/{alert}/acknowledge"),
+    ("audit", "get", "/v1/audit"),
     ("command", "post", "/v1/devices/{device}/commands"),
     ("define", "put", "/v1/site/definitions/{kind}/{name}"),
     ("desired", "patch", "/v1/devices/{device}/twin/desired"),

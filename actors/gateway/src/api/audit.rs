@@ -1,0 +1,260 @@
+//! The audit trail: who changed what, and which logins failed. `http::audited` writes the records of all routes.
+
+mod mask;
+
+use std::{net::IpAddr, pin::Pin};
+
+use async_trait::async_trait;
+use millpond_core::{schema::Pattern, time::Timestamp};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub(crate) use self::mask::has_secrets;
+use super::warnings::Warnings;
+use crate::{
+    auth::Login,
+    backend::AskError,
+    http::{Access::Admin, At, Call, Code, END, LIMIT, Problem, Route, START, TENANT, endpoint, limit, param},
+};
+
+/// The operation of a failed login.
+pub const LOG_IN: &str = "login";
+/// The operation of a configuration that the node read again.
+pub const RELOAD: &str = "reload";
+/// The operation of a definition that a cloud has rolled out.
+pub const ROLLOUT: &str = "rollout";
+
+/// The trail removes secrets from the records that it gets.
+#[async_trait]
+pub trait AuditApi: Send + Sync {
+    /// Saves that a change begins. If the node crashes before [`record`](Self::record), it becomes a record with an
+    /// unknown outcome.
+    fn begin(&self, record: AuditRecord) -> Begun;
+
+    /// Adds a record, whether or not the result is awaited.
+    fn record(&self, record: AuditRecord, begun: Option<Begun>) -> Recorded;
+
+    async fn records(&self, asked: AuditAsked) -> Result<AuditPage, AskError>;
+}
+
+/// A change that has no record yet.
+#[derive(Debug)]
+pub struct Begun(pub u64);
+
+/// Resolves when the record of a change is on disk, and on that of a peer if one responds. False when the node could
+/// not store it in time.
+pub type Recorded = Pin<Box<dyn Future<Output = bool> + Send>>;
+
+/// Who did something, and from where.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Author {
+    /// For a failed login, the name as given. Empty when there is none.
+    pub login: String,
+    /// The kind of login, or of the secret that was refused.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub kind: String,
+    /// The IP address of the client.
+    pub address: String,
+    /// `http`, `mqtt`, `signal` or `cloud`.
+    pub via: String,
+    /// On a cloud node: the tenant whose users may read the record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+}
+
+/// A change, an attempt at one, or a failed login. Times are in epoch milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct AuditRecord {
+    /// The same on every node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub id: String,
+    pub time: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// The node that wrote the record.
+    pub node: String,
+    #[serde(flatten)]
+    pub author: Author,
+    /// The method and the route, or `login`, `reload` or `rollout`.
+    pub operation: String,
+    /// What the operation concerns, such as `devices/press-1` or `rules/hot`.
+    pub object: String,
+    pub outcome: AuditOutcome,
+    /// Why it was refused, or has failed.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// The body of the request.
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub request: Value,
+    /// `null` when the object did not exist, or has no value.
+    pub before: Value,
+    pub after: Value,
+    /// The number of attempts that the record stands for, from `since` to `time`.
+    pub count: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<i64>,
+    /// The author had no valid login before the operation.
+    #[serde(skip)]
+    pub is_unauthenticated: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AuditOutcome {
+    #[default]
+    Done,
+    /// Nothing has changed.
+    Refused,
+    /// The node could not complete the operation. A part of it may be in effect.
+    Failed,
+    /// The node stopped during the operation.
+    #[serde(other)]
+    Unknown,
+}
+
+/// Records, newest first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct AuditPage {
+    pub records: Vec<AuditRecord>,
+    /// The parameter `before` for the next page. Missing on the last one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+/// Selects records. Unset fields do not restrict the result.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AuditAsked {
+    pub start: Option<Timestamp>,
+    pub end: Option<Timestamp>,
+    pub login: Option<Pattern>,
+    pub address: Option<Pattern>,
+    /// A part of the operation, in lower case.
+    pub operation: Option<String>,
+    pub object: Option<Pattern>,
+    pub outcome: Option<AuditOutcome>,
+    pub site: Option<String>,
+    pub tenant: Option<String>,
+    /// Only records older than the one with this id.
+    pub before: Option<String>,
+    pub limit: usize,
+}
+
+impl Author {
+    pub(crate) fn of_request(login: Option<&Login>, address: Option<IpAddr>) -> Author {
+        Author {
+            login: login.map(|login| login.name.to_string()).unwrap_or_default(),
+            kind: String::new(),
+            address: address.map(|address| address.to_canonical().to_string()).unwrap_or_default(),
+            via: "http".to_owned(),
+            tenant: login.and_then(|login| login.tenant.as_deref()).map(str::to_owned),
+        }
+    }
+}
+
+impl AuditRecord {
+    pub fn new(author: Author, operation: impl Into<String>, object: impl Into<String>) -> AuditRecord {
+        AuditRecord { author, operation: operation.into(), object: object.into(), count: 1, ..AuditRecord::default() }
+    }
+
+    /// The same record without secrets, and of a limited size.
+    pub fn masked(mut self) -> AuditRecord {
+        if self.is_unauthenticated && self.outcome != AuditOutcome::Done {
+            self.author.login = mask::name(&self.author.login);
+        }
+        let Author { login, tenant, .. } = &mut self.author;
+        for text in [login, &mut self.object, &mut self.reason].into_iter().chain(tenant) {
+            *text = mask::line(text);
+        }
+        for value in [&mut self.request, &mut self.before, &mut self.after] {
+            mask::value(value);
+        }
+        self
+    }
+}
+
+impl AuditAsked {
+    /// Without regard to time and site, which select whole ranges of records.
+    pub fn matches(&self, record: &AuditRecord) -> bool {
+        let fits = |pattern: &Option<Pattern>, text| pattern.as_ref().is_none_or(|pattern| pattern.matches(text));
+        fits(&self.login, &record.author.login)
+            && fits(&self.address, &record.author.address)
+            && fits(&self.object, &record.object)
+            && self.outcome.is_none_or(|outcome| outcome == record.outcome)
+            && self.operation.as_ref().is_none_or(|part| record.operation.to_lowercase().contains(part))
+            && (self.tenant.is_none() || self.tenant == record.author.tenant)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Asked {
+    start: Option<At>,
+    end: Option<At>,
+    login: Option<String>,
+    address: Option<String>,
+    operation: Option<String>,
+    object: Option<String>,
+    outcome: Option<String>,
+    site: Option<String>,
+    tenant: Option<String>,
+    before: Option<String>,
+    limit: Option<usize>,
+}
+
+async fn list(call: Call) -> Result<AuditPage, Problem> {
+    let asked: Asked = call.params()?;
+    let outcome = match asked.outcome.as_deref() {
+        None => None,
+        Some("done") => Some(AuditOutcome::Done),
+        Some("refused") => Some(AuditOutcome::Refused),
+        Some("failed") => Some(AuditOutcome::Failed),
+        Some("unknown") => Some(AuditOutcome::Unknown),
+        Some(_) => {
+            return Err(Problem::new(Code::BadParameter).because("`outcome` must be done, refused, failed or unknown"));
+        }
+    };
+    let pattern = |text: Option<String>| text.as_deref().map(Pattern::new);
+    let asked = AuditAsked {
+        start: asked.start.map(|At(start)| start),
+        end: asked.end.map(|At(end)| end),
+        login: pattern(asked.login),
+        address: pattern(asked.address),
+        operation: asked.operation.map(|part| part.to_lowercase()),
+        object: pattern(asked.object),
+        outcome,
+        site: asked.site,
+        tenant: call.who.tenant(asked.tenant)?,
+        before: asked.before,
+        limit: limit(asked.limit),
+    };
+    Ok(call.node().audit().ok_or(AskError::Unavailable)?.records(asked).await?)
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        endpoint("get", "/v1/audit", Admin, "Lists changes, refused changes and failed logins, newest first.", list)
+            .params(
+                const {
+                    &[
+                        START,
+                        END,
+                        param("login", "Only this login; * stands for any characters."),
+                        param("address", "Only this IP address, in the same form."),
+                        param("operation", "Only operations that contain this text, such as commands or DELETE."),
+                        param("object", "Only this object, such as rules/hot or devices/press-*."),
+                        param("outcome", "done, refused, failed or unknown."),
+                        param("site", "On a cloud node: only records of this site."),
+                        TENANT,
+                        param("before", "Only records older than the one with this id: `next` of the page before."),
+                        LIMIT,
+                    ]
+                },
+            )
+            .of_tenants(),
+    ]
+}

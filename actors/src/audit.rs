@@ -1,0 +1,297 @@
+//! The audit trail of a node: its own records, and those of its peers and, on a cloud node, of the sites.
+//!
+//! ```text
+//! routes, logins ─ pending (folds repetitions) ─ writer ─┬─ rows of the table `audit` ─ queries
+//! peers, sites ─────────────────────── runs ─────────────┘          └─ runs ─ peers, clouds
+//! ```
+//!
+//! The records are not in the journal, because earlier releases reject a run of records that has an unknown kind. So
+//! neither sinks nor other sites get them.
+//!
+//! Invariants
+//! 1. A [stream](streams) has one author, and the positions of its records increase. So the last position tells which
+//!    records a node has.
+//! 2. Rows and the head of their stream are written in one commit. Only rows on disk are sent.
+//! 3. Each site and each [`Share`] has its own limit. Failed logins never cause the deletion of a change.
+//! 4. The node's health reports records that cannot be stored.
+
+mod pending;
+mod query;
+mod rows;
+mod settings;
+mod streams;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+
+use async_trait::async_trait;
+use millpond_core::time::Span;
+use millpond_env::{Env, Mono};
+use millpond_gateway::{
+    api::{
+        audit::{AuditApi, AuditAsked, AuditOutcome, AuditPage, AuditRecord, Begun, Recorded},
+        warnings::Warnings,
+    },
+    backend::AskError,
+    catalog::Register,
+};
+use millpond_store::Reader;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use self::{pending::Pending, streams::Streams};
+pub use self::{
+    settings::AuditRetention,
+    streams::{Head, Run, Share, StreamId},
+};
+use crate::{DataPlane, JournalWriter, ages::Ages, backend, config::CloudSettings, config::Config};
+
+/// How long a request waits until its record is on disk.
+const STORE_TIMEOUT: Span = Span::from_secs(3);
+
+/// The other nodes of the site.
+#[async_trait]
+pub trait Peers: Send + Sync {
+    fn site(&self) -> &str;
+    /// Returns when a peer has all records of this node, or when none responds in time.
+    async fn replicate(&self);
+    /// Gets the records that the peers have. Returns the warnings for those that did not respond.
+    async fn collect(&self) -> Warnings;
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Trail(Arc<Inner>);
+
+struct Inner {
+    env: Env,
+    node: String,
+    is_of_site: bool,
+    retention: AuditRetention,
+    cloud: CloudSettings,
+    reader: Reader,
+    writer: JournalWriter,
+    ages: Arc<Ages>,
+    measures: Measures,
+    peers: OnceLock<Weak<dyn Peers>>,
+    state: Mutex<State>,
+    /// Held from reading heads until the commit that changes them has ended.
+    writing: tokio::sync::Mutex<()>,
+    has_work: Notify,
+    written: Notify,
+    stop: CancellationToken,
+}
+
+struct State {
+    pending: Pending,
+    /// What is on disk.
+    streams: Streams,
+    /// Counts the commits that added records.
+    version: u64,
+    /// Since when records have been waiting without a commit.
+    waiting_since: Option<Mono>,
+    /// When a record was last lost.
+    lost_at: Option<Mono>,
+}
+
+pub(crate) struct Measures {
+    records: IntCounterVec,
+    lost: IntCounter,
+    deleted: IntCounterVec,
+    bytes: IntGauge,
+}
+
+impl Measures {
+    pub fn new(registry: &dyn Register) -> prometheus::Result<Measures> {
+        use crate::metrics::add;
+        let counters = |name, help, label, values: &[&str]| {
+            let counters = add(registry, IntCounterVec::new(Opts::new(name, help), &[label])?)?;
+            values.iter().for_each(|value| drop(counters.with_label_values(&[value])));
+            Ok::<_, prometheus::Error>(counters)
+        };
+        let lost = "Records that the node could not store in the audit trail.";
+        Ok(Measures {
+            records: counters(
+                "millpond_audit_operations_total",
+                "Operations that this node has passed to the audit trail: changes, attempts or logins.",
+                "share",
+                &Share::ALL.map(Share::name),
+            )?,
+            lost: add(registry, IntCounter::new("millpond_audit_lost_records_total", lost)?)?,
+            deleted: counters(
+                "millpond_audit_deleted_records_total",
+                "Records that `retention.audit` has deleted: by age or quota.",
+                "reason",
+                &["age", "quota"],
+            )?,
+            bytes: add(registry, IntGauge::new("millpond_audit_bytes", "Size of the audit trail.")?)?,
+        })
+    }
+}
+
+impl Trail {
+    /// Reads the heads, and records the changes that the node had begun when it crashed.
+    pub(crate) fn open(env: &Env, config: &Config, running: &DataPlane) -> Result<Trail, AskError> {
+        let measures = Measures::new(&running.registry).map_err(|error| AskError::Failed(error.to_string()))?;
+        let (streams, begun) = rows::load(&running.reader).map_err(backend::unreadable)?;
+        measures.bytes.set(streams.bytes() as i64);
+        let mut pending = Pending::new(env.rng("audit"));
+        pending.recover(begun);
+        let trail = Trail(Arc::new(Inner {
+            env: env.clone(),
+            node: config.node.name.clone(),
+            is_of_site: running.settings.now().membership.is_some(),
+            retention: config.retention.audit,
+            cloud: config.cloud.clone(),
+            reader: running.reader.clone(),
+            writer: running.writer.clone(),
+            ages: running.ages.clone(),
+            measures,
+            peers: OnceLock::new(),
+            state: Mutex::new(State { pending, streams, version: 1, waiting_since: None, lost_at: None }),
+            writing: tokio::sync::Mutex::new(()),
+            has_work: Notify::new(),
+            written: Notify::new(),
+            stop: CancellationToken::new(),
+        }));
+        let writer = trail.clone();
+        env.spawn(async move { writer.0.stop.run_until_cancelled(writer.write()).await.unwrap_or_default() });
+        Ok(trail)
+    }
+
+    pub fn join(&self, peers: Weak<dyn Peers>) {
+        let _ = self.0.peers.set(peers);
+    }
+
+    /// Increases whenever the node has stored more records.
+    pub fn version(&self) -> u64 {
+        self.state().version
+    }
+
+    /// The streams that have records on disk.
+    pub fn heads(&self) -> Vec<(StreamId, Head)> {
+        self.state().streams.iter().filter(|(_, head)| head.oldest.is_some()).map(cloned).collect()
+    }
+
+    /// Whether this node writes the stream, so that no other node has more of it.
+    pub fn writes(&self, stream: &StreamId) -> bool {
+        self.state().pending.writes(stream)
+    }
+
+    /// The records after a position: about `bytes` of them, and at least one if there is one.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn read(&self, run: Run, bytes: usize) -> Result<Run, AskError> {
+        let reader = self.0.reader.clone();
+        backend::read(&self.0.env, move || rows::run(&reader, run.clone(), bytes).map_err(backend::unreadable)).await
+    }
+
+    /// What is wrong, for the node's health.
+    pub(crate) fn problem(&self) -> Option<String> {
+        const LOSS_IS_SHOWN: Span = Span::from_secs(3600);
+        let (state, now) = (self.state(), self.0.env.now());
+        if state.lost_at.is_some_and(|at| now.since(at) < LOSS_IS_SHOWN) {
+            return Some(format!("the audit trail has lost {} records", self.0.measures.lost.get()));
+        }
+        let is_stuck = state.waiting_since.is_some_and(|since| now.since(since) >= STORE_TIMEOUT);
+        is_stuck.then(|| "the audit trail cannot store its records: they wait in memory".to_owned())
+    }
+
+    /// Stores what is pending, also the counts of repetitions.
+    pub(crate) async fn close(&self) {
+        self.state().pending.end_period(self.0.env.wall());
+        self.stored().await;
+        self.0.stop.cancel();
+    }
+
+    /// Waits until the records so far are on disk. False when that takes too long.
+    async fn stored(&self) -> bool {
+        let wanted = self.state().pending.added();
+        if self.state().pending.stored() >= wanted {
+            return true;
+        }
+        self.0.has_work.notify_one();
+        let stored = async {
+            loop {
+                let written = self.0.written.notified();
+                if self.state().pending.stored() >= wanted {
+                    return;
+                }
+                written.await;
+            }
+        };
+        self.0.env.timeout(STORE_TIMEOUT, stored).await.is_ok()
+    }
+
+    fn peers(&self) -> Option<Arc<dyn Peers>> {
+        self.0.peers.get()?.upgrade()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[async_trait]
+impl AuditApi for Trail {
+    fn begin(&self, record: AuditRecord) -> Begun {
+        let record = AuditRecord { time: self.0.env.wall().as_millis(), ..record.masked() };
+        let mut state = self.state();
+        let number = state.pending.begin();
+        // The journal commits in order, so this row is on disk before the change. A stuck disk gets no more of them.
+        if state.waiting_since.is_none_or(|since| self.0.env.now().since(since) < STORE_TIMEOUT) {
+            drop(self.0.writer.write(
+                millpond_core::record::Class::State,
+                Vec::new(),
+                vec![rows::begun(number, Some(&record))],
+            ));
+        }
+        Begun(number)
+    }
+
+    fn record(&self, record: AuditRecord, begun: Option<Begun>) -> Recorded {
+        let (record, now) = (record.masked(), self.0.env.now());
+        let is_change = record.outcome == AuditOutcome::Done;
+        self.0.measures.records.with_label_values(&[Share::of(&record).name()]).inc();
+        let mut state = self.state();
+        let work = (state.pending.added(), state.pending.period_ends());
+        let lost = state.pending.add(now, self.0.env.wall(), record, begun.map(|Begun(number)| number));
+        if work.0 != state.pending.added() {
+            state.waiting_since.get_or_insert(now);
+        }
+        if work != (state.pending.added(), state.pending.period_ends()) {
+            self.0.has_work.notify_one();
+        }
+        let is_lost = lost.is_some();
+        state.lost_at = is_lost.then_some(now).or(state.lost_at);
+        drop(state);
+        if let Some(AuditRecord { author, operation, object, outcome, .. }) = lost {
+            self.0.measures.lost.inc();
+            let (login, address) = (author.login, author.address);
+            tracing::error!(login, address, operation, object, ?outcome, "the audit trail cannot store a record");
+        }
+        let trail = self.clone();
+        Box::pin(async move {
+            if is_lost || !is_change {
+                return !is_lost;
+            }
+            let is_stored = trail.stored().await;
+            if let Some(peers) = trail.peers().filter(|_| is_stored) {
+                peers.replicate().await;
+            }
+            is_stored
+        })
+    }
+
+    async fn records(&self, asked: AuditAsked) -> Result<AuditPage, AskError> {
+        self.page(asked).await
+    }
+}
+
+fn cloned((stream, head): (&StreamId, &Head)) -> (StreamId, Head) {
+    (stream.clone(), head.clone())
+}

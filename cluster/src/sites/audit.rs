@@ -1,0 +1,353 @@
+//! Sends the audit trail to the peers and to the clouds.
+//!
+//! Each connection has a task that sends what the other end lacks: the node's own records at once, and those of other
+//! nodes after it has requested the last position there. So the records of a failed node still reach everyone. A
+//! connection is silent while there are no new records. A node of an earlier release responds that it does not know the
+//! request, and is not asked again until it reconnects.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use millpond_actors::audit::{Peers, Run, StreamId, Trail};
+use millpond_core::{ids::Origin, record::Class, time::Span};
+use millpond_gateway::api::{
+    audit::{AuditApi, AuditRecord, Author, ROLLOUT},
+    warnings::{Missing, Warning, Warnings},
+};
+use millpond_proto::{
+    sites::{Answer, Question},
+    uplink::budget::Lane,
+    wire::{self, Reply, Request},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::Notify;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::{Sites, bandwidth};
+use crate::{
+    identity::Trusted,
+    mesh::peer_requests::{ask, concurrently},
+    transport::{Link, Replies, SiteLink},
+};
+
+pub(crate) const AUDIT: &str = "audit";
+const TICK: Span = Span::from_millis(500);
+const RETRY_AFTER: Span = Span::from_secs(2);
+/// How long a change waits until a peer has its record.
+const REPLICATE_TIMEOUT: Span = Span::from_secs(1);
+/// How long a query waits for the records of a peer.
+const COLLECT_TIMEOUT: Span = Span::from_secs(3);
+const PEER_TIMEOUT: Span = Span::from_secs(10);
+const CLOUD_TIMEOUT: Span = Span::from_secs(120);
+/// Limits of a request. With one more record it is still below the limit for requests between sites.
+const RUN_BYTES: usize = 64 << 10;
+const STREAMS_MAX: usize = 128;
+
+/// In JSON, which a peer of an earlier release can read and refuse. The response is a list of positions.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Message {
+    /// The response has the last position of each run's stream that is on disk.
+    Store(Vec<Run>),
+    /// Requests all records that the sender lacks. The response follows when it has them.
+    Collect,
+}
+
+pub(crate) struct Exchange {
+    sites: Sites,
+    site: String,
+    trail: Trail,
+    receivers: Mutex<Vec<Arc<Receiver>>>,
+    /// A receiver has got more records, or will get none.
+    progress: Notify,
+    stop: CancellationToken,
+}
+
+/// The other end of a connection.
+struct Receiver {
+    to: To,
+    wake: Notify,
+    /// The last version of the trail that it has completely.
+    has: AtomicU64,
+    is_unsupported: AtomicBool,
+    ended: CancellationToken,
+}
+
+enum To {
+    Peer(Link),
+    Cloud(Arc<Trusted>, Weak<SiteLink>),
+}
+
+enum Failure {
+    Unsupported,
+    NoResponse,
+}
+
+impl Sites {
+    /// Runs until the guard is dropped.
+    pub(crate) fn exchange_audit(&self, site: String, trail: Trail) -> DropGuard {
+        let (receivers, progress, stop) = Default::default();
+        let exchange = Arc::new(Exchange { sites: self.clone(), site, trail, receivers, progress, stop });
+        let _ = self.0.audit.set(Arc::downgrade(&exchange));
+        let peers: Arc<dyn Peers> = Arc::new(PeersOf(exchange.clone()));
+        exchange.trail.join(Arc::downgrade(&peers));
+        let (stop, env) = (exchange.stop.clone(), self.0.env.clone());
+        let guard = stop.clone().drop_guard();
+        self.0.env.spawn(async move {
+            while !stop.is_cancelled() {
+                exchange.connect().await;
+                let _ = env.timeout(TICK, stop.cancelled()).await;
+            }
+            drop(peers);
+        });
+        guard
+    }
+
+    /// Handles a request of a peer, or of a node of `site` that delivers to this cloud.
+    pub(crate) fn respond_on_audit(&self, site: Option<String>, from: Origin, request: Bytes, mut replies: Replies) {
+        let Some(exchange) = self.0.audit.get().and_then(Weak::upgrade) else { return };
+        self.0.env.spawn(async move {
+            let Some(positions) = exchange.respond(site.as_deref(), from, &request).await else { return };
+            let body = json!(positions).to_string().into();
+            let frame = match site {
+                Some(_) => wire::encode(&Answer::Audit(body)),
+                None => wire::encode(&Reply::Answer { status: 200, body }),
+            };
+            let _ = replies.send(frame).await;
+            replies.finish();
+        });
+    }
+
+    /// Records that a cloud has changed a definition of this site.
+    pub(crate) fn record_rollout(&self, cloud: &str, number: u64, object: String, texts: [Option<String>; 2]) {
+        let Some(exchange) = self.0.audit.get().and_then(Weak::upgrade) else { return };
+        let connected = self.0.state().upward.get(cloud).and_then(|upward| upward.connected.clone());
+        let (login, via) = (cloud.to_owned(), "cloud".to_owned());
+        let author = Author { login, via, address: connected.unwrap_or_default(), ..Author::default() };
+        let ([before, after], request) = (texts.map(Into::into), json!({"rollout": number}));
+        let record = AuditRecord { request, before, after, ..AuditRecord::new(author, ROLLOUT, object) };
+        drop(exchange.trail.record(record, None));
+    }
+}
+
+impl Exchange {
+    fn receivers(&self) -> MutexGuard<'_, Vec<Arc<Receiver>>> {
+        self.receivers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts a task for each new connection, and ends those of closed ones. Returns the peers.
+    async fn connect(self: &Arc<Self>) -> Vec<Arc<Receiver>> {
+        let sites = &self.sites.0;
+        let links = sites.ask_mesh(|mesh, reply| drop(reply.send(mesh.reachable()))).await.unwrap_or_default();
+        let mut present: Vec<To> = links.into_iter().map(To::Peer).collect();
+        let state = sites.state();
+        for (cloud, upward) in state.upward.iter().filter(|(_, upward)| upward.connected.is_some()) {
+            let trusted = state.trusted.get(cloud).map(|entry| entry.trusted.clone()).filter(|cloud| is_shared(cloud));
+            present.extend(trusted.map(|trusted| To::Cloud(trusted, upward.link.clone())));
+        }
+        drop(state);
+        let mut receivers = self.receivers();
+        for gone in receivers.extract_if(.., |receiver| !present.contains(&receiver.to)) {
+            gone.ended.cancel();
+        }
+        present.retain(|to| receivers.iter().all(|receiver| receiver.to != *to));
+        for to in present {
+            let (wake, has, is_unsupported) = Default::default();
+            let receiver = Arc::new(Receiver { to, wake, has, is_unsupported, ended: self.stop.child_token() });
+            receivers.push(receiver.clone());
+            let exchange = self.clone();
+            sites.env.spawn(async move {
+                receiver.ended.run_until_cancelled(exchange.supply(&receiver)).await;
+            });
+        }
+        receivers.iter().filter(|receiver| matches!(receiver.to, To::Peer(_))).cloned().collect()
+    }
+
+    async fn supply(&self, receiver: &Receiver) {
+        let (env, mut known) = (&self.sites.0.env, BTreeMap::new());
+        let pace = |span| match &receiver.to {
+            To::Peer(_) => span,
+            To::Cloud(cloud, _) => bandwidth::unhurried(cloud, span),
+        };
+        loop {
+            let version = self.trail.version();
+            if receiver.has.load(Relaxed) < version {
+                match self.send(&receiver.to, &mut known).await {
+                    Ok(()) => receiver.has.store(version, Relaxed),
+                    Err(Failure::NoResponse) => env.sleep(pace(RETRY_AFTER)).await,
+                    Err(Failure::Unsupported) => break,
+                }
+                self.progress.notify_waiters();
+            }
+            let _ = env.timeout(pace(TICK), receiver.wake.notified()).await;
+        }
+        match &receiver.to {
+            To::Peer(link) => tracing::info!(peer = %link.peer(), "a peer keeps no audit trail until it is upgraded"),
+            To::Cloud(to, _) => tracing::info!(cloud = to.site, "a cloud gets no audit trail until it is upgraded"),
+        }
+        receiver.is_unsupported.store(true, Relaxed);
+        self.progress.notify_waiters();
+    }
+
+    /// Sends all records that the receiver lacks. `known` has the last positions that it has reported.
+    async fn send(&self, to: &To, known: &mut BTreeMap<StreamId, i64>) -> Result<(), Failure> {
+        let mut heads = self.trail.heads();
+        heads.retain(|(stream, head)| {
+            (stream.site.is_empty() || matches!(to, To::Peer(_)))
+                && known.get(stream).is_none_or(|has| *has < head.last)
+        });
+        // Changes go first.
+        heads.sort_by_key(|(stream, _)| stream.share);
+        let empty = |stream: &StreamId, node: &str, after| Run {
+            stream: stream.clone(),
+            node: node.to_owned(),
+            after,
+            records: Vec::new(),
+        };
+        let doubtful = heads.iter().filter(|(stream, _)| !self.trail.writes(stream) || !known.contains_key(stream));
+        for some in doubtful.collect::<Vec<_>>().chunks(STREAMS_MAX) {
+            let runs = some.iter().map(|(stream, _)| empty(stream, "", 0)).collect();
+            let positions = self.ask(to, &Message::Store(runs)).await?;
+            known.extend(some.iter().map(|(stream, _)| stream.clone()).zip(positions));
+        }
+        let bytes = if let To::Cloud(cloud, _) = to { bandwidth::at_once(cloud).min(RUN_BYTES) } else { RUN_BYTES };
+        for (stream, head) in heads {
+            let has = known.get_mut(&stream).ok_or(Failure::NoResponse)?;
+            while *has < head.last {
+                let read = self.trail.read(empty(&stream, &head.node, *has), bytes).await;
+                let run = read.map_err(|error| {
+                    tracing::warn!(%error, "the audit trail could not be read");
+                    Failure::NoResponse
+                })?;
+                // Retention has deleted the rest.
+                let Some(&(sent, _)) = run.records.last() else { break };
+                *has = *self.ask(to, &Message::Store(vec![run])).await?.first().ok_or(Failure::NoResponse)?;
+                if *has < sent {
+                    return Err(Failure::NoResponse);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn ask(&self, to: &To, message: &Message) -> Result<Vec<i64>, Failure> {
+        let (sites, body) = (&self.sites.0, Bytes::from(json!(message).to_string()));
+        let response = match to {
+            To::Peer(link) => {
+                let timeout = if matches!(message, Message::Collect) { COLLECT_TIMEOUT } else { PEER_TIMEOUT };
+                match ask(&sites.env, link, timeout, &Request::Ask { what: AUDIT.to_owned(), body }).await {
+                    Some(Reply::Answer { status: 200, body }) => body,
+                    Some(Reply::Unknown) => return Err(Failure::Unsupported),
+                    _ => return Err(Failure::NoResponse),
+                }
+            }
+            To::Cloud(cloud, link) => {
+                sites.afford(cloud, Lane::State, body.len()).await;
+                let question = wire::encode(&Question::Audit(body));
+                let answer =
+                    async { wire::decode(&link.upgrade()?.ask(question).await.ok()?.next().await.ok()??).ok() };
+                match sites.env.timeout(CLOUD_TIMEOUT, answer).await {
+                    Ok(Some(Answer::Audit(body))) => body,
+                    Ok(Some(Answer::Unknown)) => return Err(Failure::Unsupported),
+                    _ => return Err(Failure::NoResponse),
+                }
+            }
+        };
+        serde_json::from_slice(&response).map_err(|_| Failure::NoResponse)
+    }
+
+    async fn respond(self: &Arc<Self>, site: Option<&str>, from: Origin, request: &[u8]) -> Option<Vec<i64>> {
+        match (serde_json::from_slice(request).ok()?, site) {
+            (Message::Store(mut runs), _) if runs.len() <= STREAMS_MAX => {
+                if let Some(site) = site {
+                    runs.iter_mut().for_each(|run| site.clone_into(&mut run.stream.site));
+                }
+                let stored = self.trail.accept(runs).await;
+                stored.inspect_err(|error| tracing::warn!(site, %from, %error, "audit records were not stored")).ok()
+            }
+            (Message::Collect, None) if self.trail.catch_up().await => {
+                let mut peers = self.connect().await;
+                peers.retain(|peer| matches!(&peer.to, To::Peer(link) if link.peer() == from));
+                self.supplied(&peers, COLLECT_TIMEOUT).await.then(Vec::new)
+            }
+            _ => None,
+        }
+    }
+
+    /// Waits until one of the receivers has all records.
+    async fn supplied(&self, receivers: &[Arc<Receiver>], timeout: Span) -> bool {
+        let version = self.trail.version();
+        receivers.iter().for_each(|receiver| receiver.wake.notify_one());
+        let supplied = async {
+            loop {
+                let progress = self.progress.notified();
+                let has_one = receivers.iter().any(|receiver| receiver.has.load(Relaxed) >= version);
+                if has_one || receivers.iter().all(|receiver| receiver.is_unsupported.load(Relaxed)) {
+                    return has_one;
+                }
+                progress.await;
+            }
+        };
+        self.sites.0.env.timeout(timeout, supplied).await.unwrap_or(false)
+    }
+}
+
+struct PeersOf(Arc<Exchange>);
+
+#[async_trait]
+impl Peers for PeersOf {
+    fn site(&self) -> &str {
+        &self.0.site
+    }
+
+    async fn replicate(&self) {
+        let peers = self.0.connect().await;
+        self.0.supplied(&peers, REPLICATE_TIMEOUT).await;
+    }
+
+    async fn collect(&self) -> Warnings {
+        let sites = &self.0.sites.0;
+        let results = concurrently(&sites.env, self.0.connect().await, |peer| {
+            let exchange = self.0.clone();
+            async move {
+                let To::Peer(link) = &peer.to else { return None };
+                Some((link.peer().to_string(), exchange.ask(&peer.to, &Message::Collect).await))
+            }
+        });
+        let results: BTreeMap<_, _> = results.await.into_iter().flatten().collect();
+        let members = sites.ask_mesh(|mesh, reply| drop(reply.send(mesh.members().members))).await.unwrap_or_default();
+        let others = members.into_iter().filter(|member| !member.is_self);
+        let warnings = others.filter_map(|member| {
+            let why = match results.get(&member.origin) {
+                Some(Ok(_)) => return None,
+                Some(Err(Failure::Unsupported)) => "keeps no audit trail until it is upgraded",
+                _ => "does not respond: records that it has sent to no other node are missing",
+            };
+            Some(Warning::new(member.name.clone(), Missing::Audit, format!("{} {why}", member.name)))
+        });
+        warnings.collect()
+    }
+}
+
+impl PartialEq for To {
+    fn eq(&self, other: &To) -> bool {
+        match (self, other) {
+            (To::Peer(a), To::Peer(b)) => a.id() == b.id(),
+            (To::Cloud(a, of_a), To::Cloud(b, of_b)) => Arc::ptr_eq(a, b) && of_a.ptr_eq(of_b),
+            _ => false,
+        }
+    }
+}
+
+/// Records have names and values of any device, so none leaves a site whose policy hides some of them.
+fn is_shared(cloud: &Trusted) -> bool {
+    cloud.terms.has(Class::State) && cloud.terms.has_all_devices() && cloud.terms.masks.is_empty()
+}
