@@ -1,7 +1,7 @@
 // Requests to the node. Every answer also shows whether the node can be reached and whether the login is still valid.
 import { signal } from '@preact/signals';
 import { t } from './texts';
-import { noteWarnings } from './warnings';
+import { noteRefusal, noteWarnings } from './warnings';
 
 export const isReachable = signal(true);
 /** A request was refused because the login is missing or has expired. */
@@ -55,6 +55,7 @@ export async function request(
     throw signal?.aborted ? error : new ApiError(0, t.unreachable);
   }
   isReachable.value = true;
+  if (method === 'GET') noteRefusal(url, response.status === 403);
   if (response.ok) return response;
   if (response.status === 401 && url !== '/v1/session') needsLogin.value = true;
   throw await errorOf(response);

@@ -5,6 +5,7 @@ import 'uplot/dist/uPlot.min.css';
 import { isReachable, needsLogin } from './api';
 import { watchNode } from './node';
 import { Alerts } from './pages/alerts';
+import { Audit } from './pages/audit';
 import { Cloud } from './pages/cloud';
 import { Definition } from './pages/definition';
 import { Definitions } from './pages/definitions';
@@ -33,6 +34,7 @@ function Page() {
     return name === undefined ? <Definitions /> : <Definition key={`${name}/${more[0]}`} kind={name} name={more[0]} />;
   }
   if (page === 'firmware') return <Firmware />;
+  if (page === 'audit') return <Audit />;
   if (page === 'cloud') return <Cloud />;
   return (
     <Empty title={t.noPage}>

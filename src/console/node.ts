@@ -1,6 +1,6 @@
 // The state of the node, which the frame and the overview show: requested every two seconds.
 import { effect, signal } from '@preact/signals';
-import { isReachable, needsLogin } from './api';
+import { type ApiError, isReachable, needsLogin } from './api';
 import { polled } from './loaded';
 import { session } from './session';
 import type { Overview } from './types';
@@ -9,6 +9,7 @@ const EVERY_MS = 2000;
 const RATES_MAX = 150;
 
 export const overview = signal<Overview | undefined>(undefined);
+export const isOverviewRefused = signal(false);
 /** Events per second between two answers, oldest first. */
 export const rates = signal<number[]>([]);
 
@@ -25,8 +26,14 @@ export function watchNode(): void {
       }
       last = { events: answer.events, at };
       overview.value = answer;
+      isOverviewRefused.value = false;
     };
-    return polled<Overview>('/v1/overview', EVERY_MS, add, () => undefined).stop;
+    const fail = ({ status }: ApiError) => {
+      if (status !== 403) return;
+      overview.value = undefined;
+      isOverviewRefused.value = true;
+    };
+    return polled<Overview>('/v1/overview', EVERY_MS, add, fail).stop;
   });
 }
 

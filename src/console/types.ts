@@ -7,6 +7,7 @@ export type JsonObject = { [key: string]: Json };
 /** Actions that a login may be allowed to use. */
 export type Action =
   | 'acknowledge'
+  | 'audit'
   | 'command'
   | 'define'
   | 'desired'
@@ -23,6 +24,26 @@ export interface Session {
   anonymous: boolean;
   can: Action[];
   node: { name: string; version: string; is_site: boolean; is_cloud: boolean };
+}
+
+export interface AuditRecord {
+  id: string;
+  time: number;
+  site?: string;
+  node: string;
+  login: string;
+  address: string;
+  via: string;
+  operation: string;
+  object: string;
+  outcome: 'done' | 'refused' | 'failed' | 'unknown';
+  reason?: string;
+  request?: Json;
+  before: Json;
+  after: Json;
+  /** The record stands for so many attempts, from `since` on. */
+  count: number;
+  since?: number;
 }
 
 export interface Overview {

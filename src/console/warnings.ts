@@ -1,8 +1,8 @@
-// What the answers on the present page may lack, because nodes of the site did not respond.
+// What the answers on the present page may lack, because nodes of the site did not respond or the role forbids them.
 import { computed, signal } from '@preact/signals';
 
 /** A chart repeats its request with other values of these parameters. */
-const MOVING = ['start', 'end', 'step', 'points', 'limit', 'downsample', 'aggregate', 'search', 'after'];
+const MOVING = ['start', 'end', 'step', 'points', 'limit', 'downsample', 'aggregate', 'search', 'after', 'before'];
 
 const byRequest = signal(new Map<string, string[]>());
 
@@ -20,6 +20,17 @@ export function noteWarnings(url: string, answer: unknown): void {
   byRequest.value = new Map(byRequest.peek()).set(key, messages);
 }
 
+/** The paths that the role of the login does not allow. */
+export const refused = signal<string[]>([]);
+
+export function noteRefusal(url: string, isRefused: boolean): void {
+  const [path = ''] = url.split('?');
+  // The frame requests the overview on every page.
+  if (path === '/v1/overview' || refused.peek().includes(path) === isRefused) return;
+  refused.value = isRefused ? [...refused.peek(), path].sort() : refused.peek().filter((other) => other !== path);
+}
+
 export function forgetWarnings(): void {
+  refused.value = [];
   byRequest.value = new Map();
 }

@@ -1,6 +1,7 @@
 // Makes or changes one definition, in a form or as text.
 import { useState } from 'preact/hooks';
 import { ApiError, path, send } from '../api';
+import { Records } from '../audit/records';
 import type { Editing } from '../definitions/fields';
 import { EMPTY, FORM_FIELDS, hasForm, RuleForm, WindowForm } from '../definitions/forms';
 import { Preview, preview } from '../definitions/preview';
@@ -32,6 +33,11 @@ export function Definition({ kind, name }: { kind: string; name: string | undefi
       {name !== undefined && !data && !error && <Loading />}
       {data && !saved && <Empty title={t.definitions.gone} />}
       {text !== undefined && <Editor kind={known} name={name} saved={text} isConfigured={isConfigured} />}
+      {name !== undefined && can('audit') && (
+        <Card title={t.audit.history}>
+          <Records filter={{ object: `${known}/${name}` }} />
+        </Card>
+      )}
     </>
   );
 }

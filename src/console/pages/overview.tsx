@@ -2,7 +2,7 @@
 import { isReachable } from '../api';
 import { bytes, compact, count, roughly } from '../format';
 import { useLoaded } from '../loaded';
-import { health, overview, rates } from '../node';
+import { health, isOverviewRefused, overview, rates } from '../node';
 import { AlertList, byUrgency } from '../parts/alert-list';
 import { Badge, Card, Empty, Loading, Name } from '../parts/basics';
 import { Curve } from '../parts/curve';
@@ -20,6 +20,15 @@ const ALERTS_SHOWN = 5;
 
 export function Overview() {
   const state = overview.value;
+  if (isOverviewRefused.value) {
+    return (
+      <>
+        <Empty title={t.noOverview}>{t.noOverviewHelp}</Empty>
+        <Pinned />
+        <OpenAlerts />
+      </>
+    );
+  }
   if (!state) return isReachable.value ? <Loading /> : null;
   if (state.devices.known === 0 && state.dead_letters + state.unread_topics === 0) return <FirstEvent />;
   return (

@@ -4,6 +4,7 @@ import { useState } from 'preact/hooks';
 import { ApiError, isReachable } from '../api';
 import { duration, fullTime, now, roughly, SECOND, time } from '../format';
 import { t } from '../texts';
+import { refused } from '../warnings';
 import { Icon, type IconName } from './icon';
 
 export type Tone = 'ok' | 'info' | 'warning' | 'critical' | 'off';
@@ -40,13 +41,15 @@ export const Empty = ({ title, children }: { title: string; children?: Component
   </div>
 );
 
-export const Loading = () => (
-  <output class="loading" aria-label={t.loading}>
-    <span />
-    <span />
-    <span />
-  </output>
-);
+/** On a page with refused requests the wait may never end. The frame names them. */
+export const Loading = () =>
+  refused.value.length > 0 ? null : (
+    <output class="loading" aria-label={t.loading}>
+      <span />
+      <span />
+      <span />
+    </output>
+  );
 
 /** What went wrong, and what to do. While the node cannot be reached, the frame already says so. */
 export function Problem({ error }: { error: Error | undefined }) {

@@ -2,11 +2,11 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { isReachable } from '../api';
-import { health, overview } from '../node';
+import { health, isOverviewRefused, overview } from '../node';
 import { go, href, route } from '../router';
-import { logOut, session } from '../session';
+import { can, logOut, session } from '../session';
 import { t } from '../texts';
-import { forgetWarnings, warnings } from '../warnings';
+import { forgetWarnings, refused, warnings } from '../warnings';
 import { Badge } from './basics';
 import { Icon, type IconName } from './icon';
 import { Logo } from './logo';
@@ -18,7 +18,9 @@ export const viewOf = (path: string[]): string => (path[0] === 'alerts' ? 'alert
 
 export function Frame({ children }: { children: ComponentChildren }) {
   const { user, anonymous, node } = session.value ?? { user: '', anonymous: true, node: undefined };
-  const pages: IconName[] = node?.is_cloud ? [...PAGES, 'cloud'] : PAGES;
+  const pages: IconName[] = [...PAGES];
+  if (node?.is_cloud) pages.push('cloud');
+  if (can('audit')) pages.push('audit');
   const state = health();
   const { path } = route.value;
   const open = overview.value?.alerts.firing ?? 0;
@@ -53,7 +55,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
           <Logo />
           <strong class="name">{node?.name}</strong>
         </a>
-        <Badge tone={state}>{t.health[state]}</Badge>
+        {(state === 'off' || !isOverviewRefused.value) && <Badge tone={state}>{t.health[state]}</Badge>}
         <div class="user">
           <span class="name" title={session.value?.role}>
             {anonymous ? t.anonymous : user}
@@ -91,6 +93,15 @@ export function Frame({ children }: { children: ComponentChildren }) {
               {warnings.value.map((message) => (
                 <span key={message}>{message}</span>
               ))}
+            </span>
+          </output>
+        )}
+        {refused.value.length > 0 && (
+          <output class="incomplete">
+            <Icon name="warning" />
+            <span>
+              <strong>{t.refused}</strong>
+              <span>{refused.value.join(', ')}</span>
             </span>
           </output>
         )}
