@@ -133,7 +133,7 @@ fn remote(args: &Args, subject: &Subject) -> Remote {
         _ => given.url.clone(),
     };
     let data = subject.data.clone().unwrap_or_else(|| given.data.clone());
-    Remote { url, token: given.token.clone(), data, json: given.json }
+    Remote { url, data, ..given.clone() }
 }
 
 /// An address at which this machine reaches one of its listeners.

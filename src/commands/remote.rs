@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use anyhow::Context;
 use hyper::StatusCode;
 use millpond_actors::edge::admin;
 use millpond_gateway::{
@@ -19,11 +20,16 @@ use crate::{
 /// The node that a command queries, and the login for it.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Remote {
-    /// Address of the node's HTTP listener
+    /// Address of the node's HTTP listener: http://HOST:PORT or https://HOST:PORT
     ///
     /// Default: the environment variable MILLPOND_URL, or else http://127.0.0.1:8080.
     #[arg(long, default_value_t = default_url(), hide_default_value = true, value_name = "URL", help_heading = "Node")]
     pub url: String,
+    /// File with the authority of the node's certificate, for https://
+    ///
+    /// Default: the environment variable MILLPOND_AUTHORITY. Public authorities are always trusted.
+    #[arg(long, value_name = "FILE", help_heading = "Node")]
+    pub authority: Option<PathBuf>,
     /// Token to log in with
     ///
     /// Default: the environment variable MILLPOND_TOKEN, or else the administrator's token from the data directory.
@@ -63,8 +69,18 @@ impl Remote {
             Some(String::from_utf8_lossy(&bytes).trim().to_owned())
         };
         let token = self.token.clone().or_else(|| os::var("MILLPOND_TOKEN")).or_else(from_file);
-        HttpClient::new(World::client(), &self.url, token.as_deref())
-            .map_err(|error| Told::new(error.to_string()).hint("for example --url http://127.0.0.1:8080").into())
+        let file = self.authority.clone().or_else(|| os::var("MILLPOND_AUTHORITY").map(PathBuf::from));
+        let read = |file: PathBuf| os::read(&file).with_context(|| format!("cannot read {}", file.display()));
+        let authorities = file.map(read).transpose()?;
+        HttpClient::trusting(World::client(), &self.url, token.as_deref(), authorities.as_deref()).map_err(|error| {
+            let hint = match error {
+                HttpError::BadAuthority(_) => {
+                    "pass a certificate in PEM format, for example --authority tls/authority.pem"
+                }
+                _ => "for example --url http://127.0.0.1:8080",
+            };
+            Told::new(error.to_string()).hint(hint).into()
+        })
     }
 
     /// Turns what went wrong into words and an exit code.
@@ -74,6 +90,10 @@ impl Remote {
             HttpError::Connect { .. } | HttpError::TimedOut { .. } | HttpError::Broken(_) => told
                 .failure(Failure::Unavailable)
                 .hint("is the node running? It prints its HTTP address when it is ready; pass that with --url"),
+            HttpError::Handshake { .. } => told.failure(Failure::Unavailable).hint(
+                "pass the authority of the node's certificate with --authority; the URL needs a name that this \
+                certificate has, and the port of a listener with TLS",
+            ),
             HttpError::Refused { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. } => told
                 .failure(Failure::Refused)
                 .hint("pass a token with --token, or the node's data directory with --data"),

@@ -13,7 +13,10 @@ use millpond_core::time::Span;
 use millpond_env::Env;
 use serde_json::Value;
 
-use crate::api::warnings;
+use crate::{
+    api::warnings,
+    webhook::{Trust, WebhookError},
+};
 
 /// Time limit for opening a connection, and for a response. After it the node counts as unreachable.
 const PATIENCE: Span = Span::from_secs(30);
@@ -26,17 +29,23 @@ pub struct HttpClient {
     env: Env,
     host: String,
     port: u16,
+    /// `None` without TLS.
+    trust: Option<Trust>,
     authorization: Option<HeaderValue>,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    #[error("{0} is not the URL of a node: expected http://HOST:PORT")]
+    #[error("{0} is not the URL of a node: expected http://HOST:PORT or https://HOST:PORT")]
     BadUrl(String),
     #[error("the token has characters that are not allowed in a header")]
     BadToken,
     #[error("cannot reach {host}:{port}")]
     Connect { host: String, port: u16, source: std::io::Error },
+    #[error(transparent)]
+    BadAuthority(WebhookError),
+    #[error("the TLS handshake with {host}:{port} failed")]
+    Handshake { host: String, port: u16, source: std::io::Error },
     #[error("{host}:{port} did not respond within {PATIENCE}")]
     TimedOut { host: String, port: u16 },
     #[error("the connection was lost")]
@@ -51,13 +60,25 @@ pub enum HttpError {
 }
 
 impl HttpClient {
-    /// `url` is `http://HOST[:PORT]`; a path in it is ignored.
+    /// `url` is `http://HOST[:PORT]` or `https://HOST[:PORT]`; a path in it is ignored.
     pub fn new(env: Env, url: &str, token: Option<&str>) -> Result<HttpClient, HttpError> {
+        HttpClient::trusting(env, url, token, None)
+    }
+
+    /// The same for a node whose certificate is from one of the `authorities` in PEM format, or from a public one.
+    pub fn trusting(
+        env: Env,
+        url: &str,
+        token: Option<&str>,
+        authorities: Option<&[u8]>,
+    ) -> Result<HttpClient, HttpError> {
         let bad = || HttpError::BadUrl(url.to_owned());
         let uri: Uri = url.parse().map_err(|_| bad())?;
-        if uri.scheme_str().is_some_and(|scheme| scheme != "http") {
-            return Err(bad());
-        }
+        let (trust, usual_port) = match uri.scheme_str() {
+            None | Some("http") => (None, 80),
+            Some("https") => (Some(Trust::new(&env, authorities).map_err(HttpError::BadAuthority)?), 443),
+            Some(_) => return Err(bad()),
+        };
         let host = uri.host().ok_or_else(bad)?.trim_matches(['[', ']']).to_owned();
         let authorization = match token {
             None => None,
@@ -67,7 +88,7 @@ impl HttpClient {
                 Some(value)
             }
         };
-        Ok(HttpClient { env, host, port: uri.port_u16().unwrap_or(80), authorization })
+        Ok(HttpClient { env, host, port: uri.port_u16().unwrap_or(usual_port), trust, authorization })
     }
 
     /// `path` contains the query string, already escaped: see [`escape`].
@@ -132,7 +153,11 @@ impl HttpClient {
         body: Option<Bytes>,
     ) -> Result<Response<Incoming>, HttpError> {
         let connect = |source| HttpError::Connect { host: self.host.clone(), port: self.port, source };
-        let stream = self.env.net.connect(&self.host, self.port).await.map_err(connect)?;
+        let mut stream = self.env.net.connect(&self.host, self.port).await.map_err(connect)?;
+        if let Some(trust) = &self.trust {
+            let failed = |source| HttpError::Handshake { host: self.host.clone(), port: self.port, source };
+            stream = trust.connect(&self.host, stream).await.map_err(failed)?;
+        }
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         self.env.spawn(async move {
             // An error of the connection also appears as the error of its request.
