@@ -58,6 +58,16 @@ fn every_python_test_is_listed() {
 }
 
 python_tests! {
+    access, "needs Python with tests/requirements.txt" {
+        each_kind_of_login_loses_its_connections_and_streams_when_it_is_withdrawn,
+        a_replaced_or_deleted_device_loses_access_at_every_node,
+        narrowed_permissions_hold_for_connections_and_stored_sessions,
+        a_login_is_its_kind_and_its_name_and_a_device_acts_only_for_itself,
+        a_dead_letter_is_replayed_only_for_devices_of_its_login,
+        a_token_that_expires_ends_its_connection_when_the_configuration_says_so,
+        a_page_of_another_site_needs_a_password_for_a_websocket,
+        commands_speak_https,
+    }
     benchmarks, "needs Python with tests/requirements.txt, the servers of all sinks, unshare, iproute2 and user namespaces" {
         alert_latency_under_load,
         alert_latency_with_two_paths,

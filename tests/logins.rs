@@ -65,6 +65,17 @@ fn a_token_of_another_system_is_a_login() {
 }
 
 #[test]
+fn a_short_password_is_hashed_with_a_warning() {
+    let folder = folder();
+    for (password, warns) in [("secret", true), ("four words are long", false)] {
+        let input = std::fs::File::open(write(folder.path(), "password", password)).expect("a file");
+        let output = Command::new(MILLPOND).arg("hash-password").stdin(input).output().expect("the command runs");
+        assert!(output.status.success() && output.stdout.starts_with(b"$argon2id$"));
+        assert_eq!(output.stderr.starts_with(b"warning: the password has only 6 characters"), warns);
+    }
+}
+
+#[test]
 fn permissions_are_explained() {
     let folder = folder();
     let config = "[[auth.users]]\nname = \"anna\"\ncertificate = true\nrole = \"viewer\"\n";

@@ -35,7 +35,7 @@ use millpond_gateway::{
         backup::BackupApi,
         cloud::CloudApi,
         configuration::Reloaded,
-        dead_letters::{Replay, Replayed},
+        dead_letters::{MaySend, Replay, Replayed},
         definitions::DefinitionApi,
         devices::{Deleted, Device},
         firmware::FirmwareApi,
@@ -359,7 +359,7 @@ impl Backend for Api {
         .await
     }
 
-    async fn replay_dead_letters(&self, wanted: Replay) -> Result<Replayed, AskError> {
+    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, AskError> {
         let Replay { ids, reason } = wanted;
         let letters = self.read(move |reader| {
             let mut found = Vec::new();
@@ -375,7 +375,7 @@ impl Backend for Api {
         let letters = letters.await?;
         let (tried, mut replayed, mut events) = (letters.len() as u64, 0, 0);
         for (id, letter) in letters {
-            if let Some(accepted) = self.replay(id, letter).await? {
+            if let Some(accepted) = self.replay(id, letter, may_send).await? {
                 replayed += 1;
                 events += accepted;
             }

@@ -38,8 +38,14 @@ pub use self::{
 
 /// Files of the data directory that a backup contains. Everything else is a journal, is replicated again, or describes
 /// the running process.
-pub const FILES: [&str; 5] =
-    [crate::edge::admin::TOKEN_FILE, "session.key", crate::schemas::FILE, crate::local_definitions::FILE, LAST_FILE];
+pub const FILES: [&str; 6] = [
+    crate::edge::admin::TOKEN_FILE,
+    "session.key",
+    millpond_gateway::auth::revocations::FILE,
+    crate::schemas::FILE,
+    crate::local_definitions::FILE,
+    LAST_FILE,
+];
 /// The same for directories, with everything in them except journals.
 pub const FOLDERS: [&str; 8] = ["identity", "models", "control", "uplink", "sinks", "sources", "opcua", "sites"];
 /// Where a backup has the configuration.

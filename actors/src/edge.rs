@@ -115,7 +115,13 @@ impl Edge {
             }
         };
         running.audit_with(audit.clone());
-        let reload = Arc::new(Reload::new(config, auth.clone(), running.local_definitions(), audit.clone()));
+        let reload = Arc::new(Reload::new(
+            config,
+            auth.clone(),
+            running.broker.clone(),
+            running.local_definitions(),
+            audit.clone(),
+        ));
         match OpenListeners::open(&env, config, &running, auth.clone()).await {
             Ok((listeners, [(mqtt, more_mqtt), (http, more_http)])) => {
                 env.spawn(backups.run(listeners.stop_token.clone()));

@@ -9,22 +9,28 @@ use std::{
 use anyhow::Context;
 use millpond_cluster::identity::tls::{self, Certified, Holder, IssueError};
 use millpond_core::time::{Span, Timestamp};
+use millpond_gateway::{
+    client::http::{HttpError, escape},
+    listeners::ClientCertificate,
+};
+use serde_json::{Value, json};
 
 use crate::{
-    commands::out,
+    commands::{out, remote::Remote},
     exit::{self, Told},
     world::{World, os},
 };
 
 const DAY: Span = Span::from_secs(86_400);
 
-/// Create certificates for encrypted listeners, and for devices that log in without a password
+/// Create certificates for encrypted listeners and for devices, and revoke those of devices
 ///
 /// The first call creates an authority in the folder, which signs all certificates. Clients need its certificate, `authority.pem`. Keep `authority.key` secret.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond certificate server plant-1.local 10.0.0.5 >> edge.toml
-  millpond certificate client press-1")]
+  millpond certificate client press-1
+  millpond certificate revoke press-1")]
 pub struct Args {
     #[command(subcommand)]
     what: What,
@@ -55,6 +61,38 @@ enum What {
         #[command(flatten)]
         folder: Folder,
     },
+    /// Revoke the certificates of a device or user that were issued until now, and end their connections
+    ///
+    /// This holds on every node of the site, and for certificates of any authority. A certificate that `millpond certificate client` creates
+    /// afterwards is valid.
+    Revoke {
+        /// Name of the device or user
+        name: String,
+        #[command(flatten)]
+        keep: Keep,
+        #[command(flatten)]
+        remote: Remote,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Keep {
+    /// A certificate that stays valid: one that was created earlier for a spare, or whose authority dates it back; may be repeated
+    #[arg(long = "keep", value_name = "FILE")]
+    files: Vec<PathBuf>,
+}
+
+/// Revokes the certificates of a name at a node.
+pub async fn revoke(remote: &Remote, name: &str, keep: &Keep) -> anyhow::Result<Result<Value, HttpError>> {
+    let mut fingerprints = Vec::new();
+    for file in &keep.files {
+        let pem = os::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+        let certificate = ClientCertificate::read_pem(&pem).filter(|certificate| *certificate.name == *name);
+        let other = || Told::new(format!("{} is not a certificate of `{name}` in PEM format", file.display()));
+        fingerprints.push(certificate.ok_or_else(other)?.fingerprint);
+    }
+    let path = format!("/v1/certificates/{}/revoke", escape(name));
+    Ok(remote.client()?.post(&path, &json!({ "keep": fingerprints })).await)
 }
 
 #[derive(Debug, clap::Args)]
@@ -95,6 +133,16 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             let [certificate, key] = folder.issue(&name, Holder::Client(&name), now, days)?;
             eprintln!("Copy these files to {name}, and {}:", folder.file("authority.pem")?.display());
             out(format!("{}\n{}\n", certificate.display(), key.display()))?;
+        }
+        What::Revoke { name, keep, remote } => {
+            let revoked = revoke(&remote, &name, &keep).await?.map_err(|error| remote.told(error))?;
+            if remote.json {
+                out(format!("{revoked}\n"))?;
+            } else {
+                eprintln!(
+                    "The certificates of {name} are revoked. Create a new one with `millpond certificate client`."
+                );
+            }
         }
     }
     Ok(exit::OK)

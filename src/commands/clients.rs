@@ -3,10 +3,11 @@
 use std::process::ExitCode;
 
 use millpond_gateway::client::http::query_string;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     commands::{
+        out,
         remote::Remote,
         table::{self, Column},
     },
@@ -17,10 +18,16 @@ use crate::{
 ///
 /// The list includes clients that are away and whose sessions wait for them.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Examples:
   millpond clients
-  millpond clients --json | jq 'select(.waiting_messages > 1000) | .client'")]
+  millpond clients disconnect press-1
+  millpond clients --json | jq 'select(.waiting_messages > 1000) | .client'"
+)]
 pub struct Args {
+    #[command(subcommand)]
+    what: Option<What>,
     /// Only clients whose identifiers come after this one
     #[arg(long, value_name = "CLIENT")]
     after: Option<String>,
@@ -31,7 +38,47 @@ pub struct Args {
     remote: Remote,
 }
 
+#[derive(Debug, clap::Subcommand)]
+enum What {
+    /// End the connections of a client, or of a login, at this node
+    ///
+    /// They can reconnect. To keep them out, remove the user and reload, or use `device replace` or `certificate revoke`: these end the connections too.
+    #[command(after_help = "Examples:
+  millpond clients disconnect press-1
+  millpond clients disconnect --user contractor --end-sessions")]
+    Disconnect(Disconnect),
+}
+
+#[derive(Debug, clap::Args)]
+struct Disconnect {
+    /// The MQTT client identifier
+    #[arg(required_unless_present = "user")]
+    client: Option<String>,
+    /// Name of a login; without CLIENT all its connections end, also streams over HTTP
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Also delete their sessions, with subscriptions, waiting messages and wills
+    #[arg(long)]
+    end_sessions: bool,
+    #[command(flatten)]
+    remote: Remote,
+}
+
+async fn disconnect(Disconnect { client, user, end_sessions, remote }: Disconnect) -> anyhow::Result<ExitCode> {
+    let wanted = json!({ "client": client, "user": user, "end_sessions": end_sessions });
+    let ended = remote.post("/v1/clients/disconnect", &wanted).await?;
+    if remote.json {
+        out(format!("{ended}\n"))?;
+    } else {
+        eprintln!("Ended connections: {}. Deleted sessions: {}.", ended["connections"], ended["sessions"]);
+    }
+    Ok(exit::OK)
+}
+
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
+    if let Some(What::Disconnect(wanted)) = args.what {
+        return disconnect(wanted).await;
+    }
     let query = query_string(&[("after", args.after), ("limit", args.limit.map(|limit| limit.to_string()))]);
     let answer = args.remote.get(&format!("/v1/clients{query}")).await?;
     let items = table::items(&answer);

@@ -5,13 +5,17 @@ mod sheet;
 
 use std::process::ExitCode;
 
+use hyper::StatusCode;
 use millpond_core::time::Span;
-use millpond_gateway::client::http::{escape, query_string};
+use millpond_gateway::client::http::{HttpError, escape, query_string};
 use serde_json::{Value, json};
 
-use super::devices;
+use super::{certificate, devices};
 use crate::{
-    commands::{out, remote::Remote},
+    commands::{
+        out,
+        remote::{Remote, warn},
+    },
     exit::{self, Told},
 };
 
@@ -107,8 +111,14 @@ enum What {
     Claim(Claim),
     /// Let a spare device take over a name, with its history, registry entry and desired state
     ///
-    /// Clears the reported state, so that the spare gets the whole desired state, and then does the same as `claim`.
-    Replace(Claim),
+    /// Revokes the certificates of the device, and clears its reported state, so that the spare gets the whole desired state. Then it does the same
+    /// as `claim`. The connections of the old device end.
+    Replace {
+        #[command(flatten)]
+        claim: Claim,
+        #[command(flatten)]
+        keep: certificate::Keep,
+    },
     /// Rename a device, with its registry entry, desired state and events
     ///
     /// For a device that was set up with a misspelled name. First correct the name on the device itself: if it still publishes under the old name,
@@ -127,6 +137,7 @@ enum What {
     },
     /// Delete a device from the registry, permanently and on every node
     ///
+    /// Its token and its certificates are revoked.
     /// Nodes that are offline delete the device when they reconnect; changes that they make to it until then do not restore it. A node that belongs
     /// to no site lists the device again when it publishes again. The events of the device stay until retention deletes them.
     Delete {
@@ -192,7 +203,14 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         What::Export { only, remote } => sheet::export(&remote, &assignments(&only)?).await?,
         What::Import { file, form, remote } => sheet::import(&remote, &file, &form.form()).await?,
         What::Claim(args) => claim(args).await?,
-        What::Replace(args) => {
+        What::Replace { claim: args, keep } => {
+            match certificate::revoke(&args.remote, &args.device, &keep).await? {
+                Ok(_) => eprintln!("Certificates of {} are revoked.", args.device),
+                Err(HttpError::Refused { status: StatusCode::NOT_FOUND, .. }) => {
+                    warn("this node is older than version 0.3.0, and cannot revoke certificates");
+                }
+                Err(error) => return Err(args.remote.told(error)),
+            }
             let mut reported = args.remote.get(&path(&args.device, "/twin")).await?["reported"].take();
             reported.as_object_mut().into_iter().flatten().for_each(|(_, value)| *value = Value::Null);
             args.remote.ask("PATCH", &path(&args.device, "/twin/reported"), Some(reported.to_string())).await?;

@@ -10,6 +10,9 @@ use rand::Rng;
 
 use crate::{commands::out, exit, exit::Told, world::World};
 
+/// The minimum of NIST SP 800-63B-4 for a password without a second factor.
+const PASSWORD_CHARS_ADVISED: usize = 15;
+
 /// Hash a password for the configuration
 ///
 /// Reads the password from stdin, so that it appears neither in the shell history nor in the process list. Prints the value for `password_hash`.
@@ -59,6 +62,12 @@ pub async fn hash_password(_: HashPassword) -> anyhow::Result<ExitCode> {
     let hash = auth::hash_password(password.as_bytes(), salt).map_err(|error| {
         Told::new(error.to_string()).hint("pass the password on stdin: millpond hash-password < FILE")
     })?;
+    let length = password.chars().count();
+    if length < PASSWORD_CHARS_ADVISED {
+        eprintln!(
+            "warning: the password has only {length} characters; use at least {PASSWORD_CHARS_ADVISED}, for example several words"
+        );
+    }
     out(hash + "\n")?;
     Ok(exit::OK)
 }

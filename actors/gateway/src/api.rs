@@ -5,6 +5,7 @@
 pub mod alerts;
 pub mod audit;
 pub mod backup;
+pub mod certificates;
 pub mod claims;
 pub mod clients;
 pub mod cloud;
@@ -55,6 +56,7 @@ pub(crate) fn routes() -> Vec<Route> {
     routes.extend(twins::routes());
     routes.extend(commands::routes());
     routes.extend(claims::routes());
+    routes.extend(certificates::routes());
     routes.extend(firmware::routes());
     routes.extend(cloud::routes());
     routes.extend(rollouts::routes());

@@ -1,27 +1,34 @@
 //! Authentication, and which topics a user may publish and subscribe to.
 //!
-//! Users have a password (argon2id), a token (blake3) or a client certificate, or get a JSON Web Token elsewhere. Password checks are slow on purpose, so they run off the
-//! executor, at most [`limits::PASSWORD_CHECKS_MAX`] concurrently. A password that was right once is remembered as a
-//! keyed hash, under a key that changes at each start, so that a storm of reconnects costs no CPU. The response to a
-//! wrong login is delayed, and the delay grows with each failure of the same user or the same address.
+//! Users have a password (argon2id), a token (blake3) or a client certificate, or get a JSON Web Token elsewhere. A login
+//! has two steps. The first checks the secret, and gives a [`Credential`]. The second, [`Auth::login_of`], looks up what
+//! that is worth now. It is repeated for [open connections](leases), so that access can be taken away.
+//!
+//! Password checks are slow on purpose, so they run off the executor, at most [`limits::PASSWORD_CHECKS_MAX`]
+//! concurrently. A password that was right once is remembered as a keyed hash, under a key that changes at each start, so
+//! that a storm of reconnects costs no CPU. Wrong passwords [are delayed, and lock a login](refusal).
 //!
 //! Invariants:
 //! 1. No password or token is stored or logged, neither in clear text nor under a key that outlives the process.
-//! 2. A refusal takes the same time whether the user exists or not.
+//! 2. A refusal takes the same time, and says the same, whether the user exists or not.
 //! 3. A client cannot widen a pattern by choosing its name: `%c` and `%u` stand for text, not for wildcards or further
 //!    levels.
 
 mod directory;
 mod grants;
 mod jwt;
+mod leases;
+mod login;
 mod password;
+mod refusal;
+pub mod revocations;
 mod session;
 mod settings;
 #[cfg(test)]
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::IpAddr,
     sync::{
         Arc, Mutex, OnceLock, PoisonError, RwLock, Weak,
@@ -29,80 +36,33 @@ use std::{
     },
 };
 
-use millpond_core::{limits, problem::SpecProblem, time::Span};
+use millpond_core::{
+    limits,
+    problem::SpecProblem,
+    time::{Span, Timestamp},
+};
 use millpond_env::Env;
 use tokio::sync::Semaphore;
 
-use crate::{api::claims, backend::Backend};
+use crate::{
+    api::{SiteApi, claims},
+    backend::{AskError, Backend},
+    listeners::ClientCertificate,
+};
 use directory::Directory;
 use grants::Grants;
-use jwt::Issuer;
 pub use jwt::JwtSettings;
+pub use leases::{Change, Lease};
+pub use login::{Credential, Login, LoginKind};
 pub use password::{HashError, hash_password, hash_token, new_token};
 use password::{Remembered, Verifier};
+use refusal::Failures;
+pub use refusal::{Reason, Refusal, Way};
 pub use session::SESSION_LASTS;
 pub use settings::{AuthSettings, Role, RoleSettings, UserSettings};
 
-/// The delay before a wrong login is refused. It doubles with each failure in a row, up to eight times this value.
-const REFUSAL_DELAY: Span = Span::from_millis(500);
-
-/// An authenticated user. Cheap to clone.
-#[derive(Clone, Debug)]
-pub struct Login {
-    pub name: Arc<str>,
-    pub role: Role,
-    /// The tenant that the login is limited to; `None` for all tenants.
-    pub tenant: Option<Arc<str>>,
-    grants: Arc<Grants>,
-}
-
-impl Login {
-    /// The login of clients without a user name at a listener with `anonymous = true`. It has the role of a device, and
-    /// may publish and subscribe to everything.
-    pub fn anonymous() -> Login {
-        Login { name: "anonymous".into(), role: Role::Device, tenant: None, grants: Arc::new(Grants::everything()) }
-    }
-
-    /// Whether the login, under the name `client_id`, may publish on `topic`.
-    pub fn may_publish(&self, client_id: &str, topic: &str) -> bool {
-        // Brokers report the state of their bridges there.
-        let is_allowed = !topic.starts_with("$SYS") || topic.starts_with("$SYS/broker/connection/");
-        is_allowed && self.grants.publish(client_id, &self.name, topic)
-    }
-
-    /// Whether the login, under the name `client_id`, may read every topic that `filter` can match.
-    pub fn may_subscribe(&self, client_id: &str, filter: &str) -> bool {
-        self.grants.subscribe(client_id, &self.name, filter)
-    }
-
-    /// Whether an own role permits a request that its predefined role permits.
-    pub fn may_call(&self, method: &str, path: &str) -> bool {
-        self.grants.call(&self.name, method, path)
-    }
-
-    /// The patterns of the topics that the login may publish on and subscribe to.
-    pub fn topics(&self) -> [&[Box<str>]; 2] {
-        self.grants.lists()
-    }
-
-    /// Whether the login may send events of `device`, over any protocol.
-    pub fn may_send_for(&self, device: &str) -> bool {
-        self.may_publish(&self.name, &telemetry_of(device))
-    }
-
-    /// How to change the configuration so that the login may publish on `topic`.
-    pub fn missing_entry(&self, topic: &str) -> String {
-        let name = &self.name;
-        if self.grants.has_own_list {
-            return format!(
-                "the `publish` list of the user `{name}` in the configuration replaced the default topics: add \"{topic}\" to it"
-            );
-        }
-        format!(
-            "give the user `{name}` a `publish` list in the configuration that has \"{topic}\"; it replaces the default topics"
-        )
-    }
-}
+/// Time limit for reading a login from the site's documents.
+const SITE_WAIT: Span = Span::from_secs(5);
 
 /// The topic on which events of a device are published.
 pub(crate) fn telemetry_of(device: &str) -> String {
@@ -116,10 +76,14 @@ pub struct Auth {
     directory: RwLock<Arc<Directory>>,
     /// Users that the node created itself.
     extra: Vec<UserSettings>,
-    issuer: Option<Issuer>,
-    /// Its registry has the tokens that devices have claimed.
+    keys: jwt::KeySet,
+    /// Its site has the tokens that devices have claimed, and revoked certificates.
     node: OnceLock<Weak<dyn Backend>>,
     sessions: session::Sessions,
+    revocations: revocations::Revocations,
+    leases: Mutex<leases::Leases>,
+    /// Increases after each change at this node that can withdraw a login.
+    generation: AtomicU64,
     checks: Arc<Semaphore>,
     state: Mutex<State>,
     refused: AtomicU64,
@@ -128,9 +92,7 @@ pub struct Auth {
 #[derive(Debug)]
 struct State {
     remembered: Remembered,
-    /// Consecutive failures by user name as given, and all failures by address. A map is cleared when it is full.
-    refusals: BTreeMap<Box<str>, u32>,
-    refused_addresses: BTreeMap<IpAddr, u32>,
+    failures: Failures,
     /// Users and topics of refused publishes that were logged. It is cleared when it is full.
     denied: BTreeSet<(Arc<str>, Box<str>)>,
 }
@@ -145,14 +107,16 @@ impl Auth {
         Ok(Auth {
             directory: RwLock::new(Arc::new(Directory::new(settings, &extra)?)),
             extra,
+            keys: jwt::KeySet::default(),
             node: OnceLock::new(),
-            issuer: settings.jwt.clone().map(Issuer::new),
             sessions: session::Sessions::default(),
+            revocations: revocations::Revocations::default(),
+            leases: Mutex::default(),
+            generation: AtomicU64::new(0),
             checks: Arc::new(Semaphore::new(limits::PASSWORD_CHECKS_MAX)),
             state: Mutex::new(State {
                 remembered: Remembered::new(env.entropy.seed("auth.remembered")),
-                refusals: BTreeMap::new(),
-                refused_addresses: BTreeMap::new(),
+                failures: Failures::default(),
                 denied: BTreeSet::new(),
             }),
             refused: AtomicU64::new(0),
@@ -160,15 +124,20 @@ impl Auth {
         })
     }
 
-    /// Replaces the users and roles of the configuration. Open connections keep their login.
+    /// Replaces the settings, reads the keys of the issuer again, and ends what is forbidden now.
     ///
     /// # Errors
     /// All problems of the users. The old ones still apply.
-    pub fn replace(&self, settings: &AuthSettings) -> Result<(), Vec<SpecProblem>> {
-        let directory = Arc::new(Directory::new(settings, &self.extra)?);
-        *self.directory.write().unwrap_or_else(PoisonError::into_inner) = directory;
-        // Passwords may have changed.
-        self.state().remembered = Remembered::new(self.env.entropy.seed("auth.remembered"));
+    pub async fn replace(&self, settings: &AuthSettings) -> Result<(), Vec<SpecProblem>> {
+        if self.directory().settings != *settings {
+            let directory = Arc::new(Directory::new(settings, &self.extra)?);
+            *self.directory.write().unwrap_or_else(PoisonError::into_inner) = directory;
+            self.changed();
+            self.review().await;
+        }
+        self.keys.expire();
+        self.read_keys().await;
+        self.review().await;
         Ok(())
     }
 
@@ -176,99 +145,110 @@ impl Auth {
         let _ = self.node.set(Arc::downgrade(node));
     }
 
-    async fn claimed(&self, token: &str) -> Option<Login> {
-        let site = self.node.get()?.upgrade()?.site().ok()?;
-        let device = claims::device_of(&*site, token, self.env.wall()).await?;
-        // Sessions belong to names, so a device must not get that of a configured user.
-        let is_free = settings::bad_name(device).is_none() && self.user(device).is_none();
-        Some(self.login_as(device, Role::Device.name()).filter(|_| is_free)?.1)
-    }
-
-    fn directory(&self) -> Arc<Directory> {
-        self.directory.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
     /// The login of a user by name and password; users with a token send it as the password. A JSON Web Token is also a
-    /// password, for any name. A refusal is delayed.
-    pub async fn password(&self, user: &str, password: &[u8], from: IpAddr) -> Option<Login> {
-        let began = self.env.now();
-        let claimed = self.claimed(std::str::from_utf8(password).unwrap_or_default()).await;
-        if let Some(login) = claimed.filter(|login| *login.name == *user) {
-            return Some(login);
-        }
-        let login = match std::str::from_utf8(password) {
-            Ok(token) if self.issuer.is_some() && jwt::is_jwt(token) => self.issued(token).await,
-            _ => self.check(user, password).await,
+    /// password, for any name.
+    ///
+    /// # Errors
+    /// After a delay.
+    pub async fn password(&self, user: &str, password: &[u8], from: IpAddr) -> Result<Login, Reason> {
+        let (began, text) = (self.env.now(), std::str::from_utf8(password).unwrap_or_default());
+        let checked = if self.is_jwt(text) {
+            self.issued(text, from).await
+        } else {
+            let login = match claims::credential(text) {
+                Some((device, claimed)) if device == user && self.user(user).is_none() => self.log_in(claimed).await,
+                _ => self.check(user, password, from).await,
+            };
+            login.map_err(|reason| Refusal::new(Way::Password, user, from, reason))
         };
-        if login.is_none() {
-            let delay = self.refuse(user, from);
+        if let Err(refusal) = &checked {
+            self.note_refusal(refusal);
+            let delay = self.state().failures.delay(refusal);
             self.env.clock.timer(began.after(delay)).await;
         }
-        login
+        checked.map_err(|refusal| refusal.reason)
     }
 
     /// The login of the user who has `token` (`Authorization: Bearer …`).
-    pub async fn token(&self, token: &str) -> Option<Login> {
-        let login = if let Some(login) = self.claimed(token).await {
-            Some(login)
-        } else if self.issuer.is_some() && jwt::is_jwt(token) {
-            self.issued(token).await
-        } else {
-            let hash = blake3::hash(token.as_bytes());
-            // A timing attack on this look-up could reveal the order of the hashes, but not their preimages.
-            self.directory().of_token(&hash).map(|user| user.login.clone())
+    ///
+    /// # Errors
+    /// When it gives none.
+    pub async fn token(&self, token: &str, from: IpAddr) -> Result<Login, Reason> {
+        if self.is_jwt(token) {
+            return self.noted(self.issued(token, from).await);
+        }
+        // A timing attack on this look-up could reveal the order of the hashes, but not their preimages.
+        let of_user = self.directory().of_token(&blake3::hash(token.as_bytes())).map(|user| user.credential());
+        let login = match (of_user, claims::credential(token)) {
+            (Some(credential), _) => self.log_in(credential).await,
+            (None, Some((_, claimed))) => self.log_in(claimed).await,
+            (None, None) => Err(Reason::Wrong),
         };
-        if login.is_none() {
-            self.refused.fetch_add(1, Ordering::Relaxed);
-        }
-        login
+        // No part of a wrong token is given as the name: it may be the secret of another system.
+        self.noted(login.map_err(|reason| Refusal::new(Way::Token, "", from, reason)))
     }
 
-    /// The login of a client whose certificate has this name: a user with `certificate = true`, or a device.
-    pub fn certified(&self, name: &str) -> Option<Login> {
-        let directory = self.directory();
-        if let Some(user) = directory.user(name).filter(|user| matches!(user.verifier, Verifier::Certificate)) {
-            return Some(user.login.clone());
-        }
-        if let Some(why) = settings::bad_name(name) {
-            tracing::info!(name, "the name in a client's certificate cannot be used: {why}");
-            return None;
-        }
-        Some(self.login_as(name, Role::Device.name())?.1)
+    /// The login of a client with a certificate: a user with `certificate = true`, or a device.
+    ///
+    /// # Errors
+    /// When it gives none.
+    pub async fn certified(&self, certificate: &ClientCertificate, from: IpAddr) -> Result<Login, Reason> {
+        let login = self.log_in(Credential::Certificate(certificate.clone())).await;
+        self.noted(login.map_err(|reason| Refusal::new(Way::Certificate, &certificate.name, from, reason)))
     }
 
-    /// The login with a JSON Web Token.
-    async fn issued(&self, token: &str) -> Option<Login> {
-        let issuer = self.issuer.as_ref()?;
-        let claims = match issuer.check(&self.env, token).await {
-            Ok(claims) => claims,
-            Err(error) => {
-                tracing::info!(%error, "a JSON Web Token was refused");
-                return None;
+    /// The same for a client whose pre-shared key has this name.
+    ///
+    /// # Errors
+    /// When it gives none.
+    pub async fn keyed(&self, name: &str, from: IpAddr) -> Result<Login, Reason> {
+        let login = self.log_in(Credential::Key { name: name.into() }).await;
+        self.noted(login.map_err(|reason| Refusal::new(Way::Key, name, from, reason)))
+    }
+
+    /// What a credential is worth now. Its expiry is not checked.
+    ///
+    /// # Errors
+    /// When it was withdrawn.
+    pub async fn login_of(&self, credential: Arc<Credential>) -> Result<Login, Reason> {
+        let generation = self.generation();
+        let mut login = match &*credential {
+            Credential::Cookie { number, until_ms, of } => {
+                let mut login = self.look_up(of).await?;
+                self.check_session(login.id(), *number).await?;
+                let until = Timestamp::from_millis(*until_ms);
+                login.expires = Some(login.expires.map_or(until, |end| end.min(until)));
+                login
             }
+            other => self.look_up(other).await?,
         };
-        let name = &*claims.name;
-        if let Some(why) = settings::bad_name(name) {
-            tracing::info!(name, "the name in a JSON Web Token cannot be used: {why}");
-            return None;
-        }
-        let Some(values) = claims.roles else { return Some(self.login_as(name, Role::Device.name())?.1) };
-        // Of several roles the one with the most permissions applies.
-        let logins = values.iter().filter_map(|value| self.login_as(name, &issuer.role_of(value)));
-        let login = logins.max_by_key(|(role, _)| *role).map(|(_, login)| login);
-        if login.is_none() {
-            tracing::info!(name, roles = ?values, "a JSON Web Token has none of the roles in `auth.jwt.roles`");
-        }
-        login
-    }
-
-    fn login_as(&self, name: &str, role: &str) -> Option<(Role, Login)> {
-        self.directory().login_as(name, role)
+        (login.credential, login.generation) = (credential, generation);
+        Ok(login)
     }
 
     /// The login of a configured user, for explaining its permissions.
     pub fn user(&self, name: &str) -> Option<Login> {
         self.directory().user(name).map(|user| user.login.clone())
+    }
+
+    /// Whether input of a login of which only the name is known may be stored for `device` now. A name that the
+    /// configuration does not have counts as that of a device.
+    pub fn may_have_sent_for(&self, name: &str, device: &str) -> bool {
+        match self.user(name) {
+            Some(login) => login.may_send_for(device),
+            None => name == device || *Login::anonymous().name == *name,
+        }
+    }
+
+    /// Every failed login of every listener passes here.
+    pub fn note_refusal(&self, refusal: &Refusal) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+        let Refusal { name, address, way, reason } = refusal;
+        // Anyone can cause these at any rate.
+        if *reason == Reason::Wrong && *way != Way::Password {
+            return tracing::debug!(%address, "a {} was refused: {reason}", way.name());
+        }
+        tracing::info!(name, %address, "a {} was refused: {reason}", way.name());
     }
 
     /// Logs that a login may not publish on `topic`, with the entry that is missing. Repetitions are not logged.
@@ -288,22 +268,96 @@ impl Auth {
         self.refused.load(Ordering::Relaxed)
     }
 
-    async fn check(&self, name: &str, password: &[u8]) -> Option<Login> {
-        let directory = self.directory();
-        let user = directory.user(name)?;
-        let right = match &user.verifier {
-            Verifier::Token(hash) => blake3::hash(password) == *hash,
-            Verifier::Password(phc) => self.check_password(name, password, phc).await,
-            Verifier::Certificate => false,
-        };
-        if right {
-            self.state().refusals.remove(name);
-        }
-        right.then(|| user.login.clone())
+    fn noted(&self, checked: Result<Login, Refusal>) -> Result<Login, Reason> {
+        checked.inspect_err(|refusal| self.note_refusal(refusal)).map_err(|refusal| refusal.reason)
     }
 
-    async fn check_password(&self, name: &str, password: &[u8], phc: &Arc<str>) -> bool {
-        let mark = self.state().remembered.mark(name, password);
+    async fn log_in(&self, credential: impl Into<Arc<Credential>>) -> Result<Login, Reason> {
+        let login = self.login_of(credential.into()).await?;
+        if login.expires.is_some_and(|end| end <= self.env.wall()) { Err(Reason::Expired) } else { Ok(login) }
+    }
+
+    async fn look_up(&self, credential: &Credential) -> Result<Login, Reason> {
+        let directory = self.directory();
+        let named = |name: &str| settings::bad_name(name).map_or(Ok(()), |why| Err(Reason::BadName(why)));
+        let device = |kind, name: &str| {
+            named(name)?;
+            directory.login_as(kind, name, None, Role::Device.name()).ok_or(Reason::Wrong)
+        };
+        let certified = |kind, name: &str| match directory.user(name) {
+            Some(user) if matches!(user.verifier, Verifier::Certificate) => Ok(user.login.clone()),
+            _ => device(kind, name),
+        };
+        let (mut login, expires_ms) = match credential {
+            Credential::Anonymous => return Ok(Login::anonymous()),
+            Credential::User { name, verifier } => {
+                return directory.verified(name, *verifier).map(|user| user.login.clone()).ok_or(Reason::Wrong);
+            }
+            Credential::Key { name } => return certified(LoginKind::Key, name),
+            Credential::Jwt(claims) => {
+                named(&claims.name)?;
+                return Ok(self.login_of_claims(&directory, claims).await?);
+            }
+            Credential::Cookie { .. } => return Err(Reason::Wrong),
+            Credential::Certificate(certificate) => {
+                let login = certified(LoginKind::Certificate, &certificate.name)?;
+                self.check_certificate(certificate).await?;
+                (login, certificate.expires_ms)
+            }
+            Credential::Claimed { device: name, token_hash } => {
+                let login = device(LoginKind::Claimed, name).ok().filter(|_| directory.user(name).is_none());
+                let login = login.ok_or(Reason::Wrong)?;
+                let expires = self.ask_site(async { claims::expiry(&*self.site()?, name, token_hash).await }).await?;
+                (login, expires.flatten().ok_or(Reason::Wrong)?)
+            }
+        };
+        login.expires = Some(Timestamp::from_millis(expires_ms));
+        Ok(login)
+    }
+
+    fn is_jwt(&self, secret: &str) -> bool {
+        jwt::is_jwt(secret) && self.directory().settings.jwt.is_some()
+    }
+
+    /// The login with a JSON Web Token.
+    async fn issued(&self, token: &str, from: IpAddr) -> Result<Login, Refusal> {
+        let claims = self.read_token(token).await.map_err(|error| Refusal::new(Way::Jwt, "", from, error.into()))?;
+        let name = claims.name.clone();
+        self.log_in(Credential::Jwt(claims)).await.map_err(|reason| Refusal::new(Way::Jwt, &name, from, reason))
+    }
+
+    async fn check(&self, name: &str, password: &[u8], from: IpAddr) -> Result<Login, Reason> {
+        let directory = self.directory();
+        let user = directory.user(name).ok_or(Reason::Wrong)?;
+        let is_right = match &user.verifier {
+            Verifier::Token(hash) => blake3::hash(password) == *hash,
+            Verifier::Certificate => false,
+            Verifier::Password(phc) => {
+                let is_locked =
+                    |state: &State| state.failures.is_locked(name, from, self.env.now(), &directory.settings);
+                let was_locked = is_locked(&self.state());
+                let is_right = !was_locked && self.check_password(password, phc).await;
+                // Concurrent guesses may have locked it in the meantime.
+                let mut state = self.state();
+                if was_locked || is_locked(&state) {
+                    return Err(Reason::Locked);
+                }
+                if !is_right {
+                    state.failures.guessed(name, from, self.env.now(), &directory.settings);
+                }
+                is_right
+            }
+        };
+        if !is_right {
+            return Err(Reason::Wrong);
+        }
+        self.state().failures.succeeded(name, from);
+        self.log_in(user.credential()).await
+    }
+
+    async fn check_password(&self, password: &[u8], phc: &Arc<str>) -> bool {
+        // The mark covers the hash, so it does not hold for a changed password.
+        let mark = self.state().remembered.mark(phc, password);
         if self.state().remembered.knows(&mark) {
             return true;
         }
@@ -329,26 +383,36 @@ impl Auth {
         right
     }
 
-    /// Counts a failure, and returns how long its response is delayed.
-    fn refuse(&self, user: &str, from: IpAddr) -> Span {
-        self.refused.fetch_add(1, Ordering::Relaxed);
-        let mut state = self.state();
-        let user: Box<str> = user.chars().take(64).collect::<String>().into();
-        let before = count(&mut state.refusals, user).max(count(&mut state.refused_addresses, from));
-        Span(REFUSAL_DELAY.0 << before.min(3))
+    fn site(&self) -> Result<Arc<dyn SiteApi>, AskError> {
+        self.node.get().ok_or(AskError::NoSite)?.upgrade().ok_or(AskError::Unavailable)?.site()
+    }
+
+    /// `None` on a node without a site.
+    async fn ask_site<T>(&self, request: impl Future<Output = Result<T, AskError>>) -> Result<Option<T>, Reason> {
+        match self.env.timeout(SITE_WAIT, request).await.unwrap_or(Err(AskError::Unavailable)) {
+            Ok(response) => Ok(Some(response)),
+            Err(AskError::NoSite) => Ok(None),
+            Err(_) => Err(Reason::Unavailable),
+        }
+    }
+
+    async fn site_version(&self) -> Result<u64, Reason> {
+        Ok(self.ask_site(async { self.site()?.logins_version().await }).await?.unwrap_or_default())
+    }
+
+    fn directory(&self) -> Arc<Directory> {
+        self.directory.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn generation(&self) -> u64 {
+        self.generation.load(Ordering::SeqCst)
+    }
+
+    fn changed(&self) {
+        self.generation.fetch_add(1, Ordering::SeqCst);
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Counts one more failure and returns the number of earlier ones.
-fn count<K: Ord>(failures: &mut BTreeMap<K, u32>, key: K) -> u32 {
-    if failures.len() >= limits::REFUSED_NAMES_MAX {
-        failures.clear();
-    }
-    let count = failures.entry(key).or_default();
-    *count = count.saturating_add(1);
-    *count - 1
 }

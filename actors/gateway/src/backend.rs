@@ -27,7 +27,7 @@ use crate::{
         backup::BackupApi,
         cloud::CloudApi,
         configuration::Reloaded,
-        dead_letters::{DeadLetter, Replay, Replayed},
+        dead_letters::{DeadLetter, MaySend, Replay, Replayed},
         definitions::DefinitionApi,
         devices::{Deleted, Device},
         firmware::FirmwareApi,
@@ -368,7 +368,7 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
     /// Submits input without blocking. The outcome, also a refusal, arrives through its `receipt`.
     fn submit(&self, submission: Submission);
 
-    /// A device's session began or ended. `device` is the MQTT client identifier.
+    /// A connection of a device began, or its last one ended.
     fn presence(&self, device: &str, connected: bool);
 
     async fn query(&self, query: Query) -> Result<QueryAnswer, AskError>;
@@ -399,7 +399,7 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
     /// Rejected input, oldest first.
     async fn dead_letters(&self, asked: DeadLettersAsked) -> Result<Vec<DeadLetter>, AskError>;
     /// Resubmits dead letters. Those that are accepted are deleted from the store, the others get their new reason.
-    async fn replay_dead_letters(&self, wanted: Replay) -> Result<Replayed, AskError>;
+    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, AskError>;
     /// The definitions of the site, or of a node without one.
     fn definitions(&self) -> Result<Arc<dyn DefinitionApi>, AskError> {
         Ok(self.site()?)

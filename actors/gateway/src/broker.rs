@@ -23,6 +23,7 @@ pub mod store;
 pub(crate) mod tests;
 pub mod topic;
 mod tree;
+mod withdrawal;
 
 use std::{
     borrow::Cow,
@@ -40,6 +41,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
+    auth::Credential,
     catalog::Register,
     mqtt::codec::{Properties, SubscribeOptions},
     untaken::Untaken,
@@ -96,13 +98,16 @@ pub struct Will {
     /// How long the message is valid, from the time at which it is published.
     pub expires_s: Option<u32>,
     pub delay_s: u32,
+    /// The name of the login, and what it has presented. Wills from before version 0.3.0 have no credential.
     pub login: Arc<str>,
+    pub credential: Option<Arc<Credential>>,
 }
 
 /// A will that must be published now. Dropping this marks it as published.
 #[derive(Debug)]
 pub struct DueWill {
     pub will: Will,
+    pub client_id: Arc<str>,
     _published: DropGuard,
 }
 
@@ -117,7 +122,10 @@ pub struct Rival {
 #[derive(Debug)]
 pub struct Attach {
     pub client_id: Arc<str>,
+    /// The identifier of the login.
     pub login: Arc<str>,
+    /// Before version 0.3.0 a session belonged to a name. The login may continue one of this name.
+    pub earlier_login: Option<Arc<str>>,
     pub peer: SocketAddr,
     pub clean: bool,
     pub expiry_s: u32,

@@ -14,6 +14,7 @@ mod influx;
 mod login;
 mod metrics;
 mod openapi;
+mod origin;
 mod params;
 pub mod problem;
 mod prometheus;
@@ -80,7 +81,7 @@ const ALWAYS_ANSWERED: [&str; 2] = ["/healthz", "/readyz"];
 pub(crate) struct Server {
     pub env: Env,
     pub node: Arc<dyn Backend>,
-    auth: Arc<Auth>,
+    pub auth: Arc<Auth>,
     tap: Arc<Tap>,
     broker: Arc<Broker>,
     /// Where WebSockets with MQTT go.

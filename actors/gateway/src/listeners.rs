@@ -2,6 +2,7 @@
 //! that the HTTP listener passes on.
 
 mod addresses;
+mod certificate;
 mod settings;
 mod tls;
 
@@ -17,6 +18,7 @@ use millpond_env::{Env, Listener, Stream};
 use tokio::sync::mpsc;
 
 pub use addresses::Addresses;
+pub use certificate::ClientCertificate;
 pub use settings::ListenerSettings;
 pub(crate) use tls::WallTime;
 pub use tls::{Tls, TlsError};
@@ -42,17 +44,17 @@ pub struct Caller {
     pub certified: Certified,
 }
 
-/// The name in the certificate of a client, once its TLS handshake is finished and if it has sent a valid one.
+/// The certificate of a client, once its TLS handshake is finished and if it has sent a valid one.
 #[derive(Clone, Debug, Default)]
-pub struct Certified(Arc<OnceLock<Arc<str>>>);
+pub struct Certified(Arc<OnceLock<ClientCertificate>>);
 
 impl Certified {
-    pub fn name(&self) -> Option<&Arc<str>> {
+    pub fn get(&self) -> Option<&ClientCertificate> {
         self.0.get()
     }
 
-    fn set(&self, name: Arc<str>) {
-        let _ = self.0.set(name);
+    fn set(&self, certificate: ClientCertificate) {
+        let _ = self.0.set(certificate);
     }
 }
 

@@ -21,6 +21,7 @@
 //! 4. A payload that cannot be decoded is stored as a dead letter and then acknowledged: it never blocks the
 //!    connection.
 //! 5. Whatever a client sends, the memory for it has a limit (`core::limits`, `MQTT_…`).
+//! 6. A message is sent only when the login may read its topic at that time, whenever it was queued.
 
 mod answers;
 pub mod codec;
@@ -31,6 +32,7 @@ mod input;
 mod listening;
 mod metrics;
 mod pending;
+mod presence;
 mod requests;
 mod server;
 mod settings;

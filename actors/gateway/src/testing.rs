@@ -1,12 +1,13 @@
-//! An environment for tests of the gateway: tokio's clock, and sockets on loopback.
+//! An environment for tests of the gateway: tokio's clock, sockets on loopback, and small files in memory.
 #![expect(clippy::disallowed_methods, reason = "this is the world behind Env")]
 
 use std::{
+    collections::BTreeMap,
     future::Future,
     io,
     net::SocketAddr,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::{Duration, SystemTime},
 };
 
@@ -19,7 +20,8 @@ use millpond_env::{
 
 /// Must be called on a tokio runtime with time and network.
 pub(crate) fn env() -> Env {
-    let world = Arc::new(World { began: tokio::time::Instant::now(), wall: SystemTime::now() });
+    let world =
+        Arc::new(World { began: tokio::time::Instant::now(), wall: SystemTime::now(), files: Mutex::default() });
     Env {
         clock: world.clone(),
         net: world.clone(),
@@ -36,6 +38,7 @@ struct World {
     began: tokio::time::Instant,
     /// The wall clock at that time.
     wall: SystemTime,
+    files: Mutex<BTreeMap<String, Vec<u8>>>,
 }
 
 impl Clock for World {
@@ -115,12 +118,13 @@ impl Disk for World {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    fn read(&self, _path: &str) -> io::Result<Option<Vec<u8>>> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.files.lock().expect("no panic").get(path).cloned())
     }
 
-    fn write(&self, _path: &str, _content: &[u8]) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn write(&self, path: &str, content: &[u8]) -> io::Result<()> {
+        self.files.lock().expect("no panic").insert(path.into(), content.into());
+        Ok(())
     }
 
     fn rename(&self, _from: &str, _to: &str) -> io::Result<()> {

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use millpond_core::{dead_letter::DeadLetter, record};
 use millpond_gateway::{
+    api::dead_letters::MaySend,
     backend::{AskError, Backend, Receipt, Source, Submission},
     payload::{Delivery, PayloadDecoder},
 };
@@ -17,7 +18,12 @@ use crate::journal::Work;
 impl Api {
     /// Resubmits a dead letter. It is deleted when everything in it was accepted. Events that are still rejected go
     /// into a new dead letter with the new reason.
-    pub(super) async fn replay(&self, id: u64, letter: DeadLetter) -> Result<Option<u64>, AskError> {
+    pub(super) async fn replay(
+        &self,
+        id: u64,
+        letter: DeadLetter,
+        may_send: MaySend<'_>,
+    ) -> Result<Option<u64>, AskError> {
         let received = self.env.wall();
         let mut decoder = PayloadDecoder::new();
         let conventions = self.conventions();
@@ -26,6 +32,21 @@ impl Api {
         let decoded = decoder.decode(&delivery, &Bytes::from(letter.payload.clone()));
         if decoded.rows == 0 {
             return Ok(None);
+        }
+        let batches = decoder.finish();
+        // Over HTTP a login is checked for each device in a payload, which was not possible for this one. Elsewhere the
+        // topic permits all of them.
+        if device.is_none() && letter.door == "http" {
+            let mut devices = batches.iter().flat_map(|one| one.batch.runs().iter().map(|run| one.batch.device(run)));
+            if let Some(device) = devices.find(|device| !may_send(&letter.login, device)) {
+                tracing::warn!(
+                    id,
+                    login = letter.login,
+                    device,
+                    "a dead letter stays: its login may not send for the device"
+                );
+                return Ok(None);
+            }
         }
         let rejected = decoded.rejected.into_iter().map(|rejected| DeadLetter {
             reason: rejected.error.reason,
@@ -37,7 +58,7 @@ impl Api {
         let dead_letters = rejected.collect();
         let (receipt, answer) = oneshot::channel();
         self.front.submit(Submission {
-            batches: decoder.finish(),
+            batches,
             dead_letters,
             source: Source { login: letter.login.into(), door: "replay", sender: None },
             received,

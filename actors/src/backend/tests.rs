@@ -216,7 +216,7 @@ async fn answers_have_the_form_that_programs_know() {
     );
     check(
         "replay",
-        text(&backend.replay_dead_letters(Replay::default()).await.expect("an outcome")),
+        text(&backend.replay_dead_letters(Replay::default(), &|_, _| true).await.expect("an outcome")),
         r#"{"events":_,"remaining":1,"replayed":0,"tried":1}"#,
     );
 

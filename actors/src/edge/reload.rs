@@ -13,6 +13,7 @@ use millpond_gateway::{
     },
     auth::Auth,
     backend::AskError,
+    broker::Broker,
 };
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
@@ -22,6 +23,7 @@ use crate::{audit::Trail, config::Config, local_definitions::LocalDefinitions};
 /// The parts of a node that can change without a restart.
 pub struct Reload {
     auth: Arc<Auth>,
+    broker: Arc<Broker>,
     /// `None` in a site, whose nodes share their definitions.
     definitions: Option<Arc<LocalDefinitions>>,
     audit: Trail,
@@ -33,10 +35,11 @@ impl Reload {
     pub(super) fn new(
         config: &Config,
         auth: Arc<Auth>,
+        broker: Arc<Broker>,
         definitions: Option<Arc<LocalDefinitions>>,
         audit: Trail,
     ) -> Reload {
-        Reload { auth, definitions, audit, current: Mutex::new(config.clone()) }
+        Reload { auth, broker, definitions, audit, current: Mutex::new(config.clone()) }
     }
 
     /// Applies what does not need a restart. Each user, role and definition that changes gets a record in the audit trail.
@@ -61,14 +64,12 @@ impl Reload {
     }
 
     async fn change(&self, current: &mut Config, wanted: &Config) -> Result<(), AskError> {
-        let (users, roles) = (&wanted.auth.users, &wanted.auth.roles);
-        if (users, roles) != (&current.auth.users, &current.auth.roles) {
-            let mut auth = current.auth.clone();
-            (auth.users, auth.roles) = (users.clone(), roles.clone());
-            self.auth.replace(&auth).map_err(|problems| {
-                AskError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
-            })?;
-            current.auth = auth;
+        self.auth.replace(&wanted.auth).await.map_err(|problems| {
+            AskError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+        })?;
+        if current.auth != wanted.auth {
+            self.broker.follow_users(&self.auth);
+            current.auth = wanted.auth.clone();
         }
         if let Some(definitions) = &self.definitions {
             let mut next = current.clone();

@@ -268,6 +268,8 @@ pub struct MeshCore<R> {
     replication: Replication,
     documents: Documents,
     documents_ticked: Mono,
+    /// Number of changes to the registry and to the shared configuration since the start.
+    logins_version: u64,
     /// When [`Input::DocumentsDue`] will come, if at all.
     documents_wake: Option<Mono>,
     definitions: Definitions,
@@ -308,6 +310,7 @@ impl<R: RngExt> MeshCore<R> {
             ),
             documents: documents.with_operations_max(settings.document_operations_max),
             documents_ticked: Mono(0),
+            logins_version: 0,
             documents_wake: None,
             definitions: Definitions::new(settings.definitions),
             devices: Devices::new(me.origin, settings.device_types),

@@ -4,6 +4,7 @@
 //! site's nodes. And what it signs is no node of the site.
 
 use millpond_core::time::{Span, Timestamp};
+use millpond_gateway::listeners::ClientCertificate;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, date_time_ymd,
@@ -85,6 +86,7 @@ pub fn issue(authority: &Certified, holder: Holder<'_>, now: Timestamp, valid: S
     params.extended_key_usages = vec![usage];
     params.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    params.serial_number = Some(ClientCertificate::serial(now, key.public_key_raw()).into());
     let certificate = params.signed_by(&key, &issuer)?;
     Ok(certified(certificate.der(), &key))
 }

@@ -10,6 +10,7 @@ use millpond_gateway::{
         devices::{Deleted, Device, DeviceApi, Fields},
         warnings::{Listed, Missing, Warning, Warnings},
     },
+    auth::revocations::Revocation,
     backend::{AskError, DevicesAsked, Json},
 };
 use millpond_proto::{documents::Kind, mesh::query_plan::Cause};
@@ -57,6 +58,32 @@ impl DeviceApi for DataPlanePort {
         let device = device.to_owned();
         self.call(move |mesh, reply| mesh.delete_device(&device, reply)).await
     }
+
+    async fn revoke_certificates(&self, name: &str, revocation: Revocation) -> Result<(), AskError> {
+        let (key, text) = (revocation_key(name), json!(revocation).to_string());
+        self.call(move |mesh, reply| {
+            let edited = mesh.edit(|core, time, effects| core.configure(time, &key, &text, effects));
+            mesh.answer_when_saved((Kind::Configuration, &key), edited, reply);
+        })
+        .await
+    }
+
+    async fn revoked_certificates(&self, name: &str) -> Result<Option<Revocation>, AskError> {
+        let key = revocation_key(name);
+        let text = move |mesh: &Mesh| mesh.core.documents().text(Kind::Configuration, &key);
+        let text = self.call(move |mesh, reply| drop(reply.send(Ok(text(mesh))))).await?;
+        let malformed = |error| AskError::Failed(format!("the revocation of `{name}` is malformed: {error}"));
+        text.map(|text| serde_json::from_str(&text).map_err(malformed)).transpose()
+    }
+
+    async fn logins_version(&self) -> Result<u64, AskError> {
+        self.call(|mesh, reply| drop(reply.send(Ok(mesh.core.logins_version())))).await
+    }
+}
+
+/// In the shared configuration, which nodes of earlier versions replicate too.
+fn revocation_key(name: &str) -> String {
+    format!("revoked-certificates/{name}")
 }
 
 impl Mesh {

@@ -2,20 +2,20 @@
 //!
 //! Codes and tokens are `DEVICE.SECRET`. The registry has only their hashes, in the field [`LOGIN`].
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
-use axum::{Json, extract::State, routing::post};
-use millpond_core::time::{Span, Timestamp};
-use millpond_env::Env;
+use axum::{Extension, Json, extract::State, routing::post};
+use millpond_core::time::Span;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::SiteApi;
 use crate::{
-    auth::{hash_token, new_token},
+    auth::{Credential, Reason, Refusal, Way, hash_token, new_token},
     backend::AskError,
     http::{Access, Answer, Call, Code, OptionalBody, Problem, Route, Server, body, endpoint_with_body},
+    listeners::Caller,
 };
 
 pub const LOGIN: &str = "$login";
@@ -67,22 +67,25 @@ struct DeviceToken {
     expires: i64,
 }
 
-/// The device of a valid token.
-pub(crate) async fn device_of<'t>(site: &dyn SiteApi, token: &'t str, now: Timestamp) -> Option<&'t str> {
+/// The device that a token names and its credential, if it has the form of a claimed token.
+pub(crate) fn credential(token: &str) -> Option<(&str, Credential)> {
     let (device, _) = token.rsplit_once('.').filter(|(_, secret)| is_secret(secret))?;
-    let stored = stored(site, device, now).await.ok()??;
-    (stored.is_claimed && stored.hash == hash_token(token)).then_some(device)
+    Some((device, Credential::Claimed { device: device.into(), token_hash: hash_token(token) }))
+}
+
+/// When the token of a device expires, in epoch milliseconds. `None` when the device does not have this token.
+pub(crate) async fn expiry(site: &dyn SiteApi, device: &str, token_hash: &str) -> Result<Option<i64>, AskError> {
+    let stored = stored(site, device).await?.filter(|stored| stored.is_claimed && stored.hash == token_hash);
+    Ok(stored.map(|stored| stored.expires))
 }
 
 fn is_secret(text: &str) -> bool {
     (32..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
-/// `None` when the login has expired.
-async fn stored(site: &dyn SiteApi, device: &str, now: Timestamp) -> Result<Option<Stored>, AskError> {
+async fn stored(site: &dyn SiteApi, device: &str) -> Result<Option<Stored>, AskError> {
     let login = site.registry_entry(device).await?.remove(LOGIN);
-    let stored = login.and_then(|login| serde_json::from_str::<Stored>(login.as_str()?).ok());
-    Ok(stored.filter(|stored| now.as_millis() < stored.expires))
+    Ok(login.and_then(|login| serde_json::from_str::<Stored>(login.as_str()?).ok()))
 }
 
 /// As one text, because the registry would merge the fields of concurrent changes.
@@ -102,19 +105,28 @@ async fn invite(call: Call, OptionalBody(new): OptionalBody<NewClaimCode>) -> Re
     let token_lasts = new.token_lasts.unwrap_or(Span::from_secs(365 * DAY_S));
     let stored = Stored { hash: hash_token(&code), is_claimed: false, expires, token_lasts };
     call.site()?.set_login(device, None, text(&stored)).await?;
+    call.auth().review().await;
     Ok(ClaimCode { code, expires })
 }
 
-async fn claim(env: &Env, site: &dyn SiteApi, Claim { code, secret }: Claim) -> Result<DeviceToken, Problem> {
-    let refused = || Problem::new(Code::LoginNeeded).because("the code is wrong, used or expired");
+async fn claim(server: &Server, from: IpAddr, Claim { code, secret }: Claim) -> Result<DeviceToken, Problem> {
+    let (env, site) = (&server.env, &*server.node.site()?);
+    let refused = |device: &str, reason| {
+        server.auth.note_refusal(&Refusal::new(Way::ClaimCode, device, from, reason));
+        Problem::new(Code::LoginNeeded).because("the code is wrong, used or expired")
+    };
     let secret = secret.unwrap_or_else(|| new_token(env));
     if !is_secret(&secret) {
         return Err(Problem::new(Code::BadRequestBody).because("`secret` must have 32 to 128 letters and digits"));
     }
-    let (device, _) = code.rsplit_once('.').ok_or_else(refused)?;
-    let (token, old) = (format!("{device}.{secret}"), stored(site, device, env.wall()).await?.ok_or_else(refused)?);
+    let (device, _) = code.rsplit_once('.').ok_or_else(|| refused("", Reason::Wrong))?;
+    let old = stored(site, device).await?.ok_or_else(|| refused("", Reason::Wrong))?;
+    let token = format!("{device}.{secret}");
     if old.hash != hash_token(&code) && old.hash != hash_token(&token) {
-        return Err(refused());
+        return Err(refused(device, Reason::Wrong));
+    }
+    if old.expires <= env.wall().as_millis() {
+        return Err(refused(device, Reason::Expired));
     }
     let expires = env.wall().saturating_add(old.token_lasts).as_millis();
     let new = Stored { hash: hash_token(&token), is_claimed: true, expires, ..old };
@@ -123,11 +135,12 @@ async fn claim(env: &Env, site: &dyn SiteApi, Claim { code, secret }: Claim) -> 
 }
 
 pub(super) fn routes() -> Vec<Route> {
-    let handler = async |State(server): State<Arc<Server>>, content: axum::body::Body| {
-        let wanted = serde_json::from_slice(&body::read(&server, content).await?);
-        let wanted = wanted.map_err(|error| Problem::new(Code::BadRequestBody).because(error.to_string()))?;
-        claim(&server.env, &*server.node.site()?, wanted).await.map(Json)
-    };
+    let handler =
+        async |State(server): State<Arc<Server>>, Extension(caller): Extension<Caller>, content: axum::body::Body| {
+            let wanted = serde_json::from_slice(&body::read(&server, content).await?);
+            let wanted = wanted.map_err(|error| Problem::new(Code::BadRequestBody).because(error.to_string()))?;
+            claim(&server, caller.peer.ip(), wanted).await.map(Json)
+        };
     let summary = "Exchanges a claim code for the token of a device, or a token for a new one.";
     let answer = Answer::Type(SchemaGenerator::subschema_for::<DeviceToken>);
     vec![

@@ -6,8 +6,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    auth::Login,
     broker::SessionState,
-    http::{Access::Operator, LIMIT, Route, endpoint, limit, param},
+    http::{
+        Access::{Admin, Operator},
+        Call, Code, JsonBody, LIMIT, Problem, Route, endpoint, endpoint_with_body, limit, param,
+    },
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -43,7 +47,7 @@ impl From<SessionState> for Client {
     fn from(state: SessionState) -> Client {
         Client {
             client: state.client_id.to_string(),
-            user: state.login.to_string(),
+            user: Login::name_in(&state.login).to_owned(),
             connected: state.peer.is_some(),
             address: state.peer,
             keep_alive_s: state.keep_alive_s,
@@ -63,8 +67,56 @@ struct ClientsOf {
     limit: Option<usize>,
 }
 
+/// Which connections end. At least one of `client` and `user` must be given.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Disconnect {
+    /// The MQTT client identifier.
+    client: Option<String>,
+    /// The name of a login. Without `client`, its HTTP streams end too.
+    user: Option<String>,
+    /// Also deletes their sessions, with subscriptions, waiting messages and wills. Default: false.
+    #[serde(default)]
+    end_sessions: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Disconnected {
+    connections: usize,
+    sessions: usize,
+}
+
+async fn disconnect(call: Call, JsonBody(wanted): JsonBody<Disconnect>) -> Result<Disconnected, Problem> {
+    let (client, user) = (wanted.client.as_deref(), wanted.user.as_deref());
+    if client.is_none() && user.is_none() {
+        return Err(Problem::new(Code::BadRequestBody).because("the request needs `client` or `user`"));
+    }
+    let mut sessions = if wanted.end_sessions { call.broker().sessions_of_logins() } else { Vec::new() };
+    sessions.retain(|session| {
+        client.is_none_or(|client| *session.client_id == *client)
+            && user.is_none_or(|user| Login::name_in(&session.login) == user)
+    });
+    sessions.iter().for_each(|session| session.forget_will());
+    let connections = call.auth().disconnect(user, client);
+    sessions.iter().for_each(|session| call.broker().end(session));
+    if connections == 0 && sessions.is_empty() {
+        let problem = Problem::new(Code::NotFound).because("no such client is connected to this node");
+        return Err(
+            problem.with("hint", "`millpond clients` lists the clients of one node; choose the node with --url")
+        );
+    }
+    Ok(Disconnected { connections, sessions: sessions.len() })
+}
+
 pub(super) fn routes() -> Vec<Route> {
     vec![
+        endpoint_with_body(
+            "post",
+            "/v1/clients/disconnect",
+            Admin,
+            "Ends the connections of an MQTT client or of a login at this node. They can reconnect.",
+            disconnect,
+        ),
         endpoint(
             "get",
             "/v1/clients",

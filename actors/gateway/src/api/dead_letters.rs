@@ -60,6 +60,9 @@ pub struct Replay {
     pub reason: Option<Reason>,
 }
 
+/// Whether the login with a name may send events of a device.
+pub type MaySend<'a> = &'a (dyn for<'n> Fn(&'n str, &'n str) -> bool + Sync);
+
 /// Numbers of dead letters, and of their events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Replayed {
@@ -139,7 +142,10 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/dead-letters/replay",
             Admin,
             "Resubmits dead letters. Those that are accepted are deleted from the list.",
-            |call, OptionalBody(replay)| async move { Ok(call.node().replay_dead_letters(replay).await?) },
+            |call, OptionalBody(replay)| async move {
+                let may_send = |login: &str, device: &str| call.auth().may_have_sent_for(login, device);
+                Ok(call.node().replay_dead_letters(replay, &may_send).await?)
+            },
         ),
     ]
 }

@@ -13,6 +13,7 @@ use serde_json::{Map, Value};
 
 use super::warnings::{Listed, Warnings};
 use crate::{
+    auth::revocations::Revocation,
     backend::{AskError, Backend, DeviceFilter, DevicesAsked, NEWEST_VALUES, NEWEST_WITHIN, Query},
     http::{
         Access::{Admin, Viewer},
@@ -39,6 +40,20 @@ pub trait DeviceApi: Send + Sync {
     }
 
     async fn delete_device(&self, _device: &str) -> Result<Deleted, AskError> {
+        Err(AskError::NoSite)
+    }
+
+    /// Replaces what is revoked of a name. It outlasts the registry entry.
+    async fn revoke_certificates(&self, _name: &str, _revocation: Revocation) -> Result<(), AskError> {
+        Err(AskError::NoSite)
+    }
+
+    async fn revoked_certificates(&self, _name: &str) -> Result<Option<Revocation>, AskError> {
+        Err(AskError::NoSite)
+    }
+
+    /// Changes whenever a login in the registry or a revocation may have changed.
+    async fn logins_version(&self) -> Result<u64, AskError> {
         Err(AskError::NoSite)
     }
 }
@@ -239,8 +254,12 @@ pub(super) fn routes() -> Vec<Route> {
             "delete",
             "/v1/devices/{device}",
             Admin,
-            "Deletes a device: in a site from the registry, otherwise until it sends again.",
-            |call| async move { Ok(delete(call.node(), call.path("device")).await?) },
+            "Deletes a device, and revokes its token and certificates: in a site from the registry, otherwise until it sends again.",
+            |call| async move {
+                let deleted = delete(call.node(), call.path("device")).await?;
+                call.auth().revoke_certificates(&deleted.device_id, Vec::new()).await?;
+                Ok(deleted)
+            },
         ).state(entry),
         endpoint(
             "post",

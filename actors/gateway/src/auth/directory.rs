@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use millpond_core::problem::SpecProblem;
 
 use super::{
-    AuthSettings, Grants, Login, Role, UserSettings,
+    AuthSettings, Credential, Grants, Login, LoginKind, UserSettings,
     password::Verifier,
     settings::{self, problem},
 };
@@ -15,7 +15,7 @@ pub(super) struct Directory {
     users: BTreeMap<Arc<str>, User>,
     /// blake3 of a token → name of its user.
     tokens: BTreeMap<[u8; 32], Arc<str>>,
-    settings: AuthSettings,
+    pub settings: AuthSettings,
 }
 
 #[derive(Debug)]
@@ -24,11 +24,18 @@ pub(super) struct User {
     pub verifier: Verifier,
 }
 
+impl User {
+    pub fn credential(&self) -> Arc<Credential> {
+        self.login.credential.clone()
+    }
+}
+
 impl Directory {
     /// # Errors
     /// All problems of the users, each with its place in the configuration.
     pub fn new(settings: &AuthSettings, extra: &[UserSettings]) -> Result<Directory, Vec<SpecProblem>> {
         let mut problems = settings.problems_of_roles();
+        problems.extend(settings.problems_of_locks());
         problems.extend(settings.jwt.iter().flat_map(|jwt| jwt.problems(|role| settings.role(role).is_some())));
         let (mut users, mut tokens) = (BTreeMap::new(), BTreeMap::new());
         for (at, user) in settings.users.iter().chain(extra).enumerate() {
@@ -46,8 +53,8 @@ impl Directory {
             {
                 problems.push(problem(&place, "token_hash", "another user has the same token", None));
             }
-            let tenant = user.tenant.as_deref().map(Arc::from);
-            let login = Login { name: name.clone(), role, tenant, grants };
+            let mut login = Login::new(LoginKind::User, &name, user.tenant.as_deref(), role, grants);
+            login.credential = Arc::new(Credential::User { name: name.clone(), verifier: verifier.fingerprint() });
             if users.insert(name, User { login, verifier }).is_some() {
                 problems.push(problem(&place, "name", &format!("two users named `{}`", user.name), None));
             }
@@ -66,10 +73,16 @@ impl Directory {
         self.tokens.get(hash.as_bytes()).and_then(|name| self.users.get(name))
     }
 
-    /// The login of a user who has a role, but no entry.
-    pub fn login_as(&self, name: &str, role: &str) -> Option<(Role, Login)> {
+    /// The user, if it still has the verifier with this fingerprint.
+    pub fn verified(&self, name: &str, verifier: u64) -> Option<&User> {
+        let is_same =
+            |user: &&User| matches!(*user.login.credential, Credential::User { verifier: own, .. } if own == verifier);
+        self.user(name).filter(is_same)
+    }
+
+    /// The login of a user who has a role, but no entry. `None` when the role does not exist.
+    pub fn login_as(&self, kind: LoginKind, name: &str, tenant: Option<&str>, role: &str) -> Option<Login> {
         let (role, own) = self.settings.role(role)?;
-        let grants = Arc::new(Grants::of_role(role, own));
-        Some((role, Login { name: name.into(), role, tenant: None, grants }))
+        Some(Login::new(kind, name, tenant, role, Arc::new(Grants::of_role(role, own, tenant.is_some()))))
     }
 }

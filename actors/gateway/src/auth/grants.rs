@@ -2,7 +2,7 @@
 
 use super::settings::{AuthSettings, Role, RoleSettings, UserSettings};
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Grants {
     publish: Vec<Box<str>>,
     subscribe: Vec<Box<str>>,
@@ -20,11 +20,7 @@ impl Grants {
     /// The permissions of a user.
     pub(super) fn of(user: &UserSettings, settings: &AuthSettings) -> Grants {
         let (role, own) = settings.role(&user.role).unwrap_or_default();
-        let mut grants = Grants::of_role(role, own);
-        if user.tenant.is_some() {
-            // Topics are not separated by tenant.
-            (grants.publish, grants.subscribe) = (Vec::new(), Vec::new());
-        }
+        let mut grants = Grants::of_role(role, own, user.tenant.is_some());
         if let Some(publish) = &user.publish {
             (grants.publish, grants.has_own_list) = (boxed(publish), true);
         }
@@ -35,13 +31,15 @@ impl Grants {
     }
 
     /// The permissions of a predefined role, or of an own one that is based on it.
-    pub(super) fn of_role(role: Role, own: Option<&RoleSettings>) -> Grants {
+    pub(super) fn of_role(role: Role, own: Option<&RoleSettings>, has_tenant: bool) -> Grants {
         let (publish, subscribe): (&[&str], &[&str]) = match role {
             Role::Device => (&["devices/%u/#"], &["devices/%u/#"]),
             Role::Viewer | Role::Operator => (&[], &["#"]),
             Role::Admin => (&["#"], &["#"]),
         };
         let or = |given: Option<&Vec<String>>, default: &[&str]| match given {
+            // Topics are not separated by tenant.
+            _ if has_tenant => Vec::new(),
             Some(patterns) => boxed(patterns),
             None => default.iter().map(|pattern| (*pattern).into()).collect(),
         };
@@ -74,6 +72,16 @@ impl Grants {
         self.publish.iter().any(|pattern| covers(pattern, client_id, user, topic))
     }
 
+    /// Whether a pattern covers `devices/DEVICE/telemetry`. A name with slashes counts as one level, unless a pattern
+    /// spells out its levels: `devices/press-1/#` does not cover the device `press-1/a`.
+    pub(super) fn send_for(&self, client_id: &str, user: &str, device: &str) -> bool {
+        let with = |name| std::iter::once("devices").chain(name).chain(["telemetry"]);
+        self.publish.iter().any(|pattern| {
+            covers_levels(pattern, client_id, user, ["devices", device, "telemetry"].into_iter())
+                || (!pattern.ends_with('#') && covers_levels(pattern, client_id, user, with(device.split('/'))))
+        })
+    }
+
     pub(super) fn subscribe(&self, client_id: &str, user: &str, filter: &str) -> bool {
         self.subscribe.iter().any(|pattern| covers(pattern, client_id, user, filter))
     }
@@ -90,7 +98,10 @@ fn with_places(pattern: &str) -> Box<str> {
 
 /// Whether every topic that `filter` (or a plain topic) matches is matched by `pattern`.
 fn covers(pattern: &str, client_id: &str, user: &str, filter: &str) -> bool {
-    let mut levels = filter.split('/');
+    covers_levels(pattern, client_id, user, filter.split('/'))
+}
+
+fn covers_levels<'a>(pattern: &str, client_id: &str, user: &str, mut levels: impl Iterator<Item = &'a str>) -> bool {
     for wanted in pattern.split('/') {
         match (wanted, levels.next()) {
             ("#", _) => return true,

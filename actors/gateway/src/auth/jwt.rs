@@ -1,27 +1,27 @@
 //! JSON Web Tokens (RFC 7519): logins that another system issues, for example an OpenID Connect provider.
-//!
-//! The node reads the issuer's keys when it needs them for the first time, and again when a token names a key that it
-//! does not have, but at most once a minute. A provider can therefore replace its keys without a restart.
 
-use std::sync::{Arc, Mutex, PoisonError};
+mod keys;
+
+use std::sync::Arc;
 
 use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_core::{
-    problem::SpecProblem,
+    problem::{SpecProblem, is_name},
     time::{Span, Timestamp},
 };
-use millpond_env::{Env, Mono};
 use ring::{hmac, signature};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::webhook;
+use super::{Auth, Login, LoginKind, Role, directory::Directory, login::fingerprint};
+pub(super) use keys::KeySet;
+use keys::{Key, Verifier};
 
 /// Tolerated difference between the clocks of node and issuer.
 const LEEWAY: Span = Span::from_secs(60);
-const READ_AGAIN_AFTER: Span = Span::from_secs(60);
-const FETCH_WAIT: Span = Span::from_secs(10);
+/// The audience of a node whose configuration names none.
+const AUDIENCE: &str = "millpond";
 
 /// Logins with JSON Web Tokens. Clients send the token as a bearer token, or as the password of MQTT.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -33,7 +33,8 @@ pub struct JwtSettings {
     /// Required value of the claim `iss`. Default: any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
-    /// Value that the claim `aud` must contain. Default: any.
+    /// Value that the claim `aud` must contain; `*` accepts every token. Default: unset, which accepts tokens for
+    /// `millpond` and those without that claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
     /// Claim with the name of the device or user. Default: `sub`.
@@ -43,10 +44,18 @@ pub struct JwtSettings {
     /// token belongs to a device.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role_claim: Option<String>,
-    /// Role by value of this claim, such as `{ "plant-admins" = "admin" }`. Without an entry the value itself is the
-    /// role. Tokens without a known role are refused.
+    /// Role by value of this claim, such as `{ "plant-admins" = "admin" }`. Values that are not listed grant nothing.
+    /// Tokens without a role are refused. Default: empty, which means that the value itself is the role.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub roles: std::collections::BTreeMap<String, String>,
+    /// On a cloud node: claim with the tenant that the login is limited to, like `tenant` of a user. Tokens without it
+    /// are refused, and the value `*` stands for all tenants. Default: unset, which means all tenants.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_claim: Option<String>,
+    /// Reads `exp` and `nbf` also when the issuer writes their numbers in quotes, against the standard. Default: false,
+    /// which refuses such tokens.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub quoted_times: bool,
 }
 
 fn subject() -> String {
@@ -63,6 +72,10 @@ impl JwtSettings {
         if self.role_claim.is_none() && !self.roles.is_empty() {
             problems.push(SpecProblem::new("auth.jwt.roles", "`roles` needs `role_claim`"));
         }
+        if self.role_claim.is_none() && self.tenant_claim.is_some() {
+            let problem = SpecProblem::new("auth.jwt.tenant_claim", "`tenant_claim` needs `role_claim`");
+            problems.push(problem.hint("a device belongs to the tenant of its site"));
+        }
         for (value, role) in self.roles.iter().filter(|(_, role)| !is_role(role)) {
             let message = format!("the role `{role}` does not exist");
             problems.push(SpecProblem::new(format!("auth.jwt.roles.{value}"), message));
@@ -72,16 +85,22 @@ impl JwtSettings {
 }
 
 /// What a valid token says.
-#[derive(Debug, PartialEq)]
-pub(super) struct Claims {
-    pub name: String,
-    /// `None` without `role_claim`.
-    pub roles: Option<Vec<String>>,
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Claims {
+    pub(super) name: String,
+    /// The values of `role_claim`; `None` without one.
+    roles: Option<Vec<String>>,
+    tenant: Option<String>,
+    /// With the leeway.
+    expires_ms: Option<i64>,
+    /// Fingerprints of the key that signed it, and of the settings by which it was read.
+    key: u64,
+    settings: u64,
 }
 
 /// Why a token was refused.
-#[derive(Debug, PartialEq, thiserror::Error)]
-pub(super) enum BadToken {
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum BadToken {
     #[error("it is malformed")]
     Malformed,
     #[error("the keys of the issuer have none that fits")]
@@ -92,36 +111,20 @@ pub(super) enum BadToken {
     Expired,
     #[error("it is not valid yet, or the node's clock is wrong")]
     Early,
+    #[error("its claim `{0}` is not a number; `auth.jwt.quoted_times = true` accepts one in quotes")]
+    BadTime(&'static str),
     #[error("it is from another issuer")]
     OtherIssuer,
-    #[error("it is for another audience")]
-    OtherAudience,
+    #[error("it is for the audience {0}; `auth.jwt.audience` names the one that the node accepts")]
+    OtherAudience(String),
     #[error("it lacks the claim `{0}`")]
     NoClaim(String),
-}
-
-/// The issuer of the configuration, with its keys.
-#[derive(Debug)]
-pub(super) struct Issuer {
-    settings: JwtSettings,
-    state: Mutex<(Arc<Keys>, Option<Mono>)>,
-}
-
-type Keys = Vec<Key>;
-
-#[derive(Debug)]
-struct Key {
-    id: Option<String>,
-    verifier: Verifier,
-}
-
-#[derive(Debug)]
-enum Verifier {
-    Secret(Vec<u8>),
-    Rsa { n: Vec<u8>, e: Vec<u8> },
-    P256(Vec<u8>),
-    P384(Vec<u8>),
-    Ed25519(Vec<u8>),
+    #[error("its claim in `auth.jwt.tenant_claim` is not the name of one tenant, or it is the token of a device")]
+    BadTenant,
+    #[error("`auth.jwt.roles` names none of its roles {0:?}; add an entry such as `admin = \"admin\"`")]
+    NoRole(Vec<String>),
+    #[error("`auth.jwt` has changed")]
+    OtherSettings,
 }
 
 /// Whether a password or bearer token has the form of a JSON Web Token.
@@ -129,91 +132,135 @@ pub(super) fn is_jwt(token: &str) -> bool {
     token.starts_with("eyJ") && token.bytes().filter(|byte| *byte == b'.').count() == 2
 }
 
-impl Issuer {
-    pub(super) fn new(settings: JwtSettings) -> Issuer {
-        Issuer { settings, state: Mutex::new((Arc::default(), None)) }
-    }
-
-    pub(super) fn role_of(&self, value: &str) -> String {
-        self.settings.roles.get(value).cloned().unwrap_or_else(|| value.to_owned())
-    }
-
+impl Auth {
     /// Checks signature, times, issuer and audience.
-    pub(super) async fn check(&self, env: &Env, token: &str) -> Result<Claims, BadToken> {
+    pub(super) async fn read_token(&self, token: &str) -> Result<Claims, BadToken> {
+        let directory = self.directory();
+        let settings = directory.settings.jwt.as_ref().ok_or(BadToken::OtherSettings)?;
         let signed = Signed::read(token).ok_or(BadToken::Malformed)?;
-        let keys = self.state.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
-        let claims = match signed.verify(&keys) {
-            Err(BadToken::UnknownKey) => match self.read_keys(env).await {
-                Some(keys) => signed.verify(&keys)?,
-                None => return Err(BadToken::UnknownKey),
-            },
-            other => other?,
+        let verify = |keys: Arc<[Key]>| signed.verify(&keys).map(|key| key.fingerprint);
+        let key = match verify(self.keys_of(settings).await) {
+            Ok(key) => key,
+            // The issuer may have a new key.
+            Err(_) => {
+                self.read_keys().await;
+                verify(self.keys_of(settings).await)?
+            }
         };
-        self.accept(&claims, env.wall())
+        let mut claims = settings.accept(&signed.claims, key, self.env.wall())?;
+        let grants =
+            |value: &String| settings.role_of(value).is_some_and(|role| directory.settings.role(role).is_some());
+        // A user can be in hundreds of groups, and a cookie has at most 4,096 bytes.
+        if let Some(roles) = claims.roles.as_mut().filter(|roles| roles.iter().any(grants)) {
+            roles.retain(grants);
+        }
+        Ok(claims)
     }
 
-    /// The keys after reading them again; `None` when that happened a short time ago, or failed.
-    async fn read_keys(&self, env: &Env) -> Option<Arc<Keys>> {
-        let now = env.now();
+    /// The login of a token that was read earlier, unless its key or its role was withdrawn.
+    pub(super) async fn login_of_claims(&self, directory: &Directory, claims: &Claims) -> Result<Login, BadToken> {
+        let settings = directory.settings.jwt.as_ref().filter(|settings| settings.fingerprint() == claims.settings);
+        let settings = settings.ok_or(BadToken::OtherSettings)?;
+        if !self.keys_of(settings).await.iter().any(|key| key.fingerprint == claims.key) {
+            return Err(BadToken::UnknownKey);
+        }
+        let login_as = |role| directory.login_as(LoginKind::Jwt, &claims.name, claims.tenant.as_deref(), role);
+        let login = match &claims.roles {
+            None => login_as(Role::Device.name()),
+            // Of several roles the one with the most permissions applies.
+            Some(values) => {
+                values.iter().filter_map(|value| login_as(settings.role_of(value)?)).max_by_key(|login| login.role)
+            }
+        };
+        let mut login = login.ok_or_else(|| BadToken::NoRole(claims.roles.clone().unwrap_or_default()))?;
+        if login.role == Role::Device && login.tenant.is_some() {
+            return Err(BadToken::BadTenant);
+        }
+        login.expires = claims.expires_ms.map(Timestamp::from_millis);
+        Ok(login)
+    }
+
+    /// Reads the keys of the issuer if they are due.
+    pub(super) async fn read_keys(&self) {
+        if let Some(settings) = &self.directory().settings.jwt
+            && self.keys.read(&self.env, &settings.keys).await
         {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-            if state.1.is_some_and(|last| now < last.after(READ_AGAIN_AFTER)) {
-                return None;
-            }
-            state.1 = Some(now);
-        }
-        let from = self.settings.keys.clone();
-        let json = if from.starts_with("https://") {
-            webhook::get(env, &from, FETCH_WAIT).await.map(|body| body.to_vec()).map_err(|error| error.to_string())
-        } else {
-            let disk = env.disk.clone();
-            let read = env.unblock(move || disk.read_configured(&from)).await;
-            match read {
-                Some(Ok(Some(json))) => Ok(json),
-                Some(Ok(None)) => Err("the file does not exist".to_owned()),
-                Some(Err(error)) => Err(error.to_string()),
-                None => Err("reading it failed".to_owned()),
-            }
-        };
-        match json.and_then(|json| read_set(&json)) {
-            Ok(keys) => {
-                let keys = Arc::new(keys);
-                self.state.lock().unwrap_or_else(PoisonError::into_inner).0 = keys.clone();
-                Some(keys)
-            }
-            Err(error) => {
-                tracing::warn!(keys = self.settings.keys, error, "cannot read the keys for JSON Web Tokens");
-                None
-            }
+            self.changed();
         }
     }
 
-    fn accept(&self, claims: &Value, now: Timestamp) -> Result<Claims, BadToken> {
-        let time = |name: &str| claims[name].as_f64().map(|seconds| Timestamp((seconds * 1e9) as i64));
-        if time("exp").is_some_and(|end| end.saturating_add(LEEWAY) < now) {
+    async fn keys_of(&self, settings: &JwtSettings) -> Arc<[Key]> {
+        if self.keys.of(&settings.keys).is_none() {
+            self.read_keys().await;
+        }
+        self.keys.of(&settings.keys).unwrap_or_default()
+    }
+}
+
+impl JwtSettings {
+    fn role_of<'a>(&'a self, value: &'a str) -> Option<&'a str> {
+        if self.roles.is_empty() { Some(value) } else { self.roles.get(value).map(String::as_str) }
+    }
+
+    /// Of the keys that decide whether a token is accepted, and what it says.
+    fn fingerprint(&self) -> u64 {
+        let JwtSettings { issuer, audience, name_claim, role_claim, tenant_claim, .. } = self;
+        let [issuer, audience, role, tenant] =
+            [issuer, audience, role_claim, tenant_claim].map(|text| text.as_deref().unwrap_or_default().as_bytes());
+        fingerprint(&[issuer, audience, name_claim.as_bytes(), role, tenant])
+    }
+
+    fn accept(&self, claims: &Value, key: u64, now: Timestamp) -> Result<Claims, BadToken> {
+        let expires = self.time(claims, "exp")?.map(|end| end.saturating_add(LEEWAY));
+        if expires.is_some_and(|end| end < now) {
             return Err(BadToken::Expired);
         }
-        if time("nbf").is_some_and(|start| now.saturating_add(LEEWAY) < start) {
+        if self.time(claims, "nbf")?.is_some_and(|start| now.saturating_add(LEEWAY) < start) {
             return Err(BadToken::Early);
         }
-        let JwtSettings { issuer, audience, name_claim, role_claim, .. } = &self.settings;
-        if issuer.as_ref().is_some_and(|issuer| texts(&claims["iss"]) != [issuer.as_str()]) {
+        if self.issuer.as_ref().is_some_and(|issuer| texts(&claims["iss"]) != [issuer.as_str()]) {
             return Err(BadToken::OtherIssuer);
         }
-        if audience.as_ref().is_some_and(|audience| !texts(&claims["aud"]).contains(&audience.as_str())) {
-            return Err(BadToken::OtherAudience);
+        let is_for_node = match self.audience.as_deref() {
+            Some("*") => true,
+            None if claims["aud"].is_null() => true,
+            audience => texts(&claims["aud"]).contains(&audience.unwrap_or(AUDIENCE)),
+        };
+        if !is_for_node {
+            return Err(BadToken::OtherAudience(claims["aud"].to_string()));
         }
         let claim = |name: &String| {
             // Keys can contain dots themselves: names of claims are often URLs.
             let found = claims.get(name).or_else(|| name.split('.').try_fold(claims, |value, key| value.get(key)));
             found.ok_or_else(|| BadToken::NoClaim(name.clone()))
         };
-        let name = claim(name_claim)?.as_str().ok_or_else(|| BadToken::NoClaim(name_claim.clone()))?;
-        let roles = match role_claim {
-            Some(role_claim) => Some(texts(claim(role_claim)?).into_iter().map(str::to_owned).collect()),
-            None => None,
+        let name = claim(&self.name_claim)?.as_str().ok_or_else(|| BadToken::NoClaim(self.name_claim.clone()))?;
+        let roles = self.role_claim.as_ref().map(claim).transpose()?;
+        let tenant = match self.tenant_claim.as_ref().map(claim).transpose()?.map(texts).as_deref() {
+            None | Some(["*"]) => None,
+            Some([tenant]) if is_name(tenant) => Some((*tenant).to_owned()),
+            Some(_) => return Err(BadToken::BadTenant),
         };
-        Ok(Claims { name: name.to_owned(), roles })
+        Ok(Claims {
+            name: name.to_owned(),
+            roles: roles.map(|roles| texts(roles).into_iter().map(str::to_owned).collect()),
+            tenant,
+            expires_ms: expires.map(Timestamp::as_millis),
+            key,
+            settings: self.fingerprint(),
+        })
+    }
+
+    /// `None` when the token lacks the claim.
+    fn time(&self, claims: &Value, name: &'static str) -> Result<Option<Timestamp>, BadToken> {
+        let seconds = match claims.get(name) {
+            None => return Ok(None),
+            Some(Value::String(text)) if self.quoted_times => {
+                text.parse().ok().filter(|seconds: &f64| seconds.is_finite())
+            }
+            Some(value) => value.as_f64(),
+        };
+        seconds.map(|seconds| Some(Timestamp((seconds * 1e9) as i64))).ok_or(BadToken::BadTime(name))
     }
 }
 
@@ -255,15 +302,18 @@ impl Signed<'_> {
         })
     }
 
-    /// The claims, if a key confirms the signature.
-    fn verify(&self, keys: &Keys) -> Result<Value, BadToken> {
+    /// The key that confirms the signature.
+    fn verify<'k>(&self, keys: &'k [Key]) -> Result<&'k Key, BadToken> {
         let fits = |key: &&Key| self.key.is_none() || key.id.is_none() || self.key == key.id;
-        let results: Vec<bool> = keys.iter().filter(fits).filter_map(|key| self.verify_with(&key.verifier)).collect();
-        match results.contains(&true) {
-            true => Ok(self.claims.clone()),
-            false if results.is_empty() => Err(BadToken::UnknownKey),
-            false => Err(BadToken::WrongSignature),
+        let mut error = BadToken::UnknownKey;
+        for key in keys.iter().filter(fits) {
+            match self.verify_with(&key.verifier) {
+                Some(true) => return Ok(key),
+                Some(false) => error = BadToken::WrongSignature,
+                None => {}
+            }
         }
+        Err(error)
     }
 
     /// `None` when the key is not for the token's algorithm. The type of the key decides, so that a public key can never
@@ -302,39 +352,12 @@ impl Signed<'_> {
     }
 }
 
-/// Reads a JWK set (RFC 7517). Keys of unknown types are ignored.
-fn read_set(json: &[u8]) -> Result<Keys, String> {
-    let set: Value = serde_json::from_slice(json).map_err(|error| format!("not JSON: {error}"))?;
-    let keys = set["keys"].as_array().ok_or("it has no list `keys`")?;
-    let keys: Keys = keys.iter().filter_map(read_key).collect();
-    if keys.is_empty() { Err("it has no key for signatures".into()) } else { Ok(keys) }
-}
-
-fn read_key(key: &Value) -> Option<Key> {
-    let part = |name: &str| {
-        Base64UrlUnpadded::decode_vec(key[name].as_str()?.trim_end_matches('=')).ok().filter(|part| !part.is_empty())
-    };
-    let point = || Some([&[4], part("x")?.as_slice(), part("y")?.as_slice()].concat());
-    if key["use"].as_str().is_some_and(|used| used != "sig") {
-        return None;
-    }
-    let verifier = match (key["kty"].as_str()?, key["crv"].as_str()) {
-        ("oct", _) => Verifier::Secret(part("k")?),
-        ("RSA", _) => Verifier::Rsa { n: part("n")?, e: part("e")? },
-        ("EC", Some("P-256")) => Verifier::P256(point()?),
-        ("EC", Some("P-384")) => Verifier::P384(point()?),
-        ("OKP", Some("Ed25519")) => Verifier::Ed25519(part("x")?),
-        _ => return None,
-    };
-    Some(Key { id: key["kid"].as_str().map(str::to_owned), verifier })
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
-    use super::*;
+    use super::{keys::read_set, *};
 
     fn settings() -> JwtSettings {
         JwtSettings {
@@ -344,6 +367,8 @@ mod tests {
             name_claim: subject(),
             role_claim: Some("realm_access.roles".into()),
             roles: Default::default(),
+            tenant_claim: None,
+            quoted_times: false,
         }
     }
 
@@ -365,7 +390,7 @@ mod tests {
         }]});
         let keys = read_set(set.to_string().as_bytes()).unwrap();
         assert!(is_jwt(token));
-        assert_eq!(Signed::read(token).unwrap().verify(&keys).unwrap()["iss"], "joe");
+        assert_eq!(Signed::read(token).unwrap().verify(&keys), Ok(&keys[0]));
         let other = token.replace("DtEh", "DtEi");
         assert_eq!(Signed::read(&other).unwrap().verify(&keys), Err(BadToken::WrongSignature));
         // A public key is never a secret.
@@ -373,35 +398,77 @@ mod tests {
         assert_eq!(Signed::read(&fake).unwrap().verify(&keys), Err(BadToken::UnknownKey));
     }
 
-    #[test]
-    fn claims_are_checked() {
-        let issuer = Issuer::new(settings());
-        let good = json!({
+    /// What becomes of a valid token after a change. A claim that is `null` there is removed.
+    fn accepted(settings: &JwtSettings, change: Value, at_s: i64) -> Result<Claims, BadToken> {
+        let mut claims = json!({
             "iss": "https://id.example", "aud": ["other", "millpond"], "sub": "ada", "exp": 2000, "nbf": 1000,
             "realm_access": {"roles": ["viewer"]},
         });
+        let all = claims.as_object_mut().unwrap();
+        all.extend(change.as_object().unwrap().clone());
+        all.retain(|_, value| !value.is_null());
+        settings.accept(&claims, 1, Timestamp(at_s * 1_000_000_000))
+    }
+
+    #[test]
+    fn claims_are_checked() {
         let check = |change: Value, at_s: i64, expected: Result<(), BadToken>| {
-            let mut claims = good.clone();
-            for (key, value) in change.as_object().unwrap() {
-                claims[key] = value.clone();
-            }
-            assert_eq!(issuer.accept(&claims, Timestamp(at_s * 1_000_000_000)).map(drop), expected, "{change}");
+            assert_eq!(accepted(&settings(), change.clone(), at_s).map(drop), expected, "{change}");
         };
         check(json!({}), 1500, Ok(()));
         check(json!({}), 2059, Ok(()));
         check(json!({}), 2061, Err(BadToken::Expired));
         check(json!({}), 900, Err(BadToken::Early));
+        check(json!({"exp": 1e300}), 1500, Ok(()));
+        check(json!({"exp": "2000"}), 1500, Err(BadToken::BadTime("exp")));
+        check(json!({"exp": [2000]}), 1500, Err(BadToken::BadTime("exp")));
+        check(json!({"nbf": true}), 1500, Err(BadToken::BadTime("nbf")));
         check(json!({"iss": "joe"}), 1500, Err(BadToken::OtherIssuer));
-        check(json!({"aud": "other"}), 1500, Err(BadToken::OtherAudience));
+        check(json!({"aud": "other"}), 1500, Err(BadToken::OtherAudience("\"other\"".into())));
+        check(json!({"aud": null}), 1500, Err(BadToken::OtherAudience("null".into())));
         check(json!({"sub": null}), 1500, Err(BadToken::NoClaim("sub".into())));
         check(json!({"realm_access": {}}), 1500, Err(BadToken::NoClaim("realm_access.roles".into())));
+    }
+
+    #[test]
+    fn without_an_audience_tokens_for_other_services_are_refused() {
+        let works = |audience: Option<&str>, aud: Value| {
+            let settings = JwtSettings { audience: audience.map(Into::into), ..settings() };
+            accepted(&settings, json!({ "aud": aud }), 1500).is_ok()
+        };
+        assert!(works(None, Value::Null) && works(None, json!("millpond")));
+        assert!(!works(None, json!("canteen")) && !works(None, json!(7)) && !works(None, json!([])));
+        assert!(works(Some("canteen"), json!("canteen")) && works(Some("*"), json!("canteen")));
+    }
+
+    #[test]
+    fn times_in_quotes_count_when_the_configuration_says_so() {
+        let settings = JwtSettings { quoted_times: true, ..settings() };
+        assert_eq!(accepted(&settings, json!({"exp": "2000"}), 1500).unwrap().expires_ms, Some(2_060_000));
+        assert_eq!(accepted(&settings, json!({"exp": "1000"}), 1500), Err(BadToken::Expired));
+        for text in ["soon", "inf", "NaN"] {
+            assert_eq!(accepted(&settings, json!({ "exp": text }), 1500), Err(BadToken::BadTime("exp")));
+        }
+    }
+
+    #[test]
+    fn a_token_names_its_tenant() {
+        let settings = JwtSettings { tenant_claim: Some("org".into()), ..settings() };
+        let tenant = |org: Value| accepted(&settings, json!({ "org": org }), 1500).map(|claims| claims.tenant);
+        assert_eq!(tenant(json!("acme")), Ok(Some("acme".into())));
+        assert_eq!(tenant(json!(["acme"])), Ok(Some("acme".into())));
+        assert_eq!(tenant(json!("*")), Ok(None));
+        assert_eq!(tenant(Value::Null), Err(BadToken::NoClaim("org".into())));
+        for bad in [json!(""), json!("a/b"), json!(["acme", "zebra"]), json!(7)] {
+            assert_eq!(tenant(bad), Err(BadToken::BadTenant));
+        }
     }
 
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(500) })]
         #[test]
         fn any_text_is_a_token_or_none(parts in proptest::collection::vec("[A-Za-z0-9_=-]{0,40}", 0..5)) {
-            let keys = vec![Key { id: None, verifier: Verifier::Secret(vec![1]) }];
+            let keys = vec![Key { id: None, verifier: Verifier::Secret(vec![1]), fingerprint: 1 }];
             let token = parts.join(".");
             prop_assert!(Signed::read(&token).is_none_or(|signed| signed.verify(&keys).is_err()));
             let _ = read_set(token.as_bytes());

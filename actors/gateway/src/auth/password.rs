@@ -49,6 +49,18 @@ pub(super) enum Verifier {
 }
 
 impl Verifier {
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        match self {
+            Verifier::Password(phc) => phc.as_bytes(),
+            Verifier::Token(hash) => hash.as_bytes(),
+            Verifier::Certificate => b"certificate",
+        }
+    }
+
+    pub(super) fn fingerprint(&self) -> u64 {
+        super::login::fingerprint(&[self.as_bytes()])
+    }
+
     pub(super) fn of_password(phc: &str) -> Result<Verifier, String> {
         let hash = PasswordHash::new(phc).map_err(|error| format!("not a PHC string: {error}"))?;
         if hash.algorithm.as_str() != "argon2id" {

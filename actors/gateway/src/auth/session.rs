@@ -1,14 +1,24 @@
-//! Sessions of browsers. A session is a signed text that names a user, which the browser sends as a cookie: the node
-//! stores none. The text is valid until its time, and until the user's password or token changes.
+//! Sessions of browsers. The browser sends a signed text as a cookie, and the node stores only the sessions that a logout
+//! has ended. The text is valid until its time, and as long as what the user has logged in with.
 //!
-//! The key is in the data directory, so that a restart logs no one out.
+//! ```text
+//! NAME~UNTIL~SIGNATURE~NUMBER          a configured user
+//! NAME~UNTIL~SIGNATURE~NUMBER~CLAIMS   a JSON Web Token
+//! NAME~UNTIL~SIGNATURE                 from versions before 0.3.0: the number is 0
+//! ```
+//!
+//! The number is the time of the login in microseconds, and stays when the cookie is renewed. The key is in the data
+//! directory, so that a restart logs no one out.
+
+use std::sync::{Arc, Mutex, PoisonError};
 
 use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
 use tokio::sync::OnceCell;
 
-use super::{Auth, Login, jwt, password::Verifier};
+use super::{Auth, Credential, Login, Reason, password::Verifier};
+use crate::backend::AskError;
 
 /// Name of the file with the key, in the data directory.
 const KEY_FILE: &str = "session.key";
@@ -19,6 +29,7 @@ const KEY_CONTEXT: &str = "millpond 2026 session";
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     key: OnceCell<[u8; 32]>,
+    last_number: Mutex<u64>,
 }
 
 impl Sessions {
@@ -42,58 +53,97 @@ impl Sessions {
 }
 
 impl Auth {
-    /// A session for a login that `secret` has just confirmed.
-    pub async fn begin_session(&self, login: &Login, secret: &str) -> Option<String> {
-        // The roles are in the token, and a configured user may have the same name.
-        if self.issuer.is_some() && jwt::is_jwt(secret) {
-            return Some(secret.to_owned());
-        }
-        self.sign(&login.name).await
+    /// The cookie of a new session.
+    ///
+    /// # Errors
+    /// When the login is neither a configured user nor a JSON Web Token.
+    pub async fn begin_session(&self, login: &Login) -> Result<String, Reason> {
+        let least = self.unused_session_number(login.id()).await?.max((self.env.wall().0 / 1000).max(0) as u64);
+        let number = {
+            let mut last = self.sessions.last_number.lock().unwrap_or_else(PoisonError::into_inner);
+            *last = least.max(*last + 1);
+            *last
+        };
+        self.sign(login, &login.credential, number).await
     }
 
-    /// The same session with a later end. `None` when it has ended, or is a JSON Web Token.
-    pub async fn renew_session(&self, session: &str) -> Option<String> {
-        if jwt::is_jwt(session) {
+    /// The cookie of the same session with a later end. `None` when the login has no session.
+    pub async fn renew_session(&self, login: &Login) -> Option<String> {
+        let Credential::Cookie { number, of, .. } = &*login.credential else { return None };
+        self.sign(login, of, *number).await.ok()
+    }
+
+    /// Ends the session of a cookie, with all its copies and renewals, and returns its login.
+    ///
+    /// # Errors
+    /// When that could not be saved.
+    pub async fn end_session(&self, cookie: &str) -> Result<Option<Login>, AskError> {
+        let login = match self.session(cookie).await {
+            Ok(login) => login,
+            Err(Reason::Unavailable) => return Err(AskError::Unavailable),
+            Err(_) => return Ok(None),
+        };
+        let Credential::Cookie { number, until_ms, .. } = *login.credential else { return Ok(None) };
+        let until = self.env.wall().saturating_add(SESSION_LASTS).max(Timestamp::from_millis(until_ms));
+        self.revoke_session(login.id(), number, until).await?;
+        Ok(Some(login))
+    }
+
+    async fn sign(&self, login: &Login, of: &Credential, number: u64) -> Result<String, Reason> {
+        let (directory, name) = (self.directory(), &*login.name);
+        let (verifier, rest) = match of {
+            Credential::User { name, verifier } => {
+                (Some(&directory.verified(name, *verifier).ok_or(Reason::Wrong)?.verifier), number.to_string())
+            }
+            Credential::Jwt(claims) => {
+                let claims = serde_json::to_vec(claims).map_err(|_| Reason::Wrong)?;
+                (None, format!("{number}~{}", Base64UrlUnpadded::encode_string(&claims)))
+            }
+            _ => return Err(Reason::Wrong),
+        };
+        let until_ms = self.env.wall().saturating_add(SESSION_LASTS).as_millis();
+        let mark = mark(self.sessions.key(&self.env).await, name, until_ms, verifier, &rest);
+        Ok(format!("{}~{until_ms}~{}~{rest}", Base64UrlUnpadded::encode_string(name.as_bytes()), mark.to_hex()))
+    }
+
+    /// The login of a cookie.
+    ///
+    /// # Errors
+    /// The caller decides whether that is a failed login, because browsers send old cookies by themselves.
+    pub async fn session(&self, cookie: &str) -> Result<Login, Reason> {
+        let credential = self.read_cookie(cookie).await.ok_or(Reason::Wrong)?;
+        self.log_in(credential).await
+    }
+
+    /// `None` when the node has not signed it.
+    async fn read_cookie(&self, cookie: &str) -> Option<Credential> {
+        let mut parts = cookie.splitn(4, '~');
+        let (name, until_ms, given) = (parts.next()?, parts.next()?.parse().ok()?, parts.next()?);
+        let name: Arc<str> = String::from_utf8(Base64UrlUnpadded::decode_vec(name).ok()?).ok()?.into();
+        let (rest, directory) = (parts.next().unwrap_or_default(), self.directory());
+        let (number, claims) = rest.split_once('~').map_or((rest, None), |(number, claims)| (number, Some(claims)));
+        let verifier = if claims.is_some() { None } else { Some(&directory.user(&name)?.verifier) };
+        let right = mark(self.sessions.key(&self.env).await, &name, until_ms, verifier, rest);
+        // `Hash` compares in constant time.
+        if blake3::Hash::from_hex(given).ok()? != right {
             return None;
         }
-        let login = self.session(session).await?;
-        self.sign(&login.name).await
-    }
-
-    async fn sign(&self, name: &str) -> Option<String> {
-        let directory = self.directory();
-        let verifier = &directory.user(name)?.verifier;
-        let until = self.env.wall().saturating_add(SESSION_LASTS).as_millis();
-        let mark = mark(self.sessions.key(&self.env).await, name, until, verifier);
-        Some(format!("{}~{until}~{}", Base64UrlUnpadded::encode_string(name.as_bytes()), mark.to_hex()))
-    }
-
-    /// The login of a session. A JSON Web Token is its own session.
-    pub async fn session(&self, session: &str) -> Option<Login> {
-        if self.issuer.is_some() && jwt::is_jwt(session) {
-            return self.issued(session).await;
-        }
-        let mut parts = session.split('~');
-        let (name, until, given) = (parts.next()?, parts.next()?, parts.next()?);
-        let name = String::from_utf8(Base64UrlUnpadded::decode_vec(name).ok()?).ok()?;
-        let until: i64 = until.parse().ok()?;
-        let directory = self.directory();
-        let user = directory.user(&name)?;
-        let right = mark(self.sessions.key(&self.env).await, &name, until, &user.verifier);
-        // `Hash` compares in constant time.
-        let is_right = blake3::Hash::from_hex(given).ok()? == right;
-        (is_right && self.env.wall() < Timestamp::from_millis(until)).then(|| user.login.clone())
+        let of = match claims {
+            Some(claims) => Credential::Jwt(serde_json::from_slice(&Base64UrlUnpadded::decode_vec(claims).ok()?).ok()?),
+            None => Credential::User { name, verifier: verifier?.fingerprint() },
+        };
+        let number = if rest.is_empty() { 0 } else { number.parse().ok()? };
+        Some(Credential::Cookie { number, until_ms, of: Box::new(of) })
     }
 }
 
 /// The signature. It covers what the user logs in with, so that a new password ends all sessions.
-fn mark(key: &[u8; 32], name: &str, until: i64, verifier: &Verifier) -> blake3::Hash {
+fn mark(key: &[u8; 32], name: &str, until_ms: i64, verifier: Option<&Verifier>, rest: &str) -> blake3::Hash {
     let mut hasher = blake3::Hasher::new_keyed(key);
-    hasher.update(&(name.len() as u64).to_le_bytes()).update(name.as_bytes()).update(&until.to_le_bytes());
-    match verifier {
-        Verifier::Password(phc) => hasher.update(phc.as_bytes()),
-        Verifier::Token(hash) => hasher.update(hash.as_bytes()),
-        Verifier::Certificate => hasher.update(b"certificate"),
-    };
+    hasher.update(&(name.len() as u64).to_le_bytes()).update(name.as_bytes()).update(&until_ms.to_le_bytes());
+    hasher.update(verifier.map_or(b"jwt", Verifier::as_bytes));
+    if !rest.is_empty() {
+        hasher.update(b"~").update(rest.as_bytes());
+    }
     hasher.finalize()
 }

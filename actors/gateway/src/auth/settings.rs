@@ -1,6 +1,9 @@
 //! Users in the configuration.
 
-use millpond_core::problem::{SpecProblem, did_you_mean, is_name};
+use millpond_core::{
+    problem::{SpecProblem, did_you_mean, is_name},
+    time::Span,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +11,7 @@ use super::{jwt::JwtSettings, password::Verifier};
 use crate::broker::topic;
 
 /// Users who may log in, and what they may do.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuthSettings {
     /// Users with their passwords or tokens. Default: none. The node always has the administrator whose token it
@@ -20,6 +23,21 @@ pub struct AuthSettings {
     /// Logins with JSON Web Tokens. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jwt: Option<JwtSettings>,
+    /// Ends a connection or stream when the JSON Web Token, claimed token, certificate or cookie that opened it expires.
+    /// Clients must then reconnect with a new one. Default: false.
+    pub disconnect_expired: bool,
+    /// Number of wrong passwords in a row that lock a user at the address from which they came; 0 never locks. Tokens
+    /// cannot be guessed, and are never locked. Default: 5.
+    pub lock_after: u32,
+    /// How long such a lock lasts, and how long a wrong password counts; from 1s to 1d. Default: 5m.
+    pub lock_for: Span,
+}
+
+impl Default for AuthSettings {
+    fn default() -> AuthSettings {
+        let (users, roles, lock_for) = (Vec::new(), Vec::new(), Span::from_secs(300));
+        AuthSettings { users, roles, jwt: None, disconnect_expired: false, lock_after: 5, lock_for }
+    }
 }
 
 /// One user. Exactly one of `password_hash`, `token_hash` and `certificate` must be given.
@@ -197,6 +215,11 @@ impl AuthSettings {
         let hint = did_you_mean(name, Role::ALL.map(Role::name).into_iter().chain(own));
         let hint = hint.unwrap_or_else(|| "use device, viewer, operator, admin, or one of `auth.roles`".into());
         problem(place, "role", &format!("the role `{name}` does not exist"), Some(&hint))
+    }
+
+    pub(super) fn problems_of_locks(&self) -> Option<SpecProblem> {
+        let is_valid = (Span::from_secs(1)..=Span::from_secs(86_400)).contains(&self.lock_for);
+        (!is_valid).then(|| problem("auth", "lock_for", "must be from 1s to 1d", None))
     }
 
     /// Problems of the own roles.

@@ -1,3 +1,5 @@
+mod withdrawal;
+
 use futures_util::FutureExt;
 use millpond_core::problem::SpecProblem;
 
@@ -19,6 +21,10 @@ fn with_password(name: &str, password: &str) -> UserSettings {
     UserSettings { password_hash: Some(hash.to_string()), ..user(name, Role::Device) }
 }
 
+fn certificate(name: &str, issued_ms: i64) -> ClientCertificate {
+    ClientCertificate { name: name.into(), fingerprint: format!("{issued_ms:064}"), issued_ms, expires_ms: i64::MAX }
+}
+
 fn auth(users: Vec<UserSettings>) -> Result<Auth, Vec<SpecProblem>> {
     Auth::new(&testing::env(), &AuthSettings { users, ..AuthSettings::default() }, Vec::new())
 }
@@ -28,17 +34,17 @@ async fn a_user_comes_in_with_the_right_password_only() {
     let auth = auth(vec![with_password("press-1", "secret"), UserSettings::with_token("line", "t0k3n", Role::Admin)])
         .expect("users are fine");
     assert_eq!(
-        auth.password("press-1", b"secret", HERE).await.map(|login| login.name.to_string()),
+        auth.password("press-1", b"secret", HERE).await.ok().map(|login| login.name.to_string()),
         Some("press-1".into())
     );
-    assert!(auth.password("press-1", b"Secret", HERE).await.is_none());
-    assert!(auth.password("press-2", b"secret", HERE).await.is_none());
+    assert!(auth.password("press-1", b"Secret", HERE).await.is_err());
+    assert!(auth.password("press-2", b"secret", HERE).await.is_err());
     // The second check uses the cache of correct passwords, which does not confuse users.
-    assert!(auth.password("press-1", b"secret", HERE).await.is_some());
-    assert!(auth.password("line", b"secret", HERE).await.is_none());
-    assert_eq!(auth.password("line", b"t0k3n", HERE).await.map(|login| login.role), Some(Role::Admin));
-    assert_eq!(auth.token("t0k3n").await.map(|login| login.name.to_string()), Some("line".into()));
-    assert!(auth.token("secret").await.is_none());
+    assert!(auth.password("press-1", b"secret", HERE).await.is_ok());
+    assert!(auth.password("line", b"secret", HERE).await.is_err());
+    assert_eq!(auth.password("line", b"t0k3n", HERE).await.ok().map(|login| login.role), Some(Role::Admin));
+    assert_eq!(auth.token("t0k3n", HERE).await.ok().map(|login| login.name.to_string()), Some("line".into()));
+    assert!(auth.token("secret", HERE).await.is_err());
     assert_eq!(auth.refused(), 4);
 }
 
@@ -49,10 +55,48 @@ async fn refusals_come_later_and_later() {
     let mut took = Vec::new();
     for _ in 0..5 {
         let began = env.now();
-        assert!(auth.password("nobody", b"x", HERE).await.is_none());
+        assert!(auth.password("nobody", b"x", HERE).await.is_err());
         took.push(env.now().since(began).as_millis());
     }
     assert_eq!(took, [500, 1000, 2000, 4000, 4000]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn wrong_passwords_lock_a_user_at_one_address_for_a_time() {
+    let auth = auth(vec![with_password("ada", "secret"), UserSettings::with_token("line", "t0k3n", Role::Device)]);
+    let (auth, elsewhere) = (auth.expect("users are fine"), IpAddr::from([10, 0, 0, 7]));
+    let guess = async |name: &str, times: usize| {
+        let guesses = (0..times).map(|_| auth.password(name, b"guess", HERE));
+        let reasons = futures_util::future::join_all(guesses).await.into_iter().map(Result::unwrap_err);
+        reasons.filter(|reason| *reason == Reason::Wrong).count()
+    };
+    for _ in 0..2 {
+        guess("ada", 4).await;
+        assert!(auth.password("ada", b"secret", HERE).await.is_ok(), "a right one ends the series");
+    }
+    assert_eq!(guess("ada", 50).await, 5, "concurrent guesses are not answered either");
+    assert_eq!(auth.password("ada", b"secret", HERE).await.unwrap_err(), Reason::Locked);
+    assert!(auth.password("ada", b"secret", elsewhere).await.is_ok());
+    guess("line", 50).await;
+    assert!(auth.password("line", b"t0k3n", HERE).await.is_ok(), "a token cannot be guessed");
+    auth.env.sleep(Span::from_secs(300)).await;
+    assert_eq!(guess("ada", 1).await, 1);
+    assert!(auth.password("ada", b"secret", HERE).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_name_with_a_slash_is_another_device() {
+    let with = |patterns: &[&str]| {
+        let publish = (!patterns.is_empty()).then(|| patterns.iter().map(|pattern| (*pattern).to_owned()).collect());
+        let auth = auth(vec![UserSettings { publish, ..UserSettings::with_token("press-1", "x", Role::Device) }]);
+        let login = auth.expect("fine").user("press-1").expect("it is there");
+        ["press-1", "press-1/a", "press-1/a/b", "press-2/a"].map(|device| login.may_send_for(device))
+    };
+    assert_eq!(with(&[]), [true, false, false, false]);
+    assert_eq!(with(&["devices/press-1/+/telemetry"]), [false, true, false, false]);
+    for all in ["#", "devices/#", "devices/+/telemetry"] {
+        assert_eq!(with(&[all]), [true; 4], "{all}");
+    }
 }
 
 #[tokio::test]
@@ -115,7 +159,7 @@ async fn roles_open_their_topics() {
         named("root", Role::Admin),
         own("line-1", "lead"),
     ];
-    let settings = AuthSettings { users, roles: vec![lead], jwt: None };
+    let settings = AuthSettings { users, roles: vec![lead], ..AuthSettings::default() };
     let auth = Auth::new(&testing::env(), &settings, Vec::new()).expect("users are fine");
     let login = |name: &str| auth.user(name).expect("it is there");
     let check = |name: &str, topic: &str, publish: bool, subscribe: bool| {
@@ -144,12 +188,12 @@ async fn roles_open_their_topics() {
 async fn a_certificate_logs_in_a_device_or_a_user_who_is_meant_for_it() {
     let with_certificate = UserSettings { certificate: true, ..user("ada", Role::Operator) };
     let auth = auth(vec![with_certificate, UserSettings::with_token("root", "x", Role::Admin)]).expect("fine");
-    let role = |name: &str| auth.certified(name).map(|login| login.role);
-    assert_eq!(role("ada"), Some(Role::Operator));
+    let role = async |name: &str| auth.certified(&certificate(name, 0), HERE).await.ok().map(|login| login.role);
+    assert_eq!(role("ada").await, Some(Role::Operator));
     // A certificate for a device with the name of an administrator gives no further rights.
-    assert_eq!(role("root"), Some(Role::Device));
-    assert_eq!(role("press-1"), Some(Role::Device));
-    assert_eq!(role("a/b"), None);
+    assert_eq!(role("root").await, Some(Role::Device));
+    assert_eq!(role("press-1").await, Some(Role::Device));
+    assert_eq!(role("a/b").await, None);
     assert!(auth.password("ada", b"", HERE).now_or_never().is_none(), "it is refused, after a while");
 }
 

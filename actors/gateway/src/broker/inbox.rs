@@ -8,7 +8,7 @@ use std::{
 
 use millpond_env::Env;
 
-use super::{Attach, Attached, Broker, Message, Sending};
+use super::{Attach, Attached, Broker, Message, Sending, withdrawal::OWN_LOGIN};
 use crate::mqtt::codec::SubscribeOptions;
 
 /// Gets messages with QoS 0 until it is dropped. It is listed among the clients.
@@ -24,8 +24,8 @@ impl Inbox {
     pub fn open(env: &Env, broker: &Arc<Broker>, name: &str, filter: &str) -> Option<Inbox> {
         let attached = broker.attach(Attach {
             client_id: name.into(),
-            // No user can have this name.
-            login: "(node)".into(),
+            login: OWN_LOGIN.into(),
+            earlier_login: None,
             peer: SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0),
             clean: true,
             expiry_s: 0,

@@ -25,7 +25,7 @@ pub struct SessionKey(pub u64);
 #[derive(Debug)]
 pub struct Session {
     pub key: SessionKey,
-    /// Only logins with this name can use the session.
+    /// The identifier of the login that can use the session, or its name in a session from before version 0.3.0.
     pub login: Arc<str>,
     pub client_id: Arc<str>,
     outbox: Mutex<Outbox>,
@@ -49,7 +49,7 @@ impl Signal {
         self.set.load(Ordering::Acquire)
     }
 
-    pub(super) fn set(&self) {
+    pub(crate) fn set(&self) {
         if !self.set.swap(true, Ordering::AcqRel) {
             self.waker.wake();
         }
@@ -109,6 +109,8 @@ pub(super) struct Outbox {
     pub signal: Arc<Signal>,
     /// The present connection, if any.
     pub connected: Option<Rival>,
+    /// The identifier of the login that has continued a session from before version 0.3.0.
+    pub heir: Option<Arc<str>>,
     /// Set once, when the session is removed from the broker.
     pub ended: bool,
     pub filters: BTreeMap<Box<str>, Subscription>,
@@ -149,6 +151,7 @@ impl Session {
             epoch: 0,
             signal: Arc::default(),
             connected: None,
+            heir: None,
             ended: false,
             filters: BTreeMap::new(),
             replays: VecDeque::new(),
@@ -168,6 +171,14 @@ impl Session {
 
     pub(super) fn named(self, login: Arc<str>, client_id: Arc<str>) -> Session {
         Session { login, client_id, ..self }
+    }
+
+    pub(super) fn login_id(&self) -> Arc<str> {
+        self.outbox().heir.clone().unwrap_or_else(|| self.login.clone())
+    }
+
+    pub fn forget_will(&self) {
+        self.outbox().will = None;
     }
 
     /// Whether a newer connection has the session, or it has ended.

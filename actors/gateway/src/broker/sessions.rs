@@ -39,13 +39,21 @@ impl Sessions {
         all.filter_map(|(_, session)| session.outbox().connected.clone())
     }
 
+    /// The session that a client had before.
+    fn find(&self, request: &Attach) -> Option<Arc<Session>> {
+        let of = |login: &Arc<str>| self.by_client.get(&(request.client_id.clone(), login.clone())).cloned();
+        let inherits =
+            |session: &Arc<Session>| *session.outbox().heir.get_or_insert(request.login.clone()) == request.login;
+        of(&request.login).or_else(|| of(request.earlier_login.as_ref()?).filter(inherits))
+    }
+
     /// Marks the will as due. Until it is published, the client's own messages wait.
     fn due(&mut self, client_id: &Arc<str>, will: Will) -> DueWill {
         let token = CancellationToken::new();
         let under_way = self.wills.entry(client_id.clone()).or_default();
         under_way.retain(|token| !token.is_cancelled());
         under_way.push(token.clone());
-        DueWill { will, _published: token.drop_guard() }
+        DueWill { will, client_id: client_id.clone(), _published: token.drop_guard() }
     }
 
     fn wills_before(&mut self, client_id: &Arc<str>) -> Vec<CancellationToken> {
@@ -112,7 +120,7 @@ impl Broker {
         let own = Rival { login: request.login.clone(), peer: request.peer };
         let is_rival = |other: &Rival| (&other.login, other.peer.ip()) != (&own.login, own.peer.ip());
         let rival = sessions.connected(&request.client_id).find(is_rival);
-        let mut old = sessions.by_client.get(&(request.client_id.clone(), request.login.clone())).cloned();
+        let mut old = sessions.find(&request);
         if let Some(session) = &old {
             let mut outbox = session.outbox();
             // The client has not left: the node has.
@@ -165,7 +173,7 @@ impl Broker {
         outbox.is_stored = true;
         let head = Head {
             client: session.client_id.clone(),
-            login: session.login.clone(),
+            login: outbox.heir.clone().unwrap_or_else(|| session.login.clone()),
             expiry_s: outbox.expiry_s,
             keep_alive_s: outbox.keep_alive_s,
             ends_ms: outbox.ends_at.map(|at| storage.to_age(at)),
@@ -173,11 +181,6 @@ impl Broker {
             will_ms: outbox.will_at.map(|at| storage.to_age(at)),
         };
         vec![put(session.key, Part::Head, record::encode(&head).into())]
-    }
-
-    /// Whether any connection uses the client id.
-    pub fn is_connected(&self, client_id: &Arc<str>) -> bool {
-        lock(&self.sessions).connected(client_id).next().is_some()
     }
 
     /// Ends a connection. `expiry_s` is the last session expiry that the client requested. With `good_bye` the will is
@@ -324,7 +327,7 @@ impl Broker {
 
     /// Removes a session from the broker, and wakes its connection, if any. Other members get the messages of its
     /// shared subscriptions.
-    fn remove(&self, sessions: &mut Sessions, session: &Arc<Session>) {
+    pub(super) fn remove(&self, sessions: &mut Sessions, session: &Arc<Session>) {
         let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
         let mut outbox = session.outbox();
         outbox.ended = true;

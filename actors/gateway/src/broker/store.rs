@@ -20,7 +20,10 @@ use millpond_env::{Env, Mono};
 use serde::{Deserialize, Serialize};
 
 use super::{Message, Outgoing, SessionKey, Will};
-use crate::mqtt::codec::{Properties, SubscribeOptions};
+use crate::{
+    auth::Credential,
+    mqtt::codec::{Properties, SubscribeOptions},
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BrokerTable {
@@ -171,11 +174,13 @@ pub(super) struct SavedWill {
     expires_s: Option<u32>,
     delay_s: u32,
     login: Arc<str>,
+    #[serde(default)]
+    credential: Option<Arc<Credential>>,
 }
 
 impl From<&Will> for SavedWill {
     fn from(will: &Will) -> SavedWill {
-        let Will { message, expires_s, delay_s, login } = will;
+        let Will { message, expires_s, delay_s, login, credential } = will;
         SavedWill {
             topic: message.topic.clone(),
             payload: message.payload.clone(),
@@ -185,16 +190,17 @@ impl From<&Will> for SavedWill {
             expires_s: *expires_s,
             delay_s: *delay_s,
             login: login.clone(),
+            credential: credential.clone(),
         }
     }
 }
 
 impl From<SavedWill> for Will {
     fn from(saved: SavedWill) -> Will {
-        let SavedWill { topic, payload, qos, retain, properties, expires_s, delay_s, login } = saved;
+        let SavedWill { topic, payload, qos, retain, properties, expires_s, delay_s, login, credential } = saved;
         let properties = Properties::saved(properties);
         let message = Message { topic, payload, qos, retain, properties, expires: None };
-        Will { message, expires_s, delay_s, login }
+        Will { message, expires_s, delay_s, login, credential }
     }
 }
 

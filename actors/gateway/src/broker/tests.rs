@@ -17,6 +17,7 @@ const S: u64 = 1_000_000_000;
 fn request(client: &str) -> Attach {
     let peer = (Ipv4Addr::LOCALHOST, 50_000).into();
     Attach {
+        earlier_login: None,
         client_id: client.into(),
         login: "operator".into(),
         peer,
@@ -300,7 +301,7 @@ fn a_session_belongs_to_its_user() {
     assert!(!first.session.is_lost(first.epoch));
     assert_eq!(taken(&broker, &first), [line("a", "secret", 1, false, false)]);
     broker.detach(&other.session, other.epoch, true, None, Mono(0));
-    assert!(broker.is_connected(&"press-1".into()));
+    assert_eq!(broker.connected(), 1);
     // The same client from the same address is not a rival.
     assert_eq!(attach(&broker, "press-1", false, 60).rival, None);
 }
@@ -377,7 +378,13 @@ fn subscriptions_of_a_client_are_bounded() {
 }
 
 fn will(delay_s: u32) -> Option<Will> {
-    Some(Will { message: Message::new("gone", "x".into(), 0, false), expires_s: None, delay_s, login: "l".into() })
+    Some(Will {
+        message: Message::new("gone", "x".into(), 0, false),
+        expires_s: None,
+        delay_s,
+        login: "l".into(),
+        credential: None,
+    })
 }
 
 #[test]

@@ -1,22 +1,26 @@
 //! Authenticates requests and checks what they may do.
 
-use std::sync::Arc;
+use std::{pin::Pin, sync::Arc, task::Poll};
 
 use axum::{
+    body::Body,
     extract::{Request, State},
     middleware::Next,
     response::{IntoResponse, Response},
 };
 use base64ct::{Base64, Encoding};
+use futures_util::stream;
+use http_body_util::StreamBody;
 use hyper::{HeaderMap, Method, header};
 
 use super::{
     Server,
+    origin::is_from_another_site,
     problem::{Code, Problem},
     session,
 };
 use crate::{
-    auth::{Login, Role, telemetry_of},
+    auth::{Login, Reason, Refusal, Role, Way, telemetry_of},
     listeners::Caller,
 };
 
@@ -109,6 +113,20 @@ pub(super) struct Gate {
     pub of_tenants: bool,
 }
 
+impl Gate {
+    fn check(&self, who: &Who, method: &Method, path: &str) -> Result<(), Problem> {
+        let login = &who.login;
+        let because = if !who.may(self.access) || !login.may_call(method.as_str(), path) {
+            format!("the role of `{}` does not allow this", login.name)
+        } else if !self.of_tenants && login.tenant.is_some() {
+            format!("`{}` is limited to one tenant, and this route is not", login.name)
+        } else {
+            return Ok(());
+        };
+        Err(Problem::new(Code::NotAllowed).because(because))
+    }
+}
+
 /// Passes a permitted request on to its handler, or refuses it. Counts and times every request.
 pub(super) async fn admit(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
     let server = &gate.server;
@@ -117,22 +135,14 @@ pub(super) async fn admit(State(gate): State<Gate>, mut request: Request, next: 
     let who = identify(server, gate.access, request.extensions().get(), request.method(), request.headers()).await;
     who.iter().flatten().for_each(|who| super::audited::identified(&request, who));
     let mut response = match who {
-        Ok(Some(who))
-            if !who.may(gate.access) || !who.login.may_call(request.method().as_str(), request.uri().path()) =>
-        {
-            let login = &who.login.name;
-            Problem::new(Code::NotAllowed).because(format!("the role of `{login}` does not allow this")).into_response()
-        }
-        Ok(Some(Who { login, .. })) if !gate.of_tenants && login.tenant.is_some() => {
-            let because = format!("`{}` is limited to one tenant, and this route is not", login.name);
-            Problem::new(Code::NotAllowed).because(because).into_response()
-        }
-        Ok(who) => {
-            if let Some(who) = who {
-                request.extensions_mut().insert(who);
+        Ok(Some(who)) => match gate.check(&who, request.method(), request.uri().path()) {
+            Ok(()) => {
+                request.extensions_mut().insert(who.clone());
+                while_permitted(&gate, &who, request, next).await
             }
-            next.run(request).await
-        }
+            Err(problem) => problem.into_response(),
+        },
+        Ok(None) => next.run(request).await,
         Err(problem) => problem.into_response(),
     };
     if is_from_script {
@@ -144,6 +154,38 @@ pub(super) async fn admit(State(gate): State<Gate>, mut request: Request, next: 
     response
 }
 
+/// Runs a request, and sends a response that is a stream, until the login loses the permission for it. A change by an
+/// operator runs to its end, so that it is not left half done.
+async fn while_permitted(gate: &Gate, who: &Who, request: Request, next: Next) -> Response {
+    let lease = gate.server.auth.lease(&who.login, None);
+    if gate.access != Access::Anyone && !request.method().is_safe() {
+        return next.run(request).await;
+    }
+    let (gate, method, uri) = (gate.clone(), request.method().clone(), request.uri().clone());
+    // With `Anyone` only the handler knows which permissions it needs.
+    let is_enough = move |login: &Login| {
+        let who = Who { login: login.clone(), anonymous: false };
+        gate.access != Access::Anyone && gate.check(&who, &method, uri.path()).is_ok()
+    };
+    const WITHDRAWN: &str = "the login was withdrawn or changed while the request was running";
+    let response = tokio::select! {
+        biased;
+        response = next.run(request) => response,
+        () = lease.lost(&is_enough) => return Problem::new(Code::LoginNeeded).because(WITHDRAWN).into_response(),
+    };
+    if hyper::body::Body::size_hint(response.body()).exact().is_some() {
+        return response;
+    }
+    response.map(|mut body| {
+        // An error, so that the client does not take what it has for the whole response.
+        let frames = stream::poll_fn(move |cx| match lease.poll_lost(cx, &is_enough) {
+            Poll::Ready(()) => Poll::Ready(Some(Err(axum::Error::new(WITHDRAWN)))),
+            Poll::Pending => hyper::body::Body::poll_frame(Pin::new(&mut body), cx),
+        });
+        Body::new(StreamBody::new(frames))
+    })
+}
+
 async fn identify(
     server: &Server,
     access: Access,
@@ -151,39 +193,69 @@ async fn identify(
     method: &Method,
     headers: &HeaderMap,
 ) -> Result<Option<Who>, Problem> {
+    if access == Access::Open && method.is_safe() {
+        return Ok(None);
+    }
+    if is_from_another_site(method, headers, &server.settings.trusted_origins) {
+        let origin = headers.get(header::ORIGIN);
+        tracing::info!(?origin, "refused a request from a page of another site; `http.trusted_origins` can allow it");
+        let problem = Problem::new(Code::NotAllowed).because("a page of another site sent this");
+        return Err(problem.with("hint", "if that site is yours, add it to `http.trusted_origins`"));
+    }
     if access == Access::Open {
         return Ok(None);
     }
     let Some(caller) = caller else { return Err(Problem::new(Code::LoginNeeded)) };
+    let from = caller.peer.ip();
     let Some(authorization) = headers.get(header::AUTHORIZATION) else {
-        if let Some(cookie) = session::cookie(method, headers)
-            && let Some(login) = server.auth.session(cookie).await
-        {
-            return Ok(Some(Who { login, anonymous: false }));
-        }
-        if let Some(login) = caller.certified.name().and_then(|name| server.auth.certified(name)) {
-            return Ok(Some(Who { login, anonymous: false }));
-        }
-        if caller.anonymous {
-            return Ok(Some(Who { login: Login::anonymous(), anonymous: true }));
-        }
-        return Err(Problem::new(Code::LoginNeeded));
+        return identify_by_itself(server, caller, headers).await.map(Some);
     };
     let login = match authorization.to_str().ok().and_then(|value| value.split_once(' ')) {
         // Clients of InfluxDB send `Token`.
         Some((scheme, token)) if ["bearer", "token"].iter().any(|name| scheme.eq_ignore_ascii_case(name)) => {
-            server.auth.token(token.trim()).await
+            server.auth.token(token.trim(), from).await
         }
         Some((scheme, both)) if scheme.eq_ignore_ascii_case("basic") => match basic(both.trim()) {
-            Some((user, password)) => server.auth.password(&user, &password, caller.peer.ip()).await,
-            None => None,
+            Some((user, password)) => server.auth.password(&user, &password, from).await,
+            None => Err(Reason::Wrong),
         },
-        _ => None,
+        _ => Err(Reason::Wrong),
     };
-    match login {
-        Some(login) => Ok(Some(Who { login, anonymous: false })),
-        None => Err(Problem::new(Code::LoginNeeded).because("the token, user name or password is wrong")),
+    Ok(Some(Who { login: login.map_err(refused)?, anonymous: false }))
+}
+
+/// The login of a request without `Authorization`.
+async fn identify_by_itself(server: &Server, caller: &Caller, headers: &HeaderMap) -> Result<Who, Problem> {
+    let mut of_cookie = None;
+    if let Some(cookie) = session::cookie(headers) {
+        match server.auth.session(cookie).await {
+            Ok(login) => return Ok(Who { login, anonymous: false }),
+            Err(reason) => of_cookie = Some(reason),
+        }
     }
+    if let Some(certificate) = caller.certified.get() {
+        match server.auth.certified(certificate, caller.peer.ip()).await {
+            Ok(login) => return Ok(Who { login, anonymous: false }),
+            Err(_) if caller.anonymous => {}
+            Err(reason) => return Err(refused(reason)),
+        }
+    }
+    if caller.anonymous {
+        return Ok(Who { login: Login::anonymous(), anonymous: true });
+    }
+    if let Some(reason) = of_cookie {
+        server.auth.note_refusal(&Refusal::new(Way::Cookie, "", caller.peer.ip(), reason));
+    }
+    Err(Problem::new(Code::LoginNeeded))
+}
+
+/// The response to a failed login.
+pub(super) fn refused(reason: Reason) -> Problem {
+    if reason == Reason::Unavailable {
+        return Problem::new(Code::Unavailable).because(reason.to_string());
+    }
+    Problem::new(Code::LoginNeeded)
+        .because("the token, user name or password is wrong, or the login was withdrawn or is locked for some minutes")
 }
 
 fn basic(encoded: &str) -> Option<(String, Vec<u8>)> {

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Server, body,
-    login::{Access, Who},
+    login::{Access, Who, refused},
     problem::{Code, Problem},
     routes::{Answer, Route, routes},
 };
@@ -98,43 +98,25 @@ pub(super) fn own_routes() -> Vec<Route> {
             "/v1/session",
             Access::Open,
             delete(log_out),
-            "Logs a browser out.",
+            "Logs a browser out, and ends its session at the node.",
             Answer::Media("text/plain"),
         ),
     ]
 }
 
-/// The session in a request's cookies. A request from a page of another site does not count, unless it only reads: the
-/// browser adds the cookie without that page's knowledge of it.
-pub(super) fn cookie<'h>(method: &hyper::Method, headers: &'h HeaderMap) -> Option<&'h str> {
-    if !method.is_safe() && is_from_another_page(headers) {
-        return None;
-    }
+/// The session in a request's cookies.
+pub(super) fn cookie(headers: &HeaderMap) -> Option<&str> {
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut named = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
     named.find(|(name, _)| *name == COOKIE).map(|(_, value)| value)
-}
-
-fn is_from_another_page(headers: &HeaderMap) -> bool {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    if let Some(from) = text("sec-fetch-site") {
-        return !matches!(from, "same-origin" | "none");
-    }
-    // Older browsers, and those on plain HTTP.
-    let Some(origin) = text("origin") else { return false };
-    origin.split_once("://").map(|(_, host)| host) != text("host")
 }
 
 async fn show(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
     Extension(caller): Extension<Caller>,
-    headers: HeaderMap,
 ) -> Response {
-    let renewed = match cookie(&hyper::Method::GET, &headers) {
-        Some(cookie) => server.auth.renew_session(cookie).await,
-        None => None,
-    };
+    let renewed = server.auth.renew_session(&who.login).await;
     let session = session(&server, &who).await;
     match renewed {
         Some(renewed) => ([(header::SET_COOKIE, set_cookie(&caller, &renewed))], Json(session)).into_response(),
@@ -145,31 +127,26 @@ async fn show(
 async fn log_in(
     State(server): State<Arc<Server>>,
     Extension(caller): Extension<Caller>,
-    headers: HeaderMap,
     sent: Body,
 ) -> Result<Response, Problem> {
-    if is_from_another_page(&headers) {
-        return Err(Problem::new(Code::NotAllowed).because("a page of another site sent this"));
-    }
     let sent = body::read(&server, sent).await?;
     let Credentials { user, password, token } =
         serde_json::from_slice(&sent).map_err(|error| Problem::new(Code::BadRequestBody).because(error.to_string()))?;
     // A token is also a password, so a page needs only one field for both.
     let (user, secret) = (user.unwrap_or_default(), password.or(token).unwrap_or_default());
     let login = match user.trim() {
-        "" => server.auth.token(secret.trim()).await,
+        "" => server.auth.token(secret.trim(), caller.peer.ip()).await,
         name => server.auth.password(name, secret.as_bytes(), caller.peer.ip()).await,
     };
-    let wrong = || Problem::new(Code::LoginNeeded).because("the token, user name or password is wrong");
-    let login = login.ok_or_else(wrong)?;
-    let kept = server.auth.begin_session(&login, secret.trim()).await.ok_or_else(wrong)?;
+    let login = login.map_err(refused)?;
+    let kept = server.auth.begin_session(&login).await.map_err(refused)?;
     let session = session(&server, &Who { login, anonymous: false }).await;
     Ok(([(header::SET_COOKIE, set_cookie(&caller, &kept))], Json(session)).into_response())
 }
 
-async fn log_out(headers: HeaderMap) -> Result<Response, Problem> {
-    if is_from_another_page(&headers) {
-        return Err(Problem::new(Code::NotAllowed).because("a page of another site sent this"));
+async fn log_out(State(server): State<Arc<Server>>, headers: HeaderMap) -> Result<Response, Problem> {
+    if let Some(cookie) = cookie(&headers) {
+        server.auth.end_session(cookie).await?;
     }
     let ended = format!("{COOKIE}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
     Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, ended)]).into_response())

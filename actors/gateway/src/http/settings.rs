@@ -6,7 +6,7 @@ use millpond_core::{problem::SpecProblem, time::Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Page;
+use super::{Page, origin::is_origin};
 use crate::listeners::ListenerSettings;
 
 /// The HTTP listener: telemetry, queries, alerts, dead letters, metrics.
@@ -21,6 +21,10 @@ pub struct HttpSettings {
     pub listeners: Vec<ListenerSettings>,
     /// Accepts requests without a login. Everyone who can reach the port can then do everything. Default: false.
     pub anonymous: bool,
+    /// Sites whose pages may send requests with the login that a browser adds by itself, or without a login at an
+    /// anonymous listener, such as `["https://hmi.example.com"]`. Default: none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trusted_origins: Vec<String>,
     /// Maximum number of concurrent connections, from 1 to 65536. A further one replaces the one that has been idle the
     /// longest. When none is idle, it can only ask for the node's health. Default: 256.
     pub connections_max: usize,
@@ -45,6 +49,7 @@ impl Default for HttpSettings {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 8080)),
             listeners: Vec::new(),
             anonymous: false,
+            trusted_origins: Vec::new(),
             connections_max: 256,
             connections_per_address_max: None,
             idle_timeout: Span::from_secs(60),
@@ -64,6 +69,11 @@ impl HttpSettings {
                 "connections_per_address_max",
                 self.connections_per_address_max.is_none_or(|max| max > 0),
                 "must be at least 1",
+            ),
+            (
+                "trusted_origins",
+                self.trusted_origins.iter().all(|origin| is_origin(origin)),
+                "must have the form https://HOST or http://HOST:PORT, without a path",
             ),
             ("idle_timeout", time.contains(&self.idle_timeout), "must be from 1s to 1h"),
             ("transfer_timeout", time.contains(&self.transfer_timeout), "must be from 1s to 1h"),

@@ -11,6 +11,7 @@ use hyper::{StatusCode, header};
 use serde_json::Value;
 
 use super::Server;
+use crate::backend::Health;
 
 pub(super) async fn metrics(State(server): State<Arc<Server>>) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], server.node.metrics()).into_response()
@@ -18,16 +19,27 @@ pub(super) async fn metrics(State(server): State<Arc<Server>>) -> Response {
 
 /// Whether the process works, possibly degraded. 503 makes a supervisor restart it.
 pub(super) async fn healthz(State(server): State<Arc<Server>>) -> Response {
-    let health = server.node.health().await;
+    let health = health(&server).await;
     let status = if health.status == "failing" { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
     (status, Json(health)).into_response()
 }
 
 /// Whether the node accepts traffic. 503 keeps it away.
 pub(super) async fn readyz(State(server): State<Arc<Server>>) -> Response {
-    let health = server.node.health().await;
+    let health = health(&server).await;
     let status = if health.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(health)).into_response()
+}
+
+async fn health(server: &Server) -> Health {
+    let mut health = server.node.health().await;
+    if let Some(damage) = server.auth.damage() {
+        health.reasons.push(damage.to_owned());
+        if health.status == "ok" {
+            health.status = "degraded";
+        }
+    }
+    health
 }
 
 pub(super) async fn description() -> Json<Value> {

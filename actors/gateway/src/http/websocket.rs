@@ -32,6 +32,7 @@ use tokio_tungstenite::{
 
 use super::{
     Server,
+    origin::is_from_another_site,
     problem::{Code, Problem},
     stream::{Activity, Busy},
 };
@@ -45,12 +46,22 @@ const MESSAGE_BYTES_MAX: usize = 4 * PAYLOAD_BYTES_MAX;
 /// Switches a connection to MQTT.
 pub(super) async fn mqtt(
     State(server): State<Arc<Server>>,
-    Extension(caller): Extension<Caller>,
+    Extension(mut caller): Extension<Caller>,
     Extension(activity): Extension<Arc<Activity>>,
     mut request: Request,
 ) -> Result<Response, Problem> {
     let (key, protocol) = read_upgrade(request.headers())?;
     let Some(sockets) = server.sockets.clone() else { return Err(Problem::new(Code::NotFound)) };
+    if is_from_another_site(request.method(), request.headers(), &server.settings.trusted_origins) {
+        // The page gets only what the password that it sends itself is worth.
+        if std::mem::take(&mut caller.anonymous) | std::mem::take(&mut caller.certified).get().is_some() {
+            let origin = request.headers().get(header::ORIGIN);
+            tracing::info!(
+                ?origin,
+                "a page of another site needs an MQTT password, or an entry in `http.trusted_origins`"
+            );
+        }
+    }
     let upgrade = hyper::upgrade::on(&mut request);
     // The connection is in use from now on, although it has no open request.
     let busy = activity.begin();

@@ -26,9 +26,8 @@ use tokio_rustls::{
     },
     server::TlsStream,
 };
-use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::{Certified, settings::Files};
+use super::{Certified, ClientCertificate, settings::Files};
 
 const READ_AGAIN_AFTER: Span = Span::from_secs(60);
 
@@ -152,18 +151,6 @@ fn certificates(path: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     found.ok().filter(|found| !found.is_empty()).ok_or_else(|| TlsError::NoCertificate(path.to_owned()))
 }
 
-/// The common name of a certificate, or its first DNS name if it has none.
-fn name_of(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    if let Some(name) = parsed.subject().iter_common_name().next() {
-        return name.as_str().ok().map(Arc::from);
-    }
-    parsed.subject_alternative_name().ok()??.value.general_names.iter().find_map(|name| match name {
-        GeneralName::DNSName(name) => Some(Arc::from(*name)),
-        _ => None,
-    })
-}
-
 /// A connection whose handshake may not be finished.
 struct Secured {
     state: State,
@@ -189,8 +176,8 @@ impl Secured {
             self.state = match ready!(Pin::new(handshake).poll(cx)) {
                 Ok(stream) => {
                     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    if let Some(name) = certificate.and_then(name_of) {
-                        self.certified.set(name);
+                    if let Some(certificate) = certificate.and_then(|der| ClientCertificate::read(der)) {
+                        self.certified.set(certificate);
                     }
                     State::Open(Box::new(stream))
                 }

@@ -13,11 +13,12 @@ use super::{
         encode, id, split,
     },
     connection::{Connection, Ended},
+    presence::Presence,
     server::Server,
     traffic::Traffic,
 };
 use crate::{
-    auth::Login,
+    auth::{self, Lease, Login, LoginKind},
     broker::{Attach, Attached, Message, Rival, Will, topic},
     listeners::{Arrival, Caller},
 };
@@ -36,6 +37,8 @@ pub(super) struct Admitted {
     pub version: Version,
     pub client_id: Arc<str>,
     pub login: Login,
+    pub lease: Lease,
+    pub presence: Option<Presence>,
     pub keep_alive: u16,
     /// Largest packet that the client takes.
     pub packet_bytes_max: usize,
@@ -91,7 +94,7 @@ async fn arrive(server: &Arc<Server>, arrival: Arrival) -> Option<Client> {
         }
     };
     let client = connect.client_id.to_string();
-    let (admitted, attach, answer) = match admit(server, *connect, &caller).await {
+    let (mut admitted, attach, answer) = match admit(server, *connect, &caller).await {
         Ok(admitted) => admitted,
         Err(refused) => {
             let reason = if is_about_login(refused.reason) { "login" } else { "protocol" };
@@ -106,11 +109,14 @@ async fn arrive(server: &Arc<Server>, arrival: Arrival) -> Option<Client> {
         refuse(server, &mut stream, &Refused { version, reason: Reason::QuotaExceeded }).await;
         return None;
     };
+    admitted.presence =
+        Presence::device_of(&admitted.login, &admitted.client_id).map(|device| Presence::begin(server, device));
+    server.broker.restrict(&attached.session, &admitted.login);
     if let Some(Rival { login, peer: other }) = &attached.rival {
         server.metrics.shared_ids.inc();
         let (client, own) = (&admitted.client_id, &admitted.login.name);
         tracing::warn!(
-            %client, %peer, login = %own, other_peer = %other, other_login = %login,
+            %client, %peer, login = %own, other_peer = %other, other_login = %Login::name_in(login),
             "two connections use the same client id"
         );
     }
@@ -118,7 +124,7 @@ async fn arrive(server: &Arc<Server>, arrival: Arrival) -> Option<Client> {
     Some(Client { stream, buffer, admitted, attached, answer })
 }
 
-/// Publishes the due wills, reports the client as connected, and prepares its CONNACK.
+/// Publishes the due wills, and prepares the CONNACK.
 async fn enter(server: &Arc<Server>, client: Client, placement: Placement) -> Box<Connection> {
     let Client { stream, buffer, admitted, mut attached, answer } = client;
     let (wills, before) = (std::mem::take(&mut attached.wills), std::mem::take(&mut attached.before));
@@ -133,14 +139,14 @@ async fn enter(server: &Arc<Server>, client: Client, placement: Placement) -> Bo
         let _ = server.unless_stopped(server.env.timeout(STORE_WAIT, stored)).await;
     }
     server.metrics.connects.inc();
-    server.node.presence(&admitted.client_id, true);
     // Subscriptions from its earlier connections.
     let filters = server.broker.filters(&attached.session);
     let mut out = BytesMut::new();
     let session_present = attached.present && admitted.version != Version::V31;
     let connack = ConnAck { session_present, code: 0, properties: answer };
     encode(admitted.version, &Packet::ConnAck(connack), &mut out);
-    let traffic = Traffic::new(server.env.now(), placement, server.node.is_critical(&admitted.client_id));
+    let is_critical = admitted.presence.as_ref().is_some_and(|presence| server.node.is_critical(&presence.device));
+    let traffic = Traffic::new(server.env.now(), placement, is_critical);
     let mut connection = Box::new(Connection::new(server.clone(), stream, buffer, out, admitted, attached, traffic));
     filters.iter().for_each(|filter| connection.listen(filter));
     connection
@@ -154,15 +160,10 @@ async fn leave(server: &Arc<Server>, connection: Box<Connection>, ended: Ended) 
     server.metrics.disconnects.with_label_values(&[ended.why]).inc();
     tracing::debug!(client = %client_id, why = ended.why, "disconnected");
     let is_stopping = matches!(ended.reason, Some(Reason::ServerShuttingDown));
-    let (had_session, will) = if is_stopping && server.broker.suspend(&session, epoch) {
-        (true, None)
-    } else {
-        server.broker.detach(&session, epoch, ended.good_bye, ended.expiry_s, server.env.now())
-    };
-    if had_session && !server.broker.is_connected(&client_id) {
-        server.node.presence(&client_id, false);
+    if is_stopping && server.broker.suspend(&session, epoch) {
+        return;
     }
-    if let Some(will) = will {
+    if let (_, Some(will)) = server.broker.detach(&session, epoch, ended.good_bye, ended.expiry_s, server.env.now()) {
         server.publish_will(will);
     }
 }
@@ -224,7 +225,9 @@ async fn admit(server: &Server, connect: Connect, caller: &Caller) -> Result<(Ad
     let number = |id, default: u32| connect.properties.number(id).unwrap_or(default);
     let attach = Attach {
         client_id: client_id.clone(),
-        login: login.name.clone(),
+        login: login.id().clone(),
+        earlier_login: (login.kind() == LoginKind::User || server.auth.user(&login.name).is_none())
+            .then(|| login.name.clone()),
         peer: caller.peer,
         clean: connect.clean_start,
         expiry_s,
@@ -235,28 +238,39 @@ async fn admit(server: &Server, connect: Connect, caller: &Caller) -> Result<(Ad
     let packet_bytes_max = number(id::MAX_PACKET_BYTES, u32::MAX) as usize;
     let (keep_alive, is_bridge) = (connect.keep_alive, connect.is_bridge);
     let aliases_max = number(id::TOPIC_ALIAS_MAX, 0) as u16;
-    let admitted =
-        Admitted { version, client_id, login, keep_alive, packet_bytes_max, expiry_s, aliases_max, is_bridge };
+    let (lease, presence) = (server.auth.lease(&login, Some(&client_id)), None);
+    let admitted = Admitted {
+        version,
+        client_id,
+        login,
+        lease,
+        presence,
+        keep_alive,
+        packet_bytes_max,
+        expiry_s,
+        aliases_max,
+        is_bridge,
+    };
     Ok((admitted, attach, answer))
 }
 
 /// A password counts before a certificate, because gateways have one certificate and many users.
 async fn login(server: &Server, connect: &Connect, caller: &Caller) -> Result<Login, Reason> {
     let password = connect.password.as_deref().unwrap_or_default();
-    let given = match (&connect.username, caller.certified.name()) {
+    let given = match (&connect.username, caller.certified.get()) {
         (Some(user), _) if !user.is_empty() && !password.is_empty() => {
             server.auth.password(user, password, caller.peer.ip()).await
         }
-        (_, Some(name)) => server.auth.certified(name),
+        (_, Some(certificate)) => server.auth.certified(certificate, caller.peer.ip()).await,
         (Some(user), None) if !user.is_empty() => server.auth.password(user, password, caller.peer.ip()).await,
-        _ if !password.is_empty() => match std::str::from_utf8(password) {
-            Ok(token) => server.auth.token(token).await,
-            Err(_) => None,
-        },
+        _ if !password.is_empty() => server.auth.token(&String::from_utf8_lossy(password), caller.peer.ip()).await,
         _ if caller.anonymous => return Ok(Login::anonymous()),
         _ => return Err(Reason::NotAuthorized),
     };
-    given.ok_or(Reason::BadUserOrPassword)
+    given.map_err(|reason| match reason {
+        auth::Reason::Unavailable => Reason::ServerUnavailable,
+        _ => Reason::BadUserOrPassword,
+    })
 }
 
 fn will(connect: &Connect, client_id: &str, login: &Login) -> Result<Option<Will>, Reason> {
@@ -277,7 +291,13 @@ fn will(connect: &Connect, client_id: &str, login: &Login) -> Result<Option<Will
         properties: will.properties.of_message(),
         expires: None,
     };
-    Ok(Some(Will { message, expires_s, delay_s, login: login.name.clone() }))
+    Ok(Some(Will {
+        message,
+        expires_s,
+        delay_s,
+        login: login.name.clone(),
+        credential: Some(login.credential().clone()),
+    }))
 }
 
 /// The properties of a successful CONNACK: everything that differs from the protocol's defaults.

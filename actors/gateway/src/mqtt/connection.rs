@@ -7,6 +7,7 @@
 //! When the connection has to end it *drains*: it reads no more, but finishes what it has read; then it sends the
 //! reason and closes.
 
+mod login;
 mod sending;
 
 use std::{
@@ -39,12 +40,13 @@ use super::{
     input::Input,
     listening::Listening,
     pending::{Entry, Fate, Item, Pending},
+    presence::Presence,
     requests::{Chunk, KnownTopic},
     server::{NAME, Server},
     traffic::Traffic,
 };
 use crate::{
-    auth::Login,
+    auth::{Change, Lease, Login},
     backend::{Claimant, Keeper, Line, Receipt, Refusal, Source},
     broker::{Attached, Sending, Session, Signal, Stored},
 };
@@ -97,6 +99,8 @@ pub(super) struct Connection {
     pub version: Version,
     pub client_id: Arc<str>,
     pub login: Login,
+    lease: Lease,
+    pub presence: Option<Presence>,
     pub source: Source,
     pub session: Arc<Session>,
     pub epoch: u64,
@@ -149,6 +153,7 @@ pub(super) struct Connection {
 
 enum Event {
     Stopped,
+    Login(Change),
     Settled(Entry),
     Answered(Vec<Answer>, bool),
     Stirred,
@@ -169,8 +174,7 @@ impl Connection {
         Attached { session, epoch, signal, .. }: Attached,
         traffic: Traffic,
     ) -> Connection {
-        let Admitted { version, client_id, login, keep_alive, packet_bytes_max, expiry_s, aliases_max, is_bridge } =
-            admitted;
+        let Admitted { version, client_id, login, lease, presence, keep_alive, expiry_s, is_bridge, .. } = admitted;
         // The protocol allows 1.5 times the client's interval; 0 disables the check.
         let keep_alive = (keep_alive > 0).then(|| Span::from_millis(i64::from(keep_alive) * 1500));
         let (now, line) = (server.env.now(), Line::default());
@@ -180,15 +184,17 @@ impl Connection {
             client_id,
             source: Source { login: login.name.clone(), door: NAME, sender: Some(Sender::default()) },
             login,
+            lease,
+            presence,
             session,
             epoch,
             listening: Listening::new(server.node.clone()),
             signal,
             expiry_s,
-            client_packet_bytes_max: packet_bytes_max,
+            client_packet_bytes_max: admitted.packet_bytes_max,
             is_bridge,
             topic_aliases: BTreeMap::new(),
-            topic_aliases_max: aliases_max.min(limits::MQTT_ALIASES_MAX as u16),
+            topic_aliases_max: admitted.aliases_max.min(limits::MQTT_ALIASES_MAX as u16),
             traffic,
             input: Input::new(buffer),
             out,
@@ -233,6 +239,7 @@ impl Connection {
             handled = match event {
                 Event::Drained => break self.draining.unwrap_or_else(|| Ended::gone("drained")),
                 Event::Stopped => Err(Ended::told(Reason::ServerShuttingDown)),
+                Event::Login(change) => self.change_login(change),
                 Event::Settled(entry) => self.settle(entry),
                 Event::Answered(answers, is_stored) => self.answer(answers, is_stored),
                 Event::Stirred => self.send(),
@@ -250,6 +257,9 @@ impl Connection {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
         if self.draining.is_none() && self.stopped.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Event::Stopped);
+        }
+        if let Poll::Ready(change) = self.lease.poll(cx) {
+            return Poll::Ready(Event::Login(change));
         }
         if let Poll::Ready(entry) = self.pending.poll_front(cx) {
             return Poll::Ready(Event::Settled(entry));

@@ -28,9 +28,7 @@ impl Drop for Listening {
 impl Connection {
     /// Reports the device that a new filter names, if the client may publish as that device.
     pub(super) fn listen(&mut self, filter: &str) {
-        let is_own =
-            |device: &&str| self.login.may_publish(&self.client_id, &format!("devices/{device}/twin/reported"));
-        let Some(device) = device_of(filter).filter(is_own) else { return };
+        let Some(device) = device_of(filter).filter(|device| self.may_report(device)) else { return };
         // Each report makes the site publish the waiting commands again, which an earlier filter may not have matched.
         self.listening.node.listens(device, true);
         if !self.listening.devices.insert(device.to_owned()) && !planted::is(Bug::CountEachSubscription) {
@@ -41,7 +39,8 @@ impl Connection {
     /// Withdraws the devices that no filter of the session names any more.
     pub(super) fn stop_listening(&mut self) {
         let filters = self.server.broker.filters(&self.session);
-        let named: BTreeSet<&str> = filters.iter().filter_map(|filter| device_of(filter)).collect();
+        let named: BTreeSet<&str> =
+            filters.iter().filter_map(|filter| device_of(filter)).filter(|device| self.may_report(device)).collect();
         let Listening { node, devices } = &mut self.listening;
         devices.retain(|device| {
             let stays = named.contains(device.as_str());
@@ -50,5 +49,9 @@ impl Connection {
             }
             stays
         });
+    }
+
+    fn may_report(&self, device: &str) -> bool {
+        self.login.may_publish(&self.client_id, &format!("devices/{device}/twin/reported"))
     }
 }

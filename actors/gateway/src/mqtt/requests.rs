@@ -15,6 +15,7 @@ use super::{
     connection::{Connection, Ended, compact, release},
     ingest::{Held, Route, route},
     pending::{Entry, Fate, Item},
+    presence::Presence,
     topics::Address,
 };
 use crate::broker::{Message, Row, SubscribeError, topic};
@@ -274,6 +275,11 @@ impl Connection {
         known.allowed = self.login.may_publish(&self.client_id, name);
         if !known.allowed {
             self.server.auth.log_denied(&self.login, name);
+        }
+        // With `[[mqtt.topics]]` only a publish shows that a client may act for the device that it is named after.
+        let device = known.address.as_ref().and_then(|address| address.device.as_deref()).filter(|_| known.allowed);
+        if device == Some(&self.client_id) && self.presence.as_ref().is_none_or(|own| own.device != self.client_id) {
+            self.presence = Some(Presence::begin(&self.server, &self.client_id));
         }
         known.wanted = self.server.broker.wanted(name);
         known.generation = generation;

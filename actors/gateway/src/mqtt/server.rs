@@ -20,10 +20,11 @@ use super::{
     MqttMetrics, MqttSettings,
     codec::Text,
     ingest::{Held, Ingest, Route, route},
+    presence::Connected,
     topics::{Address, Topics, setting_for},
 };
 use crate::{
-    auth::Auth,
+    auth::{Auth, Reason},
     backend::{AskError, Backend, Receipt, Source},
     broker::{Broker, DueWill, Will},
 };
@@ -38,6 +39,7 @@ pub(super) struct Server {
     pub auth: Arc<Auth>,
     pub settings: MqttSettings,
     pub metrics: MqttMetrics,
+    pub connected: Connected,
     topics: Topics,
     /// Number of topics that were logged because their messages are not stored.
     logged: AtomicU64,
@@ -59,7 +61,8 @@ impl Server {
     ) -> Server {
         let boot = env.entropy.seed("mqtt.names")[..6].iter().map(|byte| format!("{byte:02x}")).collect();
         let (topics, logged) = (Topics::new(&settings.topics), AtomicU64::new(0));
-        Server { env, node, broker, auth, settings, metrics, topics, logged, stop, boot, named: AtomicU64::new(0) }
+        let (connected, named) = (Connected::default(), AtomicU64::new(0));
+        Server { env, node, broker, auth, settings, metrics, connected, topics, logged, stop, boot, named }
     }
 
     /// Resolves when the listener closes.
@@ -112,14 +115,19 @@ impl Server {
     pub(super) fn publish_will(self: &Arc<Server>, due: DueWill) {
         let server = self.clone();
         self.env.spawn(async move {
+            if !server.may_publish_will(&due).await {
+                let (client, topic) = (&due.client_id, &due.will.message.topic);
+                return tracing::info!(%client, %topic, "a client's will is not published: its login may no longer do that");
+            }
             let Will { mut message, expires_s, login, .. } = due.will.clone();
             message.expires = expires_s.map(|seconds| server.env.now().after(Span::from_secs(seconds.into())));
             let is_report = matches!(route(&message.topic), Route::Reported(_) | Route::Answered(..));
             message.retain &= !is_report && server.broker.may_retain(&message.topic, message.payload.len());
+            let address = server.address(&message.topic, &login, &due.client_id);
             let kept = if is_report {
                 server.tell_site(message.topic.clone(), message.payload.clone(), login).await
-            } else if route(&message.topic) != Route::Other || server.address(&message.topic, &login, "").is_some() {
-                server.ingest(&message.topic, message.payload.clone(), login).await
+            } else if route(&message.topic) != Route::Other || address.is_some() {
+                server.ingest(&message.topic, address, message.payload.clone(), login).await
             } else {
                 true
             };
@@ -132,6 +140,14 @@ impl Server {
             }
             drop(due);
         });
+    }
+
+    async fn may_publish_will(&self, DueWill { will, client_id, .. }: &DueWill) -> bool {
+        let Some(credential) = will.credential.clone() else { return true };
+        match self.auth.login_of(credential).await {
+            Ok(login) => login.may_publish(client_id, &will.message.topic),
+            Err(reason) => reason == Reason::Unavailable,
+        }
     }
 
     /// Passes reported state or a command response to the site. If the site rejects it, it becomes a dead letter. On a
@@ -148,7 +164,7 @@ impl Server {
         };
         match taken {
             Ok(_) | Err(AskError::NoSite) => true,
-            Err(AskError::Invalid(_) | AskError::NotFound(_)) => self.ingest(&topic, payload, login).await,
+            Err(AskError::Invalid(_) | AskError::NotFound(_)) => self.ingest(&topic, None, payload, login).await,
             Err(AskError::Unavailable | AskError::Failed(_)) => false,
         }
     }
@@ -167,8 +183,7 @@ impl Server {
         self.node.site()?.answer_command(device, id, answer).await.map(drop)
     }
 
-    async fn ingest(&self, topic: &str, payload: bytes::Bytes, login: Arc<str>) -> bool {
-        let address = self.address(topic, &login, "");
+    async fn ingest(&self, topic: &str, address: Option<Arc<Address>>, payload: Bytes, login: Arc<str>) -> bool {
         let mut held = vec![Held { topic: Text::from(topic), payload, address, trace: None }];
         let Some(credit) = self.node.credit(held[0].payload.len()).await else { return false };
         let source = Source { login, door: NAME, sender: None };

@@ -70,6 +70,7 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     fn document_changed(&mut self, kind: Kind, name: String, effects: &mut Vec<Effect>) {
+        self.logins_version += u64::from(matches!(kind, Kind::Registry | Kind::Configuration));
         match kind {
             Kind::Registry => {
                 if self.documents.is_deleted(&name) && self.twins.forget(&name) {
@@ -148,6 +149,23 @@ impl<R: RngExt> MeshCore<R> {
     ) -> Result<(), EditError> {
         check_name(device)?;
         let edit = self.documents.set_desired(time.now, time.wall.as_millis(), device, patch);
+        self.edit(time, edit, effects)
+    }
+
+    /// Changes whenever a login in the registry, or a revocation in the shared configuration, may have changed.
+    pub fn logins_version(&self) -> u64 {
+        self.logins_version
+    }
+
+    /// Sets an entry of the shared configuration.
+    pub fn configure(
+        &mut self,
+        time: Time,
+        name: &str,
+        text: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), EditError> {
+        let edit = self.documents.put_text(time.now, time.wall.as_millis(), Kind::Configuration, name, text);
         self.edit(time, edit, effects)
     }
 

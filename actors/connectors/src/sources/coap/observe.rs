@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use coap_lite::{MessageType, Packet};
 use millpond_core::time::Span;
+use millpond_gateway::auth::Lease;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -35,7 +36,7 @@ impl Server {
         device: &str,
         document: Document,
         request: &Packet,
-        peer: SocketAddr,
+        (peer, lease): (SocketAddr, Lease),
         content: String,
     ) -> Option<u32> {
         let (starts, key) = (request.get_observe_value()?.ok()? == 0, (device.to_owned(), document));
@@ -65,7 +66,11 @@ impl Server {
                     }
                 }
             };
-            ended.run_until_cancelled(notify).await;
+            tokio::select! {
+                biased;
+                () = lease.lost(|login| login.may_send_for(&key.0)) => {}
+                _ = ended.run_until_cancelled(notify) => {}
+            }
             let mut state = server.state();
             state.unconfirmed.retain(|_, waiting| !waiting.is_closed());
             if !ended.is_cancelled() {

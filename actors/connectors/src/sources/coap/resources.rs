@@ -8,7 +8,10 @@ use coap_lite::{
     ResponseType::{self, *},
 };
 use millpond_core::time::Span;
-use millpond_gateway::{auth::Login, backend::AskError};
+use millpond_gateway::{
+    auth::{Lease, Login},
+    backend::AskError,
+};
 use serde_json::json;
 
 use super::{Refusal, Server, blocks, message};
@@ -36,9 +39,9 @@ impl Server {
             )
         };
         let login = match texts(CoapOption::UriQuery).into_iter().find_map(|pair| pair.strip_prefix("token=")) {
-            Some(token) => self.node.auth.token(token).await,
+            Some(token) => self.node.auth.token(token, peer.ip()).await.ok(),
             None => match self.identified.get(&peer) {
-                Some(device) => self.node.auth.certified(device),
+                Some(device) => self.node.auth.keyed(device, peer.ip()).await.ok(),
                 None => self.settings.anonymous.then(Login::anonymous),
             },
         };
@@ -56,10 +59,10 @@ impl Server {
         if !device.map_or_else(|| login.may_publish(&login.name, "telemetry"), |device| login.may_send_for(device)) {
             return Err((Forbidden, "the token is not for this device"));
         }
-        let name = device.unwrap_or_default();
+        let (name, lease) = (device.unwrap_or_default(), self.node.auth.lease(&login, None));
         match (method, rest) {
-            (Get, ["twin", "delta"]) => return self.get(name, Document::Delta, request, peer).await,
-            (Get, ["commands"]) => return self.get(name, Document::Commands, request, peer).await,
+            (Get, ["twin", "delta"]) => return self.get(name, Document::Delta, request, (peer, lease)).await,
+            (Get, ["commands"]) => return self.get(name, Document::Commands, request, (peer, lease)).await,
             (Get, ["firmware", file]) => {
                 let (firmware, start) =
                     (self.node.backend.firmware().map_err(refusal)?, blocks::start(request)? as u64);
@@ -118,11 +121,11 @@ impl Server {
         device: &str,
         document: Document,
         request: &Packet,
-        peer: SocketAddr,
+        observer: (SocketAddr, Lease),
     ) -> Result<Packet, Refusal> {
         let content = self.content(device, document).await?;
         let mut response = blocks::part(content.as_bytes(), request)?;
-        if let Some(number) = self.observe(device, document, request, peer, content) {
+        if let Some(number) = self.observe(device, document, request, observer, content) {
             response.set_observe_value(number);
         }
         Ok(response)

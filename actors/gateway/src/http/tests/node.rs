@@ -225,7 +225,11 @@ impl Backend for MemoryBackend {
         Ok(vec![])
     }
 
-    async fn replay_dead_letters(&self, wanted: Replay) -> Result<Replayed, AskError> {
+    async fn replay_dead_letters(
+        &self,
+        wanted: Replay,
+        _: crate::api::dead_letters::MaySend<'_>,
+    ) -> Result<Replayed, AskError> {
         let Replay { ids, reason } = wanted;
         self.called(format!("replay {ids:?} {reason:?}"));
         Ok(Replayed { events: 0, remaining: 0, replayed: 0, tried: 0 })

@@ -50,11 +50,11 @@ async fn a_page_of_another_site_cannot_use_the_cookie() {
     let cookie = server.log_in(&json!({"token": "otto"})).await.1.expect("a cookie");
     for (more, status) in [
         ("sec-fetch-site: same-origin\r\n", 200),
-        ("sec-fetch-site: cross-site\r\n", 401),
-        ("sec-fetch-site: same-site\r\n", 401),
+        ("sec-fetch-site: cross-site\r\n", 403),
+        ("sec-fetch-site: same-site\r\n", 403),
         ("origin: http://x\r\n", 200),
-        ("origin: http://evil.example\r\n", 401),
-        ("origin: null\r\n", 401),
+        ("origin: http://evil.example\r\n", 403),
+        ("origin: null\r\n", 403),
     ] {
         let headers = format!("cookie: {cookie}\r\n{more}");
         let answer = server.send("POST", "/v1/alerts/a/acknowledge", &headers, b"").await;
@@ -65,6 +65,19 @@ async fn a_page_of_another_site_cannot_use_the_cookie() {
 }
 
 #[tokio::test]
+async fn a_page_of_another_site_is_refused_with_every_login_and_without_one() {
+    let trusted_origins = vec!["https://hmi.example".to_owned()];
+    let server = open(HttpSettings { anonymous: true, trusted_origins, ..HttpSettings::default() }).await;
+    for login in ["", "authorization: Basic b3R0bzpvdHRv\r\n", "authorization: Bearer otto\r\n"] {
+        for (origin, status) in [("https://other.example", 403), ("https://hmi.example", 200)] {
+            let headers = format!("{login}origin: {origin}\r\nsec-fetch-site: cross-site\r\n");
+            let answer = server.send("POST", "/v1/alerts/a/acknowledge", &headers, b"").await;
+            assert_eq!(answer.status, status, "{headers}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_changed_cookie_is_refused() {
     let server = open(HttpSettings::default()).await;
     let cookie = server.log_in(&json!({"token": "vera"})).await.1.expect("a cookie");
@@ -72,9 +85,11 @@ async fn a_changed_cookie_is_refused() {
     let ada = "millpond_session=YWRh";
     let later = (parts[1].parse::<i64>().expect("a time") + 1).to_string();
     for changed in [
-        [ada, parts[1], parts[2]].join("~"),
-        [parts[0], &later, parts[2]].join("~"),
-        [parts[0], parts[1], &parts[2].replace(|c: char| c.is_ascii_digit(), "a")].join("~"),
+        [ada, parts[1], parts[2], parts[3]].join("~"),
+        [parts[0], &later, parts[2], parts[3]].join("~"),
+        [parts[0], parts[1], &parts[2].replace(|c: char| c.is_ascii_digit(), "a"), parts[3]].join("~"),
+        [parts[0], parts[1], parts[2], "7"].join("~"),
+        parts[..3].join("~"),
         parts[..2].join("~"),
         "millpond_session=".to_owned(),
     ] {

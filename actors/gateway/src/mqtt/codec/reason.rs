@@ -25,6 +25,8 @@ pub enum Reason {
     TopicAliasInvalid = 0x94,
     PacketTooLarge = 0x95,
     QuotaExceeded = 0x97,
+    AdministrativeAction = 0x98,
+    MaximumConnectTime = 0xa0,
 }
 
 /// The reason codes that each packet type may have.
@@ -81,6 +83,8 @@ impl Reason {
             Reason::TopicAliasInvalid => "topic alias not valid",
             Reason::PacketTooLarge => "packet too large",
             Reason::QuotaExceeded => "quota exceeded",
+            Reason::AdministrativeAction => "administrative action",
+            Reason::MaximumConnectTime => "maximum connect time",
         }
     }
 }

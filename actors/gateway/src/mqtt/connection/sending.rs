@@ -27,11 +27,18 @@ impl Connection {
             }
         }
         self.sendings = sendings;
+        if self.more && self.out.is_empty() {
+            // All were dropped, so no write will ask for the next ones.
+            self.signal.set();
+        }
         Ok(())
     }
 
     fn send_one(&mut self, id: Option<u16>, dup: bool, outgoing: &Outgoing, now: Mono) {
         let message = &outgoing.message;
+        if !self.login.may_subscribe(&self.client_id, &message.topic) {
+            return self.drop_message(id, "no longer permitted for the subscriber");
+        }
         self.traffic.listens_to(&message.topic);
         let known_as = self.topic_aliases.get(&message.topic).copied();
         let next = self.topic_aliases.len() as u16 + 1;
@@ -53,12 +60,16 @@ impl Connection {
         if self.out.len() - before > self.client_packet_bytes_max {
             // The protocol requires to drop the message as if it had been sent.
             self.out.truncate(before);
-            self.server.metrics.rejected.with_label_values(&["too large for the subscriber"]).inc();
-            if let Some(id) = id {
-                self.session.acknowledged(self.epoch, id);
-            }
+            self.drop_message(id, "too large for the subscriber");
         } else if let Some(alias) = topic_alias {
             self.topic_aliases.insert(message.topic.clone(), alias);
+        }
+    }
+
+    fn drop_message(&self, id: Option<u16>, why: &str) {
+        self.server.metrics.rejected.with_label_values(&[why]).inc();
+        if let Some(id) = id {
+            self.session.acknowledged(self.epoch, id);
         }
     }
 }

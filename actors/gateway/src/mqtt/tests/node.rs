@@ -172,7 +172,11 @@ impl Backend for FakeBackend {
     async fn dead_letters(&self, _: DeadLettersAsked) -> Result<Vec<DeadLetter>, AskError> {
         Err(AskError::Unavailable)
     }
-    async fn replay_dead_letters(&self, _: Replay) -> Result<Replayed, AskError> {
+    async fn replay_dead_letters(
+        &self,
+        _: Replay,
+        _: crate::api::dead_letters::MaySend<'_>,
+    ) -> Result<Replayed, AskError> {
         Err(AskError::Unavailable)
     }
     async fn health(&self) -> Health {

@@ -1,0 +1,151 @@
+//! The keys of the issuer.
+//!
+//! The node reads them when it needs them for the first time, at each reload, and then regularly: a file every two
+//! seconds, an address every minute. When that fails, the earlier keys stay, so that a site works without its uplink.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use base64ct::{Base64UrlUnpadded, Encoding};
+use millpond_core::time::Span;
+use millpond_env::{Env, Mono};
+use serde_json::Value;
+
+use crate::{auth::login::fingerprint, webhook};
+
+const READ_FILE_EVERY: Span = Span::from_secs(2);
+const FETCH_EVERY: Span = Span::from_secs(60);
+const FETCH_WAIT: Span = Span::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(in crate::auth) struct KeySet {
+    state: Mutex<State>,
+    /// Held while the keys are read.
+    reading: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The file or address that the rest is about.
+    source: String,
+    keys: Arc<[Key]>,
+    /// When the last attempt to read them began.
+    read_at: Option<Mono>,
+    /// The last error that was logged.
+    error: Option<String>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(in crate::auth) struct Key {
+    pub(super) id: Option<String>,
+    pub(super) verifier: Verifier,
+    pub(super) fingerprint: u64,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Verifier {
+    Secret(Vec<u8>),
+    Rsa { n: Vec<u8>, e: Vec<u8> },
+    P256(Vec<u8>),
+    P384(Vec<u8>),
+    Ed25519(Vec<u8>),
+}
+
+impl KeySet {
+    /// The keys that were last read from `source`; `None` before the first attempt has ended.
+    pub fn of(&self, source: &str) -> Option<Arc<[Key]>> {
+        let state = self.state();
+        (state.source == source).then(|| state.keys.clone())
+    }
+
+    pub fn is_due(&self, source: &str, now: Mono) -> bool {
+        let every = if is_address(source) { FETCH_EVERY } else { READ_FILE_EVERY };
+        self.state().read_at.is_none_or(|last| last.after(every) <= now)
+    }
+
+    /// Makes them due.
+    pub fn expire(&self) {
+        self.state().read_at = None;
+    }
+
+    /// Reads the keys if they are due, after a read that is running. Returns whether they have changed.
+    pub async fn read(&self, env: &Env, source: &str) -> bool {
+        let _reading = self.reading.lock().await;
+        if self.of(source).is_some() && !self.is_due(source, env.now()) {
+            return false;
+        }
+        self.state().read_at = Some(env.now());
+        let read = fetch(env, source).await.and_then(|json| read_set(&json));
+        let mut state = self.state();
+        let before = state.keys.clone();
+        if state.source != source {
+            (state.source, state.keys) = (source.to_owned(), Arc::default());
+        }
+        let error = match read {
+            Ok(keys) => {
+                state.keys = keys.into();
+                state.keys.is_empty().then(|| "it has no key for signatures".to_owned())
+            }
+            Err(error) => Some(error),
+        };
+        if let Some(error) = error.as_deref().filter(|_| error != state.error) {
+            tracing::warn!(keys = source, error, "cannot read the keys for JSON Web Tokens");
+        }
+        state.error = error;
+        state.keys != before
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn is_address(source: &str) -> bool {
+    source.starts_with("https://")
+}
+
+async fn fetch(env: &Env, source: &str) -> Result<Vec<u8>, String> {
+    if is_address(source) {
+        return webhook::get(env, source, FETCH_WAIT)
+            .await
+            .map(|body| body.to_vec())
+            .map_err(|error| error.to_string());
+    }
+    let (disk, path) = (env.disk.clone(), source.to_owned());
+    match env.unblock(move || disk.read_configured(&path)).await {
+        Some(Ok(Some(json))) => Ok(json),
+        Some(Ok(None)) => Err("the file does not exist".to_owned()),
+        Some(Err(error)) => Err(error.to_string()),
+        None => Err("reading it failed".to_owned()),
+    }
+}
+
+/// Reads a JWK set (RFC 7517). Keys of unknown types are ignored.
+pub(super) fn read_set(json: &[u8]) -> Result<Vec<Key>, String> {
+    let set: Value = serde_json::from_slice(json).map_err(|error| format!("not JSON: {error}"))?;
+    Ok(set["keys"].as_array().ok_or("it has no list `keys`")?.iter().filter_map(read_key).collect())
+}
+
+fn read_key(key: &Value) -> Option<Key> {
+    let part = |name: &str| {
+        Base64UrlUnpadded::decode_vec(key[name].as_str()?.trim_end_matches('=')).ok().filter(|part| !part.is_empty())
+    };
+    let point = || Some([&[4], part("x")?.as_slice(), part("y")?.as_slice()].concat());
+    if key["use"].as_str().is_some_and(|used| used != "sig") {
+        return None;
+    }
+    let verifier = match (key["kty"].as_str()?, key["crv"].as_str()) {
+        ("oct", _) => Verifier::Secret(part("k")?),
+        ("RSA", _) => Verifier::Rsa { n: part("n")?, e: part("e")? },
+        ("EC", Some("P-256")) => Verifier::P256(point()?),
+        ("EC", Some("P-384")) => Verifier::P384(point()?),
+        ("OKP", Some("Ed25519")) => Verifier::Ed25519(part("x")?),
+        _ => return None,
+    };
+    let fingerprint = match &verifier {
+        Verifier::Rsa { n, e } => fingerprint(&[n, e]),
+        Verifier::Secret(key) | Verifier::P256(key) | Verifier::P384(key) | Verifier::Ed25519(key) => {
+            fingerprint(&[key])
+        }
+    };
+    Some(Key { id: key["kid"].as_str().map(str::to_owned), verifier, fingerprint })
+}

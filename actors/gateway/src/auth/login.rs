@@ -1,0 +1,193 @@
+//! An authenticated client, and what it has presented.
+
+use std::sync::Arc;
+
+use millpond_core::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{Grants, Role, jwt::Claims};
+use crate::listeners::ClientCertificate;
+
+/// An authenticated user. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Login {
+    pub name: Arc<str>,
+    pub role: Role,
+    /// The tenant that the login is limited to; `None` for all tenants.
+    pub tenant: Option<Arc<str>>,
+    kind: LoginKind,
+    id: Arc<str>,
+    grants: Arc<Grants>,
+    pub(super) credential: Arc<Credential>,
+    pub(super) expires: Option<Timestamp>,
+    /// The value of `Auth::generation` before the credential was checked.
+    pub(super) generation: u64,
+}
+
+/// Where the name of a login comes from. Logins of different kinds are different, even when they have the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoginKind {
+    /// An entry of `auth.users`, or the administrator of the first start.
+    User,
+    /// A device that has claimed a token.
+    Claimed,
+    /// A device with a client certificate.
+    Certificate,
+    /// A device with a pre-shared key of DTLS.
+    Key,
+    Jwt,
+    Anonymous,
+}
+
+/// What a client has proved, without its secret. The node checks it again for as long as the client is connected, and
+/// before it publishes the client's will. It is stored with the will.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Credential {
+    Anonymous,
+    /// `verifier` is a fingerprint of the user's `password_hash` or `token_hash`.
+    User {
+        name: Arc<str>,
+        verifier: u64,
+    },
+    Claimed {
+        device: Arc<str>,
+        token_hash: String,
+    },
+    Certificate(ClientCertificate),
+    Key {
+        name: Arc<str>,
+    },
+    Jwt(Claims),
+    /// The session of a browser that has logged in with `of`.
+    Cookie {
+        number: u64,
+        until_ms: i64,
+        of: Box<Credential>,
+    },
+}
+
+impl LoginKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            LoginKind::User => "user",
+            LoginKind::Claimed => "claimed",
+            LoginKind::Certificate => "certificate",
+            LoginKind::Key => "key",
+            LoginKind::Jwt => "jwt",
+            LoginKind::Anonymous => "anonymous",
+        }
+    }
+}
+
+impl Credential {
+    /// Whether another node of the site can withdraw it.
+    pub(super) fn depends_on_site(&self) -> bool {
+        matches!(self, Credential::Claimed { .. } | Credential::Certificate(_))
+    }
+}
+
+impl Login {
+    pub(super) fn new(kind: LoginKind, name: &str, tenant: Option<&str>, role: Role, grants: Arc<Grants>) -> Login {
+        let id = match tenant {
+            Some(tenant) => format!("{}/{tenant}/{name}", kind.name()),
+            None => format!("{}/{name}", kind.name()),
+        };
+        Login {
+            name: name.into(),
+            role,
+            tenant: tenant.map(Arc::from),
+            kind,
+            id: id.into(),
+            grants,
+            credential: Arc::new(Credential::Anonymous),
+            expires: None,
+            generation: 0,
+        }
+    }
+
+    /// The login of clients without a user name at a listener with `anonymous = true`. It has the role of a device, and
+    /// may publish and subscribe to everything.
+    pub fn anonymous() -> Login {
+        Login::new(LoginKind::Anonymous, "anonymous", None, Role::Device, Arc::new(Grants::everything()))
+    }
+
+    pub fn kind(&self) -> LoginKind {
+        self.kind
+    }
+
+    /// `KIND/NAME` or `KIND/TENANT/NAME`. It owns MQTT sessions. No part contains a slash.
+    pub fn id(&self) -> &Arc<str> {
+        &self.id
+    }
+
+    /// The name in an [`id`](Self::id).
+    pub fn name_in(id: &str) -> &str {
+        id.rsplit_once('/').map_or(id, |(_, name)| name)
+    }
+
+    pub fn credential(&self) -> &Arc<Credential> {
+        &self.credential
+    }
+
+    pub(super) fn has_permissions_of(&self, other: &Login) -> bool {
+        (self.role, &self.grants) == (other.role, &other.grants)
+    }
+
+    /// Whether the login, under the name `client_id`, may publish on `topic`.
+    pub fn may_publish(&self, client_id: &str, topic: &str) -> bool {
+        // Brokers report the state of their bridges there.
+        let is_allowed = !topic.starts_with("$SYS") || topic.starts_with("$SYS/broker/connection/");
+        is_allowed && self.grants.publish(client_id, &self.name, topic)
+    }
+
+    /// Whether the login, under the name `client_id`, may read every topic that `filter` can match.
+    pub fn may_subscribe(&self, client_id: &str, filter: &str) -> bool {
+        self.grants.subscribe(client_id, &self.name, filter)
+    }
+
+    /// Whether an own role permits a request that its predefined role permits.
+    pub fn may_call(&self, method: &str, path: &str) -> bool {
+        // The console asks who is logged in before it shows anything.
+        path == "/v1/session" || self.grants.call(&self.name, method, path)
+    }
+
+    /// The patterns of the topics that the login may publish on and subscribe to.
+    pub fn topics(&self) -> [&[Box<str>]; 2] {
+        self.grants.lists()
+    }
+
+    /// Whether the login may send events of `device`, over any protocol.
+    pub fn may_send_for(&self, device: &str) -> bool {
+        self.may_act_for(&self.name, device)
+    }
+
+    /// The same for an MQTT client.
+    pub fn may_act_for(&self, client_id: &str, device: &str) -> bool {
+        self.grants.send_for(client_id, &self.name, device)
+    }
+
+    /// How to change the configuration so that the login may publish on `topic`.
+    pub fn missing_entry(&self, topic: &str) -> String {
+        let name = &self.name;
+        if self.grants.has_own_list {
+            return format!(
+                "the `publish` list of the user `{name}` in the configuration replaced the default topics: add \"{topic}\" to it"
+            );
+        }
+        format!(
+            "give the user `{name}` a `publish` list in the configuration that has \"{topic}\"; it replaces the default topics"
+        )
+    }
+}
+
+/// A short hash that tells keys and verifiers apart.
+pub(super) fn fingerprint(parts: &[&[u8]]) -> u64 {
+    let mut hasher = blake3::Hasher::new();
+    for part in parts {
+        hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
+    }
+    let mut first = [0; 8];
+    hasher.finalize_xof().fill(&mut first);
+    u64::from_le_bytes(first)
+}

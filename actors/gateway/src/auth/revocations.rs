@@ -1,0 +1,174 @@
+//! Credentials that are invalid before their time: certificates, and sessions of browsers.
+//!
+//! A site shares revoked certificates in its documents. A node without a site saves them in [`FILE`], which still holds
+//! after it has joined one. Sessions are valid at one node only, so they are always in that file.
+//!
+//! When the file is damaged, the node refuses certificates and cookies, and leaves the file as it is.
+
+use std::{collections::BTreeMap, sync::OnceLock};
+
+use millpond_core::time::Timestamp;
+use millpond_env::Env;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
+
+use super::{Auth, Reason};
+use crate::{backend::AskError, listeners::ClientCertificate};
+
+/// In the data directory.
+pub const FILE: &str = "revoked.json";
+/// Ended sessions that are listed for each login. Beyond that, all sessions end that began before the oldest of them.
+const ENDED_MAX: usize = 256;
+
+/// The revoked certificates of one name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Revocation {
+    /// Certificates that were issued until this time are revoked. Epoch milliseconds.
+    pub issued_until: i64,
+    /// SHA-256 fingerprints of certificates that stay valid.
+    #[serde(default)]
+    pub keep: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Revocations {
+    /// `None` until the file was read.
+    saved: Mutex<Option<Saved>>,
+    damage: OnceLock<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Saved {
+    certificates: BTreeMap<String, Revocation>,
+    /// By the identifier of the login.
+    sessions: BTreeMap<String, Ended>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Ended {
+    /// All sessions with a lower number have ended.
+    below: u64,
+    /// The others by number, with the epoch milliseconds at which their last cookie expires.
+    listed: BTreeMap<u64, i64>,
+}
+
+impl Revocation {
+    fn covers(&self, certificate: &ClientCertificate) -> bool {
+        certificate.issued_ms <= self.issued_until && !self.keep.contains(&certificate.fingerprint)
+    }
+}
+
+impl Revocations {
+    async fn open(&self, env: &Env) -> Result<MappedMutexGuard<'_, Saved>, Reason> {
+        let mut saved = self.saved.lock().await;
+        if saved.is_none() && self.damage.get().is_none() {
+            let disk = env.disk.clone();
+            match env.unblock(move || disk.read(FILE)).await.ok_or(Reason::Unavailable)? {
+                Ok(None) => *saved = Some(Saved::default()),
+                Ok(Some(json)) => match serde_json::from_slice(&json) {
+                    Ok(read) => *saved = Some(read),
+                    Err(error) => {
+                        let damage = format!(
+                            "{FILE} is damaged ({error}), so certificates and cookies are refused: restore it from a \
+                            backup, or remove it and revoke again; then restart the node"
+                        );
+                        tracing::error!("{}", self.damage.get_or_init(|| damage));
+                    }
+                },
+                Err(error) => tracing::warn!(%error, "cannot read {FILE}"),
+            }
+        }
+        MutexGuard::try_map(saved, Option::as_mut).map_err(|_| Reason::Unavailable)
+    }
+
+    /// A change that cannot be saved holds until the node stops.
+    async fn change(&self, env: &Env, change: impl FnOnce(&mut Saved)) -> Result<(), AskError> {
+        let failed = |why: &dyn std::fmt::Display| AskError::Failed(format!("cannot save {FILE}: {why}"));
+        let mut saved = self.open(env).await.map_err(|why| failed(&why))?;
+        change(&mut saved);
+        let (disk, json) = (env.disk.clone(), serde_json::to_vec(&*saved).map_err(|why| failed(&why))?);
+        let written = env.unblock(move || disk.write(FILE, &json)).await;
+        written.ok_or(AskError::Unavailable)?.map_err(|why| failed(&why))
+    }
+}
+
+impl Auth {
+    /// Why certificates and cookies are refused, if they are.
+    pub fn damage(&self) -> Option<&str> {
+        self.revocations.damage.get().map(String::as_str)
+    }
+
+    /// Revokes the certificates of a name that were issued until now, except those whose fingerprints are in `keep`,
+    /// and ends their connections.
+    ///
+    /// # Errors
+    /// When that could not be saved.
+    pub async fn revoke_certificates(&self, name: &str, keep: Vec<String>) -> Result<Revocation, AskError> {
+        let earlier = self.revocation(name).await.map_err(|_| AskError::Unavailable)?;
+        // The node's clock may be behind that of an earlier revocation, or that of the issuer.
+        let later = earlier.map(|earlier| earlier.issued_until).max(self.newest_certificate_in_use(name));
+        let issued_until = self.env.wall().as_millis().max(later.unwrap_or(i64::MIN));
+        let revocation = Revocation { issued_until, keep };
+        let saved = match self.site() {
+            Ok(site) => site.revoke_certificates(name, revocation.clone()).await,
+            Err(AskError::NoSite) => {
+                let insert = |saved: &mut Saved| drop(saved.certificates.insert(name.to_owned(), revocation.clone()));
+                self.revocations.change(&self.env, insert).await
+            }
+            Err(error) => Err(error),
+        };
+        self.changed();
+        self.review().await;
+        saved.map(|()| revocation)
+    }
+
+    pub(super) async fn check_certificate(&self, certificate: &ClientCertificate) -> Result<(), Reason> {
+        match self.revocation(&certificate.name).await?.filter(|revocation| revocation.covers(certificate)) {
+            Some(revocation) => Err(Reason::Revoked(Timestamp::from_millis(revocation.issued_until))),
+            None => Ok(()),
+        }
+    }
+
+    /// One of the site includes that of the file, because it was made later.
+    async fn revocation(&self, name: &str) -> Result<Option<Revocation>, Reason> {
+        let here = self.revocations.open(&self.env).await?.certificates.get(name).cloned();
+        let of_site = self.ask_site(async { self.site()?.revoked_certificates(name).await }).await?.flatten();
+        Ok([here, of_site].into_iter().flatten().max_by_key(|revocation| revocation.issued_until))
+    }
+
+    /// Ends a session of a login. No cookie of it is valid after `until`.
+    pub(super) async fn revoke_session(&self, login: &str, number: u64, until: Timestamp) -> Result<(), AskError> {
+        let now_ms = self.env.wall().as_millis();
+        let end = |saved: &mut Saved| {
+            saved.sessions.retain(|_, ended| {
+                ended.listed.retain(|_, until_ms| now_ms < *until_ms);
+                ended.below > 0 || !ended.listed.is_empty()
+            });
+            let ended = saved.sessions.entry(login.to_owned()).or_default();
+            ended.listed.insert(number, until.as_millis());
+            if ended.listed.len() > ENDED_MAX {
+                ended.below = ended.listed.pop_first().map_or(0, |(oldest, _)| oldest + 1).max(ended.below);
+            }
+        };
+        let saved = self.revocations.change(&self.env, end).await;
+        self.changed();
+        self.review().await;
+        saved
+    }
+
+    pub(super) async fn check_session(&self, login: &str, number: u64) -> Result<(), Reason> {
+        let saved = self.revocations.open(&self.env).await?;
+        match saved.sessions.get(login) {
+            Some(ended) if number < ended.below || ended.listed.contains_key(&number) => Err(Reason::LoggedOut),
+            _ => Ok(()),
+        }
+    }
+
+    /// The lowest number that is above those of all ended sessions of a login.
+    pub(super) async fn unused_session_number(&self, login: &str) -> Result<u64, Reason> {
+        let saved = self.revocations.open(&self.env).await?;
+        let above = |ended: &Ended| ended.listed.last_key_value().map_or(ended.below, |(number, _)| number + 1);
+        Ok(saved.sessions.get(login).map_or(0, above))
+    }
+}

@@ -1,0 +1,144 @@
+//! What becomes of leases, sessions and certificates when access is taken away.
+
+use std::{future::poll_fn, net::SocketAddr};
+
+use super::*;
+use crate::{
+    broker::{Attach, Attached, Broker},
+    mqtt::codec::SubscribeOptions,
+};
+
+fn settings(users: Vec<UserSettings>) -> AuthSettings {
+    AuthSettings { users, ..AuthSettings::default() }
+}
+
+fn viewer(name: &str, token: &str) -> UserSettings {
+    UserSettings::with_token(name, token, Role::Viewer)
+}
+
+fn shared(settings: &AuthSettings) -> Arc<Auth> {
+    Arc::new(Auth::new(&testing::env(), settings, Vec::new()).expect("users are fine"))
+}
+
+fn change(lease: &Lease) -> Option<Change> {
+    poll_fn(|cx| lease.poll(cx)).now_or_never()
+}
+
+#[tokio::test]
+async fn a_reload_concerns_only_the_logins_that_it_changes() {
+    let names = ["stays", "leaves", "rotates", "narrows"];
+    let auth = shared(&settings(names.map(|name| viewer(name, name)).to_vec()));
+    let mut leases = Vec::new();
+    for name in names {
+        leases.push(auth.lease(&auth.token(name, HERE).await.unwrap(), None));
+    }
+    let narrow = UserSettings { subscribe: Some(vec!["a/#".into()]), ..viewer("narrows", "narrows") };
+    auth.replace(&settings(vec![viewer("stays", "stays"), viewer("rotates", "new"), narrow])).await.unwrap();
+    let changes: Vec<_> = leases.iter().map(change).collect();
+    let [None, Some(Change::Withdrawn), Some(Change::Withdrawn), Some(Change::Permissions(narrowed))] = &changes[..]
+    else {
+        panic!("{changes:?}");
+    };
+    assert!(narrowed.may_subscribe("c", "a/b") && !narrowed.may_subscribe("c", "#"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_between_login_and_lease_is_not_missed() {
+    let auth = shared(&settings(vec![viewer("vera", "vera")]));
+    let login = auth.token("vera", HERE).await.unwrap();
+    auth.replace(&settings(Vec::new())).await.unwrap();
+    let lease = auth.lease(&login, None);
+    let change = auth.env.timeout(Span::from_secs(5), poll_fn(|cx| lease.poll(cx))).await;
+    assert!(matches!(change, Ok(Change::Withdrawn)), "{change:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn expiry_ends_a_connection_only_when_the_configuration_says_so() {
+    for disconnect_expired in [false, true] {
+        let auth = shared(&AuthSettings { disconnect_expired, ..AuthSettings::default() });
+        let expiring =
+            ClientCertificate { expires_ms: auth.env.wall().as_millis() + 60_000, ..certificate("press-1", 0) };
+        let lease = auth.lease(&auth.certified(&expiring, HERE).await.unwrap(), None);
+        auth.env.sleep(Span::from_secs(58)).await;
+        assert!(change(&lease).is_none());
+        auth.env.sleep(Span::from_secs(5)).await;
+        assert_eq!(matches!(change(&lease), Some(Change::Expired)), disconnect_expired);
+        assert_eq!(auth.certified(&expiring, HERE).await.unwrap_err(), Reason::Expired);
+    }
+}
+
+#[tokio::test]
+async fn a_revocation_covers_earlier_certificates_and_those_in_use() {
+    let auth = shared(&AuthSettings::default());
+    let now_ms = auth.env.wall().as_millis();
+    // The clock of the issuer was an hour ahead.
+    let [old, spare, ahead, later] = [-2000, -1000, 3_600_000, 3_600_001].map(|ms| certificate("press-1", now_ms + ms));
+    let lease = auth.lease(&auth.certified(&ahead, HERE).await.unwrap(), None);
+    auth.revoke_certificates("press-1", vec![spare.fingerprint.clone()]).await.unwrap();
+    assert!(matches!(change(&lease), Some(Change::Withdrawn)));
+    let works = async |certificate: &ClientCertificate| auth.certified(certificate, HERE).await.is_ok();
+    assert!(!works(&old).await && !works(&ahead).await);
+    assert!(works(&spare).await && works(&later).await && works(&certificate("press-2", 0)).await);
+    // Revoking again never restores one.
+    auth.revoke_certificates("press-1", Vec::new()).await.unwrap();
+    assert!(!works(&spare).await && !works(&ahead).await);
+}
+
+#[tokio::test]
+async fn a_logout_ends_one_session_with_all_its_renewals() {
+    let auth = shared(&settings(vec![viewer("vera", "vera")]));
+    let login = auth.token("vera", HERE).await.unwrap();
+    let (first, other) = (auth.begin_session(&login).await.unwrap(), auth.begin_session(&login).await.unwrap());
+    let renewed = auth.renew_session(&auth.session(&first).await.unwrap()).await.unwrap();
+    auth.end_session(&first).await.unwrap();
+    for cookie in [&first, &renewed] {
+        assert_eq!(auth.session(cookie).await.unwrap_err(), Reason::LoggedOut);
+    }
+    assert!(auth.session(&other).await.is_ok());
+    // The list of ended sessions has a limit, and forgets none.
+    for _ in 0..300 {
+        let cookie = auth.begin_session(&login).await.unwrap();
+        assert!(auth.end_session(&cookie).await.unwrap().is_some());
+    }
+    assert_eq!(auth.session(&renewed).await.unwrap_err(), Reason::LoggedOut);
+}
+
+fn attach(broker: &Broker, login: &str, earlier_login: Option<&str>) -> Attached {
+    let request = Attach {
+        client_id: "client".into(),
+        login: login.into(),
+        earlier_login: earlier_login.map(Arc::from),
+        peer: SocketAddr::new(HERE, 1),
+        clean: false,
+        expiry_s: 60,
+        keep_alive_s: 0,
+        receive_max: 10,
+        will: None,
+    };
+    broker.attach(request).expect("there is capacity")
+}
+
+#[tokio::test]
+async fn sessions_follow_their_users() {
+    let narrow = UserSettings { subscribe: Some(vec!["a/#".into()]), ..viewer("vera", "vera") };
+    let (auth, broker) = (shared(&settings(vec![narrow])), Broker::new());
+    let [vera, removed, device] = ["user/vera", "user/gone", "certificate/gone"].map(|login| {
+        let to = attach(&broker, login, None);
+        for filter in ["#", "$share/g/#", "$share/g/a/b", "a/+"] {
+            broker.subscribe(&to.session, to.epoch, filter, SubscribeOptions::default(), 0, &mut Vec::new()).unwrap();
+        }
+        to
+    });
+    broker.follow_users(&auth);
+    assert_eq!(broker.filters(&vera.session), ["$share/g/a/b".into(), "a/+".into()]);
+    assert!(removed.session.is_lost(removed.epoch) && !device.session.is_lost(device.epoch));
+}
+
+#[test]
+fn one_login_inherits_the_session_of_an_earlier_version() {
+    let broker = Broker::new();
+    attach(&broker, "historian", None);
+    assert!(attach(&broker, "user/historian", Some("historian")).present);
+    assert!(!attach(&broker, "jwt/historian", Some("historian")).present);
+    assert!(attach(&broker, "user/historian", Some("historian")).present);
+}
