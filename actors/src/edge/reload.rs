@@ -11,7 +11,7 @@ use millpond_gateway::{
         audit::{AuditApi, AuditRecord, Author, RELOAD},
         configuration::Reloaded,
     },
-    auth::Auth,
+    auth::{Auth, AuthSettings},
     backend::AskError,
     broker::Broker,
 };
@@ -95,6 +95,7 @@ fn objects(config: &Config) -> Value {
     let (mut objects, definitions) = (Map::new(), crate::local_definitions::configured(config));
     objects.extend(config.auth.users.iter().map(|user| (format!("users/{}", user.name), json!(user))));
     objects.extend(config.auth.roles.iter().map(|role| (format!("roles/{}", role.name), json!(role))));
+    objects.insert("auth".into(), json!(AuthSettings { users: Vec::new(), roles: Vec::new(), ..config.auth.clone() }));
     for kind in DefinitionKind::ALL {
         let texts = definitions.texts(kind).into_iter();
         objects.extend(texts.map(|(name, text)| (format!("{}/{name}", kind.name()), text.into())));

@@ -116,7 +116,8 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Ends the connections of an MQTT client or of a login at this node. They can reconnect.",
             disconnect,
-        ),
+        )
+        .object("clients/{client}"),
         endpoint(
             "get",
             "/v1/clients",
