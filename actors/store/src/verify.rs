@@ -118,7 +118,7 @@ pub fn inspect(open: &OpenDevice) -> Result<Inspection, file::OpenError> {
         Ok((found, entries))
     };
     let (Found { schema, identity, state, .. }, entries) =
-        look().map_err(|fault: Fault| file::OpenError::Corrupt { detail: fault.detail() })?;
+        guarded(look).map_err(|fault| file::OpenError::Corrupt { detail: fault.detail() })?;
     if schema > SCHEMA_VERSION {
         return Err(file::OpenError::TooNew { found: schema, known: SCHEMA_VERSION });
     }
