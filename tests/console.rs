@@ -75,6 +75,23 @@ fn a_person_uses_the_console() {
     node.terminate();
 }
 
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn the_console_shows_the_audit_trail_and_what_a_role_does_not_allow() {
+    let folder = folder();
+    let ((anna, first), (lena, second)) = (user("anna", "admin"), user("lena", "operator"));
+    let second = second.replace("operator", "lead");
+    let role = "[[auth.roles]]\nname = 'lead'\nlike = 'operator'\nroutes = ['GET /v1/query', '* /v1/alerts/#']";
+    let config = write(folder.path(), "edge.toml", &format!("{first}\n{second}\n{role}"));
+    let (_place, node) = Place::found("mill", "north", &config, &LOGINS);
+    let logins = [format!("anna:{anna}"), format!("lena:{lena}")];
+    run(Command::new("node")
+        .args([script("console/roles.mjs"), format!("http://{}", node.http)])
+        .args(logins)
+        .arg(folder.path()));
+    node.terminate();
+}
+
 /// A node with the configuration of `plant.mjs`, and the login of its administrator.
 fn node_of_the_plant() -> (Place, Node, String) {
     let (place, node) = Place::found("plant-7", "line-1", Path::new(&script("console/plant.toml")), &LOGINS);

@@ -1,0 +1,72 @@
+// Checks the audit trail in the console, and the console for a role that allows only some routes.
+//
+//   node roles.mjs http://127.0.0.1:8080 ADMIN:PASSWORD USER:PASSWORD FOLDER
+//
+// The role of USER allows only queries and alerts. FOLDER gets pictures of the pages.
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { launch, logIn } from './browser.mjs';
+
+const [address, admin, limited, folder] = process.argv.slice(2);
+const ODD = '<img src=x onerror=alert(1)>';
+const send = (method, path, body, login = admin) =>
+  fetch(`${address}/v1/${path}`, { method, headers: { authorization: `Basic ${btoa(login)}` }, body });
+const rule = (limit) => `when = { type = "threshold", metric = "t", op = ">", value = ${limit}.5 }`;
+
+for (let count = 0; count < 50; count++) await send('POST', 'devices/hot-press/commands', '{"name":"stop"}');
+for (const limit of [50, 51]) await send('PUT', 'site/definitions/rules/hot', rule(limit));
+await send('POST', 'alerts', JSON.stringify({ device_id: 'press-1', rule: 'door', message: 'The door is open' }));
+await send('DELETE', `devices/${encodeURIComponent(ODD)}`, undefined, limited);
+
+const browser = await launch();
+const page = await browser.newPage();
+const errors = [];
+page.on('pageerror', (error) => errors.push(error.message));
+const open = (name) => page.getByRole('navigation').getByRole('link', { name }).click();
+const rows = (count) => page.waitForFunction((n) => document.querySelectorAll('.audit details').length === n, count);
+const picture = (name) => page.screenshot({ path: join(folder, `${name}.png`) });
+try {
+  await logIn(page, address, admin);
+  await open('Audit');
+  await page.getByText(`devices/${ODD}`).click();
+  await picture('audit');
+  await page.getByLabel('Outcome').selectOption('refused');
+  await rows(1);
+  await page.getByLabel('Outcome').selectOption('');
+  await page.getByLabel('Object').fill('hot');
+  await rows(50);
+  await page.getByRole('button', { name: 'Older' }).click();
+  await rows(2);
+  await page.getByLabel('Until').fill('2020-01-01T00:00');
+  await page.getByText('No records').waitFor();
+
+  await page.goto(`${address}/#/rules/rules/hot`);
+  await page.locator('.audit summary').first().click();
+  await page.locator('details[open] figure', { hasText: 'Before' }).getByText(rule(50)).waitFor();
+  await page.locator('details[open] figure', { hasText: 'After' }).getByText(rule(51)).waitFor();
+  await picture('history');
+  await page.getByRole('button', { name: 'Log out' }).click();
+  await page.getByLabel('User').waitFor();
+
+  await logIn(page, address, limited);
+  await page.reload();
+  await page.getByText('Your role does not allow the overview').waitFor();
+  await page.getByText('The door is open').waitFor();
+  await picture('overview');
+  assert.equal(await page.getByRole('link', { name: 'Audit' }).count(), 0);
+  for (const view of ['devices', 'devices/press-1', 'explore', 'rules', 'rules/rules/hot', 'firmware', 'audit']) {
+    await open('Overview');
+    await page.getByText('The node refuses these requests').waitFor({ state: 'detached' });
+    await page.goto(`${address}/#/${view}`);
+    await page.getByText('The node refuses these requests').waitFor();
+    await page.locator('.loading').first().waitFor({ state: 'detached' });
+  }
+  await page.goto(`${address}/#/devices/press-1`);
+  await page.getByText('The door is open').click();
+  await page.getByRole('button', { name: 'Acknowledge', exact: true }).waitFor();
+  await picture('alert');
+  assert.deepEqual(errors, []);
+} finally {
+  await picture('last');
+  await browser.close();
+}
