@@ -155,6 +155,45 @@ fn records_have_the_values_before_and_after_and_no_secrets() {
 }
 
 #[test]
+fn failed_logins_and_commands_over_mqtt_have_records() {
+    let folder = folder();
+    let (anna, users) = user("anna", "admin");
+    let node = Node::start(&folder.path().join("data"), Some(&write(folder.path(), "edge.toml", &users)), &[]);
+    for _ in 0..300 {
+        assert_eq!(ask(&node, "wrong", "GET", "/v1/devices", "").0, 401);
+    }
+    for name in ["anna", &anna] {
+        ask(&node, "", "POST", "/v1/session", &json!({"user": name, "password": "a guess"}).to_string());
+    }
+    let failed = records(&node, "operation=login&outcome=refused&address=127.0.0.1");
+    let mut failed: Vec<String> =
+        failed.iter().map(|of| format!("{} {} {}", of["kind"], of["login"], of["count"])).collect();
+    failed.sort();
+    assert_eq!(
+        failed,
+        [r#""password" "(masked)" 1"#, r#""password" "anna" 1"#, r#""token" "" 1"#, r#""token" "" 299"#]
+    );
+
+    let session = format!("http://{}/v1/session", node.http);
+    let logged_in = ureq::post(&session).send(json!({"token": anna}).to_string()).expect("a login");
+    let cookie = logged_in.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("a cookie");
+    ureq::delete(&session).header("cookie", cookie).call().expect("a logout");
+    assert_eq!(
+        column(&records(&node, "login=anna&outcome=done"), "operation"),
+        json!(["DELETE /v1/session", "POST /v1/session"])
+    );
+
+    let mut client = Publisher::connect(node.mqtt, "panel").expect("a connection");
+    for topic in ["devices/press-1/commands/7", "devices/press-1/telemetry", "devices/press-1/commands/7/result"] {
+        client.publish(topic, br#"{"name":"stop"}"#, 1).and_then(|()| client.acknowledged()).expect("acknowledged");
+    }
+    let published = records(&node, "object=devices/press-1");
+    assert_eq!(column(&published, "operation"), json!(["publish devices/press-1/commands/7"]));
+    assert_eq!([&published[0]["request"]["name"], &published[0]["address"]], ["stop", "127.0.0.1"]);
+    node.terminate();
+}
+
+#[test]
 fn a_site_with_a_dead_node_and_its_cloud_have_all_records() {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", "");

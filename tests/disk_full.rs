@@ -98,6 +98,9 @@ fn a_full_disk_refuses_and_recovers_without_losing_anything() {
     let said = health(node);
     assert!(said["reasons"].to_string().contains("MP0401"), "the node must say that the disk is full: {said}");
     assert_eq!(stored_events(node), acked, "what was refused must not be there, what was acknowledged must");
+    assert_eq!(node.post("/v1/devices/d/release", "application/json", ""), Some(200));
+    let trail = node.get("/v1/audit");
+    assert!(trail["records"][0]["object"] == "devices/d" && trail["warnings"].is_null(), "{trail}");
     small.remove_filler(mount.path());
     let more = publish(node, &mut next, |_, more| more >= 5_000);
     node.wait_for("health after recovery", |node| (health(node)["status"] == "ok").then_some(()));

@@ -89,7 +89,7 @@ export const t = {
     any: 'Any',
     outcomes: { done: 'Done', refused: 'Refused', failed: 'Failed', unknown: 'Unknown' },
     outcome: (outcome: string, times: number) => (times > 1 ? `${outcome} ${times} times` : outcome),
-    where: (time: string, node: string, via: string) => `${time}, at ${node}, by ${via}.`,
+    where: (time: string, node: string, via: string) => `${time}, at ${node}${via && `, by ${via}`}.`,
     since: (time: string) => ` Counted since ${time}.`,
     before: 'Before',
     after: 'After',

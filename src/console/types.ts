@@ -32,6 +32,7 @@ export interface AuditRecord {
   site?: string;
   node: string;
   login: string;
+  kind?: string;
   address: string;
   via: string;
   operation: string;

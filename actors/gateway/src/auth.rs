@@ -244,6 +244,10 @@ impl Auth {
     pub fn note_refusal(&self, refusal: &Refusal) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         let Refusal { name, address, way, reason } = refusal;
+        if let Some(trail) = self.node.get().and_then(Weak::upgrade).and_then(|node| node.audit()) {
+            let is_doubtful = *way == Way::Password && self.user(name).is_none();
+            drop(trail.record(refusal.record(is_doubtful), None));
+        }
         // Anyone can cause these at any rate.
         if *reason == Reason::Wrong && *way != Way::Password {
             return tracing::debug!(%address, "a {} was refused: {reason}", way.name());

@@ -24,6 +24,7 @@
 //! 6. A message is sent only when the login may read its topic at that time, whenever it was queued.
 
 mod answers;
+mod audited;
 pub mod codec;
 mod connect;
 mod connection;

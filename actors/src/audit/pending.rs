@@ -1,6 +1,6 @@
 //! The node's own records on their way to the disk.
 //!
-//! Refusals are folded. The first of its kind in a [`PERIOD`] is a record at once. Its repetitions are counted, and become
+//! All but [`Share::Changes`] are folded. The first of its kind in a [`PERIOD`] is a record at once. Its repetitions are counted, and become
 //! one record when the period ends. Beyond [`KINDS_MAX`] kinds they are counted by address, and beyond
 //! [`ADDRESSES_MAX`] addresses together. So a flood causes a limited number of records and commits.
 
@@ -12,7 +12,7 @@ use millpond_gateway::api::audit::{AuditOutcome, AuditRecord, Author};
 use rand::RngExt;
 use serde_json::json;
 
-use super::{Share, StreamId};
+use super::{Share, StreamId, streams::MQTT};
 
 pub(super) const PERIOD: Span = Span::from_secs(60);
 pub(super) const KINDS_MAX: usize = 100;
@@ -42,13 +42,14 @@ pub(super) struct Pending {
     waiting_bytes: [usize; 3],
     stored: u64,
     period_ends: Option<Mono>,
+    /// By share. MQTT messages have the first, so that they cannot displace the others.
     folds: [Folds; 3],
 }
 
 /// The repetitions in this period. `None` while there is none.
 #[derive(Debug, Default)]
 struct Folds {
-    kinds: BTreeMap<(Author, [String; 3]), Option<AuditRecord>>,
+    kinds: BTreeMap<(Author, [String; 3], [u8; 32]), Option<AuditRecord>>,
     addresses: BTreeMap<String, Option<AuditRecord>>,
 }
 
@@ -78,12 +79,11 @@ impl Pending {
     pub fn add(&mut self, now: Mono, wall: Timestamp, record: AuditRecord, begun: Option<u64>) -> Option<AuditRecord> {
         self.tick(now, wall);
         let share = Share::of(&record);
-        let is_folded = record.outcome != AuditOutcome::Done || share == Share::Logins;
-        let first = if is_folded {
-            self.period_ends.get_or_insert(now.after(PERIOD));
-            self.folds[share as usize].fold(wall, record)
-        } else {
+        let first = if share == Share::Changes {
             Some(record)
+        } else {
+            self.period_ends.get_or_insert(now.after(PERIOD));
+            self.folds[if record.author.via == MQTT { 0 } else { share as usize }].fold(wall, record)
         };
         if let Some(record) = first {
             if self.waiting_bytes[share as usize] > WAITING_BYTES_MAX {
@@ -113,10 +113,10 @@ impl Pending {
 
     /// Turns the repetitions so far into records.
     pub fn count(&mut self, wall: Timestamp) {
-        for share in Share::ALL {
+        for (at, share) in [Share::Attempts, Share::Attempts, Share::Logins].into_iter().enumerate() {
             // Otherwise they would pile up while the disk fails.
             if self.waiting_bytes[share as usize] <= 2 * WAITING_BYTES_MAX {
-                let Folds { kinds, addresses } = &mut self.folds[share as usize];
+                let Folds { kinds, addresses } = &mut self.folds[at];
                 let counted: Vec<_> =
                     kinds.values_mut().chain(addresses.values_mut()).filter_map(Option::take).collect();
                 counted.into_iter().for_each(|record| self.push(share, wall, record));
@@ -166,12 +166,17 @@ impl Pending {
 impl Folds {
     /// Returns the record if it is the first of its kind.
     fn fold(&mut self, wall: Timestamp, record: AuditRecord) -> Option<AuditRecord> {
-        let kind = (record.author.clone(), [&record.operation, &record.object, &record.reason].map(String::clone));
+        let request = blake3::hash(record.request.to_string().as_bytes()).into();
+        let kind =
+            (record.author.clone(), [&record.operation, &record.object, &record.reason].map(String::clone), request);
         let counted = if self.kinds.len() < KINDS_MAX && !self.kinds.contains_key(&kind) {
             self.kinds.insert(kind, None);
             return Some(record);
         } else if let Some(counted) = self.kinds.get_mut(&kind) {
             counted
+        } else if record.is_unauthenticated && record.outcome == AuditOutcome::Done && !record.author.login.is_empty() {
+            // A whole fleet may claim its tokens in one period.
+            return Some(record);
         } else {
             let address = &record.author.address;
             let has_place = self.addresses.len() < ADDRESSES_MAX || self.addresses.contains_key(address);
@@ -188,6 +193,9 @@ impl Folds {
 /// Keeps only what both have in common.
 fn merge(counted: &mut AuditRecord, record: &AuditRecord) {
     counted.count += 1;
+    if counted.outcome != record.outcome {
+        counted.outcome = AuditOutcome::Unknown;
+    }
     let (own, other) = (&mut counted.author, &record.author);
     for (own, other) in [
         (&mut own.login, &other.login),
@@ -203,7 +211,11 @@ fn merge(counted: &mut AuditRecord, record: &AuditRecord) {
         }
     }
     own.tenant.take_if(|tenant| other.tenant.as_ref() != Some(tenant));
-    for (own, other) in [(&mut counted.request, &record.request), (&mut counted.before, &record.before)] {
+    for (own, other) in [
+        (&mut counted.request, &record.request),
+        (&mut counted.before, &record.before),
+        (&mut counted.after, &record.after),
+    ] {
         if own != other {
             *own = SEVERAL.into();
         }

@@ -15,12 +15,15 @@ use super::AuditRetention;
 /// Maximum number of streams of a site and share. Beyond it the oldest are deleted.
 const STREAMS_MAX: usize = 8192;
 
+/// Control systems can publish to devices at any rate.
+pub(super) const MQTT: &str = "mqtt";
+
 /// Records that have a part of the space to themselves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Share {
     Changes,
-    /// Changes that were refused to a valid login, and successful logins and claims.
+    /// Changes that were refused to a valid login, successful logins and claims, and MQTT messages to devices.
     Attempts,
     /// What was refused without a valid login.
     Logins,
@@ -35,7 +38,7 @@ impl Share {
 
     pub(super) fn of(record: &AuditRecord) -> Share {
         match (record.is_unauthenticated, record.outcome) {
-            (false, AuditOutcome::Done | AuditOutcome::Unknown) => Share::Changes,
+            (false, AuditOutcome::Done | AuditOutcome::Unknown) if record.author.via != MQTT => Share::Changes,
             (false, _) => Share::Attempts,
             (true, AuditOutcome::Done) if !record.author.login.is_empty() => Share::Attempts,
             (true, _) => Share::Logins,

@@ -66,7 +66,7 @@ function Row({ record }: { record: AuditRecord }) {
         <Badge tone={TONES[outcome]}>{t.audit.outcome(t.audit.outcomes[outcome], count)}</Badge>
       </summary>
       <p>
-        {t.audit.where(fullTime(time), site ? `${site}/${node}` : node, via)}
+        {t.audit.where(fullTime(time), site ? `${site}/${node}` : node, via || (record.kind ?? ''))}
         {since !== undefined && t.audit.since(fullTime(since))}
       </p>
       {reason && <p>{reason}</p>}

@@ -8,9 +8,9 @@ use async_trait::async_trait;
 use millpond_core::{schema::Pattern, time::Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-pub(crate) use self::mask::has_secrets;
+pub(crate) use self::mask::{has_secrets, name as masked_name};
 use super::warnings::Warnings;
 use crate::{
     auth::Login,
@@ -20,6 +20,8 @@ use crate::{
 
 /// The operation of a failed login.
 pub const LOG_IN: &str = "login";
+/// The beginning of the operation of an MQTT message to a device. Its topic follows.
+pub const PUBLISH: &str = "publish";
 /// The operation of a configuration that the node read again.
 pub const RELOAD: &str = "reload";
 /// The operation of a definition that a cloud has rolled out.
@@ -57,7 +59,7 @@ pub struct Author {
     pub kind: String,
     /// The IP address of the client.
     pub address: String,
-    /// `http`, `mqtt`, `signal` or `cloud`.
+    /// `http`, `mqtt`, `signal` or `cloud`. Empty for a failed login.
     pub via: String,
     /// On a cloud node: the tenant whose users may read the record.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -78,7 +80,7 @@ pub struct AuditRecord {
     pub node: String,
     #[serde(flatten)]
     pub author: Author,
-    /// The method and the route, or `login`, `reload` or `rollout`.
+    /// The method and the route, `publish` and the topic, `login`, `reload` or `rollout`.
     pub operation: String,
     /// What the operation concerns, such as `devices/press-1` or `rules/hot`.
     pub object: String,
@@ -110,7 +112,7 @@ pub enum AuditOutcome {
     Refused,
     /// The node could not complete the operation. A part of it may be in effect.
     Failed,
-    /// The node stopped during the operation.
+    /// The node stopped during the operation, or the attempts of the record had different outcomes.
     #[serde(other)]
     Unknown,
 }
@@ -148,7 +150,7 @@ impl Author {
     pub(crate) fn of_request(login: Option<&Login>, address: Option<IpAddr>) -> Author {
         Author {
             login: login.map(|login| login.name.to_string()).unwrap_or_default(),
-            kind: String::new(),
+            kind: login.map(|login| login.kind().name()).unwrap_or_default().to_owned(),
             address: address.map(|address| address.to_canonical().to_string()).unwrap_or_default(),
             via: "http".to_owned(),
             tenant: login.and_then(|login| login.tenant.as_deref()).map(str::to_owned),
@@ -163,11 +165,8 @@ impl AuditRecord {
 
     /// The same record without secrets, and of a limited size.
     pub fn masked(mut self) -> AuditRecord {
-        if self.is_unauthenticated && self.outcome != AuditOutcome::Done {
-            self.author.login = mask::name(&self.author.login);
-        }
         let Author { login, tenant, .. } = &mut self.author;
-        for text in [login, &mut self.object, &mut self.reason].into_iter().chain(tenant) {
+        for text in [login, &mut self.operation, &mut self.object, &mut self.reason].into_iter().chain(tenant) {
             *text = mask::line(text);
         }
         for value in [&mut self.request, &mut self.before, &mut self.after] {
@@ -187,6 +186,18 @@ impl AuditAsked {
             && self.outcome.is_none_or(|outcome| outcome == record.outcome)
             && self.operation.as_ref().is_none_or(|part| record.operation.to_lowercase().contains(part))
             && (self.tenant.is_none() || self.tenant == record.author.tenant)
+    }
+}
+
+/// JSON or text. Of a large or binary body only its size.
+pub(crate) fn value_of(body: &[u8]) -> Value {
+    const PARSED_BYTES_MAX: usize = 256 << 10;
+    match std::str::from_utf8(body) {
+        Ok("") => Value::Null,
+        Ok(text) if text.len() <= PARSED_BYTES_MAX && !text.contains('\0') => {
+            serde_json::from_str(text).unwrap_or_else(|_| text.into())
+        }
+        _ => json!({"bytes": body.len()}),
     }
 }
 

@@ -9,6 +9,7 @@ use millpond_core::{
 use millpond_env::Mono;
 
 use super::{AuthSettings, jwt::BadToken};
+use crate::api::audit::{AuditOutcome, AuditRecord, Author, LOG_IN, masked_name};
 
 /// The delay before a wrong password is refused. It doubles with each failure in a row, up to eight times this value.
 const DELAY: Span = Span::from_millis(500);
@@ -65,6 +66,18 @@ pub enum Reason {
 impl Refusal {
     pub fn new(way: Way, name: &str, address: IpAddr, reason: Reason) -> Refusal {
         Refusal { name: name.chars().take(NAME_CHARS_MAX).collect(), address, way, reason }
+    }
+
+    /// For the audit trail. `is_doubtful`: the name may be a secret in the wrong field.
+    pub(super) fn record(&self, is_doubtful: bool) -> AuditRecord {
+        let login = if is_doubtful { masked_name(&self.name) } else { self.name.clone() };
+        let (kind, address) = (self.way.name().to_owned(), self.address.to_canonical().to_string());
+        AuditRecord {
+            outcome: AuditOutcome::Refused,
+            reason: self.reason.to_string(),
+            is_unauthenticated: true,
+            ..AuditRecord::new(Author { login, kind, address, ..Author::default() }, LOG_IN, "")
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use hyper::{StatusCode, header::HeaderValue};
 use millpond_core::{ids::device_hash, time::Span};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::{Mutex, oneshot};
 
 use super::{
@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     api::{
-        audit::{AuditApi, AuditOutcome, AuditRecord, Author, has_secrets},
+        audit::{AuditApi, AuditOutcome, AuditRecord, Author, has_secrets, value_of},
         warnings,
     },
     auth::Login,
@@ -191,7 +191,8 @@ impl Audited {
     async fn change(&self, trail: &dyn AuditApi, mut request: Request, sent: Bytes, next: Next) -> Response {
         let path = request.extract_parts::<RawPathParams>().await.ok();
         let call = request.extract_parts_with_state::<Call, _>(&self.server).await.ok();
-        let mut record = self.record(call.as_ref().map(|call| &call.who.login), address_of(&request));
+        let address = address_of(&request);
+        let mut record = self.record(call.as_ref().map(|call| &call.who.login), address);
         if !self.is_open {
             record.request = self.recording.request.map_or_else(|| value_of(&sent), |fields| fields_of(&sent, fields));
         }
@@ -211,9 +212,9 @@ impl Audited {
             record.object = self.object(path.as_ref(), &[&answer, &record.request]);
             record.author.tenant = record.author.tenant.or(tenant);
             if self.is_open {
-                let name = ["user", "device_id"].iter().find_map(|field| answer[field].as_str());
-                let Author { login, tenant, .. } = &mut record.author;
-                (*login, *tenant) = (name.unwrap_or_default().into(), answer["tenant"].as_str().map(Into::into));
+                // Its handler has checked a secret, and names the login or the device.
+                record.author = Author::of_request(response.extensions().get(), address);
+                answer["device_id"].as_str().inspect(|device| record.author.login = (*device).to_owned());
             }
             self.add_values(&mut record, call.as_ref(), answer).await;
         }
@@ -299,16 +300,4 @@ async fn opened(response: Response) -> (Response, Value) {
 
 fn fields_of(body: &[u8], fields: &[&str]) -> Value {
     Some(value_of(body)).filter(Value::is_object).map(|body| only(body, fields)).unwrap_or_default()
-}
-
-/// JSON or text. Of a large or binary body only its size.
-fn value_of(body: &[u8]) -> Value {
-    const PARSED_BYTES_MAX: usize = 256 << 10;
-    match std::str::from_utf8(body) {
-        Ok("") => Value::Null,
-        Ok(text) if text.len() <= PARSED_BYTES_MAX && !text.contains('\0') => {
-            serde_json::from_str(text).unwrap_or_else(|_| text.into())
-        }
-        _ => json!({"bytes": body.len()}),
-    }
 }

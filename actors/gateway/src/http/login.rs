@@ -210,6 +210,10 @@ async fn identify(
     let Some(authorization) = headers.get(header::AUTHORIZATION) else {
         return identify_by_itself(server, caller, headers).await.map(Some);
     };
+    let malformed = |way| {
+        server.auth.note_refusal(&Refusal::new(way, "", from, Reason::Wrong));
+        Err(Reason::Wrong)
+    };
     let login = match authorization.to_str().ok().and_then(|value| value.split_once(' ')) {
         // Clients of InfluxDB send `Token`.
         Some((scheme, token)) if ["bearer", "token"].iter().any(|name| scheme.eq_ignore_ascii_case(name)) => {
@@ -217,9 +221,9 @@ async fn identify(
         }
         Some((scheme, both)) if scheme.eq_ignore_ascii_case("basic") => match basic(both.trim()) {
             Some((user, password)) => server.auth.password(&user, &password, from).await,
-            None => Err(Reason::Wrong),
+            None => malformed(Way::Password),
         },
-        _ => Err(Reason::Wrong),
+        _ => malformed(Way::Token),
     };
     Ok(Some(Who { login: login.map_err(refused)?, anonymous: false }))
 }

@@ -140,16 +140,18 @@ async fn log_in(
     };
     let login = login.map_err(refused)?;
     let kept = server.auth.begin_session(&login).await.map_err(refused)?;
-    let session = session(&server, &Who { login, anonymous: false }).await;
-    Ok(([(header::SET_COOKIE, set_cookie(&caller, &kept))], Json(session)).into_response())
+    let session = session(&server, &Who { login: login.clone(), anonymous: false }).await;
+    // The audit trail takes the login from the response.
+    Ok(([(header::SET_COOKIE, set_cookie(&caller, &kept))], Extension(login), Json(session)).into_response())
 }
 
 async fn log_out(State(server): State<Arc<Server>>, headers: HeaderMap) -> Result<Response, Problem> {
-    if let Some(cookie) = cookie(&headers) {
-        server.auth.end_session(cookie).await?;
-    }
+    let login = match cookie(&headers) {
+        Some(cookie) => server.auth.end_session(cookie).await?,
+        None => None,
+    };
     let ended = format!("{COOKIE}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
-    Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, ended)]).into_response())
+    Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, ended)], login.map(Extension), ()).into_response())
 }
 
 fn set_cookie(caller: &Caller, session: &str) -> String {

@@ -36,6 +36,7 @@ const REFUSAL_WAIT: Span = Span::from_secs(1);
 pub(super) struct Admitted {
     pub version: Version,
     pub client_id: Arc<str>,
+    pub address: std::net::IpAddr,
     pub login: Login,
     pub lease: Lease,
     pub presence: Option<Presence>,
@@ -241,6 +242,7 @@ async fn admit(server: &Server, connect: Connect, caller: &Caller) -> Result<(Ad
     let (lease, presence) = (server.auth.lease(&login, Some(&client_id)), None);
     let admitted = Admitted {
         version,
+        address: caller.peer.ip(),
         client_id,
         login,
         lease,
@@ -265,7 +267,15 @@ async fn login(server: &Server, connect: &Connect, caller: &Caller) -> Result<Lo
         (Some(user), None) if !user.is_empty() => server.auth.password(user, password, caller.peer.ip()).await,
         _ if !password.is_empty() => server.auth.token(&String::from_utf8_lossy(password), caller.peer.ip()).await,
         _ if caller.anonymous => return Ok(Login::anonymous()),
-        _ => return Err(Reason::NotAuthorized),
+        _ => {
+            server.auth.note_refusal(&auth::Refusal::new(
+                auth::Way::Password,
+                "",
+                caller.peer.ip(),
+                auth::Reason::Wrong,
+            ));
+            return Err(Reason::NotAuthorized);
+        }
     };
     given.map_err(|reason| match reason {
         auth::Reason::Unavailable => Reason::ServerUnavailable,

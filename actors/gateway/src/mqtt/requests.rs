@@ -87,6 +87,8 @@ pub(super) struct KnownTopic {
     /// The topic carries reported state or command responses, which go to the site.
     told: bool,
     is_firmware: bool,
+    /// A device obeys its messages, so the audit trail records them.
+    is_obeyed: bool,
     allowed: bool,
     wanted: bool,
     generation: u64,
@@ -160,6 +162,9 @@ impl Connection {
             }
         }
         self.know(&publish.topic)?;
+        if self.known.is_obeyed {
+            self.record_command(&publish, self.known.allowed);
+        }
         self.chunk.publishes += 1;
         self.chunk.bytes += publish.payload.len() + publish.topic.len();
         let (packet_id, qos) = (publish.id.unwrap_or(0), publish.qos);
@@ -272,6 +277,7 @@ impl Connection {
         known.telemetry = route(name).is_telemetry() || known.address.is_some();
         known.told = matches!(route(name), Route::Reported(_) | Route::Answered(..));
         known.is_firmware = matches!(route(name), Route::Firmware(_));
+        known.is_obeyed = !known.telemetry && super::audited::addressee(name).is_some();
         known.allowed = self.login.may_publish(&self.client_id, name);
         if !known.allowed {
             self.server.auth.log_denied(&self.login, name);

@@ -34,8 +34,8 @@ pub(super) fn line(line: &str) -> String {
     cut(&text(line), LINE_BYTES_MAX)
 }
 
-/// The name in a failed login. Clients that are set up wrongly send their token there.
-pub(super) fn name(name: &str) -> String {
+/// An unknown name in a failed login. Clients that are set up wrongly send their token there.
+pub(crate) fn name(name: &str) -> String {
     let is_secret = |part: &str| part.len() >= SECRET_CHARS_MIN;
     if name.split(|c: char| !c.is_ascii_alphanumeric()).any(is_secret) { MASK.to_owned() } else { name.to_owned() }
 }
