@@ -11,8 +11,8 @@ use crate::{
 
 /// Let the running node read its configuration file again
 ///
-/// Users, roles, rules, windows, schemas and device types apply at once, without closing connections. The command lists other keys that have
-/// changed: they apply after a restart.
+/// Logins, rules, windows, schemas and device types apply at once. Only connections whose login was withdrawn are closed.
+/// The command lists other keys that have changed: they apply after a restart.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond reload

@@ -99,6 +99,9 @@ class Access(Case):
         super().setUp()
         run(MILLPOND, "certificate", "server", "localhost", cwd=self.folder)
         self.tokens: dict[str, str] = {}
+        # A node with users creates no token for its administrator.
+        (self.folder / "mill").mkdir()
+        self.write("mill/admin.token", "a" * 64)
 
     def user(self, name: str, role: str = "device", more: str = "") -> str:
         done = subprocess.run([MILLPOND, "token", "new", name, "--role", role], capture_output=True, text=True, check=True)
@@ -161,7 +164,7 @@ class Access(Case):
         token = jwt(key, sub="jo", roles=["staff"])
         cookies = [self.cookie(node, self.tokens["stan"]), self.cookie(node, jwt(other_key, sub="jo", roles=["staff"]))]
         # A cookie opens no MQTT connection.
-        of_cookies = [([], Stream(self, https, self.tls(), cookie)) for cookie in cookies]
+        of_cookies: list[Any] = [([], Stream(self, https, self.tls(), cookie)) for cookie in cookies]
         kinds: list[Any] = [
             (opened(*self.login("tina")), lambda: remove("token")),
             (opened("paul", PASSWORD), lambda: remove("password")),
@@ -262,14 +265,11 @@ class Access(Case):
         self.assertRaisesRegex(OSError, ": 403", request, f"{node.url}/v1/devices/press-1%2Fa/firmware", report, headers=own)
 
     def test_a_dead_letter_is_replayed_only_for_devices_of_its_login(self) -> None:
-        users = self.user("press-1")
-        node = Node(self, users)
-        own, local_time = {"Authorization": f"Bearer {self.tokens['press-1']}"}, time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime())
+        node = Node(self, self.user("press-1"))
+        own = {"Authorization": f"Bearer {self.tokens['press-1']}"}
         for device in ("press-1", "press-2"):
-            event = {"device": device, "ts": local_time, "n": 7}
-            self.assertRaises(OSError, request, f"{node.url}/v1/telemetry", event, headers=own)
-        node.config.write_text('ingest.time_zone = "UTC"\n' + users)
-        node.restart()
+            # This route rejects JSON, and a replay reads it.
+            self.assertRaisesRegex(OSError, ": 4", request, f"{node.url}/write", {"device": device, "n": 7}, headers=own)
         assert node.call("/v1/dead-letters/replay", {})["remaining"] == 1
         assert [device["device_id"] for device in node.call("/v1/devices")["devices"]] == ["press-1"]
 
