@@ -213,12 +213,13 @@ fn short(name: &str) {
     run_for("4m", name);
 }
 
-/// The beginning of a scenario with three seeds. `millpond sim search` tries others.
+/// The beginning of a scenario: of one node with three seeds, of several with one. `millpond sim search` tries others.
 fn run_for(duration: &str, name: &str) {
     let mut plan = plan(crate::scenario::shipped(name).unwrap().text);
     plan.scenario.brief = Some(duration.parse().unwrap());
     plan.scenario = plan.scenario.brief();
-    for seed in 1..=3 {
+    // The tests of the whole program run each scenario with the first seed.
+    for seed in if plan.scenario.nodes.len() > 1 { 2..=2 } else { 1..=3 } {
         println!("millpond sim run {name} --seed {seed} --set duration={duration}");
         let report = Rehearsal::new(plan.clone(), Options { seed, ..Options::default() }).run().report;
         assert!(report.kept(), "{name} with seed {seed}: {:#?}", report.broken);

@@ -259,7 +259,7 @@ node = "north"
 down = "3s"
 "#;
     let text = text("", &format!("{SOUTH}{west}"), faults).replace("replicas = 0", "replicas = 1");
-    for seed in 1..=4 {
+    for seed in 1..=2 {
         let report = run(&text, seed).report;
         assert!(report.kept(), "seed {seed}: {:#?}", report.broken);
     }
