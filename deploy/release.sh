@@ -110,7 +110,7 @@ if [ "$arch" != armhf ]; then
   { printf '\nONNX Runtime\n\n' && cat "$work"/onnx/onnxruntime/{LICENSE,ThirdPartyNotices.txt}; } >>"$files/third-party-licenses.txt"
 fi
 gzip -n "$files/third-party-licenses.txt"
-cp -r README.md CHANGELOG.md LICENSE LICENSE-APACHE LICENSE-MIT docs "$files"
+cp -r README.md CHANGELOG.md SECURITY.md LICENSE LICENSE-APACHE LICENSE-MIT docs "$files"
 cp deploy/examples/edge.toml deploy/systemd/millpond.service "$files/examples"
 
 # --- archive -------------------------------------------------------------------------------------------------------------------
