@@ -61,6 +61,7 @@ python_tests! {
     access, "needs Python with tests/requirements.txt" {
         each_kind_of_login_loses_its_connections_and_streams_when_it_is_withdrawn,
         a_replaced_or_deleted_device_loses_access_at_every_node,
+        a_removed_authority_ends_the_connections_of_its_clients,
         narrowed_permissions_hold_for_connections_and_stored_sessions,
         a_login_is_its_kind_and_its_name_and_a_device_acts_only_for_itself,
         a_dead_letter_is_replayed_only_for_devices_of_its_login,

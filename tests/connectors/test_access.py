@@ -224,6 +224,16 @@ class Access(Case):
         assert Client(self, ports[1], "f", tls=spare).publish(will) == 0
         assert south.values("press-1", "n") == [1], "no will of a stolen device is stored"
 
+    def test_a_removed_authority_ends_the_connections_of_its_clients(self) -> None:
+        port, listener = self.listener("mqtt")
+        node, tls = Node(self, listener), self.tls("press-1")
+        certified, other = Client(self, port, "a", tls=tls), Client(self, port, "b", ("admin", "a" * 64), tls=self.tls())
+        assert (certified.code, other.code) == (0, 0)
+        self.write("tls/authority.pem", self.certificate()[0].read_text())
+        certified.next("end", 300)
+        assert other.publish("devices/press-1/telemetry") == 0
+        assert [client["client"] for client in node.call("/v1/clients")["clients"]] == ["b"]
+
     def test_narrowed_permissions_hold_for_connections_and_stored_sessions(self) -> None:
         users = self.user("gateway", more='subscribe = ["#"]\npublish = ["a/#", "b/#"]')
         node = Node(self, users)
@@ -268,8 +278,9 @@ class Access(Case):
         node = Node(self, self.user("press-1"))
         own = {"Authorization": f"Bearer {self.tokens['press-1']}"}
         for device in ("press-1", "press-2"):
-            # This route rejects JSON, and a replay reads it.
-            self.assertRaisesRegex(OSError, ": 4", request, f"{node.url}/write", {"device": device, "n": 7}, headers=own)
+            # As hours this is no time. A replay guesses the unit, and reads it as seconds.
+            line = f"m,device={device} n=7 {int(time.time())}".encode()
+            self.assertRaisesRegex(OSError, "MP0101", request, f"{node.url}/write?precision=h", line, headers=own)
         assert node.call("/v1/dead-letters/replay", {})["remaining"] == 1
         assert [device["device_id"] for device in node.call("/v1/devices")["devices"]] == ["press-1"]
 

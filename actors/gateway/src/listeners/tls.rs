@@ -2,6 +2,7 @@
 //!
 //! The handshake is part of the first read of a connection, so that a slow client delays no others, and the time limits of
 //! the listener apply to it. The files are read again every minute: a renewed certificate needs no restart.
+//! When an authority is removed, the connections of all clients with a certificate end, and the others of them reconnect.
 
 use std::{
     fmt, io,
@@ -26,6 +27,7 @@ use tokio_rustls::{
     },
     server::TlsStream,
 };
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::{Certified, ClientCertificate, settings::Files};
 
@@ -56,8 +58,16 @@ pub struct Tls(Arc<Current>);
 
 struct Current {
     files: Files,
-    /// With a hash of the files.
-    config: RwLock<(blake3::Hash, Arc<ServerConfig>)>,
+    config: RwLock<Config>,
+}
+
+struct Config {
+    server: Arc<ServerConfig>,
+    /// Of the files.
+    hash: blake3::Hash,
+    authorities: Vec<CertificateDer<'static>>,
+    /// Cancelled when one of the authorities is removed.
+    distrusted: CancellationToken,
 }
 
 impl fmt::Debug for Current {
@@ -78,9 +88,10 @@ impl Tls {
 
     /// The decrypted stream, and the name of the client once it is known.
     pub fn secure(&self, stream: Box<dyn Stream>, peer: SocketAddr) -> (Box<dyn Stream>, Certified) {
-        let config = self.0.config.read().unwrap_or_else(PoisonError::into_inner).1.clone();
-        let (handshake, certified) = (Box::new(TlsAcceptor::from(config).accept(stream)), Certified::default());
-        (Box::new(Secured { state: State::Handshake(handshake), peer, certified: certified.clone() }), certified)
+        let config = self.0.config.read().unwrap_or_else(PoisonError::into_inner);
+        let state = State::Handshake(Box::new(TlsAcceptor::from(config.server.clone()).accept(stream)));
+        let (certified, distrusted) = (Certified::default(), Box::pin(config.distrusted.clone().cancelled_owned()));
+        (Box::new(Secured { state, peer, certified: certified.clone(), distrusted }), certified)
     }
 }
 
@@ -89,10 +100,18 @@ async fn keep_reading(env: Env, current: Weak<Current>) {
         env.sleep(READ_AGAIN_AFTER).await;
         let Some(current) = current.upgrade() else { return };
         match read(&env, current.files.clone()).await {
-            Ok(new) => {
+            Ok(mut new) => {
                 let mut config = current.config.write().unwrap_or_else(PoisonError::into_inner);
-                if config.0 != new.0 {
+                if config.hash != new.hash {
                     tracing::info!(file = current.files.certificate, "using the new certificate");
+                    if config.authorities.iter().all(|authority| new.authorities.contains(authority)) {
+                        new.distrusted = config.distrusted.clone();
+                    } else {
+                        tracing::info!(
+                            "an authority was removed; ending the connections of clients with a certificate"
+                        );
+                        config.distrusted.cancel();
+                    }
                     *config = new;
                 }
             }
@@ -101,17 +120,13 @@ async fn keep_reading(env: Env, current: Weak<Current>) {
     }
 }
 
-async fn read(env: &Env, files: Files) -> Result<(blake3::Hash, Arc<ServerConfig>), TlsError> {
+async fn read(env: &Env, files: Files) -> Result<Config, TlsError> {
     let (disk, now) = (env.disk.clone(), Arc::new(WallTime(env.clock.clone())));
     let read = env.unblock(move || read_files(disk.as_ref(), &files, now)).await;
     read.unwrap_or_else(|| Err(rustls::Error::General("reading it failed".into()).into()))
 }
 
-fn read_files(
-    disk: &dyn Disk,
-    files: &Files,
-    now: Arc<WallTime>,
-) -> Result<(blake3::Hash, Arc<ServerConfig>), TlsError> {
+fn read_files(disk: &dyn Disk, files: &Files, now: Arc<WallTime>) -> Result<Config, TlsError> {
     let mut hasher = blake3::Hasher::new();
     let mut read = |path: &String| match disk.read_configured(path) {
         Ok(Some(pem)) => {
@@ -126,12 +141,14 @@ fn read_files(
     let private = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|_| TlsError::NoKey(key.clone()))?;
     let provider = Arc::new(ring::default_provider());
     let builder = ServerConfig::builder_with_details(provider.clone(), now).with_safe_default_protocol_versions()?;
+    let trusted =
+        client_authorities.iter().map(|path| certificates(path, &read(path)?)).next().unwrap_or(Ok(Vec::new()))?;
     let builder = match client_authorities {
         None => builder.with_no_client_auth(),
         Some(path) => {
             let mut authorities = RootCertStore::empty();
-            for authority in certificates(path, &read(path)?)? {
-                authorities.add(authority).map_err(|_| TlsError::NoAuthority(path.clone()))?;
+            for authority in &trusted {
+                authorities.add(authority.clone()).map_err(|_| TlsError::NoAuthority(path.clone()))?;
             }
             let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider);
             // A client without a certificate can log in otherwise.
@@ -143,7 +160,12 @@ fn read_files(
         rustls::Error::InconsistentKeys(_) => TlsError::OtherKey(key.clone()),
         other => other.into(),
     })?;
-    Ok((hasher.finalize(), Arc::new(config)))
+    Ok(Config {
+        server: Arc::new(config),
+        hash: hasher.finalize(),
+        authorities: trusted,
+        distrusted: CancellationToken::new(),
+    })
 }
 
 fn certificates(path: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -156,6 +178,7 @@ struct Secured {
     state: State,
     peer: SocketAddr,
     certified: Certified,
+    distrusted: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 enum State {
@@ -186,6 +209,9 @@ impl Secured {
                     State::Failed
                 }
             };
+        }
+        if self.certified.get().is_some() && self.distrusted.as_mut().poll(cx).is_ready() {
+            self.state = State::Failed;
         }
         Poll::Ready(match &mut self.state {
             State::Open(stream) => Ok(Pin::new(&mut **stream)),
