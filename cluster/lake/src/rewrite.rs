@@ -94,18 +94,20 @@ impl Lake {
         Ok(manifest)
     }
 
-    /// Finds every file with events of the device, among those listed by any manifest that still exists. This reads all
-    /// of them. Files that no manifest lists, for example of a writer that crashed, are not read. A sweep deletes them.
+    /// Finds every file with events of a tenant's device, among those listed by any manifest that still exists. This
+    /// reads all files of the tenant. Files that no manifest lists, for example of a writer that crashed, are not read.
+    /// A sweep deletes them.
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub async fn prove_forgotten(&self, device: &str) -> Result<Vec<Remains>> {
+    pub async fn prove_forgotten(&self, tenant: &str, device: &str) -> Result<Vec<Remains>> {
         let newest = self.refresh().await?;
         let counts: BTreeSet<&str> = newest.files.iter().map(|file| file.path.as_str()).collect();
         let mut files: BTreeMap<String, File> = BTreeMap::new();
         for number in self.numbers_after(0).await? {
             let (manifest, _) = self.read_manifest(number).await?;
-            files.extend(manifest.files.into_iter().map(|file| (file.path.clone(), file)));
+            let of_tenant = manifest.files.into_iter().filter(|file| *file.tenant == *tenant);
+            files.extend(of_tenant.map(|file| (file.path.clone(), file)));
         }
         let mut remains = Vec::new();
         for (path, file) in files {

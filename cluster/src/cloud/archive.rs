@@ -268,7 +268,11 @@ impl Archive {
     /// that count. Repeat the call in that case.
     pub async fn forget(&self, tenant: &str, device: &str) -> Result<Vec<Remains>, String> {
         let cloud = &self.cloud()?;
-        self.move_all().await?;
+        // The cause may name a file of another tenant.
+        self.move_all().await.map_err(|why| {
+            self.failed("events could not be archived", &why);
+            "the newest events could not be archived: see the log of the cloud"
+        })?;
         for (site, _) in cloud.0.shelf.all() {
             if self.settings.site(&site).tenant != tenant {
                 continue;
@@ -285,7 +289,7 @@ impl Archive {
         let _writing = self.writing.lock().await;
         let now_ms = self.ages.calendar().as_millis();
         self.lake.forget(tenant, device, now_ms).await.map_err(|error| error.to_string())?;
-        let remains = self.lake.prove_forgotten(device).await.map_err(|error| error.to_string())?;
+        let remains = self.lake.prove_forgotten(tenant, device).await.map_err(|error| error.to_string())?;
         match remains.iter().find(|remains| remains.counts) {
             Some(left) => Err(format!("{} still has {} rows of {device}", left.path, left.rows)),
             None => Ok(remains),

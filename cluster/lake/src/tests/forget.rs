@@ -10,19 +10,19 @@ fn a_forgotten_device_is_nowhere_after_a_sweep() {
         lake.append(&pieces[..6], &[taken(1, 6)], T0).await.unwrap();
         lake.append(&pieces[6..], &[taken(7, 12)], T0).await.unwrap();
         let now = T0 + 10 * DAY_MS;
-        assert!(!lake.prove_forgotten("press-1").await.unwrap().is_empty());
+        assert!(!lake.prove_forgotten(TENANT, "press-1").await.unwrap().is_empty());
         lake.forget(TENANT, "press-1", now).await.unwrap();
         let mut expected = said(&pieces);
         expected.retain(|said| said.1 != "press-1");
         assert_eq!(rows(&lake).await, expected);
         // The device is still in the old files, and the result says so.
-        let remains = lake.prove_forgotten("press-1").await.unwrap();
+        let remains = lake.prove_forgotten(TENANT, "press-1").await.unwrap();
         assert!(!remains.is_empty() && remains.iter().all(|remains| !remains.counts));
         for number in 0..crate::manifest::KEPT {
             lake.append(&[], &[taken(1000 + number * 2, 1000 + number * 2)], now).await.unwrap();
         }
         lake.sweep(now + DAY_MS).await.unwrap();
-        assert_eq!(lake.prove_forgotten("press-1").await.unwrap(), []);
+        assert_eq!(lake.prove_forgotten(TENANT, "press-1").await.unwrap(), []);
         assert!(!lake.devices(&lake.manifest(), TENANT).await.unwrap().contains("press-1"));
         assert!(!lake.manifest().devices[TENANT].iter().any(|name| **name == *"press-1"));
         assert_eq!(rows(&lake).await, expected);
@@ -48,5 +48,7 @@ fn old_events_of_a_forgotten_device_do_not_come_back_but_new_ones_do() {
         // Later events need another call.
         lake.forget(TENANT, "press-1", T0 + DAY_MS).await.unwrap();
         assert_eq!((rows(&lake).await.len(), lake.manifest().forgotten.len()), (4, 1));
+        let remains = lake.prove_forgotten(TENANT, "press-1").await.unwrap();
+        assert!(remains.iter().all(|remains| !remains.counts && !remains.path.contains("other")), "{remains:?}");
     });
 }

@@ -100,7 +100,7 @@ fn a_lake_in_a_bucket_is_the_same() {
             b.append(&[], &[taken(1000 + number * 2, 1000 + number * 2)], T0 + 10 * DAY_MS).await.unwrap();
         }
         assert!(b.sweep(T0 + 20 * DAY_MS).await.unwrap().files > 0);
-        assert_eq!(b.prove_forgotten("press-1").await.unwrap(), []);
+        assert_eq!(b.prove_forgotten(TENANT, "press-1").await.unwrap(), []);
     });
 }
 
