@@ -42,6 +42,8 @@ pub struct Form {
     pub zone: Option<Zone>,
     /// Name of a sheet of a workbook.
     pub sheet: Option<String>,
+    /// Maximum size of a workbook: packed, unpacked, and as cells in memory.
+    pub workbook_bytes_max: Option<u64>,
 }
 
 /// Text has no blanks around it, and is never empty.
@@ -168,11 +170,14 @@ impl Table {
     /// # Errors
     /// When this is no table, or another one than `form` says. A problem in a later row is returned by [`Table::next_row`].
     pub fn open(input: Input, form: &Form, columns: usize) -> Result<Table, Problem> {
-        let rows = match unpack::unpack(input)? {
+        let bytes_max = form.workbook_bytes_max.unwrap_or(unpack::WORKBOOK_BYTES_MAX);
+        let rows = match unpack::unpack(input, bytes_max)? {
             unpack::Unpacked::Text(input) => {
                 Rows::Text(Box::new(csv::Rows::open(text::Lines::new(input, form)?, form, columns)?))
             }
-            unpack::Unpacked::Workbook(bytes) => Rows::Sheet(sheet::Sheet::open(bytes, form.sheet.as_deref())?),
+            unpack::Unpacked::Workbook(bytes) => {
+                Rows::Sheet(sheet::Sheet::open(bytes, form.sheet.as_deref(), bytes_max)?)
+            }
         };
         let mut table = Table { rows, ahead: VecDeque::new(), cells_ahead: 0, failed: None, ended: false };
         table.look_further();

@@ -30,6 +30,9 @@ pub struct FileForm {
     /// Sheet to read from a workbook
     #[arg(long, value_name = "NAME")]
     pub sheet: Option<String>,
+    /// Maximum size of a workbook when it is unpacked. Default: 268435456 (256 MiB)
+    #[arg(long, value_name = "BYTES")]
+    pub workbook_bytes_max: Option<u64>,
 }
 
 impl FileForm {
@@ -41,6 +44,7 @@ impl FileForm {
             date_order: self.date_order,
             zone: self.time_zone.clone(),
             sheet: self.sheet.clone(),
+            workbook_bytes_max: self.workbook_bytes_max,
         }
     }
 }

@@ -4,12 +4,14 @@ use std::io::Cursor;
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx, XlsxError};
 
-use super::{Cell, Problem, Row};
+use super::{Cell, Problem, Row, unpack::too_large};
 
 /// Days between the two ways in which Excel counts: from 1899-12-30, and on old Macintoshs from 1904-01-01.
 const DAYS_TO_1904: f64 = 1462.0;
 /// Columns of a sheet, as Excel has them: more are not of a table.
 const COLUMNS_MAX: u32 = 16_384;
+/// An allocation is about so much larger than its content.
+const ALLOCATION_BYTES: usize = 24;
 
 /// The rows of one sheet, read as a whole.
 pub(super) struct Sheet {
@@ -20,7 +22,7 @@ type Workbook = Xlsx<Cursor<Vec<u8>>>;
 
 impl Sheet {
     /// `name` is the sheet that the user wants; without one there must be a single sheet that is not empty.
-    pub fn open(bytes: Vec<u8>, name: Option<&str>) -> Result<Sheet, Problem> {
+    pub fn open(bytes: Vec<u8>, name: Option<&str>, bytes_max: u64) -> Result<Sheet, Problem> {
         let mut workbook = Workbook::new(Cursor::new(bytes)).map_err(|error| match error {
             XlsxError::Password => Problem::new("the workbook is protected by a password", "save it without one"),
             error => {
@@ -37,21 +39,24 @@ impl Sheet {
                 let message = format!("the workbook has no sheet `{name}`");
                 return Err(Problem::new(message, format!("it has {}", quoted(&all))));
             };
-            return Ok(Sheet { rows: read(&mut workbook, known)?.into_iter() });
+            return Ok(Sheet { rows: read(&mut workbook, known, bytes_max)?.into_iter() });
         }
-        let mut filled = Vec::new();
+        let (mut filled, mut first) = (Vec::new(), Vec::new());
         for name in names {
-            let rows = read(&mut workbook, &name)?;
-            if !rows.is_empty() {
-                filled.push((name, rows));
+            // With a second sheet only the names are needed.
+            let rows = read(&mut workbook, &name, if filled.is_empty() { bytes_max } else { 0 });
+            match rows {
+                Ok(rows) if rows.is_empty() => continue,
+                rows if filled.is_empty() => first = rows?,
+                _ => {}
             }
+            filled.push(name);
         }
         if filled.len() > 1 {
-            let names: Vec<String> = filled.into_iter().map(|(name, _)| name).collect();
-            let message = format!("the workbook has several sheets: {}", quoted(&names));
-            return Err(Problem::new(message, format!("choose one: --sheet '{}'", names[0])));
+            let message = format!("the workbook has several sheets: {}", quoted(&filled));
+            return Err(Problem::new(message, format!("choose one: --sheet '{}'", filled[0])));
         }
-        Ok(Sheet { rows: filled.pop().map(|(_, rows)| rows).unwrap_or_default().into_iter() })
+        Ok(Sheet { rows: first.into_iter() })
     }
 }
 
@@ -59,8 +64,8 @@ fn quoted(names: &[String]) -> String {
     names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
-/// The rows that are not empty.
-fn read(workbook: &mut Workbook, sheet: &str) -> Result<Vec<Row>, Problem> {
+/// The rows that are not empty. A small file can have huge ones: texts are shared, and empty cells are omitted.
+fn read(workbook: &mut Workbook, sheet: &str, bytes_max: u64) -> Result<Vec<Row>, Problem> {
     let damaged = |error: XlsxError| {
         Problem::new(
             format!("the sheet `{sheet}` cannot be read: {error}"),
@@ -69,7 +74,7 @@ fn read(workbook: &mut Workbook, sheet: &str) -> Result<Vec<Row>, Problem> {
     };
     let days_before = if workbook.has_1904_epoch() { DAYS_TO_1904 } else { 0.0 };
     let mut cells = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
-    let mut rows: Vec<Row> = Vec::new();
+    let (mut rows, mut bytes) = (Vec::<Row>::new(), 0);
     while let Some(found) = cells.next_cell().map_err(damaged)? {
         let ((row, column), value) = (found.get_position(), cell(found.get_value(), days_before));
         if value == Cell::Empty || column >= COLUMNS_MAX {
@@ -77,9 +82,16 @@ fn read(workbook: &mut Workbook, sheet: &str) -> Result<Vec<Row>, Problem> {
         }
         let line = u64::from(row) + 1;
         if rows.last().is_none_or(|last| last.line != line) {
+            rows.last_mut().into_iter().for_each(|last| last.cells.shrink_to_fit());
             rows.push(Row { line, cells: Vec::new() });
+            bytes += size_of::<Row>() + ALLOCATION_BYTES;
         }
         if let Some(last) = rows.last_mut() {
+            bytes += (column as usize + 1).saturating_sub(last.cells.len()) * size_of::<Cell>();
+            bytes += if let Cell::Text(text) = &value { text.len() + ALLOCATION_BYTES } else { 0 };
+            if bytes as u64 > bytes_max {
+                return Err(too_large(bytes_max));
+            }
             last.cells.resize(last.cells.len().max(column as usize + 1), Cell::Empty);
             last.cells[column as usize] = value;
         }

@@ -137,6 +137,33 @@ fn a_workbook_is_a_table_too() {
     assert!(super::tests::rows(WORKBOOK, &form).unwrap_err().hint.contains("`Log`"));
 }
 
+/// The workbook with other content in its sheets.
+fn workbook_with(rows: &str) -> Vec<u8> {
+    use std::io::{Cursor, Write};
+    let (mut from, mut to) =
+        (zip::ZipArchive::new(Cursor::new(WORKBOOK)).unwrap(), zip::ZipWriter::new(Cursor::new(Vec::new())));
+    for number in 0..from.len() {
+        let mut part = from.by_index(number).unwrap();
+        let name = String::from_utf8_lossy(part.name_raw()).into_owned();
+        to.start_file(&name, zip::write::SimpleFileOptions::default()).unwrap();
+        match name.contains("worksheets/sheet") {
+            true => write!(to, "<worksheet><sheetData>{rows}</sheetData></worksheet>").unwrap(),
+            false => _ = std::io::copy(&mut part, &mut to).unwrap(),
+        }
+    }
+    to.finish().unwrap().into_inner()
+}
+
+#[test]
+fn a_small_workbook_that_unpacks_to_a_huge_one_is_refused() {
+    let form = Form { sheet: Some("old".into()), workbook_bytes_max: Some(200_000), ..Form::default() };
+    let refusal = |rows: &str| table(&workbook_with(rows), &form).err().map(|problem| problem.hint);
+    assert_eq!(refusal(r#"<row r="1"><c r="A1"><v>1</v></c></row>"#), None);
+    for rows in [" ".repeat(200_000).as_str(), r#"<row r="1"><c r="XFD1"><v>1</v></c></row>"#] {
+        assert!(refusal(rows).is_some_and(|hint| hint.contains("--workbook-bytes-max")));
+    }
+}
+
 #[test]
 fn text_for_configurations_is_utf8_or_shows_its_place() {
     assert_eq!(utf8(b"\xef\xbb\xbfa = 1".to_vec()).unwrap(), "a = 1");

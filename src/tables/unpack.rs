@@ -4,8 +4,8 @@ use std::io::{self, Cursor, Read};
 
 use super::{Input, Problem};
 
-/// Bytes of a workbook at most: it is held in memory.
-const WORKBOOK_BYTES_MAX: u64 = 256 << 20;
+/// The default for the maximum size of a workbook, which is held in memory.
+pub(super) const WORKBOOK_BYTES_MAX: u64 = 256 << 20;
 
 pub(super) enum Unpacked {
     /// Any text, or something that cannot be told from it.
@@ -34,7 +34,7 @@ const OTHERS: [(&[u8], &str, &str); 11] = [
 const MARKUP: [&[u8]; 5] = [b"<!doc", b"<html", b"<?xml", b"<tabl", b"<head"];
 
 /// Looks at the first bytes, and takes off gzip.
-pub(super) fn unpack(mut input: Input) -> Result<Unpacked, Problem> {
+pub(super) fn unpack(mut input: Input, workbook_bytes_max: u64) -> Result<Unpacked, Problem> {
     let mut start = first_bytes(&mut input)?;
     if start.starts_with(b"\x1f\x8b") {
         input = Box::new(flate2::read::MultiGzDecoder::new(Cursor::new(start).chain(input)));
@@ -61,12 +61,35 @@ pub(super) fn unpack(mut input: Input) -> Result<Unpacked, Problem> {
         return Ok(Unpacked::Text(Box::new(whole)));
     }
     let mut bytes = Vec::new();
-    whole.by_ref().take(WORKBOOK_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| unreadable(&error))?;
-    if bytes.len() as u64 > WORKBOOK_BYTES_MAX {
-        let message = format!("the workbook is larger than {} MiB", WORKBOOK_BYTES_MAX >> 20);
-        return Err(Problem::new(message, "save it as CSV: that is read in pieces"));
+    let read = whole.by_ref().take(workbook_bytes_max.saturating_add(1)).read_to_end(&mut bytes);
+    if read.map_err(|error| unreadable(&error))? as u64 > workbook_bytes_max
+        || unpacks_to_more(&bytes, workbook_bytes_max)
+    {
+        return Err(too_large(workbook_bytes_max));
     }
     Ok(Unpacked::Workbook(bytes))
+}
+
+/// Counts the content of a ZIP archive, because the sizes in its directory may be wrong. Damage is reported when the
+/// workbook is read.
+fn unpacks_to_more(archive: &[u8], bytes_max: u64) -> bool {
+    let Ok(mut archive) = zip::ZipArchive::new(Cursor::new(archive)) else { return false };
+    let mut left = bytes_max.saturating_add(1);
+    for number in 0..archive.len() {
+        let Ok(part) = archive.by_index(number) else { continue };
+        if part.size() >= left {
+            return true;
+        }
+        let mut part = part.take(left);
+        let _ = io::copy(&mut part, &mut io::sink());
+        left = part.limit();
+    }
+    left == 0
+}
+
+pub(super) fn too_large(bytes_max: u64) -> Problem {
+    let message = format!("the unpacked workbook is larger than {bytes_max} bytes");
+    Problem::new(message, "save it as CSV, which is read in pieces, or raise --workbook-bytes-max")
 }
 
 /// Up to 512 bytes: a pipe may give fewer at a time.
