@@ -15,6 +15,7 @@ mod faults;
 mod house;
 mod import;
 mod logins;
+mod memory;
 mod metrics;
 mod mqtt;
 mod mqtt_power_cut;

@@ -19,7 +19,7 @@ use millpond_core::{
     time::Span,
     window::WindowSpec,
 };
-use millpond_gateway::{auth::AuthSettings, http::HttpSettings, mqtt::MqttSettings};
+use millpond_gateway::{auth::AuthSettings, budget::MemorySettings, http::HttpSettings, mqtt::MqttSettings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +53,8 @@ pub struct Config {
     pub sinks: Vec<SinkSettings>,
     /// Users and their permissions.
     pub auth: AuthSettings,
+    /// Limits on the memory for queries, subscriptions, retained messages and twins, and the share of each login.
+    pub memory: MemorySettings,
     /// Rules for accepting events.
     pub ingest: Policy,
     /// The journal and its use of memory and disk.

@@ -13,6 +13,7 @@ use millpond_env::Env;
 use millpond_gateway::{
     auth::Auth,
     broker::Broker,
+    budget::Budgets,
     http,
     listeners::{ListenerSettings, Listeners, TlsError},
     mqtt,
@@ -88,7 +89,8 @@ impl Edge {
         let admin = admin::token(&env, &config.auth).map_err(OpenError::AdminToken)?;
         let users = admin.iter().map(|token| admin::user(token)).collect();
         let auth = Arc::new(Auth::new(&env, &config.auth, users).map_err(OpenError::Users)?);
-        let (broker, tap, registry) = (Arc::new(Broker::new()), Arc::new(Tap::new()), Registry::new());
+        let broker = Arc::new(Broker::with(Budgets::new(&config.memory)));
+        let (tap, registry) = (Arc::new(Tap::new()), Registry::new());
         broker.register(&registry)?;
         let settings = Settings { membership, ..config.settings(cores) };
         let running = DataPlane::start(env.clone(), settings, broker, tap, registry).await?;

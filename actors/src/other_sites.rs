@@ -59,6 +59,9 @@ fn values(copies: &[Copy], query: &Query) -> Result<Json, AskError> {
     if answer.truncated {
         json["truncated"] = json!(true);
     }
+    if let Some(next) = answer.next {
+        json["next_ns"] = json!(next.0);
+    }
     Ok(json)
 }
 

@@ -3,6 +3,7 @@
 //! [`Found`] is the result from one node's journals. It is merged with those of other nodes before it becomes the
 //! response.
 
+mod earliest;
 mod events;
 mod newest;
 pub mod series;
@@ -10,6 +11,7 @@ mod summaries;
 pub mod totals;
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
 };
@@ -29,28 +31,37 @@ use millpond_gateway::{
     backend::{
         AskError, Json, MetricUnits, NEWEST_VALUES, Query, QueryAggregate, QueryAnswer, Summarized, WHOLE_EVENTS,
     },
+    budget::Gauge,
 };
 use millpond_store::Reader;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use self::events::{Event, Wanted, each_event};
-use self::summaries::{Coarse, Summaries, widen};
+use self::{
+    earliest::{Earliest, bytes_of_point},
+    events::each_event_of,
+    summaries::{Coarse, Summaries, widen},
+};
 
-/// Maximum number of points that a query without steps finds in a journal.
-const POINTS_HELD_MAX: usize = 4_000_000;
+/// The memory of a step on its way to the response.
+const STEP_BYTES: usize = 200;
+
+/// (event time in ns, value), journal by journal.
+pub type Points = Vec<Vec<(i64, Json)>>;
 
 /// The result from some journals, before it is limited and formatted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Found {
-    /// (event time in ns, value), journal by journal.
-    Points(Vec<Vec<(i64, Json)>>),
+    Points(Points),
     /// By the number of the step, counted from the epoch.
     Steps(BTreeMap<i64, Step>),
     /// The values of many devices.
     Rows(series::Rows),
     /// Points or steps of which some come from summaries.
     Coarse(Box<Found>, Coarse),
+    /// Points that are complete only before a time. Only for queries with `page_bytes`.
+    Page(Points, i64),
 }
 
 impl Found {
@@ -62,7 +73,40 @@ impl Found {
         }
     }
 
-    fn with(self, coarse: Coarse) -> Found {
+    pub fn of_points(points: Points, next: Option<i64>) -> Found {
+        match next {
+            Some(next) => Found::Page(points, next),
+            None => Found::Points(points),
+        }
+    }
+
+    /// The points, and the time at which the next page begins.
+    ///
+    /// # Errors
+    /// The result itself, if it is of another kind.
+    pub fn into_points(self) -> Result<(Points, Option<i64>), Found> {
+        match self {
+            Found::Points(points) => Ok((points, None)),
+            Found::Page(points, next) => Ok((points, Some(next))),
+            other => Err(other),
+        }
+    }
+
+    /// The memory of the result on its way to the response.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Found::Points(all) | Found::Page(all, _) => {
+                all.iter().flatten().map(|(_, value)| bytes_of_point(value)).sum()
+            }
+            Found::Steps(steps) => steps.len() * STEP_BYTES,
+            Found::Rows(rows) => rows.bytes(),
+            Found::Coarse(found, _) => found.bytes(),
+        }
+    }
+
+    /// The reverse of [`split`](Self::split).
+    #[must_use]
+    pub fn with(self, coarse: Coarse) -> Found {
         if coarse.is_empty() { self } else { Found::Coarse(Box::new(self), coarse) }
     }
 }
@@ -178,17 +222,18 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, AskError> {
         let newest = journals.iter().map(|journal| newest::values(&journal.snapshot()?, query));
         return newest.collect::<Result<_, _>>().map(Found::Points);
     }
-    let (mut all, mut steps, mut coarse) = (Vec::new(), BTreeMap::new(), Coarse::new());
+    let (mut all, mut steps, mut coarse) = (Found::Points(Vec::new()), BTreeMap::new(), Coarse::new());
+    let mut gauge = query.meter.gauge();
     for journal in journals {
         let journal = &journal.snapshot()?;
         let summaries = Summaries::of(&journal.reader, query.start, query.end)?;
         summaries.describe(query, &mut coarse)?;
         match query.aggregate {
-            None => all.push(points(journal, &summaries, query)?),
-            Some(_) => add_steps(journal, &summaries, query, &mut steps)?,
+            None => join(&mut all, points(journal, &summaries, query)?),
+            Some(_) => add_steps(journal, &summaries, query, &mut steps, &mut gauge)?,
         }
     }
-    Ok(if query.aggregate.is_none() { Found::Points(all) } else { Found::Steps(steps) }.with(coarse))
+    Ok(if query.aggregate.is_none() { all } else { Found::Steps(steps) }.with(coarse))
 }
 
 /// Adds the results of other nodes. Those that do not match the query are ignored.
@@ -197,7 +242,15 @@ pub fn join(found: &mut Found, more: Found) {
     let (more, more_coarse) = more.split();
     more_coarse.into_iter().for_each(|(resolution, times)| widen(&mut coarse, resolution, times));
     match (&mut values, more) {
-        (Found::Points(points), Found::Points(more)) => points.extend(more),
+        (Found::Points(points) | Found::Page(points, _), Found::Points(more)) => points.extend(more),
+        (Found::Page(points, next), Found::Page(more, other)) => {
+            points.extend(more);
+            *next = other.min(*next);
+        }
+        (Found::Points(points), Found::Page(more, next)) => {
+            points.extend(more);
+            values = Found::Page(std::mem::take(points), next);
+        }
         (Found::Steps(steps), Found::Steps(more)) => {
             for (at, step) in more {
                 steps.entry(at).and_modify(|held| held.merge(&step)).or_insert(step);
@@ -212,13 +265,24 @@ pub fn join(found: &mut Found, more: Found) {
 /// Sorts and limits the result.
 pub fn answer(query: &Query, found: Found) -> QueryAnswer {
     let (found, coarse) = found.split();
-    let points = match found {
-        Found::Points(journals) => in_order(journals),
-        Found::Steps(steps) => steps.into_iter().map(|(at, step)| shaped(query, at, &step)).collect(),
+    let (points, next) = match found {
+        Found::Points(journals) => (in_order(journals), None),
+        Found::Page(mut journals, next) => {
+            journals.iter_mut().for_each(|points| points.retain(|(time, _)| *time < next));
+            (in_order(journals), Some(next))
+        }
+        Found::Steps(steps) => {
+            let count = steps_max(query);
+            let next = steps.keys().nth(count).filter(|_| count < query.limit);
+            let points = steps.iter().take(count.saturating_add(usize::from(next.is_none())));
+            let points = points.map(|(at, step)| shaped(query, *at, step)).collect();
+            (points, next.map(|number| number.saturating_mul(step_length(query))))
+        }
         // These have an answer of their own.
-        Found::Rows(_) | Found::Coarse(..) => Vec::new(),
+        Found::Rows(_) | Found::Coarse(..) => (Vec::new(), None),
     };
     let truncated = points.len() > query.limit;
+    let next = next.filter(|_| !truncated).map(Timestamp);
     let points = points.into_iter().take(query.limit).collect();
     let summarized = |(resolution, (start, end)): (_, (Timestamp, Timestamp))| Summarized {
         resolution,
@@ -227,13 +291,13 @@ pub fn answer(query: &Query, found: Found) -> QueryAnswer {
     };
     let summarized = coarse.into_iter().rev().map(summarized).collect();
     let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
-    QueryAnswer { device_id, metric, points, truncated, summarized, warnings: Warnings::default() }
+    QueryAnswer { device_id, metric, points, truncated, next, summarized, warnings: Warnings::default() }
 }
 
 /// A value that several journals contain is returned once: its device got no acknowledgement and resent it to another
 /// node. Soon afterwards one of the journals excludes it. Until then only single values can be deduplicated, and a step
 /// counts both.
-fn in_order(journals: Vec<Vec<(i64, Json)>>) -> Vec<(f64, Json)> {
+fn in_order(journals: Points) -> Vec<(f64, Json)> {
     let numbered = journals.into_iter().enumerate();
     let mut points: Vec<(i64, usize, Json)> = numbered
         .flat_map(|(journal, points)| points.into_iter().map(move |(time, value)| (time, journal, value)))
@@ -244,49 +308,18 @@ fn in_order(journals: Vec<Vec<(i64, Json)>>) -> Vec<(f64, Json)> {
     points.into_iter().map(|(time, _, value)| (epoch_ms(Timestamp(time)), value)).collect()
 }
 
-fn points(journal: &Journal, summaries: &Summaries<'_>, query: &Query) -> Result<Vec<(i64, Json)>, AskError> {
+/// The first points or whole events in order of time, one more than the response may have.
+fn points(journal: &Journal, summaries: &Summaries<'_>, query: &Query) -> Result<Found, AskError> {
+    let end = Cell::new(query.end);
+    let mut earliest = Earliest::new(query, &end);
     if query.metric == WHOLE_EVENTS {
-        return whole_events(journal, query);
+        each_event_of(journal, query, (query.start, &end), |event| earliest.add(event.time, || event.json()))?;
+    } else {
+        let mut add = |time, value: Value<'_>| earliest.add(time, || json_of(value));
+        each_summarized(summaries, query, &end, |time, step| add(time, Value::F64(step.first.1)))?;
+        each(journal, query, &end, add)?;
     }
-    // Records are in order of arrival, so the last one may have the earliest points.
-    let (most, mut points, mut end) = (query.limit.saturating_add(1).min(POINTS_HELD_MAX), Vec::new(), i64::MAX);
-    let mut add = |time: Timestamp, value: Value<'_>| {
-        if time.0 < end {
-            points.push((time.0, json_of(value)));
-        }
-        if points.len() > most + most / 2 {
-            points.sort_by_key(|(time, _)| *time);
-            points.truncate(most);
-            end = points[most - 1].0;
-        }
-    };
-    each(journal, query, &mut add)?;
-    summaries.each(query, &mut |device, time, step| {
-        if device == query.device_id {
-            add(time, Value::F64(step.first.1));
-        }
-    })?;
-    Ok(points)
-}
-
-/// The first events in order of time, one more than the response may have.
-fn whole_events(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, AskError> {
-    let most = query.limit.saturating_add(1);
-    let mut events: Vec<(i64, Json)> = Vec::new();
-    let keep_first = |events: &mut Vec<(i64, Json)>| {
-        events.sort_by_key(|(time, _)| *time);
-        events.truncate(most);
-    };
-    let wanted = Wanted { device: Some(query.device_id.clone()), start: query.start, end: query.end };
-    each_event(journal, &wanted, |event| {
-        events.push((event.time.0, event.json()));
-        if events.len() >= most.saturating_mul(2) {
-            keep_first(&mut events);
-        }
-        ControlFlow::Continue(())
-    })?;
-    keep_first(&mut events);
-    Ok(events)
+    Ok(earliest.found())
 }
 
 fn add_steps(
@@ -294,27 +327,46 @@ fn add_steps(
     summaries: &Summaries<'_>,
     query: &Query,
     steps: &mut BTreeMap<i64, Step>,
+    gauge: &mut Gauge,
 ) -> Result<(), AskError> {
-    let length = step_length(query);
+    let (length, count, end) = (step_length(query), steps_max(query), Cell::new(query.end));
     let mut add = |time: Timestamp, step: Step| {
         // Without steps, the whole range has the number of the step in which it begins.
         let at = if query.step.is_some() { time.0 } else { query.start.0 };
         steps.entry(at.div_euclid(length)).and_modify(|held| held.merge(&step)).or_insert(step);
         // The response has the first steps. One more shows that there are others.
-        if steps.len() > query.limit.saturating_add(1) {
-            steps.pop_last();
+        if steps.len() > count.saturating_add(1)
+            && let Some((dropped, _)) = steps.pop_last()
+        {
+            end.set(end.get().min(Timestamp(dropped.saturating_mul(length))));
         }
+        Ok(gauge.reach(steps.len() * STEP_BYTES)?)
     };
-    each(journal, query, |time, value| {
-        if let Some(v) = value.as_f64().filter(|v| !v.is_nan()) {
-            add(time, Step::of(time.0, v));
+    each(journal, query, &end, |time, value| {
+        value.as_f64().filter(|v| !v.is_nan()).map_or(Ok(()), |v| add(time, Step::of(time.0, v)))
+    })?;
+    each_summarized(summaries, query, &end, add)
+}
+
+/// Calls `f` for each second or minute of the device that summaries have, until it fails.
+fn each_summarized(
+    summaries: &Summaries<'_>,
+    query: &Query,
+    end: &Cell<Timestamp>,
+    mut f: impl FnMut(Timestamp, Step) -> Result<(), AskError>,
+) -> Result<(), AskError> {
+    let mut seen = Ok(());
+    summaries.each_until(query, end, &mut |device, time, step| {
+        if seen.is_ok() && device == query.device_id {
+            seen = f(time, step);
         }
     })?;
-    summaries.each(query, &mut |device, time, step| {
-        if device == query.device_id {
-            add(time, step);
-        }
-    })
+    seen
+}
+
+/// The number of steps in a response, or in a page of it.
+pub fn steps_max(query: &Query) -> usize {
+    query.page_bytes.map_or(query.limit, |bytes| query.limit.min((bytes / STEP_BYTES).max(1)))
 }
 
 /// The length of a step in ns.
@@ -338,18 +390,23 @@ fn shaped(query: &Query, number: i64, step: &Step) -> (f64, Json) {
 }
 
 /// Calls `f` for each value in the range that counts in this journal, in the journal's order.
-/// Bad readings are returned, but are not part of aggregates.
-fn each(journal: &Journal, query: &Query, mut f: impl FnMut(Timestamp, Value<'_>)) -> Result<(), AskError> {
+/// Bad readings are returned, but are not part of aggregates. `f` can lower the `end`.
+fn each(
+    journal: &Journal,
+    query: &Query,
+    end: &Cell<Timestamp>,
+    mut f: impl FnMut(Timestamp, Value<'_>) -> Result<(), AskError>,
+) -> Result<(), AskError> {
     let left_out = exclusions(&journal.reader)?;
-    let mut damaged = None;
-    let scanned = journal.reader.scan_series(query.start, query.end, device_hash(&query.device_id), |row| {
+    let mut failed = None;
+    let scanned = journal.reader.scan_events_until(query.start, end, Some(device_hash(&query.device_id)), |row| {
         if row.kind != RecordKind::Events || journal.without.contains(row.seq.0) {
             return ControlFlow::Continue(());
         }
         let mut point = |time, quality, value: Value<'_>| {
             let counts = query.aggregate.is_none() || quality != Quality::Bad;
-            if counts && query.start <= time && time < query.end {
-                f(time, value);
+            if counts && query.start <= time && time < end.get() && failed.is_none() {
+                failed = f(time, value).err();
             }
         };
         let read = match left_out.has(row.seq.0) {
@@ -357,13 +414,12 @@ fn each(journal: &Journal, query: &Query, mut f: impl FnMut(Timestamp, Value<'_>
             true => read_without((row.seq, row.payload), query, &left_out, &mut point),
         };
         if let Err(error) = read {
-            damaged = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
-            return ControlFlow::Break(());
+            failed = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
         }
-        ControlFlow::Continue(())
+        if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
     scanned.map_err(crate::backend::unreadable)?;
-    damaged.map_or(Ok(()), Err)
+    failed.map_or(Ok(()), Err)
 }
 
 /// Number of records that are searched for names of metrics.

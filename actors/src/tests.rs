@@ -106,6 +106,8 @@ fn question(device: &str) -> Query {
         aggregate: Some(QueryAggregate::Count),
         step: None,
         limit: 10,
+        page_bytes: None,
+        meter: Default::default(),
     }
 }
 

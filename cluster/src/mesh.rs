@@ -34,6 +34,7 @@ mod journal_writer;
 mod links;
 mod members;
 mod metrics;
+mod outdated;
 mod panes;
 pub(crate) mod peer_requests;
 mod query_plan;

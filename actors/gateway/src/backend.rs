@@ -39,6 +39,7 @@ use crate::{
         warnings::{Listed, Warnings},
         windows::{LateEvent, Pane},
     },
+    budget::{Exceeded, Meter},
     payload::Conventions,
 };
 
@@ -172,6 +173,13 @@ pub struct Query {
     pub aggregate: Option<QueryAggregate>,
     pub step: Option<Span>,
     pub limit: usize,
+    /// The result may end early, at [`QueryAnswer::next`], when the points from one journal take about so much memory.
+    /// Points of the same time stay together. Not for many devices.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page_bytes: Option<usize>,
+    /// Is charged for the search and its result.
+    #[serde(skip)]
+    pub meter: Meter,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -206,6 +214,8 @@ pub struct QueryAnswer {
     pub points: Vec<(f64, serde_json::Value)>,
     /// The range has more points than `limit`.
     pub truncated: bool,
+    /// The result is a page that has all points before this time. The rest of the range may have more.
+    pub next: Option<Timestamp>,
     /// Where points come from summaries, because the events were deleted; the coarsest first.
     pub summarized: Vec<Summarized>,
     pub warnings: Warnings,
@@ -315,8 +325,23 @@ pub enum AskError {
     /// The request needs a node of a site.
     #[error("this node does not belong to a site")]
     NoSite,
+    /// The login has reached its share of a budget. A retry may succeed.
+    #[error("{0}")]
+    Busy(String),
+    /// The request exceeds a limit on memory, also when it is repeated.
+    #[error("{0}")]
+    TooLarge(String),
     #[error("{0}")]
     Failed(String),
+}
+
+impl From<Exceeded> for AskError {
+    fn from(exceeded: Exceeded) -> AskError {
+        match exceeded {
+            Exceeded::Share { .. } => AskError::Busy(exceeded.to_string()),
+            Exceeded::Size { .. } => AskError::TooLarge(exceeded.to_string()),
+        }
+    }
 }
 
 /// Whether the node works, and the reasons when it does not.

@@ -14,10 +14,12 @@ mod counts;
 mod delivery;
 mod inbox;
 mod queue;
+mod replays;
 mod restore;
 mod retained;
 mod session;
 mod sessions;
+mod small_map;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -42,13 +44,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     auth::Credential,
+    budget::{Budgets, Exceeded, NODE},
     catalog::Register,
     mqtt::codec::{Properties, SubscribeOptions},
     untaken::Untaken,
 };
 use counts::Counts;
+use replays::Replay;
 use retained::Retained;
-use session::Replay;
 use sessions::Sessions;
 use store::{Part, Storage, Subscription, delete, put};
 use tree::{Level, Subscriber};
@@ -74,12 +77,14 @@ pub struct Message {
     pub properties: Properties,
     /// The message is not delivered after this time.
     pub expires: Option<Mono>,
+    /// The login that is charged while the message is retained.
+    pub retainer: Option<Arc<str>>,
 }
 
 impl Message {
     fn new(topic: &str, payload: Bytes, qos: u8, retain: bool) -> Message {
         let (topic, properties) = (topic.into(), Properties::default());
-        Message { topic, payload, qos, retain, properties, expires: None }
+        Message { topic, payload, qos, retain, properties, expires: None, retainer: None }
     }
 
     pub fn is_expired(&self, now: Mono) -> bool {
@@ -156,6 +161,8 @@ pub struct Attached {
 pub enum SubscribeError {
     #[error("the client has reached its limit of subscriptions")]
     TooMany,
+    #[error(transparent)]
+    Exceeded(#[from] Exceeded),
     #[error("the session belongs to another connection")]
     Lost,
 }
@@ -174,6 +181,8 @@ pub struct Broker {
     generation: AtomicU64,
     /// Messages that match no subscription and no entry of `[[mqtt.topics]]`.
     pub untaken: Untaken,
+    /// The budgets of the node. The listeners and the mesh find theirs here, too.
+    pub budgets: Budgets,
     counts: Counts,
     storage: OnceLock<(Storage, StoredMax)>,
     /// Held from assigning positions to messages until these are passed to the store, so that they are written in the
@@ -191,7 +200,12 @@ impl Default for Broker {
 
 impl Broker {
     pub fn new() -> Broker {
+        Broker::with(Budgets::default())
+    }
+
+    pub fn with(budgets: Budgets) -> Broker {
         Broker {
+            budgets,
             sessions: Mutex::default(),
             tree: RwLock::default(),
             retained: Mutex::default(),
@@ -210,7 +224,8 @@ impl Broker {
     /// # Errors
     /// When a name is already registered.
     pub fn register(&self, registry: &dyn Register) -> prometheus::Result<()> {
-        self.counts.register(registry)
+        self.counts.register(registry)?;
+        self.budgets.register(registry)
     }
 
     /// Publishes for the node itself. Retained messages are only in memory. Wildcards in `topic`, which may come from
@@ -218,7 +233,9 @@ impl Broker {
     pub fn publish(&self, topic: &str, payload: Bytes, qos: u8, retain: bool) {
         let plain =
             if topic.contains(['+', '#']) { Cow::Owned(topic.replace(['+', '#'], "_")) } else { Cow::Borrowed(topic) };
-        self.deliver([Message::new(&plain, payload, qos, retain)], None, Vec::new());
+        let mut message = Message::new(&plain, payload, qos, retain);
+        let reserved = retain.then(|| self.reserve(&NODE.into(), &mut message).ok()).flatten();
+        self.deliver([Message { retain: reserved.is_some(), ..message }], None, Vec::new());
     }
 
     /// Whether a subscription matches `topic`. Very cheap when there are no subscriptions.
@@ -238,16 +255,11 @@ impl Broker {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Whether the limits allow a retained message of `bytes` on `topic`.
-    pub fn may_retain(&self, topic: &str, bytes: usize) -> bool {
-        bytes == 0 || lock(&self.retained).has_room(topic, bytes)
-    }
-
     /// Subscribes a session; `filter` has been checked. Adds the row that must be written before the client gets the
     /// answer. Returns the granted QoS.
     ///
     /// # Errors
-    /// When the client has too many subscriptions, or the connection has lost its session.
+    /// When the client or its login has too many subscriptions, or the connection has lost its session.
     pub fn subscribe(
         &self,
         session: &Arc<Session>,
@@ -266,20 +278,21 @@ impl Broker {
         if is_new && outbox.filters.len() >= MQTT_SUBSCRIPTIONS_MAX {
             return Err(SubscribeError::TooMany);
         }
+        let (budget, bytes) = (&self.budgets.subscriptions, tree::bytes_of(filter));
+        let _charge = if is_new { budget.take(&session.login, bytes)? } else { budget.count(&session.login, bytes) };
         let subscription = Subscription::new(options, id);
         if outbox.survives() && self.storage.get().is_some() {
             let value = millpond_core::record::encode(&subscription);
             rows.push(put(session.key, Part::Subscription(filter), value.into()));
         }
         outbox.filters.insert(filter.into(), subscription);
-        tree.insert(filter, Subscriber { session: session.clone(), options, id });
+        tree.insert(filter, Subscriber { session: session.clone(), options, id, _charge });
         if is_new {
             self.count_subscriptions(1);
         }
         self.generation.fetch_add(1, Ordering::AcqRel);
         let is_shared = tree::shared(filter).is_some();
         if !is_shared && (options.retain_handling == 0 || (options.retain_handling == 1 && is_new)) {
-            outbox.replays.retain(|replay| *replay.filter != *filter);
             let until = lock(&self.retained).changes();
             outbox.replays.push_back(Replay { filter: filter.into(), qos: options.qos, id, after: None, until });
         }
@@ -302,7 +315,7 @@ impl Broker {
         if outbox.survives() {
             rows.push(delete(session.key, Part::Subscription(filter)));
         }
-        outbox.replays.retain(|replay| *replay.filter != *filter);
+        outbox.replays.remove(filter);
         tree.remove(filter, session.key);
         self.count_subscriptions(-1);
         self.generation.fetch_add(1, Ordering::AcqRel);

@@ -16,6 +16,7 @@ mod metrics;
 mod openapi;
 mod origin;
 mod params;
+mod pieces;
 pub mod problem;
 mod prometheus;
 mod query;
@@ -64,6 +65,7 @@ use crate::{
     auth::Auth,
     backend::{Backend, QUIET_BYTES},
     broker::Broker,
+    budget::{Exceeded, Meter},
     listeners::{Addresses, Arrival, Listeners, Sockets},
     tap::Tap,
 };
@@ -94,6 +96,13 @@ pub(crate) struct Server {
     pub polls: Arc<Semaphore>,
     pub downloads: Arc<Semaphore>,
     stop: CancellationToken,
+}
+
+impl Server {
+    /// Begins a query.
+    fn meter(&self, who: &login::Who) -> Result<Meter, Exceeded> {
+        self.broker.budgets.queries.meter(who.login.id())
+    }
 }
 
 /// Serves until `stop` is cancelled. Then idle connections close immediately, running requests get [`GRACE`] to finish,

@@ -5,6 +5,7 @@ pub mod api;
 pub mod auth;
 pub mod backend;
 pub mod broker;
+pub mod budget;
 pub mod catalog;
 pub mod client;
 pub mod http;

@@ -78,7 +78,7 @@ impl Api {
         warnings: &mut Warnings,
     ) -> Result<(), AskError> {
         let Some(others) = self.site.others() else { return Ok(()) };
-        let mut after = None;
+        let (mut after, mut gauge) = (None, query.meter.gauge());
         loop {
             let asked = DevicesAsked {
                 after: after.take(),
@@ -94,9 +94,11 @@ impl Api {
             let wanted: Vec<(String, String)> =
                 names.filter_map(|name| Some((name.to_owned(), classes.of(name)?.to_owned()))).collect();
             for some in wanted.chunks(CLOUD_QUERIES) {
+                let meter = query.meter.part();
                 let found = some.iter().map(|(device, series)| {
                     let (tell, found) = oneshot::channel();
-                    let (others, query) = (others.clone(), Query { device_id: device.clone(), ..query.clone() });
+                    let (others, query) =
+                        (others.clone(), Query { device_id: device.clone(), meter: meter.clone(), ..query.clone() });
                     self.env.spawn(async move {
                         let _ = tell.send(others.find(&query).await);
                     });
@@ -108,6 +110,7 @@ impl Api {
                         rows.add_steps(series, &steps);
                     }
                 }
+                gauge.reach(rows.bytes())?;
             }
             match devices.last() {
                 Some(last) if devices.len() >= LIST_LINES_MAX => after = Some(last.name().to_owned()),

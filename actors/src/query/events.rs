@@ -1,6 +1,6 @@
 //! Reads all events of a journal one by one.
 
-use std::ops::ControlFlow;
+use std::{cell::Cell, ops::ControlFlow};
 
 use millpond_core::{
     batch::Batch,
@@ -10,7 +10,7 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_gateway::backend::{AskError, Json};
+use millpond_gateway::backend::{AskError, Json, Query};
 use serde_json::json;
 
 use super::{Journal, exclusions, json_of};
@@ -68,6 +68,33 @@ impl<'a> Event<'a> {
 pub fn each_event(
     journal: &Journal,
     wanted: &Wanted,
+    see: impl FnMut(&Event<'_>) -> ControlFlow<()>,
+) -> Result<(), AskError> {
+    each_event_until(journal, wanted, &Cell::new(wanted.end), see)
+}
+
+/// The same for the device of a query. The query is charged for the decoded records.
+pub(super) fn each_event_of(
+    journal: &Journal,
+    query: &Query,
+    (start, end): (Timestamp, &Cell<Timestamp>),
+    mut see: impl FnMut(&Event<'_>) -> Result<(), AskError>,
+) -> Result<(), AskError> {
+    let wanted = Wanted { device: Some(query.device_id.clone()), start, end: query.end };
+    let (mut decoded, mut seen) = (query.meter.part().gauge(), Ok(()));
+    each_event_until(journal, &wanted, end, |event| {
+        let bytes = event.batch.rows() * (event.batch.columns.len() + 2) * size_of::<f64>();
+        seen = decoded.reach(bytes).map_err(AskError::from).and_then(|()| see(event));
+        if seen.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    seen
+}
+
+/// `see` can lower the `end`.
+fn each_event_until(
+    journal: &Journal,
+    wanted: &Wanted,
+    end: &Cell<Timestamp>,
     mut see: impl FnMut(&Event<'_>) -> ControlFlow<()>,
 ) -> Result<(), AskError> {
     let device = wanted.device.as_deref();
@@ -75,7 +102,7 @@ pub fn each_event(
     let exclusions = exclusions(&journal.reader)?;
     let mut decoder = Decoder::new();
     let mut damaged = None;
-    let scanned = journal.reader.scan_events(wanted.start, wanted.end, device.map(device_hash), |record| {
+    let scanned = journal.reader.scan_events_until(wanted.start, end, device.map(device_hash), |record| {
         if record.kind != RecordKind::Events || journal.without.contains(record.seq.0) {
             return ControlFlow::Continue(());
         }
@@ -94,7 +121,7 @@ pub fn each_event(
             }
             for row in run.rows() {
                 let time = batch.times[row];
-                if time < wanted.start || time >= wanted.end || excluded.has(row) {
+                if time < wanted.start || time >= end.get() || excluded.has(row) {
                     continue;
                 }
                 see(&Event { device, time, quality: batch.quality_of(row), batch: &batch, row })?;

@@ -1,16 +1,22 @@
 //! Finds the newest values of a device, also when the time of its last event is unknown.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{cell::Cell, collections::BTreeMap};
 
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::backend::{AskError, Json, NEWEST_WITHIN, Query};
+use millpond_gateway::{
+    backend::{AskError, Json, NEWEST_WITHIN, Query},
+    budget::bytes_of,
+};
 use serde_json::json;
 
-use super::{Journal, Wanted, each_event, json_of};
+use super::{Journal, events::each_event_of, json_of};
 use crate::backend::unreadable;
 
 /// The searched range grows by this factor while it has no event of the device.
 const GROWTH: i64 = 8;
+
+/// The memory of a metric in the result, without its value.
+const METRIC_BYTES: usize = 2400;
 
 /// The time, the value and the unit of each metric.
 type Newest = BTreeMap<String, (Timestamp, Json, String)>;
@@ -34,14 +40,17 @@ pub(super) fn values(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)
 }
 
 fn since(journal: &Journal, query: &Query, start: Timestamp) -> Result<Newest, AskError> {
-    let mut newest = Newest::new();
-    each_event(journal, &Wanted { device: Some(query.device_id.clone()), start, end: query.end }, |event| {
+    let (mut newest, mut bytes, mut gauge) = (Newest::new(), 0, query.meter.gauge());
+    each_event_of(journal, query, (start, &Cell::new(query.end)), |event| {
         for (metric, value) in event.cells() {
             if newest.get(metric).is_none_or(|(time, ..)| *time <= event.time) {
-                newest.insert(metric.to_owned(), (event.time, json_of(value), event.unit(metric).to_owned()));
+                let value = json_of(value);
+                bytes += METRIC_BYTES + bytes_of(&value);
+                let old = newest.insert(metric.to_owned(), (event.time, value, event.unit(metric).to_owned()));
+                bytes -= old.map_or(0, |(_, value, _)| METRIC_BYTES + bytes_of(&value));
             }
         }
-        ControlFlow::Continue(())
+        Ok(gauge.reach(bytes)?)
     })?;
     Ok(newest)
 }

@@ -22,6 +22,7 @@ use millpond_core::{
 use millpond_gateway::{
     api::series::{By, DeviceTypes, Selection, Series, SeriesQuery, TypePatterns},
     backend::{AskError, Query, QueryAggregate},
+    budget::Gauge,
 };
 use serde::{Deserialize, Serialize};
 
@@ -178,6 +179,10 @@ impl Rows {
         Rows { aggregate, rows: Vec::new() }
     }
 
+    pub fn bytes(&self) -> usize {
+        self.rows.iter().map(|row| ROW_BYTES + row.cells.len() * CELL_BYTES).sum()
+    }
+
     pub fn merge(&mut self, more: Rows) {
         let places: FixedMap<String, usize> =
             self.rows.iter().enumerate().map(|(at, row)| (row.name.clone(), at)).collect();
@@ -291,7 +296,10 @@ impl<'a> Classes<'a> {
 }
 
 /// Memory for at most this number of steps is reserved for a new series.
-const STEPS_RESERVED: usize = 64;
+const STEPS_RESERVED: usize = 16;
+/// The memory of a series without its steps, and that of a step with spare capacity.
+const ROW_BYTES: usize = 256;
+const CELL_BYTES: usize = 40;
 /// Stands for devices that are not selected.
 const NO_ROW: u32 = u32::MAX;
 
@@ -384,6 +392,7 @@ struct Scan<'a> {
     series_max: usize,
     values_max: usize,
     values: usize,
+    gauge: Gauge,
     rows: Vec<Row>,
     row_of_series: FixedMap<String, u32>,
     /// The row of each device.
@@ -401,6 +410,7 @@ impl<'a> Scan<'a> {
             series_max: sought.series_max,
             values_max: sought.values_max,
             values: 0,
+            gauge: query.meter.gauge(),
             rows: Vec::new(),
             row_of_series: FixedMap::default(),
             rows_of_devices: Numbers::default(),
@@ -426,13 +436,13 @@ impl<'a> Scan<'a> {
             }
             if let Ok(row) = last.1
                 && row != NO_ROW
-                && self.values <= self.values_max
             {
                 let cell = Cell::of_step(self.aggregate, self.step_of(time), &step);
                 self.values += self.rows[row as usize].add(self.aggregate, cell, query.limit.saturating_add(1));
+                last.1 = self.check_size().map(|()| row);
             }
         })?;
-        last.1.and_then(|_| self.check_size())
+        last.1.map(drop)
     }
 
     fn add_readings(&mut self, readings: &Readings, left_out: &ExcludedRows) -> Result<(), AskError> {
@@ -475,13 +485,13 @@ impl<'a> Scan<'a> {
         self.check_size()
     }
 
-    fn check_size(&self) -> Result<(), AskError> {
+    fn check_size(&mut self) -> Result<(), AskError> {
         if self.values > self.values_max {
             return Err(AskError::Invalid(
                 "the query would return too many values: use a longer step, a shorter range or fewer devices".into(),
             ));
         }
-        Ok(())
+        Ok(self.gauge.reach(self.rows.len() * ROW_BYTES + self.values * CELL_BYTES)?)
     }
 
     #[inline(always)]

@@ -1,6 +1,6 @@
 //! Reads the summaries of events that a journal no longer has.
 
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap};
 
 use millpond_core::{
     schema::Importance,
@@ -68,12 +68,28 @@ impl<'a> Summaries<'a> {
     /// # Errors
     /// When the journal cannot be read.
     pub fn each(&self, query: &Query, see: &mut dyn FnMut(&str, Timestamp, Step)) -> Result<(), AskError> {
+        self.each_until(query, &Cell::new(query.end), see)
+    }
+
+    /// The same without the summaries that begin after `end`, which `see` can lower.
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub fn each_until(
+        &self,
+        query: &Query,
+        end: &Cell<Timestamp>,
+        see: &mut dyn FnMut(&str, Timestamp, Step),
+    ) -> Result<(), AskError> {
         let are_extremes = matches!(query.aggregate, Some(QueryAggregate::Min | QueryAggregate::Max));
         let [by_minute, by_second] =
             if are_extremes { [Layer::Extremes, Layer::SecondExtremes] } else { [Layer::Totals, Layer::SecondTotals] };
         let borders = [query.start.0, query.end.0, query.step.map_or(0, |step| step.0)];
         let needs_seconds = query.aggregate.is_none() || borders.iter().any(|at| at % by_minute.step().0 != 0);
         for (head, numbers) in &self.heads {
+            if head.times_of(*numbers).0.saturating_sub(Layer::Totals.step()) >= end.get() {
+                continue;
+            }
             let within = head.totals_within(*numbers);
             for (importance, part) in head.parts().filter(|(_, part)| part.has(by_minute)) {
                 let layer = if needs_seconds && part.has(by_second) { by_second } else { by_minute };

@@ -18,6 +18,8 @@ use super::{
 
 /// Maximum number of values that wait for their time.
 const WAITING_MAX: usize = 1 << 18;
+/// The memory of a device, with its name.
+const DEVICE_BYTES: usize = 96;
 const NOTHING: Total = Total { count: 0, sum: 0.0, min: f64::INFINITY, max: f64::NEG_INFINITY };
 /// Stands for devices that are not selected.
 const NO_ROW: u32 = u32::MAX;
@@ -40,7 +42,9 @@ pub fn find(journal: &Journal, query: &TotalsQuery, types: Vec<TypePatterns>) ->
     }
     let sought = Sought::new(query.selection.clone(), types);
     let mut sweep = Sweep::new(query, sought.classes());
+    let mut gauge = query.meter.gauge();
     each_block(journal, &query.metric, true, (start, end), |seq, readings, left_out| {
+        gauge.reach(sweep.bytes())?;
         let group = groups.get(groups.partition_point(|(last, _)| *last < seq));
         let Some((_, earliest)) = group else { return Ok(ControlFlow::Break(())) };
         sweep.complete(earliest.0);
@@ -106,6 +110,11 @@ impl<'a> Sweep<'a> {
     fn new(query: &'a TotalsQuery, classes: Classes<'a>) -> Sweep<'a> {
         let (numbers, at) = (Numbers::default(), query.first.0);
         Sweep { query, classes, numbers, devices: Vec::new(), rows: Vec::new(), next: 0, at, waiting: Vec::new() }
+    }
+
+    fn bytes(&self) -> usize {
+        let totals = self.rows.len() * self.query.count * size_of::<Total>();
+        totals + self.devices.len() * DEVICE_BYTES + size_of_val(&self.waiting[..])
     }
 
     fn is_full(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Readers: any number, on any thread. Each call reads the last commit, or that of its snapshot.
 
 use std::{
+    cell::Cell,
     io,
     ops::ControlFlow,
     sync::{Arc, MutexGuard, PoisonError},
@@ -145,6 +146,17 @@ impl Reader {
         start: Timestamp,
         end: Timestamp,
         device_hash: Option<u64>,
+        each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
+    ) -> Result<(), ReadError> {
+        self.scan_events_until(start, &Cell::new(end), device_hash, each)
+    }
+
+    /// The same with an end that `each` can lower, when it has enough earlier events.
+    pub fn scan_events_until(
+        &self,
+        start: Timestamp,
+        end: &Cell<Timestamp>,
+        device_hash: Option<u64>,
         mut each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
         let txn = self.begin()?;
@@ -155,7 +167,7 @@ impl Reader {
         for entry in index.range((raw, 0)..=(raw, u64::MAX)).map_err(Fault::from)? {
             let (key, row) = entry.map_err(Fault::from)?;
             let (first, row) = (key.value().1, IndexRow::decode(row.value())?);
-            if !row.overlaps(start, end) {
+            if !row.overlaps(start, end.get()) {
                 continue;
             }
             if let Some(hash) = device_hash
@@ -165,7 +177,11 @@ impl Reader {
             }
             let value = journal.get(first).map_err(Fault::from)?.ok_or_else(|| missing(Class::Raw, first))?;
             let flow = self.each_record(Class::Raw, first, value.value(), |record| {
-                if record.min_time < end && record.max_time >= start { each(record) } else { ControlFlow::Continue(()) }
+                if record.min_time < end.get() && record.max_time >= start {
+                    each(record)
+                } else {
+                    ControlFlow::Continue(())
+                }
             })?;
             if flow.is_break() {
                 break;

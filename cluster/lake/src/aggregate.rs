@@ -16,7 +16,7 @@ use crate::{
     lake::Lake,
     manifest::{File, Manifest},
     partial::Partial,
-    points::read_ahead,
+    points::{read_ahead, read_days},
     series::{Found, Series, groups_of, times_of},
     shape::{METRICS, QUALITY, quality_text},
 };
@@ -75,7 +75,8 @@ impl Lake {
         let length = step.map_or(u64::MAX, |step| step.0.max(1) as u64);
         let grid = Grid { origin: series.start.0, length };
         let days = series.files(manifest);
-        let mut found = read_ahead(days.iter().map(|files| self.steps_of_day(files, series, grid).boxed()));
+        let reads = days.iter().map(|files| self.steps_of_day(files, series, grid, limit).boxed());
+        let mut found = read_days(reads, length.saturating_mul(limit as u64) < 24 * HOUR_NS as u64);
         let mut all: BTreeMap<u64, Partial> = BTreeMap::new();
         while let Some(steps) = found.try_next().await? {
             for (step, partial) in steps {
@@ -92,19 +93,36 @@ impl Lake {
         Ok(Steps { steps: all.into_iter().take(limit).map(|(step, partial)| (start(step), partial)).collect(), more })
     }
 
-    async fn steps_of_day(&self, files: &[&File], series: &Series, grid: Grid) -> Result<BTreeMap<u64, Partial>> {
-        let mut found = read_ahead(files.iter().map(|file| self.steps_of_file(file, series, grid).boxed()));
+    async fn steps_of_day(
+        &self,
+        files: &[&File],
+        series: &Series,
+        grid: Grid,
+        limit: usize,
+    ) -> Result<BTreeMap<u64, Partial>> {
+        let mut found = read_ahead(files.iter().map(|file| self.steps_of_file(file, series, grid, limit).boxed()));
         let mut steps: BTreeMap<u64, Partial> = BTreeMap::new();
         while let Some(of_file) = found.try_next().await? {
             of_file.iter().for_each(|(step, partial)| steps.entry(*step).or_default().merge(partial));
+            keep_first(&mut steps, limit);
         }
         Ok(steps)
     }
 
-    async fn steps_of_file(&self, file: &File, series: &Series, grid: Grid) -> Result<BTreeMap<u64, Partial>> {
+    async fn steps_of_file(
+        &self,
+        file: &File,
+        series: &Series,
+        grid: Grid,
+        limit: usize,
+    ) -> Result<BTreeMap<u64, Partial>> {
         let mut steps: BTreeMap<u64, Partial> = BTreeMap::new();
         let footer = self.footer(file).await?;
         for (group, whole) in groups_of(&footer, series) {
+            // The rows of a device are in order of time, so later groups only add to the last step or come after it.
+            if steps.len() > limit.saturating_add(1) && keep_first(&mut steps, limit) {
+                break;
+            }
             // The sums in the footer include bad readings, so they cannot be used.
             let has_bad = has_bad(&footer, group);
             let is_known = whole && !has_bad;
@@ -122,7 +140,7 @@ impl Lake {
             for rows in rows {
                 let bad = if has_bad { self.bad_rows(file, &footer, group, &rows).await? } else { Vec::new() };
                 for found in self.values(file, &footer, group, rows, series, false).await? {
-                    count(found, &bad, grid, &mut steps)?;
+                    count(found, &bad, grid, limit, &mut steps)?;
                 }
             }
         }
@@ -150,6 +168,15 @@ impl Lake {
         hours::decode(bytes, footer.rows(group), footer.columns.metrics.len())
             .ok_or_else(|| LakeError::damaged(&footer.path, "the sums of its hours are malformed"))
     }
+}
+
+/// Keeps two steps more than the limit, of which only the last may be incomplete. Returns whether there are so many.
+fn keep_first(steps: &mut BTreeMap<u64, Partial>, limit: usize) -> bool {
+    steps.retain(|_, partial| !partial.is_empty());
+    while steps.len() > limit.saturating_add(2) {
+        steps.pop_last();
+    }
+    steps.len() == limit.saturating_add(2)
 }
 
 /// Whether a row group has bad readings. `bad` sorts before all other qualities, so the minimum in the statistics shows
@@ -204,7 +231,7 @@ fn known_hours(
     needed
 }
 
-fn count(mut found: Found, bad: &[bool], grid: Grid, steps: &mut BTreeMap<u64, Partial>) -> Result<()> {
+fn count(mut found: Found, bad: &[bool], grid: Grid, limit: usize, steps: &mut BTreeMap<u64, Partial>) -> Result<()> {
     let path = found.values.path().to_owned();
     found.values.skip(found.inside.start)?;
     let (cells, levels) = found.values.read(found.inside.len())?;
@@ -221,9 +248,13 @@ fn count(mut found: Found, bad: &[bool], grid: Grid, steps: &mut BTreeMap<u64, P
     };
     let Some((mut time, mut counts)) = there.next() else { return Ok(()) };
     let (mut step, mut partial) = (grid.step_of(time), Partial::default());
-    let mut end = grid.end_of(step);
+    let (mut end, mut filled) = (grid.end_of(step), 0);
     for value in numbers {
         if i128::from(time) >= end {
+            filled += usize::from(!partial.is_empty());
+            if filled > limit.saturating_add(1) {
+                break;
+            }
             steps.entry(step).or_default().merge(&std::mem::take(&mut partial));
             step = grid.step_of(time);
             end = grid.end_of(step);

@@ -59,22 +59,6 @@ pub(crate) struct Found {
 }
 
 impl Lake {
-    /// Finds the series in a file. `wants_seqs` says whether to read the device's sequence numbers.
-    pub(crate) async fn find(
-        &self,
-        file: &File,
-        footer: &Footer,
-        series: &Series,
-        wants_seqs: bool,
-    ) -> Result<Vec<Found>> {
-        let mut found = Vec::new();
-        for (group, whole) in groups_of(footer, series) {
-            let rows = self.rows_of_series(file, footer, group, whole, series).await?;
-            found.extend(self.values(file, footer, group, rows, series, wants_seqs).await?);
-        }
-        Ok(found)
-    }
-
     /// The rows of a row group that belong to the device and can be in time. `whole` means that the row group has no
     /// other device.
     pub(crate) async fn rows_of_series(

@@ -25,7 +25,7 @@ use millpond_core::{
 };
 use serde_json::{Map, Value as Json};
 
-pub use self::reported::{LEAF_BYTES_MAX, LEAVES_MAX, Refused, Reported, Stamp, delta};
+pub use self::reported::{LEAF_BYTES_MAX, LEAVES_MAX, Refused, Reported, Stamp, bytes_as_leaves, delta, patched};
 
 /// Maximum number of rows written, and of deltas published, in one step.
 const AT_ONCE: usize = 256;
@@ -89,11 +89,19 @@ impl Twins {
         twins
     }
 
-    /// Applies a report of a device to this node (`me`). Returns `None` when it changes nothing.
+    /// Applies a report of a device to this node (`me`). Returns `None` when it changes nothing. `admit` gets the
+    /// [memory](Self::bytes) of the state before and after the report, and can refuse it.
     ///
     /// # Errors
     /// When the report exceeds a limit.
-    pub fn report(&mut self, me: Origin, wall_ms: i64, device: &str, patch: &Json) -> Result<Option<Write>, Refused> {
+    pub fn report(
+        &mut self,
+        me: Origin,
+        wall_ms: i64,
+        device: &str,
+        patch: &Json,
+        admit: impl FnOnce(usize, usize) -> bool,
+    ) -> Result<Option<Write>, Refused> {
         let clock = self.clock.tick(wall_ms);
         let stamp = Stamp { hlc: clock, origin: me, seq: self.reports + 1 };
         let twin = self.by_device.get(device);
@@ -102,6 +110,9 @@ impl Twins {
         let change = whole.written(stamp);
         if change.is_empty() {
             return Ok(None);
+        }
+        if !admit(self.bytes(device), whole.bytes()) {
+            return Err(Refused::NotAdmitted);
         }
         (self.clock, self.reports) = (clock, self.reports + 1);
         let row = record::encode(&whole);
@@ -148,6 +159,16 @@ impl Twins {
     /// The reported state as JSON, empty if there is none.
     pub fn reported(&self, device: &str) -> Json {
         self.by_device.get(device).map_or_else(|| Json::Object(Map::new()), |twin| twin.reported.value())
+    }
+
+    /// The memory of the reported state, with the reports that are being written.
+    pub fn bytes(&self, device: &str) -> usize {
+        self.by_device.get(device).map_or(0, |twin| twin.ahead.as_ref().unwrap_or(&twin.reported).bytes())
+    }
+
+    /// The devices that have reported.
+    pub fn devices(&self) -> impl Iterator<Item = &str> {
+        self.by_device.keys().map(String::as_str)
     }
 
     /// When the device last reported.
@@ -202,7 +223,10 @@ mod tests {
     const ME: Origin = Origin([1; 16]);
 
     fn write(twins: &mut Twins, wall_ms: i64, patch: Json) -> Write {
-        twins.report(ME, wall_ms, "press", &patch).expect("within the limits").expect("it changes something")
+        twins
+            .report(ME, wall_ms, "press", &patch, |_, _| true)
+            .expect("within the limits")
+            .expect("it changes something")
     }
 
     fn row(write: &Write) -> Json {
@@ -224,6 +248,17 @@ mod tests {
     }
 
     #[test]
+    fn a_report_that_is_not_admitted_changes_nothing() {
+        let (mut twins, state) = (Twins::default(), json!({"net": {"ip": "10.0.0.2", "up": true}, "gone": null}));
+        write(&mut twins, 1, state.clone());
+        let (held, mut sizes) = (bytes_as_leaves(&state), None);
+        let refused = twins.report(ME, 2, "press", &json!({"net": {"ip": "10.0.0.200"}}), |before, after| {
+            sizes.replace((before, after)).is_some()
+        });
+        assert_eq!((refused, sizes, twins.bytes("press")), (Err(Refused::NotAdmitted), Some((held, held + 2)), held));
+    }
+
+    #[test]
     fn a_report_that_was_not_written_is_not_built_upon() {
         let mut twins = Twins::default();
         let lost = write(&mut twins, 1, json!({"a": 1}));
@@ -235,7 +270,7 @@ mod tests {
     #[test]
     fn reports_to_other_nodes_count_by_their_stamp() {
         let mut other = Twins::default();
-        let theirs = other.report(Origin([2; 16]), 50, "press", &json!({"a": 2}));
+        let theirs = other.report(Origin([2; 16]), 50, "press", &json!({"a": 2}), |_, _| true);
         let theirs = theirs.expect("within the limits").expect("it changes something");
         let mut twins = Twins::default();
         let ours = write(&mut twins, 10, json!({"a": 1, "b": 1}));

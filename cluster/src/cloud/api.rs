@@ -7,6 +7,7 @@ use millpond_gateway::{
         self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlAnswer, SqlQuery,
     },
     backend::AskError,
+    budget::Meter,
 };
 use millpond_lake::{File, Manifest, Tier};
 use millpond_proto::uplink::account::Line;
@@ -59,12 +60,12 @@ impl CloudApi for Cloud {
     }
 
     #[cfg(feature = "sql")]
-    async fn sql(&self, query: SqlQuery) -> Result<SqlAnswer, AskError> {
-        self.answer_sql(query).await
+    async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, AskError> {
+        self.answer_sql(query, &meter).await
     }
 
     #[cfg(not(feature = "sql"))]
-    async fn sql(&self, _: SqlQuery) -> Result<SqlAnswer, AskError> {
+    async fn sql(&self, _: SqlQuery, _: Meter) -> Result<SqlAnswer, AskError> {
         Err(AskError::Invalid("this program was built without SQL support: build it with `--features sql`".into()))
     }
 }

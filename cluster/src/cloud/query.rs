@@ -13,13 +13,16 @@ use millpond_core::{
     planted::{self, Bug},
     time::{Span, Timestamp},
 };
-use millpond_gateway::backend::{AskError, NEWEST_VALUES, Query, WHOLE_EVENTS};
+use millpond_gateway::{
+    backend::{AskError, NEWEST_VALUES, Query, WHOLE_EVENTS},
+    budget::Meter,
+};
 use millpond_lake::{Lake, LakeError, Manifest, Partial, Series};
 
 use super::{Cloud, archive::source_of};
 
-/// Maximum number of points that one query reads from the lake.
-const POINTS_MAX: usize = 4_000_000;
+/// The memory of a number or a step while it is read from the lake.
+const POINT_BYTES: usize = 200;
 
 /// The events of a tenant at one moment, each in exactly one place.
 #[derive(Clone)]
@@ -46,7 +49,13 @@ impl Cloud {
         let hot = self.0.env.unblock(move || query::find_in(&journals, &question)).await;
         let mut found = hot.unwrap_or(Err(AskError::Unavailable))?;
         if let Some((lake, manifest)) = archived {
-            query::join(&mut found, self.archived(&lake, &manifest, asked, tenant).await?);
+            // The archive reports no sizes while it reads, so a page is reserved.
+            let page = asked.meter.part();
+            page.add(asked.page_bytes.unwrap_or(0).min(asked.limit.saturating_mul(POINT_BYTES)))?;
+            let more = self.archived(&lake, &manifest, asked, tenant).await?;
+            drop(page);
+            asked.meter.add(more.bytes())?;
+            query::join(&mut found, more);
         }
         Ok(found)
     }
@@ -96,6 +105,8 @@ pub(super) struct Cache {
 const ANSWERS_MAX: usize = 64;
 /// Maximum number of steps of a cached result.
 const STEPS_MAX: usize = 20_000;
+/// Maximum memory of all cached results.
+const CACHE_BYTES_MAX: usize = 16 << 20;
 
 impl Cloud {
     async fn archived(
@@ -120,10 +131,11 @@ impl Cloud {
         if matches!(&found, Found::Steps(steps) if steps.len() <= STEPS_MAX) {
             let mut cache = cache();
             if cache.manifest == manifest.number {
-                if cache.answers.len() >= ANSWERS_MAX {
+                cache.answers.push((Query { meter: Meter::default(), ..asked.clone() }, found.clone()));
+                let bytes = |cache: &Cache| cache.answers.iter().map(|(_, found)| found.bytes()).sum::<usize>();
+                while cache.answers.len() > ANSWERS_MAX || bytes(&cache) > CACHE_BYTES_MAX {
                     cache.answers.remove(0);
                 }
-                cache.answers.push((asked.clone(), found.clone()));
             }
         }
         Ok(found)
@@ -134,9 +146,10 @@ async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: Strin
     let (device, metric) = (asked.device_id.clone(), asked.metric.clone());
     let series = Series { tenant: Some(tenant), device, metric, start: asked.start, end: asked.end };
     if asked.aggregate.is_none() {
-        let points = lake.points(manifest, &series, POINTS_MAX).await?;
-        let points = points.points.iter().map(|(time, cell)| (time.0, query::json_of(cell.as_value()))).collect();
-        return Ok(Found::Points(vec![points]));
+        let bytes_max = asked.page_bytes.unwrap_or(usize::MAX);
+        let page = lake.page(manifest, &series, asked.limit.saturating_add(1), bytes_max).await?;
+        let points = page.points.iter().map(|(time, cell)| (time.0, query::json_of(cell.as_value()))).collect();
+        return Ok(Found::of_points(vec![points], page.next.map(|next| next.0)));
     }
     let length = query::step_length(asked);
     let mut steps: BTreeMap<i64, Step> = BTreeMap::new();
@@ -165,7 +178,8 @@ async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: Strin
     }
     if aligned < asked.end {
         let rest = Series { start: aligned, ..series };
-        let found = lake.aggregate(manifest, &rest, Some(Span(length)), asked.limit.saturating_add(1)).await?;
+        let found =
+            lake.aggregate(manifest, &rest, Some(Span(length)), query::steps_max(asked).saturating_add(1)).await?;
         found.steps.iter().for_each(|(start, partial)| take(start.0.div_euclid(length), partial));
     }
     Ok(Found::Steps(steps))

@@ -31,6 +31,7 @@ use millpond_core::time::Span;
 use millpond_gateway::{
     api::cloud::{SqlAnswer, SqlColumn, SqlQuery},
     backend::{AskError, Json},
+    budget::{Meter, bytes_of},
 };
 
 use self::table::Readings;
@@ -49,7 +50,7 @@ impl Cloud {
     ///
     /// # Errors
     /// When the query is invalid or exceeds a limit, or something cannot be read.
-    pub(super) async fn answer_sql(&self, query: SqlQuery) -> Result<SqlAnswer, AskError> {
+    pub(super) async fn answer_sql(&self, query: SqlQuery, meter: &Meter) -> Result<SqlAnswer, AskError> {
         let SqlQuery { sql, limit, tenant } = query;
         let limit = limit.map_or(ROWS_DEFAULT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         if !(1..=ROWS_MAX).contains(&limit) {
@@ -60,7 +61,7 @@ impl Cloud {
             let _turn = self.0.sql.acquire().await;
             let readings =
                 Readings { env: self.0.env.clone(), tenant: tenant.to_owned(), tiers: self.tiers(tenant).await? };
-            answer(readings, &sql, limit).await.map_err(|error| told(&error))
+            answer(readings, &sql, limit, meter).await.map_err(|error| told(&error))
         });
         answer.await.unwrap_or_else(|_| {
             Err(AskError::Invalid(format!(
@@ -70,7 +71,7 @@ impl Cloud {
     }
 }
 
-async fn answer(readings: Readings, sql: &str, limit: usize) -> Result<SqlAnswer, DataFusionError> {
+async fn answer(readings: Readings, sql: &str, limit: usize, meter: &Meter) -> Result<SqlAnswer, DataFusionError> {
     // Runs as one task on the calling executor. Nothing is spawned.
     let config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH).with_information_schema(true);
     let runtime = RuntimeEnvBuilder::new()
@@ -86,7 +87,7 @@ async fn answer(readings: Readings, sql: &str, limit: usize) -> Result<SqlAnswer
     let schema = found.schema();
     let mut rows = Vec::new();
     while let Some(batch) = found.next().await {
-        add_rows(&batch?, &mut rows)?;
+        add_rows(&batch?, &mut rows, meter)?;
     }
     let truncated = rows.len() > limit;
     rows.truncate(limit);
@@ -100,13 +101,17 @@ fn columns_of(schema: &SchemaRef) -> Vec<SqlColumn> {
 
 /// Numbers and booleans become JSON values, everything else becomes text. So do infinite numbers, which JSON does not
 /// have.
-fn add_rows(batch: &RecordBatch, rows: &mut Vec<Vec<Json>>) -> Result<(), ArrowError> {
+fn add_rows(batch: &RecordBatch, rows: &mut Vec<Vec<Json>>, meter: &Meter) -> Result<(), DataFusionError> {
     let options = FormatOptions::new();
     let columns = batch.columns().iter();
     let columns = columns.map(|column| Ok((&**column, ArrayFormatter::try_new(&**column, &options)?)));
     let columns = columns.collect::<Result<Vec<(&dyn Array, _)>, ArrowError>>()?;
     for row in 0..batch.num_rows() {
-        rows.push(columns.iter().map(|(column, text)| cell(*column, text, row)).collect());
+        let cells: Vec<Json> = columns.iter().map(|(column, text)| cell(*column, text, row)).collect();
+        // The text of the response takes about as much again.
+        let bytes = 2 * cells.iter().map(|cell| size_of::<Json>() + bytes_of(cell)).sum::<usize>();
+        meter.add(bytes).map_err(|exceeded| DataFusionError::External(Box::new(AskError::from(exceeded))))?;
+        rows.push(cells);
     }
     Ok(())
 }

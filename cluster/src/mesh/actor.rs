@@ -34,6 +34,7 @@ use super::{
     replicas::{Done, Open, Replicas},
     replication, scrub, start,
     troubles::Reports,
+    twins::TwinCharges,
 };
 use crate::{
     identity::NodeIdentity,
@@ -132,6 +133,7 @@ pub(crate) struct Mesh {
     pub(super) reports: Reports,
     pub(super) edits: PendingEdits,
     pub(super) commands: PendingCommands,
+    pub(super) twin_charges: TwinCharges,
     /// Arriving devices that wait until the peers have reported the homes of their devices.
     pub(super) arriving: Vec<Arriving>,
     /// The node is stopping, to continue with a new incarnation.
@@ -171,6 +173,7 @@ impl Mesh {
             reports: Reports::default(),
             edits: PendingEdits::default(),
             commands: PendingCommands::default(),
+            twin_charges: TwinCharges::new(),
             arriving: Vec::new(),
             is_restarting: false,
             core,
@@ -195,6 +198,7 @@ impl Mesh {
             mesh.replica_found(journal_id, open);
         }
         mesh.share_replicas();
+        mesh.weigh_twins();
         mesh.measure();
         mesh.report_troubles();
         scrub::start(&mesh.context, mesh.shared.clone());
@@ -310,7 +314,7 @@ impl Mesh {
             match then {
                 Then::Document(id) => self.input(Input::DocumentSaved(id)),
                 Then::Command(id) => self.command_saved(id),
-                Then::Report { device, change, reply } => self.report_saved(&device, &change, stored, reply),
+                Then::Report { device, change, reply, .. } => self.report_saved(&device, &change, stored, reply),
             }
         }
         self.answer_edits();

@@ -13,6 +13,7 @@ use super::{
     journal_writer::{Job, Then},
     replication::Push,
     roster,
+    twins::Part,
 };
 
 impl Mesh {
@@ -109,6 +110,7 @@ impl Mesh {
             }
 
             Effect::SaveTwins(rows) => {
+                rows.iter().for_each(|(device, _)| self.weigh_twin(Part::Reported, device, None));
                 let put = |(device, row): (String, Vec<u8>)| Put {
                     table: Table::Twins,
                     key: device.into_bytes(),
@@ -116,7 +118,9 @@ impl Mesh {
                 };
                 self.journal.attempt(Job { puts: rows.into_iter().map(put).collect(), ..Job::default() });
             }
+            Effect::DesiredChanged(device) => self.weigh_twin(Part::Desired, &device, None),
             Effect::DeleteTwin(device) => {
+                self.weigh_twin(Part::Reported, &device, None);
                 self.journal.insist(Job::put(Put { table: Table::Twins, key: device.into_bytes(), value: None }));
             }
             Effect::Retain(retain) => self.retain(&retain),

@@ -3,7 +3,7 @@
 use millpond_actors::JournalWriter;
 use millpond_core::{record::Class, time::Span};
 use millpond_env::Env;
-use millpond_gateway::{api::twins, backend::AskError};
+use millpond_gateway::{api::twins, backend::AskError, budget::Charge};
 use millpond_proto::{commands::CommandId, documents::SaveId, twins::Reported};
 use millpond_store::{Append, Put};
 use ractor::ActorRef;
@@ -30,7 +30,13 @@ pub(super) struct Job {
 pub(crate) enum Then {
     Document(SaveId),
     Command(CommandId),
-    Report { device: String, change: Reported, reply: Reply<twins::Reported> },
+    /// The charge is for the row that waits to be written.
+    Report {
+        device: String,
+        change: Reported,
+        reply: Reply<twins::Reported>,
+        _row: Charge,
+    },
 }
 
 impl Job {

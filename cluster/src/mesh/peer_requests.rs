@@ -218,6 +218,8 @@ pub(super) async fn respond_packed<T: Serialize>(replies: Replies, result: Resul
     let reply = match result {
         Ok(found) => Reply::Answer { status: 200, body: record::encode(&found).into() },
         Err(AskError::Invalid(error)) => Reply::Answer { status: 400, body: error.into() },
+        Err(AskError::TooLarge(error)) => Reply::Answer { status: 422, body: error.into() },
+        Err(AskError::Busy(error)) => Reply::Answer { status: 429, body: error.into() },
         Err(error) => Reply::Answer { status: 503, body: error.to_string().into() },
     };
     respond(replies, reply).await;
@@ -238,6 +240,8 @@ pub(super) async fn ask_packed<T: DeserializeOwned>(
     match status {
         200 => record::decode(&body).map_err(|error| AskError::Failed(error.to_string())),
         400 => Err(AskError::Invalid(String::from_utf8_lossy(&body).into_owned())),
+        422 => Err(AskError::TooLarge(String::from_utf8_lossy(&body).into_owned())),
+        429 => Err(AskError::Busy(String::from_utf8_lossy(&body).into_owned())),
         _ => Err(AskError::Failed(String::from_utf8_lossy(&body).into_owned())),
     }
 }

@@ -1,17 +1,21 @@
 //! Searches the events of the site: here, and at the nodes that the core has chosen.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use millpond_actors::query::{self, Found, Journal};
 use millpond_core::{
     ids::Origin,
     record::{self, Track},
-    time::{Span, Timestamp},
+    time::Span,
 };
 use millpond_env::Env;
 use millpond_gateway::{
     api::warnings::{Missing, Warnings},
-    backend::{AskError, MetricUnits, NEWEST_VALUES, Query, WHOLE_EVENTS},
+    backend::{AskError, MetricUnits, Query},
+    budget::UNKNOWN,
 };
 use millpond_proto::{
     RangeSet,
@@ -24,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     actor::Mesh,
     data_plane_port::DataPlanePort,
+    outdated,
     peer_requests::{ask_packed, concurrently, respond_packed},
 };
 use crate::transport::{Link, Replies};
@@ -35,8 +40,6 @@ pub(super) const PATIENCE: Span = Span::from_secs(20);
 /// How long a read waits for records that peers had when it began.
 pub(super) const CATCH_UP: Span = Span::from_secs(1);
 const AGAIN: Span = Span::from_millis(50);
-/// The range in which a node of version 0.2 or earlier looks for the newest values.
-const NEWEST_RANGE: Span = Span::from_secs(3600);
 
 /// A query for the values of a metric, sent to a node that has them.
 #[derive(Serialize, Deserialize)]
@@ -46,6 +49,9 @@ struct Elsewhere {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     records: Option<Records>,
     query: Query,
+    /// Whose share of the budget for queries is used.
+    #[serde(default)]
+    login: Option<Arc<str>>,
 }
 
 /// Where a read of the plan is carried out.
@@ -97,8 +103,8 @@ impl DataPlanePort {
             let open = plan.reads.iter().cloned().zip(places).filter(|(read, _)| !found.contains_key(read));
             let results = concurrently(&self.env, open.collect(), |(read, place)| {
                 let env = self.env.clone();
-                let query = if outdated.contains(&read.node) { for_outdated(query, env.wall()) } else { query.clone() };
-                async move { (read.clone(), carry_out(&env, read, place, query).await) }
+                let (query, is_outdated) = (query.clone(), outdated.contains(&read.node));
+                async move { (read.clone(), carry_out(&env, read, place, query, is_outdated).await) }
             });
             for (read, result) in results.await {
                 match result {
@@ -108,7 +114,9 @@ impl DataPlanePort {
                     }
                     Ok(more) => _ = found.insert(read, more),
                     // Other copies would refuse the query too.
-                    Err(error @ AskError::Invalid(_)) => return Err(error),
+                    Err(error @ (AskError::Invalid(_) | AskError::TooLarge(_))) => return Err(error),
+                    // A retry gets a complete result, which other copies may not have.
+                    Err(error @ AskError::Busy(_)) => return Err(error),
                     Err(error) => {
                         tracing::debug!(node = %read.node, origin = %read.store.origin, %error, "a search failed");
                         own_error = if read.store == me && read.node == me.origin { Some(error) } else { own_error };
@@ -129,28 +137,27 @@ fn lacks(plan: &QueryPlan, store: StoreId) -> bool {
     plan.gaps.iter().any(|gap| gap.store == store && matches!(gap.cause, Cause::NoCopy { .. }))
 }
 
-/// Nodes of version 0.2 and earlier find the newest values only among whole events.
-fn for_outdated(query: &Query, now: Timestamp) -> Query {
-    if query.metric != NEWEST_VALUES {
-        return query.clone();
-    }
-    let start = query.end.min(now).saturating_sub(NEWEST_RANGE).max(query.start);
-    Query { metric: WHOLE_EVENTS.to_owned(), start, ..query.clone() }
-}
-
 fn parts_of(read: &Read) -> Vec<(Origin, Stores)> {
     vec![(read.store.origin, Stores::Only(read.store.founding))]
 }
 
-async fn carry_out(env: &Env, read: Read, place: Place, query: Query) -> Result<Found, AskError> {
+async fn carry_out(env: &Env, read: Read, place: Place, query: Query, is_outdated: bool) -> Result<Found, AskError> {
     match place {
         Place::Here(journals) => query::search(env, journals, &query).await,
-        Place::Peer(link) => {
-            let body = record::encode(&Elsewhere { parts: parts_of(&read), records: read.records, query });
-            ask_packed(env, &link, PATIENCE, QUERY, body.into()).await
+        Place::Peer(link) if is_outdated => {
+            outdated::search(query, env.wall(), |query| ask(env, &link, &read, query)).await
         }
+        Place::Peer(link) => ask(env, &link, &read, query).await,
         Place::Nowhere => Err(AskError::Unavailable),
     }
+}
+
+async fn ask(env: &Env, link: &Link, read: &Read, query: Query) -> Result<Found, AskError> {
+    let (meter, records) = (query.meter.clone(), read.records.clone());
+    let body = record::encode(&Elsewhere { parts: parts_of(read), records, query, login: Some(meter.login()) });
+    let found: Found = ask_packed(env, link, PATIENCE, QUERY, body.into()).await?;
+    meter.add(found.bytes())?;
+    Ok(found)
 }
 
 impl Mesh {
@@ -182,14 +189,21 @@ impl Mesh {
 
     /// Searches the journals and replicas of this node for a peer.
     pub(super) fn query_journals(&self, body: &[u8], replies: Replies) {
-        let Ok(Elsewhere { parts, records, query }) = record::decode(body) else { return self.reject(replies) };
+        let Ok(Elsewhere { parts, records, mut query, login }) = record::decode(body) else {
+            return self.reject(replies);
+        };
         let Some(journals) = self.journals(&parts, records.as_ref()) else {
             return self.answer(replies, Reply::Unknown);
         };
         let env = self.context.env.clone();
-        self.context
-            .env
-            .spawn(async move { respond_packed(replies, query::search(&env, journals, &query).await).await });
+        let meter = self.context.node.broker.budgets.queries.meter(&login.unwrap_or_else(|| UNKNOWN.into()));
+        self.context.env.spawn(async move {
+            let found = async {
+                query.meter = meter?;
+                query::search(&env, journals, &query).await
+            };
+            respond_packed(replies, found.await).await;
+        });
     }
 
     /// The metrics in the newest records of the replicas, and of this node's journal if `with_own`. Those of a journal

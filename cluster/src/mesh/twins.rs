@@ -1,5 +1,7 @@
 //! Device twins: shows them, and writes the reports of devices.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::{
@@ -9,11 +11,12 @@ use millpond_core::{
 use millpond_gateway::{
     api::twins as api,
     backend::{AskError, Json},
+    budget::{Budgets, Charge, Exceeded, UNKNOWN},
 };
 use millpond_proto::{
     devices::check_name,
     documents::Kind,
-    twins::{Reported, Retain, Write, delta},
+    twins::{Reported, Retain, Write, bytes_as_leaves, delta, patched},
 };
 use millpond_store::{Append, Put, Table};
 use serde_json::json;
@@ -24,6 +27,20 @@ use super::{
     journal_writer::{Job, Reply, Then},
 };
 
+/// The memory of a state without its leaves.
+const STATE_BYTES: usize = 1024;
+/// The row of such a state is hardly larger than a report, and listeners limit the reports that wait.
+const SMALL_STATE_BYTES: usize = 4 << 10;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Part {
+    Reported,
+    Desired,
+}
+
+/// The memory of each state. It is charged to the login that has last changed it at this node.
+pub(super) type TwinCharges = BTreeMap<(Part, String), Charge>;
+
 #[async_trait]
 impl api::TwinApi for DataPlanePort {
     async fn twin(&self, device: &str) -> Result<api::Twin, AskError> {
@@ -31,37 +48,82 @@ impl api::TwinApi for DataPlanePort {
         self.call(move |mesh, reply| drop(reply.send(mesh.twin(&device)))).await
     }
 
-    async fn set_desired(&self, device: &str, patch: Json) -> Result<api::Twin, AskError> {
-        let device = device.to_owned();
-        self.call(move |mesh, reply| mesh.set_desired(&device, &patch, reply)).await
+    async fn set_desired(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Twin, AskError> {
+        let (login, device) = (login.clone(), device.to_owned());
+        self.call(move |mesh, reply| mesh.set_desired(&login, &device, &patch, reply)).await
     }
 
-    async fn report_state(&self, device: &str, patch: Json) -> Result<api::Reported, AskError> {
-        let device = device.to_owned();
-        self.call(move |mesh, reply| mesh.report_state(device, &patch, reply)).await
+    async fn report_state(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Reported, AskError> {
+        let (login, device) = (login.clone(), device.to_owned());
+        self.call(move |mesh, reply| mesh.report_state(&login, device, &patch, reply)).await
     }
 }
 
 impl Mesh {
-    pub(super) fn report_state(&mut self, device: String, patch: &Json, reply: Reply<api::Reported>) {
-        let reported = match check_name(&device) {
-            Ok(()) => self.core.report(self.context.time(), &device, patch).map_err(|refused| refused.to_string()),
-            Err(invalid) => Err(invalid.to_string()),
-        };
+    fn report_state(&mut self, login: &Arc<str>, device: String, patch: &Json, reply: Reply<api::Reported>) {
+        let reported = self.report(login, &device, patch);
         match reported {
-            Err(error) => drop(reply.send(Err(AskError::Invalid(error)))),
+            Err(error) => drop(reply.send(Err(error))),
             Ok(None) => drop(reply.send(Ok(api::Reported { device_id: device, reported_at: None }))),
-            Ok(Some(Write { change, record, row })) => {
+            Ok(Some((Write { change, record, row }, _row))) => {
+                self.weigh_twin(Part::Reported, &device, Some(login));
                 let put = Put { table: Table::Twins, key: device.as_bytes().to_vec(), value: Some(row.into()) };
-                let then = Some(Then::Report { device, change, reply });
+                let then = Some(Then::Report { device, change, reply, _row });
                 self.journal.attempt(Job { records: vec![twin_record(record.into())], puts: vec![put], then });
             }
+        }
+    }
+
+    /// What to write for a report, with the charge for it.
+    fn report(&mut self, login: &Arc<str>, device: &str, patch: &Json) -> Result<Option<(Write, Charge)>, AskError> {
+        check_name(device).map_err(|invalid| AskError::Invalid(invalid.to_string()))?;
+        let budgets = &self.context.node.broker.budgets;
+        // Each leaf repeats the names above it, so a small patch can become huge. That is refused before it happens.
+        let (held, least) = (self.core.twins().bytes(device), bytes_as_leaves(patch));
+        if least > held {
+            budgets.device_twin.check(least)?;
+        }
+        let mut admitted = None;
+        let admit = |before, after| {
+            // Each report writes the whole state. Reports that come faster than the disk writes must not pile up.
+            let row = || Ok(budgets.twins.take(login, if after > SMALL_STATE_BYTES { after } else { 0 })?);
+            admitted.insert(may_grow(budgets, login, before, after).and_then(|()| row())).is_ok()
+        };
+        let write = self.core.report(self.context.time(), device, patch, admit);
+        let row = admitted.transpose()?;
+        Ok(write.map_err(|refused| AskError::Invalid(refused.to_string()))?.zip(row))
+    }
+
+    /// Counts the states that the node has found on disk.
+    pub(super) fn weigh_twins(&mut self) {
+        let reported: Vec<String> = self.core.twins().devices().map(str::to_owned).collect();
+        reported.iter().for_each(|device| self.weigh_twin(Part::Reported, device, None));
+        self.core.documents().with_desired().iter().for_each(|device| self.weigh_twin(Part::Desired, device, None));
+    }
+
+    /// Counts a state that has changed: here by a login, or else at a peer.
+    pub(super) fn weigh_twin(&mut self, part: Part, device: &str, login: Option<&Arc<str>>) {
+        let bytes = with_overhead(match part {
+            Part::Reported => self.core.twins().bytes(device),
+            Part::Desired => bytes_as_leaves(&self.core.documents().desired(device)),
+        });
+        let (budget, key) = (&self.context.node.broker.budgets.twins, (part, device.to_owned()));
+        let mut charge = match (self.twin_charges.remove(&key), login) {
+            (_, Some(login)) => budget.count(login, 0),
+            (charge, None) => charge.unwrap_or_else(|| budget.count(&UNKNOWN.into(), 0)),
+        };
+        if bytes > 0 {
+            charge.set(bytes);
+            self.twin_charges.insert(key, charge);
         }
     }
 
     /// A report is on disk, or could not be written.
     pub(super) fn report_saved(&mut self, device: &str, change: &Reported, stored: bool, reply: Reply<api::Reported>) {
         self.core.report_saved(device, change, stored);
+        if !stored {
+            self.weigh_twin(Part::Reported, device, None);
+        }
         let reported_at = change.latest().map(|stamp| stamp.hlc.wall_ms());
         let answer = api::Reported { device_id: device.to_owned(), reported_at };
         let _ = reply.send(if stored { Ok(answer) } else { Err(AskError::Unavailable) });
@@ -98,11 +160,32 @@ impl Mesh {
         })
     }
 
-    pub(super) fn set_desired(&mut self, device: &str, patch: &Json, reply: Reply<api::Twin>) {
-        let edited = self.edit(|core, time, effects| core.set_desired(time, device, patch, effects));
+    fn set_desired(&mut self, login: &Arc<str>, device: &str, patch: &Json, reply: Reply<api::Twin>) {
+        let desired = self.core.documents().desired(device);
+        let (before, after) = (bytes_as_leaves(&desired), bytes_as_leaves(&patched(desired, patch)));
+        let edited = may_grow(&self.context.node.broker.budgets, login, before, after)
+            .and_then(|()| self.edit(|core, time, effects| core.set_desired(time, device, patch, effects)));
+        if edited.is_ok() {
+            self.weigh_twin(Part::Desired, device, Some(login));
+        }
         let answer = edited.and_then(|()| self.twin(device));
         self.answer_when_saved((Kind::Desired, device), answer, reply);
     }
+}
+
+/// Whether a login may change the size of a state. One that is above a limit may stay so.
+fn may_grow(budgets: &Budgets, login: &Arc<str>, before: usize, after: usize) -> Result<(), AskError> {
+    if after <= before {
+        return Ok(());
+    }
+    // Twins stay, so a retry would not help.
+    let too_large = |exceeded: Exceeded| AskError::TooLarge(exceeded.to_string());
+    budgets.device_twin.check(after)?;
+    budgets.twins.take(login, with_overhead(after) - with_overhead(before)).map(drop).map_err(too_large)
+}
+
+fn with_overhead(bytes: usize) -> usize {
+    if bytes == 0 { 0 } else { bytes.saturating_add(STATE_BYTES) }
 }
 
 fn twin_record(payload: Bytes) -> Append {

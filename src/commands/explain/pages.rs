@@ -37,6 +37,8 @@ pub const PAGES: &[(&str, &str)] = &[
     ("MP0220", include_str!("../../../docs/errors/MP0220.md")),
     ("MP0221", include_str!("../../../docs/errors/MP0221.md")),
     ("MP0222", include_str!("../../../docs/errors/MP0222.md")),
+    ("MP0223", include_str!("../../../docs/errors/MP0223.md")),
+    ("MP0224", include_str!("../../../docs/errors/MP0224.md")),
     ("MP0301", include_str!("../../../docs/errors/MP0301.md")),
     ("MP0302", include_str!("../../../docs/errors/MP0302.md")),
     ("MP0303", include_str!("../../../docs/errors/MP0303.md")),

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::rollouts::RolloutApi;
 use crate::{
     backend::AskError,
+    budget::Meter,
     http::{
         Access::{Admin, Viewer},
         JsonBody, Param, Route, endpoint, endpoint_with_body,
@@ -31,7 +32,7 @@ pub trait CloudApi: RolloutApi + Send + Sync {
     /// Deletes the events of a device.
     async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, AskError>;
 
-    async fn sql(&self, query: SqlQuery) -> Result<SqlAnswer, AskError>;
+    async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, AskError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -199,7 +200,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Runs an SQL query over the readings of all sites. Needs the build feature `sql`.",
             |call, JsonBody(query): JsonBody<SqlQuery>| async move {
                 let tenant = call.who.tenant(query.tenant)?;
-                Ok(call.cloud()?.sql(SqlQuery { tenant, ..query }).await?)
+                Ok(call.cloud()?.sql(SqlQuery { tenant, ..query }, call.meter()?).await?)
             },
         )
         .changes_nothing(),

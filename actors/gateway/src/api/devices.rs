@@ -15,6 +15,7 @@ use super::warnings::{Listed, Warnings};
 use crate::{
     auth::revocations::Revocation,
     backend::{AskError, Backend, DeviceFilter, DevicesAsked, NEWEST_VALUES, NEWEST_WITHIN, Query},
+    budget::Meter,
     http::{
         Access::{Admin, Viewer},
         Call, JsonBody, LIMIT, Route, TENANT, endpoint, endpoint_with_body, limit, only, param,
@@ -241,7 +242,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/devices/{device}/values",
             Viewer,
             "Returns the newest value of each metric of a device.",
-            |call| async move { Ok(latest(call.node(), call.path("device")).await?) },
+            |call| async move { Ok(latest(call.node(), call.path("device"), call.meter()?).await?) },
         ),
         endpoint_with_body(
             "put",
@@ -302,7 +303,7 @@ async fn delete(node: &dyn Backend, device: &str) -> Result<Deleted, AskError> {
     }
 }
 
-async fn latest(node: &dyn Backend, device: &str) -> Result<Latest, AskError> {
+async fn latest(node: &dyn Backend, device: &str, meter: Meter) -> Result<Latest, AskError> {
     let known = node.device(device).await?.0;
     // Only the device's home node knows the time of its last event. Without that node, all times are searched.
     let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
@@ -317,6 +318,8 @@ async fn latest(node: &dyn Backend, device: &str) -> Result<Latest, AskError> {
         aggregate: None,
         step: None,
         limit: QUERY_POINTS_MAX,
+        page_bytes: None,
+        meter,
     };
     let (answer, conventions) = (node.query(query).await?, node.conventions());
     let newest_ms = answer.points.last().map(|(time, _)| *time);

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::warnings::Listed;
 use crate::{
     backend::{AskError, Query, QueryAggregate},
+    budget::Meter,
     http::Route,
 };
 
@@ -71,6 +72,7 @@ pub struct TotalsQuery {
     pub range: Span,
     /// `Last`, or any other if `range` is as long as `step`.
     pub aggregate: QueryAggregate,
+    pub meter: Meter,
 }
 
 /// The totals of a series of devices, by time.

@@ -1,5 +1,7 @@
 //! Desired and reported state of devices.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -14,18 +16,19 @@ use crate::{
     },
 };
 
-/// Changes return when they are on disk. Patches are merged according to RFC 7396.
+/// Changes return when they are on disk. Patches are merged according to RFC 7396. The login is charged for the memory
+/// of the state that it has changed.
 #[async_trait]
 pub trait TwinApi: Send + Sync {
     async fn twin(&self, _device: &str) -> Result<Twin, AskError> {
         Err(AskError::NoSite)
     }
 
-    async fn set_desired(&self, _device: &str, _patch: Value) -> Result<Twin, AskError> {
+    async fn set_desired(&self, _login: &Arc<str>, _device: &str, _patch: Value) -> Result<Twin, AskError> {
         Err(AskError::NoSite)
     }
 
-    async fn report_state(&self, _device: &str, _patch: Value) -> Result<Reported, AskError> {
+    async fn report_state(&self, _login: &Arc<str>, _device: &str, _patch: Value) -> Result<Reported, AskError> {
         Err(AskError::NoSite)
     }
 }
@@ -69,7 +72,7 @@ pub(super) fn routes() -> Vec<Route> {
             Operator,
             "Merges a patch (RFC 7396) into the desired state.",
             |call, JsonBody(patch): JsonBody<Fields>| async move {
-                Ok(call.site()?.set_desired(call.path("device"), patch.into()).await?)
+                Ok(call.site()?.set_desired(call.who.login.id(), call.path("device"), patch.into()).await?)
             },
         )
         .state(|call, _| async move { Ok(call.node().site()?.twin(call.path("device")).await?.desired) })
@@ -81,7 +84,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Merges a patch (RFC 7396) into the reported state. Only for the device itself.",
             |call, JsonBody(patch): JsonBody<Fields>| async move {
                 may_speak_for(&call, false)?;
-                Ok(call.site()?.report_state(call.path("device"), patch.into()).await?)
+                Ok(call.site()?.report_state(call.who.login.id(), call.path("device"), patch.into()).await?)
             },
         )
         .changes_nothing(),

@@ -15,6 +15,7 @@ use super::{
     store::{BrokerTable, Part, delete, key_of, put, read_key},
     tree::{Match, Subscriber},
 };
+use crate::budget::{Charge, Exceeded};
 
 /// Bytes that are read from disk at once.
 pub(super) const READ_BYTES: usize = 256 << 10;
@@ -23,6 +24,18 @@ pub(super) const READ_BYTES: usize = 256 << 10;
 type Writing = Vec<(Arc<Session>, u64, Outgoing)>;
 
 impl Broker {
+    /// Reserves the memory to retain a message, and notes in it who is charged. Keep the reservation until the message
+    /// is [delivered](Self::deliver).
+    ///
+    /// # Errors
+    /// When the login has reached its share. The message must not be retained.
+    pub fn reserve(&self, login: &Arc<str>, message: &mut Message) -> Result<Charge, Exceeded> {
+        let growth = lock(&self.retained).growth(message);
+        let reserved = self.budgets.retained.take(login, growth).inspect_err(|_| self.counts.not_retained.inc())?;
+        message.retainer = Some(login.clone());
+        Ok(reserved)
+    }
+
     /// Writes a retained message to disk. [`deliver`](Self::deliver) it when that is done.
     pub fn retain(&self, message: &Message) -> Written {
         match self.storage.get() {
@@ -46,9 +59,7 @@ impl Broker {
             let message = Arc::new(message);
             if message.retain {
                 let mut retained = lock(&self.retained);
-                if !retained.put(message.clone()) {
-                    self.counts.not_retained.inc();
-                }
+                retained.put(message.clone(), &self.budgets.retained);
                 self.counts.retained.set(retained.len() as i64);
             }
             if self.subscriptions.load(Ordering::Acquire) > 0 {

@@ -12,7 +12,7 @@ use super::{
     lock,
     session::Outbox,
     store::{BrokerTable, Head, Part, Storage, Subscription, read_key},
-    tree::Subscriber,
+    tree::{self, Subscriber},
 };
 
 /// How long a client may take to come back after a restart of the node before its will is published, if it has no
@@ -68,7 +68,8 @@ impl Broker {
 
     fn restore_retained(&self, storage: &Storage, key: &[u8], value: &Bytes) {
         let mut retained = lock(&self.retained);
-        let is_kept = storage.read_retained(key, value).is_some_and(|message| retained.put(message));
+        let is_kept =
+            storage.read_retained(key, value).map(|message| retained.put(message, &self.budgets.retained)).is_some();
         self.counts.retained.set(retained.len() as i64);
         self.counts.not_retained.inc_by(u64::from(!is_kept));
     }
@@ -103,7 +104,8 @@ impl Broker {
         let mut tree = self.tree.write().unwrap_or_else(std::sync::PoisonError::into_inner);
         for (filter, subscription) in &filters {
             let (options, id) = (subscription.options(), subscription.id);
-            tree.insert(filter, Subscriber { session: session.clone(), options, id });
+            let _charge = self.budgets.subscriptions.count(&session.login, tree::bytes_of(filter));
+            tree.insert(filter, Subscriber { session: session.clone(), options, id, _charge });
         }
         self.count_subscriptions(filters.len() as isize);
         sessions.by_client.insert((head.client, head.login), session);

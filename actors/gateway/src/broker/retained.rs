@@ -6,18 +6,20 @@ use std::{
     sync::Arc,
 };
 
-use millpond_core::limits::{MQTT_RETAINED_BYTES_MAX, MQTT_RETAINED_MAX};
 use millpond_env::Mono;
 
 use super::{Message, topic};
+use crate::budget::{Budget, Charge, UNKNOWN};
+
+/// The memory of a retained message without its topic, payload and properties.
+const MESSAGE_BYTES: usize = 384;
 
 #[derive(Debug, Default)]
 pub(super) struct Retained {
     /// Each message with the number of the change that stored it.
-    messages: BTreeMap<Arc<str>, (u64, Arc<Message>)>,
+    messages: BTreeMap<Arc<str>, (u64, Arc<Message>, Charge)>,
     /// When messages expire, with their topics. Some may have been replaced since.
     expiries: BTreeSet<(Mono, Arc<str>)>,
-    bytes: usize,
     changes: u64,
 }
 
@@ -31,34 +33,26 @@ impl Retained {
         self.changes
     }
 
-    /// Whether the limits allow a message of `bytes` on `topic`.
-    pub(super) fn has_room(&self, topic: &str, bytes: usize) -> bool {
-        let (known, freed) = match self.messages.get(topic) {
-            Some((_, old)) => (true, old.weight()),
-            None => (false, 0),
-        };
-        (known || self.messages.len() < MQTT_RETAINED_MAX)
-            && self.bytes - freed + topic.len() + bytes <= MQTT_RETAINED_BYTES_MAX
+    /// How much more memory the retained messages need with this one.
+    pub(super) fn growth(&self, message: &Message) -> usize {
+        let freed = self.messages.get(&message.topic).map_or(0, |(_, _, charge)| charge.bytes());
+        if message.payload.is_empty() { 0 } else { (MESSAGE_BYTES + message.weight()).saturating_sub(freed) }
     }
 
-    /// Replaces the retained message of the topic; an empty message only removes it. `false` when the limit is reached.
-    pub(super) fn put(&mut self, message: Arc<Message>) -> bool {
-        if !message.payload.is_empty() && !self.has_room(&message.topic, message.payload.len()) {
-            return false;
-        }
+    /// Replaces the retained message of the topic; an empty message only removes it.
+    pub(super) fn put(&mut self, message: Arc<Message>, budget: &Budget) {
         self.changes += 1;
-        if let Some((_, old)) = self.messages.remove(&message.topic) {
-            self.bytes -= old.weight();
-            if let Some(at) = old.expires {
-                self.expiries.remove(&(at, old.topic.clone()));
-            }
+        if let Some((_, old, _)) = self.messages.remove(&message.topic)
+            && let Some(at) = old.expires
+        {
+            self.expiries.remove(&(at, old.topic.clone()));
         }
         if !message.payload.is_empty() {
-            self.bytes += message.weight();
+            let login = message.retainer.clone().unwrap_or_else(|| UNKNOWN.into());
+            let charge = budget.count(&login, MESSAGE_BYTES + message.weight());
             self.expiries.extend(message.expires.map(|at| (at, message.topic.clone())));
-            self.messages.insert(message.topic.clone(), (self.changes, message));
+            self.messages.insert(message.topic.clone(), (self.changes, message, charge));
         }
-        true
     }
 
     /// Removes expired messages, and returns their topics.
@@ -67,9 +61,7 @@ impl Retained {
         while self.expiries.first().is_some_and(|(at, _)| *at <= now)
             && let Some((_, topic)) = self.expiries.pop_first()
         {
-            if let Some((_, old)) = self.messages.remove(&topic) {
-                self.bytes -= old.weight();
-            }
+            self.messages.remove(&topic);
             topics.push(topic);
         }
         topics
@@ -92,7 +84,7 @@ impl Retained {
             None => Bound::Included(prefix),
         };
         let (mut page, mut seen) = (Vec::new(), 0);
-        for (topic, (change, message)) in self.messages.range::<str, _>((start, Bound::Unbounded)) {
+        for (topic, (change, message, _)) in self.messages.range::<str, _>((start, Bound::Unbounded)) {
             if !topic.starts_with(prefix) {
                 break;
             }

@@ -5,7 +5,7 @@
 //! that it lost the session, and the new one that there is something to send.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -16,7 +16,7 @@ use std::{
 use futures_util::task::AtomicWaker;
 use millpond_env::Mono;
 
-use super::{Message, Rival, Will, queue::Queue, store::Subscription};
+use super::{Message, Rival, Will, queue::Queue, replays::Replays, store::Subscription};
 
 /// Numbers sessions in the order they began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,17 +91,6 @@ pub enum Sending {
     Release(u16),
 }
 
-/// A new subscription whose retained messages are not all queued yet.
-#[derive(Clone, Debug)]
-pub(super) struct Replay {
-    pub filter: Box<str>,
-    pub qos: u8,
-    pub id: u32,
-    pub after: Option<Arc<str>>,
-    /// The last change of the retained messages before the subscription.
-    pub until: u64,
-}
-
 #[derive(Debug)]
 pub(super) struct Outbox {
     pub epoch: u64,
@@ -114,7 +103,7 @@ pub(super) struct Outbox {
     /// Set once, when the session is removed from the broker.
     pub ended: bool,
     pub filters: BTreeMap<Box<str>, Subscription>,
-    pub replays: VecDeque<Replay>,
+    pub replays: Replays,
     pub will: Option<Will>,
     /// Seconds that the session outlives its connection; `u32::MAX` means that it never expires.
     pub expiry_s: u32,
@@ -154,7 +143,7 @@ impl Session {
             heir: None,
             ended: false,
             filters: BTreeMap::new(),
-            replays: VecDeque::new(),
+            replays: Replays::default(),
             will: None,
             expiry_s: 0,
             keep_alive_s: 0,

@@ -92,6 +92,7 @@ impl Storage {
             expires_ms: message.expires.map(|at| self.to_age(at)),
             subscriptions: outgoing.subscription_ids.clone(),
             group: outgoing.group.clone(),
+            retainer: message.retainer.clone(),
         };
         record::encode(&saved).into()
     }
@@ -106,6 +107,7 @@ impl Storage {
             retain: saved.retain,
             properties: Properties::saved(saved.properties),
             expires: saved.expires_ms.map(|at| self.to_mono(at)),
+            retainer: saved.retainer,
         };
         let (qos, retain, group) = (saved.qos, saved.retain, saved.group);
         Some(Outgoing { message: Arc::new(message), qos, retain, subscription_ids: saved.subscriptions, group })
@@ -145,6 +147,8 @@ struct SavedMessage {
     subscriptions: Vec<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     group: Option<Arc<str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retainer: Option<Arc<str>>,
 }
 
 /// A session without its subscriptions and messages.
@@ -173,6 +177,8 @@ pub(super) struct SavedWill {
     properties: Bytes,
     expires_s: Option<u32>,
     delay_s: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retainer: Option<Arc<str>>,
     login: Arc<str>,
     #[serde(default)]
     credential: Option<Arc<Credential>>,
@@ -189,6 +195,7 @@ impl From<&Will> for SavedWill {
             properties: message.properties.as_bytes().clone(),
             expires_s: *expires_s,
             delay_s: *delay_s,
+            retainer: message.retainer.clone(),
             login: login.clone(),
             credential: credential.clone(),
         }
@@ -197,9 +204,10 @@ impl From<&Will> for SavedWill {
 
 impl From<SavedWill> for Will {
     fn from(saved: SavedWill) -> Will {
-        let SavedWill { topic, payload, qos, retain, properties, expires_s, delay_s, login, credential } = saved;
+        let SavedWill { topic, payload, qos, retain, properties, expires_s, delay_s, retainer, login, credential } =
+            saved;
         let properties = Properties::saved(properties);
-        let message = Message { topic, payload, qos, retain, properties, expires: None };
+        let message = Message { topic, payload, qos, retain, properties, expires: None, retainer };
         Will { message, expires_s, delay_s, login, credential }
     }
 }

@@ -10,6 +10,7 @@ use proptest::{collection::vec, prelude::*};
 
 use super::*;
 
+mod budgets;
 pub(crate) mod stored;
 
 const S: u64 = 1_000_000_000;

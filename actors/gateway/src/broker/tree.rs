@@ -1,16 +1,20 @@
 //! The subscriptions, as a tree of topic levels. A look-up takes one step per level and wildcard, in an order that is
 //! the same in every run.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
 };
 
-use super::session::{Session, SessionKey};
-use crate::mqtt::codec::SubscribeOptions;
+use super::{
+    session::{Session, SessionKey},
+    small_map::SmallMap,
+};
+use crate::{budget::Charge, mqtt::codec::SubscribeOptions};
+
+/// The memory of a level, and that of a subscription here and in its session, without their texts.
+const LEVEL_BYTES: usize = 128;
+const SUBSCRIPTION_BYTES: usize = 320;
 
 #[derive(Debug)]
 pub(super) struct Subscriber {
@@ -18,21 +22,22 @@ pub(super) struct Subscriber {
     pub options: SubscribeOptions,
     /// The subscription identifier that the client set; 0 for none.
     pub id: u32,
+    pub _charge: Charge,
 }
 
 /// One level. Wildcards are children like other names, under `+` and `#`.
 #[derive(Debug, Default)]
 pub(super) struct Level {
-    children: BTreeMap<Box<str>, Level>,
-    subscribers: BTreeMap<SessionKey, Subscriber>,
+    children: SmallMap<Box<str>, Level>,
+    subscribers: SmallMap<SessionKey, Subscriber>,
     /// Shared subscriptions, by their filter with the group.
-    groups: BTreeMap<Arc<str>, Group>,
+    groups: SmallMap<Arc<str>, Group>,
 }
 
 /// The members of a shared subscription. Each message goes to one of them.
 #[derive(Debug, Default)]
 pub(super) struct Group {
-    members: BTreeMap<SessionKey, Subscriber>,
+    members: SmallMap<SessionKey, Subscriber>,
     turn: AtomicUsize,
 }
 
@@ -46,6 +51,11 @@ pub(super) enum Match<'a> {
 /// Separates `$share/GROUP/FILTER` into group and filter. `None` for other filters.
 pub(super) fn shared(filter: &str) -> Option<(&str, &str)> {
     filter.strip_prefix("$share/")?.split_once('/')
+}
+
+/// The memory of a subscription that shares no level with another.
+pub(super) fn bytes_of(filter: &str) -> usize {
+    SUBSCRIPTION_BYTES + filter.split('/').count() * LEVEL_BYTES + 3 * filter.len()
 }
 
 impl Group {
@@ -64,16 +74,16 @@ impl Level {
     pub(super) fn insert(&mut self, filter: &str, subscriber: Subscriber) {
         let mut level = self;
         for name in shared(filter).map_or(filter, |(_, filter)| filter).split('/') {
-            if !level.children.contains_key(name) {
+            if level.children.get(name).is_none() {
                 level.children.insert(name.into(), Level::default());
             }
             let Some(child) = level.children.get_mut(name) else { return };
             level = child;
         }
-        let members = match shared(filter) {
-            Some(_) => &mut level.groups.entry(filter.into()).or_default().members,
-            None => &mut level.subscribers,
-        };
+        if shared(filter).is_some() && level.groups.get(filter).is_none() {
+            level.groups.insert(filter.into(), Group::default());
+        }
+        let members = level.groups.get_mut(filter).map_or(&mut level.subscribers, |group| &mut group.members);
         members.insert(subscriber.session.key, subscriber);
     }
 
@@ -91,12 +101,14 @@ impl Level {
         let Some(child) = self.children.get_mut(name) else { return };
         match (rest, group) {
             (Some(rest), group) => child.remove_at(rest, group, key),
-            (None, None) => drop(child.subscribers.remove(&key)),
+            (None, None) => child.subscribers.remove(&key),
             (None, Some(name)) => {
                 if let Some(group) = child.groups.get_mut(name) {
                     group.members.remove(&key);
+                    if group.members.is_empty() {
+                        child.groups.remove(name);
+                    }
                 }
-                child.groups.retain(|_, group| !group.members.is_empty());
             }
         }
         if child.children.is_empty() && child.subscribers.is_empty() && child.groups.is_empty() {
@@ -156,6 +168,6 @@ impl Level {
             None => (topic, None),
         };
         let reaches = |name: &str| self.children.get(name).is_some_and(|child| child.reaches_below(below));
-        self.children.contains_key("#") || reaches(name) || reaches("+")
+        self.children.get("#").is_some() || reaches(name) || reaches("+")
     }
 }

@@ -82,6 +82,11 @@ impl Call {
         self.server.env.wall()
     }
 
+    /// Begins a query, which is charged to the login.
+    pub fn meter(&self) -> Result<crate::budget::Meter, Problem> {
+        Ok(self.server.meter(&self.who)?)
+    }
+
     pub fn broker(&self) -> &Broker {
         &self.server.broker
     }

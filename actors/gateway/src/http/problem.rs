@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{
     backend::{AskError, Refusal},
+    budget::Exceeded,
     payload::PayloadError,
 };
 
@@ -38,6 +39,8 @@ pub enum Code {
     DiskFailed,
     TooManyConnections,
     NotConfirmed,
+    ShareReached,
+    NeedsTooMuch,
 }
 
 /// One problem. Its title is also the title of its page in `docs/errors/`.
@@ -52,7 +55,7 @@ pub struct Entry {
 }
 
 impl Code {
-    pub const ALL: [Code; 22] = [
+    pub const ALL: [Code; 24] = [
         Code::LoginNeeded,
         Code::NotAllowed,
         Code::ForeignDevice,
@@ -75,6 +78,8 @@ impl Code {
         Code::DiskFailed,
         Code::TooManyConnections,
         Code::NotConfirmed,
+        Code::ShareReached,
+        Code::NeedsTooMuch,
     ];
 
     pub fn entry(self) -> Entry {
@@ -191,6 +196,18 @@ impl Code {
                 "the node could not confirm in time that the events are stored",
                 "resend them: the node recognizes events that it has. With `ack = \"site\"`, see `millpond members`",
             ),
+            Code::ShareReached => (
+                "MP0223",
+                503,
+                "the login has reached its share of the node's memory",
+                "retry after the time in Retry-After, with fewer concurrent requests, or raise the key that the error names",
+            ),
+            Code::NeedsTooMuch => (
+                "MP0224",
+                422,
+                "the request needs more memory than a limit allows",
+                "request or store less, or raise the key that the error names",
+            ),
         };
         Entry { code, status, title, hint }
     }
@@ -271,9 +288,17 @@ impl From<AskError> for Problem {
             AskError::Invalid(_) => Code::BadParameter,
             AskError::Unavailable => Code::Unavailable,
             AskError::NoSite => Code::NoSite,
+            AskError::Busy(_) => Code::ShareReached,
+            AskError::TooLarge(_) => Code::NeedsTooMuch,
             AskError::Failed(_) => Code::Failed,
         };
         Problem::new(code).because(error.to_string())
+    }
+}
+
+impl From<Exceeded> for Problem {
+    fn from(exceeded: Exceeded) -> Problem {
+        AskError::from(exceeded).into()
     }
 }
 

@@ -14,6 +14,8 @@ mod devices;
 mod eval;
 mod plan;
 mod read;
+mod regex;
+mod response;
 mod window;
 
 use std::{
@@ -24,9 +26,8 @@ use std::{
 use axum::{
     body::Body,
     extract::{Extension, Path, Request, State},
-    response::{IntoResponse, Response},
+    response::Response,
 };
-use hyper::{StatusCode, header};
 use millpond_core::{
     map::FixedMap,
     time::{Span, Timestamp},
@@ -37,13 +38,15 @@ use self::{
     devices::Devices,
     eval::{Evaluation, LabelSet},
     plan::{Across, DEVICE, NAME, Node, Plan, SITE, Selector, TYPE},
-    read::Range,
+    read::{LINE_BYTES, Range},
+    response::{Answer, Matrix, Refused, bad, point},
     window::is_absent,
 };
 use super::{Server, body, login::Who, params::parse_time};
 use crate::{
     api::warnings::Warnings,
     backend::{AskError, DEFAULT_TENANT, Query, QueryAggregate},
+    budget::Meter,
 };
 
 /// Maximum number of points of one series, as in Prometheus.
@@ -57,15 +60,6 @@ const CHECKED_MAX: usize = 100;
 const LISTED_RANGE: Span = Span::from_secs(86_400);
 /// Most series have values shortly before the end of the range, so this part is queried first.
 const NEWEST_RANGE: Span = Span::from_secs(3600);
-
-/// An error in the format of Prometheus.
-struct Refused {
-    status: StatusCode,
-    kind: &'static str,
-    error: String,
-}
-
-type Answer = Result<Value, Refused>;
 
 /// Name and value of each parameter; a name may occur several times.
 struct Asked(Vec<(String, String)>);
@@ -88,11 +82,6 @@ impl Asked {
         let parse = |text| parse_time(text).ok_or_else(|| bad(format!("`{name}` is not a time: {text}")));
         self.one(name).map(parse).transpose()
     }
-
-    fn selectors(&self) -> Result<Vec<Selector>, Refused> {
-        let matches = self.0.iter().filter(|(name, _)| name == "match[]" || name == "match");
-        matches.map(|(_, text)| plan::selector(text).map_err(bad)).collect()
-    }
 }
 
 /// The node, and the tenant whose devices are queried.
@@ -101,19 +90,25 @@ struct Asking<'a> {
     tenant: &'a str,
     /// What the reads so far may lack.
     warnings: Mutex<Warnings>,
+    meter: Meter,
 }
 
 impl<'a> Asking<'a> {
-    fn new(server: &'a Server, who: &'a Who) -> Asking<'a> {
-        Asking { server, tenant: who.login.tenant.as_deref().unwrap_or(DEFAULT_TENANT), warnings: Mutex::default() }
+    fn new(server: &'a Server, who: &'a Who) -> Result<Asking<'a>, Refused> {
+        let tenant = who.login.tenant.as_deref().unwrap_or(DEFAULT_TENANT);
+        Ok(Asking { server, tenant, warnings: Mutex::default(), meter: server.meter(who)? })
     }
 
     fn warn(&self, warnings: Warnings) {
         self.warnings.lock().unwrap_or_else(PoisonError::into_inner).add(warnings);
     }
 
-    fn respond(&self, answer: Answer) -> Response {
-        answered(answer, &self.warnings.lock().unwrap_or_else(PoisonError::into_inner))
+    fn warnings(&self) -> Warnings {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn respond(&self, answer: Answer) -> Result<Response, Refused> {
+        Ok(response::success(&answer?, &self.warnings()))
     }
 
     async fn metric_names(&self) -> Result<Vec<String>, Refused> {
@@ -150,6 +145,8 @@ impl<'a> Asking<'a> {
             aggregate: Some(QueryAggregate::Count),
             step: None,
             limit: 1,
+            page_bytes: None,
+            meter: self.meter.part(),
         };
         match self.server.node.query(query).await {
             Ok(answer) => {
@@ -161,11 +158,35 @@ impl<'a> Asking<'a> {
         }
     }
 
-    /// Parses an expression off the executor, because a long choice of devices takes a while.
     async fn plan(&self, asked: &Asked) -> Result<Plan, Refused> {
-        let text = asked.one("query").ok_or_else(|| bad("the parameter `query` is missing"))?.to_owned();
-        let parsed = self.server.env.unblock(move || plan::parse(&text)).await;
-        parsed.unwrap_or_else(|| Err("the expression cannot be parsed".to_owned())).map_err(bad)
+        let text = asked.one("query").ok_or_else(|| bad("the parameter `query` is missing"))?;
+        self.parse(vec![text.to_owned()], plan::parse).await?.pop().ok_or_else(|| bad("the expression is invalid"))
+    }
+
+    async fn selectors(&self, asked: &Asked) -> Result<Vec<Selector>, Refused> {
+        let matches = asked.0.iter().filter(|(name, _)| name == "match[]" || name == "match");
+        self.parse(matches.map(|(_, text)| text.clone()).collect(), plan::selector).await
+    }
+
+    /// Parses the expressions of a request off the executor, because a long choice of devices takes a while.
+    async fn parse<T: Send + 'static>(
+        &self,
+        texts: Vec<String>,
+        parse: fn(&str) -> Result<T, String>,
+    ) -> Result<Vec<T>, Refused> {
+        let (broker, meter) = (self.server.broker.clone(), self.meter.clone());
+        let parsed = self.server.env.unblock(move || {
+            let (limit, mut all) = (&broker.budgets.regex, 0);
+            let one = |text: &String| {
+                let bytes = plan::regex_bytes(text, limit.bytes() - all).map_err(bad)?;
+                all = all.saturating_add(bytes);
+                limit.check(all)?;
+                meter.add(bytes)?;
+                parse(text).map_err(bad)
+            };
+            texts.iter().map(one).collect()
+        });
+        parsed.await.unwrap_or_else(|| Err(bad("the expression cannot be parsed")))
     }
 }
 
@@ -173,8 +194,8 @@ pub(super) async fn query(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
     request: Request<Body>,
-) -> Response {
-    let asking = Asking::new(&server, &who);
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
     asking.respond(instant(&asking, request).await)
 }
 
@@ -182,13 +203,17 @@ pub(super) async fn query_range(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
     request: Request<Body>,
-) -> Response {
-    let asking = Asking::new(&server, &who);
-    asking.respond(range(&asking, request).await)
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
+    let series = range(&asking, request).await?;
+    response::matrix(series, &asking.warnings(), asking.meter.clone()).await
 }
 
-pub(super) async fn labels(State(server): State<Arc<Server>>, Extension(who): Extension<Who>) -> Response {
-    let asking = Asking::new(&server, &who);
+pub(super) async fn labels(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
     asking.respond(label_names(&asking).await)
 }
 
@@ -197,8 +222,8 @@ pub(super) async fn label_values(
     Extension(who): Extension<Who>,
     Path(label): Path<String>,
     request: Request<Body>,
-) -> Response {
-    let asking = Asking::new(&server, &who);
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
     asking.respond(values_of(&asking, &label, request).await)
 }
 
@@ -206,13 +231,16 @@ pub(super) async fn series(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
     request: Request<Body>,
-) -> Response {
-    let asking = Asking::new(&server, &who);
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
     asking.respond(all_series(&asking, request).await)
 }
 
-pub(super) async fn metadata(State(server): State<Arc<Server>>, Extension(who): Extension<Who>) -> Response {
-    let asking = Asking::new(&server, &who);
+pub(super) async fn metadata(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
     asking.respond(described(&asking).await)
 }
 
@@ -236,7 +264,7 @@ pub(super) async fn build_info(State(_): State<Arc<Server>>) -> Response {
     let build = json!({
         "application": "Millpond", "version": version, "revision": "", "branch": "", "buildUser": "", "buildDate": "", "goVersion": "",
     });
-    answered(Ok(build), &Warnings::default())
+    response::success(&build, &Warnings::default())
 }
 
 async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
@@ -264,7 +292,7 @@ async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
     Ok(json!({ "resultType": "vector", "result": result.collect::<Vec<_>>() }))
 }
 
-async fn range(asking: &Asking<'_>, request: Request<Body>) -> Answer {
+async fn range(asking: &Asking<'_>, request: Request<Body>) -> Result<Matrix, Refused> {
     let asked = Asked::of(asking.server, request).await?;
     let need = |name: &str, at: Option<Timestamp>| at.ok_or_else(|| bad(format!("the parameter `{name}` is missing")));
     let (start, end) = (need("start", asked.time("start")?)?, need("end", asked.time("end")?)?);
@@ -280,25 +308,20 @@ async fn range(asking: &Asking<'_>, request: Request<Body>) -> Answer {
     }
     let range = Range { first: start, step, count: steps as usize + 1 };
     let plan = asking.plan(&asked).await?;
-    let lines = match evaluate(asking, plan, range).await? {
+    Ok(match evaluate(asking, plan, range).await? {
         Found::Scalar(values) => {
             let points = values.into_iter().enumerate().map(|(number, value)| (range.at(number), value)).collect();
             vec![(LabelSet::new(), points)]
         }
         Found::Series(lines) => lines,
-    };
-    let result = lines.iter().map(|(labels, points)| {
-        let values: Vec<Value> = points.iter().map(|(at, value)| point(*at, *value)).collect();
-        json!({ "metric": labels, "values": values })
-    });
-    Ok(json!({ "resultType": "matrix", "result": result.collect::<Vec<_>>() }))
+    })
 }
 
 /// The result of an expression.
 enum Found {
     /// A number for each time.
     Scalar(Vec<f64>),
-    Series(Vec<(LabelSet, Vec<(Timestamp, f64)>)>),
+    Series(Matrix),
 }
 
 async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<Found, Refused> {
@@ -311,12 +334,12 @@ async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<F
     let plan = Arc::new(plan);
     let (mut scalar, mut points, mut done) = (Vec::new(), 0, 0);
     let mut places: FixedMap<LabelSet, usize> = FixedMap::default();
-    let mut series: Vec<(LabelSet, Vec<(Timestamp, f64)>)> = Vec::new();
+    let (mut series, mut gauge) = (Matrix::new(), asking.meter.gauge());
     let mut part = Range { count: read::first_count(&chosen, range.count).min(range.count), ..range };
-    let mut leaves = read::leaves(asking, &plan, &chosen, range, part).await?;
+    let (mut leaves, mut _held) = read::leaves(asking, &plan, &chosen, range, part).await?;
     while part.count > 0 {
         done += part.count;
-        let found = leaves.iter().map(|values| values.len()).max().unwrap_or(0);
+        let found = leaves.iter().map(read::Values::per_time).sum();
         let count = read::next_count(found, part.count).min(range.count - done);
         let next = Range { first: range.at(done), count, ..range };
         let (of, devices) = (plan.clone(), devices.clone());
@@ -341,6 +364,7 @@ async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<F
                     let held = series[place].1.len();
                     series[place].1.extend(values.map(|(number, value)| (part.at(number), *value)));
                     points += series[place].1.len() - held;
+                    gauge.reach(series.len() * 2 * LINE_BYTES + points * size_of::<(Timestamp, f64)>())?;
                     if series.len() > SERIES_MAX || points > RESULT_POINTS_MAX {
                         return Err(bad(format!(
                             "the result has more than {SERIES_MAX} series or {RESULT_POINTS_MAX} points: aggregate it, \
@@ -350,7 +374,7 @@ async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<F
                 }
             }
         }
-        (part, leaves) = (next, more?);
+        (part, (leaves, _held)) = (next, more?);
     }
     series.retain(|(_, points)| !points.is_empty());
     let is_scalar = series.is_empty() && !scalar.is_empty();
@@ -359,7 +383,7 @@ async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<F
 
 async fn all_series(asking: &Asking<'_>, request: Request<Body>) -> Answer {
     let asked = Asked::of(asking.server, request).await?;
-    let selectors = asked.selectors()?;
+    let selectors = asking.selectors(&asked).await?;
     if selectors.is_empty() {
         return Err(bad("no match[] parameter provided"));
     }
@@ -367,6 +391,7 @@ async fn all_series(asking: &Asking<'_>, request: Request<Body>) -> Answer {
     let mut all = BTreeSet::new();
     for selector in &selectors {
         let found = matched(asking, selector, range).await?;
+        asking.meter.add(found.len() * (LINE_BYTES + 2 * selector.metric.len()))?;
         all.extend(found.into_iter().map(|device| (selector.metric.clone(), device)));
     }
     Ok(all.into_iter().map(|(metric, device)| json!({ "__name__": metric, "device": device })).collect())
@@ -402,7 +427,7 @@ async fn label_names(asking: &Asking<'_>) -> Answer {
 /// The values of a label; with selectors, only those of the series that they match.
 async fn values_of(asking: &Asking<'_>, label: &str, request: Request<Body>) -> Answer {
     let asked = Asked::of(asking.server, request).await?;
-    let selectors = asked.selectors()?;
+    let selectors = asking.selectors(&asked).await?;
     if selectors.is_empty() {
         return Ok(match label {
             NAME => json!(asking.metric_names().await?),
@@ -437,16 +462,6 @@ async fn values_of(asking: &Asking<'_>, label: &str, request: Request<Body>) -> 
     })
 }
 
-fn point(at: Timestamp, value: f64) -> Value {
-    let seconds = at.as_millis() as f64 / 1e3;
-    let text = match value {
-        v if v == f64::INFINITY => "+Inf".to_owned(),
-        v if v == f64::NEG_INFINITY => "-Inf".to_owned(),
-        v => v.to_string(),
-    };
-    json!([seconds, text])
-}
-
 fn step_of(text: &str) -> Option<Span> {
     let length = match text.parse::<f64>() {
         Ok(seconds) if seconds.is_finite() && seconds < 1e9 => Some(Span((seconds * 1e3).round() as i64 * 1_000_000)),
@@ -454,36 +469,6 @@ fn step_of(text: &str) -> Option<Span> {
         Err(_) => plan::length(text),
     };
     length.filter(|step| *step >= Span::from_millis(1))
-}
-
-fn bad(error: impl Into<String>) -> Refused {
-    Refused { status: StatusCode::BAD_REQUEST, kind: "bad_data", error: error.into() }
-}
-
-impl From<AskError> for Refused {
-    fn from(error: AskError) -> Refused {
-        let (status, kind) = match error {
-            AskError::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
-            AskError::Invalid(_) => (StatusCode::BAD_REQUEST, "bad_data"),
-            AskError::NotFound(_) => (StatusCode::NOT_FOUND, "not_found"),
-            AskError::NoSite | AskError::Failed(_) => (StatusCode::UNPROCESSABLE_ENTITY, "execution"),
-        };
-        Refused { status, kind, error: error.to_string() }
-    }
-}
-
-fn answered(answer: Answer, warnings: &Warnings) -> Response {
-    let (status, body) = match answer {
-        Ok(data) if warnings.is_empty() => (StatusCode::OK, json!({ "status": "success", "data": data })),
-        Ok(data) => {
-            let warnings: Vec<&str> = warnings.iter().map(|warning| warning.message.as_str()).collect();
-            (StatusCode::OK, json!({ "status": "success", "data": data, "warnings": warnings }))
-        }
-        Err(Refused { status, kind, error }) => {
-            (status, json!({ "status": "error", "errorType": kind, "error": error }))
-        }
-    };
-    (status, [(header::CONTENT_TYPE, "application/json")], body.to_string()).into_response()
 }
 
 #[cfg(test)]

@@ -2,27 +2,28 @@
 
 use std::sync::Arc;
 
-use axum::{
-    Extension, Json,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use axum::{Extension, extract::State, response::Response};
 use hyper::HeaderMap;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use millpond_core::{
     calendar::{Calendar, Period},
-    downsample,
     limits::{QUERY_POINTS_DEFAULT, QUERY_POINTS_MAX},
     time::{Span, Timestamp},
 };
-use serde::{Deserialize, Serialize, Serializer, ser::SerializeSeq};
-use serde_json::Value;
+use serde::Deserialize;
 
+mod chart;
 pub(super) mod csv;
+mod cursor;
 mod days;
+mod json;
 pub(super) mod many;
 
-use self::csv::{Format, Table};
+use self::{
+    chart::Downsample,
+    csv::{Format, Table},
+    cursor::{Cursor, PAGE_BYTES, Source},
+};
 use super::{
     Server,
     login::Who,
@@ -30,8 +31,9 @@ use super::{
     problem::{Code, Problem},
 };
 use crate::{
-    api::{other_sites::Question, series::By, warnings::Warnings},
-    backend::{Query, QueryAggregate, QueryAnswer, WHOLE_EVENTS},
+    api::{series::By, warnings::Warnings},
+    backend::{Query, QueryAggregate, WHOLE_EVENTS},
+    budget::Meter,
 };
 
 const DEFAULT_RANGE: Span = Span::from_secs(3600);
@@ -63,15 +65,6 @@ pub(super) struct Range {
     format: Option<Format>,
 }
 
-/// How the points of a chart are selected.
-#[derive(Clone, Copy, Default, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Downsample {
-    #[default]
-    Lttb,
-    MinMax,
-}
-
 /// Maximum number of points of a chart.
 const CHART_POINTS_MAX: usize = 10_000;
 
@@ -98,12 +91,14 @@ pub(super) async fn query(
     let format = *range.format.get_or_insert_with(|| Format::accepted(&headers));
     let (site, chart, zone, calendar) = (range.site.clone(), chart_of(&range)?, zone_of(&range)?, calendar_of(&range)?);
     let (device, device_type, by) = (range.device_id.take(), range.device_type.take(), range.by);
-    let mut query = checked(range, server.env.wall())?;
+    let meter = server.meter(&who)?;
+    let mut query = checked(range, server.env.wall(), meter.clone())?;
     if site.is_some() && (device.is_none() || device_type.is_some() || by.is_some()) {
         return Err(Problem::new(Code::BadParameter).because("`site` needs a single device in `device_id`"));
     }
     if site.is_none()
-        && let Some(selection) = many::selection(&server, device.as_deref(), device_type, by).await?
+        && let Some(selection) =
+            many::selection(&server, query.tenant.as_deref(), device.as_deref(), device_type, by).await?
     {
         if chart.is_some() {
             return Err(Problem::new(Code::BadParameter).because("`points` needs a single device: use `aggregate`"));
@@ -111,46 +106,29 @@ pub(super) async fn query(
         return many::respond(&server, selection, query, calendar, format, zone).await;
     }
     query.device_id = device.unwrap_or_default();
-    let mut answer = if let Some(calendar) = calendar {
-        days::ask(&server, query, &calendar).await?
-    } else if let Some(site) = site {
-        let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
-        let found = server.node.site()?.query_other_site(&site, Question::Query { query }).await?;
-        QueryAnswer {
-            device_id,
-            metric,
-            points: points_of(&found),
-            truncated: found["truncated"] == true,
-            summarized: Vec::new(),
-            warnings: Warnings::default(),
+    let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
+    let mut series = match calendar {
+        Some(calendar) => Cursor::of_answer(metric.clone(), days::ask(&server, query, &calendar).await?),
+        None => {
+            let source = Source { env: server.env.clone(), node: server.node.clone(), site };
+            // The allocator keeps much of the memory of whole events, which have many small parts.
+            let page_bytes = Some(if metric == WHOLE_EVENTS { PAGE_BYTES / 2 } else { PAGE_BYTES });
+            Cursor::open(metric.clone(), source, Query { page_bytes, ..query }).await?
         }
-    } else {
-        server.node.query(query).await?
     };
     if let Some((count, how)) = chart {
-        let plain: Vec<(f64, f64)> = answer.points.iter().map(|(ms, value)| (*ms, number(value))).collect();
-        let mut kept = how.of(&plain, count).into_iter().peekable();
-        let mut at = 0..;
-        answer.points.retain(|_| kept.next_if_eq(&at.next().unwrap_or(usize::MAX)).is_some());
+        chart::thin(&mut series, count, how, &meter).await?;
     }
-    Ok(match format {
-        Format::Json => Json(Answer::of(&answer)).into_response(),
-        Format::Csv => table(answer, zone).into_response(),
-    })
-}
-
-/// The points in another site's response.
-fn points_of(found: &Value) -> Vec<(f64, Value)> {
-    let points = found["points"].as_array().map_or(&[][..], Vec::as_slice);
-    points.iter().filter_map(|point| Some((point[0].as_f64()?, point[1].clone()))).collect()
-}
-
-fn table(answer: QueryAnswer, zone: TimeZone) -> Table {
-    let QueryAnswer { device_id, metric, points, truncated, warnings, .. } = answer;
-    let is_whole = metric == WHOLE_EVENTS;
-    let title = if is_whole { vec![device_id] } else { vec![device_id, metric.clone()] };
-    let columns = if is_whole { Table::columns_of_events(points) } else { vec![(metric, points)] };
-    Table { title, columns, truncated, warnings, zone }
+    let response = match format {
+        Format::Json => json::one(&device_id, &metric, series, meter).await,
+        Format::Csv if metric == WHOLE_EVENTS => {
+            Table::of_events(device_id, series, zone, &meter).await?.respond(meter).await
+        }
+        Format::Csv => {
+            Table::of(vec![device_id, metric], vec![series], Warnings::default(), zone).await?.respond(meter).await
+        }
+    };
+    Ok(response?)
 }
 
 /// The time zone of the times in a table.
@@ -189,22 +167,8 @@ fn chart_of(range: &Range) -> Result<Option<(usize, Downsample)>, Problem> {
     }
 }
 
-impl Downsample {
-    fn of(self, points: &[(f64, f64)], count: usize) -> Vec<usize> {
-        match self {
-            Downsample::Lttb => downsample::lttb(points, count),
-            Downsample::MinMax => downsample::min_max(points, count),
-        }
-    }
-}
-
-/// Booleans are 0 and 1, as in windows; text is not drawn in a chart.
-fn number(value: &Value) -> f64 {
-    value.as_f64().or_else(|| value.as_bool().map(|on| f64::from(u8::from(on)))).unwrap_or(f64::NAN)
-}
-
 /// The query without its device.
-fn checked(range: Range, now: Timestamp) -> Result<Query, Problem> {
+fn checked(range: Range, now: Timestamp, meter: Meter) -> Result<Query, Problem> {
     let bad = |error: &str| Err(Problem::new(Code::BadParameter).because(error));
     let end = range.end.map_or(now, |end| end.0);
     let start = range.start.map_or(end.saturating_sub(DEFAULT_RANGE), |start| start.0);
@@ -238,48 +202,7 @@ fn checked(range: Range, now: Timestamp) -> Result<Query, Problem> {
             .limit
             .unwrap_or(if range.points.is_some() { QUERY_POINTS_MAX } else { QUERY_POINTS_DEFAULT })
             .clamp(1, QUERY_POINTS_MAX),
+        page_bytes: None,
+        meter,
     })
-}
-
-/// The response as it is written: whole milliseconds without a fraction, and `truncated` only when it is true.
-#[derive(Serialize)]
-struct Answer<'a> {
-    device_id: &'a str,
-    metric: &'a str,
-    points: Points<'a>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    truncated: bool,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    summarized: &'a [crate::backend::Summarized],
-    #[serde(skip_serializing_if = "Warnings::is_empty")]
-    warnings: &'a Warnings,
-}
-
-impl<'a> Answer<'a> {
-    fn of(answer: &'a QueryAnswer) -> Answer<'a> {
-        Answer {
-            device_id: &answer.device_id,
-            metric: &answer.metric,
-            points: Points(&answer.points),
-            truncated: answer.truncated,
-            summarized: &answer.summarized,
-            warnings: &answer.warnings,
-        }
-    }
-}
-
-struct Points<'a>(&'a [(f64, Value)]);
-
-impl Serialize for Points<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut points = serializer.serialize_seq(Some(self.0.len()))?;
-        for (ms, value) in self.0 {
-            if ms.fract() == 0.0 {
-                points.serialize_element(&(*ms as i64, value))?;
-            } else {
-                points.serialize_element(&(ms, value))?;
-            }
-        }
-        points.end()
-    }
 }

@@ -300,6 +300,7 @@ fn will(connect: &Connect, client_id: &str, login: &Login) -> Result<Option<Will
         retain: will.retain,
         properties: will.properties.of_message(),
         expires: None,
+        retainer: Some(login.id().clone()),
     };
     Ok(Some(Will {
         message,

@@ -16,6 +16,7 @@ use super::codec::Reason;
 use crate::{
     backend::{Receipt, Refusal},
     broker::Message,
+    budget::Charge,
 };
 
 /// One publish.
@@ -56,6 +57,8 @@ pub(super) struct Entry {
     pub verdict: Receipt,
     /// Whether each retained message was stored, in order.
     pub kept: VecDeque<bool>,
+    /// The memory for the retained messages, until the broker has them.
+    pub reserved: Vec<Charge>,
 }
 
 enum Keeping {
@@ -67,7 +70,7 @@ impl Entry {
     pub(super) fn new(items: Vec<Item>, publishes: usize, bytes: usize, keeping: Vec<Kept>) -> Entry {
         let keeping = keeping.into_iter().map(Keeping::Waits).collect();
         let verdict = Receipt::Stored { accepted: 0, duplicates: 0, rejected: 0 };
-        Entry { items, publishes, bytes, receipt: None, keeping, verdict, kept: VecDeque::new() }
+        Entry { items, publishes, bytes, receipt: None, keeping, verdict, kept: VecDeque::new(), reserved: Vec::new() }
     }
 
     pub(super) fn await_receipt(&mut self, receipt: oneshot::Receiver<Receipt>) {

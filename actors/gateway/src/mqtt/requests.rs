@@ -18,7 +18,13 @@ use super::{
     presence::Presence,
     topics::Address,
 };
-use crate::broker::{Message, Row, SubscribeError, topic};
+use crate::{
+    broker::{Message, Row, SubscribeError, topic},
+    budget::Charge,
+};
+
+/// Refused filters of one SUBSCRIBE that are logged.
+const LOGGED_REFUSALS_MAX: usize = 8;
 
 /// The publishes of one read.
 pub(super) struct Chunk {
@@ -31,6 +37,7 @@ pub(super) struct Chunk {
     pub is_resent: bool,
     items: Vec<Item>,
     keeping: Vec<std::pin::Pin<Box<dyn Future<Output = bool> + Send>>>,
+    reserved: Vec<Charge>,
     publishes: usize,
     bytes: usize,
     spare: Vec<Item>,
@@ -45,6 +52,7 @@ impl Default for Chunk {
             is_resent: false,
             items: Vec::new(),
             keeping: Vec::new(),
+            reserved: Vec::new(),
             publishes: 0,
             bytes: 0,
             spare: Vec::new(),
@@ -61,7 +69,9 @@ impl Chunk {
         let items = std::mem::replace(&mut self.items, std::mem::take(&mut self.spare));
         let (publishes, bytes) = (std::mem::take(&mut self.publishes), std::mem::take(&mut self.bytes));
         (self.credit_bytes, self.comes_again, self.is_resent) = (0, true, false);
-        Some(Entry::new(items, publishes, bytes, std::mem::take(&mut self.keeping)))
+        let mut entry = Entry::new(items, publishes, bytes, std::mem::take(&mut self.keeping));
+        entry.reserved = std::mem::take(&mut self.reserved);
+        Some(entry)
     }
 
     /// Whether the client waits for an acknowledgement.
@@ -169,18 +179,15 @@ impl Connection {
         self.chunk.bytes += publish.payload.len() + publish.topic.len();
         let (packet_id, qos) = (publish.id.unwrap_or(0), publish.qos);
         self.unanswered += usize::from(packet_id != 0);
-        let bytes = publish.payload.len();
         if qos == 2 && self.has_received(packet_id) {
             self.chunk.items.push(Item { id: packet_id, qos, fate: Fate::Known, message: None });
         } else if !self.known.allowed {
             self.chunk.items.push(Item::denied((packet_id, qos), Reason::NotAuthorized));
         } else if self.known.telemetry && !(publish.payload.is_empty() && self.known.address.is_some()) {
             let address = self.known.address.clone();
-            let retain = publish.retain && self.server.broker.may_retain(&publish.topic, bytes);
-            let is_wanted = self.known.wanted || retain;
-            let message = is_wanted.then(|| Box::new(self.message(&publish, chunk_bytes, retain)));
-            if let Some(message) = message.as_ref().filter(|_| retain) {
-                self.retain(message);
+            let is_wanted = self.known.wanted || publish.retain;
+            let mut message = is_wanted.then(|| Box::new(self.message(&publish, chunk_bytes, publish.retain)));
+            if publish.retain && message.as_mut().is_some_and(|message| self.retain(message)) {
                 self.chunk.items.push(Item { id: 0, qos: 0, fate: Fate::Retained, message: None });
             }
             if packet_id != 0 || message.is_some() {
@@ -193,22 +200,21 @@ impl Connection {
             self.chunk.held.push(Held { topic: publish.topic, payload: publish.payload, address, trace });
         } else if self.known.told || self.known.is_firmware && !publish.retain {
             let message = self.message(&publish, chunk_bytes, false);
-            let (server, login) = (self.server.clone(), self.login.name.clone());
+            let (server, login) = (self.server.clone(), (self.login.name.clone(), self.login.id().clone()));
             let (topic, payload) = (message.topic.clone(), message.payload.clone());
             self.chunk.keeping.push(Box::pin(async move { server.tell_site(topic, payload, login).await }));
             self.chunk.items.push(Item { id: packet_id, qos, fate: Fate::Retained, message: Some(Box::new(message)) });
-        } else if publish.retain && !self.server.broker.may_retain(&publish.topic, bytes) {
-            self.chunk.items.push(Item::denied((packet_id, qos), Reason::QuotaExceeded));
         } else {
-            let message = self.message(&publish, chunk_bytes, publish.retain);
+            let mut message = self.message(&publish, chunk_bytes, publish.retain);
+            if publish.retain && !self.retain(&mut message) {
+                self.chunk.items.push(Item::denied((packet_id, qos), Reason::QuotaExceeded));
+                return Ok(());
+            }
             let fate = match (publish.retain, self.known.wanted) {
                 (true, _) => Fate::Retained,
                 (false, true) => Fate::Passed,
                 (false, false) => Fate::Unmatched,
             };
-            if publish.retain {
-                self.retain(&message);
-            }
             if !self.known.wanted && !publish.payload.is_empty() && !publish.topic.starts_with('$') {
                 self.server.not_taken(&publish.topic, &publish.payload);
             }
@@ -224,9 +230,16 @@ impl Connection {
             || self.chunk.items.iter().any(|item| item.id == id && item.qos == 2)
     }
 
-    /// Starts to store a retained message.
-    fn retain(&mut self, message: &Message) {
-        self.chunk.keeping.push(self.server.broker.retain(message));
+    /// Starts to store a retained message. When the login has reached its share, the message loses its flag instead.
+    fn retain(&mut self, message: &mut Message) -> bool {
+        match self.server.broker.reserve(&self.session.login, message) {
+            Ok(reserved) => {
+                self.chunk.reserved.push(reserved);
+                self.chunk.keeping.push(self.server.broker.retain(message));
+            }
+            Err(_) => message.retain = false,
+        }
+        message.retain
     }
 
     fn resolve_alias(&mut self, publish: &mut Publish) -> Result<(), Ended> {
@@ -296,23 +309,29 @@ impl Connection {
         let expires = publish.properties.number(id::MESSAGE_EXPIRY);
         Message {
             topic: (&*publish.topic).into(),
-            payload: compact(&publish.payload, chunk_bytes),
+            // A slice of the read would hold more memory than the login is charged for.
+            payload: compact(&publish.payload, if retain { usize::MAX } else { chunk_bytes }),
             qos: publish.qos,
             retain,
             properties: publish.properties.of_message(),
             expires: expires.map(|seconds| self.server.env.now().after(Span::from_secs(seconds.into()))),
+            retainer: None,
         }
     }
 
     fn subscribe(&mut self, packet: Subscribe) -> Result<(), Ended> {
         let subscription = packet.properties.number(id::SUBSCRIPTION_ID).unwrap_or(0);
         let (mut codes, mut rows) = (Vec::with_capacity(packet.filters.len()), Vec::new());
+        let mut refusals = 0;
         for (filter, options) in &packet.filters {
             let granted = self.grant(filter, *options, subscription, &mut rows)?;
             codes.push(match granted {
                 Ok(qos) => qos,
                 Err(reason) => {
-                    tracing::info!(client = %self.client_id, filter = &**filter, reason = reason.text(), "subscription refused");
+                    refusals += 1;
+                    if refusals <= LOGGED_REFUSALS_MAX {
+                        tracing::info!(client = %self.client_id, filter = &**filter, reason = reason.text(), "subscription refused");
+                    }
                     if self.version.is_5() { reason as u8 } else { Reason::Unspecified as u8 }
                 }
             });
@@ -356,7 +375,7 @@ impl Connection {
                 self.traffic.listens_to(topics);
                 Ok(Ok(qos))
             }
-            Err(SubscribeError::TooMany) => Ok(Err(Reason::QuotaExceeded)),
+            Err(SubscribeError::TooMany | SubscribeError::Exceeded(_)) => Ok(Err(Reason::QuotaExceeded)),
             Err(SubscribeError::Lost) => Err(Ended::told(Reason::SessionTakenOver)),
         }
     }

@@ -27,6 +27,7 @@ use crate::{
     auth::{Auth, Reason},
     backend::{AskError, Backend, Receipt, Source},
     broker::{Broker, DueWill, Will},
+    budget::UNKNOWN,
 };
 
 /// The name of the listener in sources and dead letters.
@@ -122,10 +123,12 @@ impl Server {
             let Will { mut message, expires_s, login, .. } = due.will.clone();
             message.expires = expires_s.map(|seconds| server.env.now().after(Span::from_secs(seconds.into())));
             let is_report = matches!(route(&message.topic), Route::Reported(_) | Route::Answered(..));
-            message.retain &= !is_report && server.broker.may_retain(&message.topic, message.payload.len());
+            let id = message.retainer.clone().unwrap_or_else(|| UNKNOWN.into());
+            let reserved = (message.retain && !is_report).then(|| server.broker.reserve(&id, &mut message));
+            message.retain = matches!(reserved, Some(Ok(_)));
             let address = server.address(&message.topic, &login, &due.client_id);
             let kept = if is_report {
-                server.tell_site(message.topic.clone(), message.payload.clone(), login).await
+                server.tell_site(message.topic.clone(), message.payload.clone(), (login, id)).await
             } else if route(&message.topic) != Route::Other || address.is_some() {
                 server.ingest(&message.topic, address, message.payload.clone(), login).await
             } else {
@@ -151,10 +154,15 @@ impl Server {
     }
 
     /// Passes reported state or a command response to the site. If the site rejects it, it becomes a dead letter. On a
-    /// node without a site it is an ordinary message.
-    pub(super) async fn tell_site(&self, topic: Arc<str>, payload: Bytes, login: Arc<str>) -> bool {
+    /// node without a site it is an ordinary message. The login is given by its name and its identifier.
+    pub(super) async fn tell_site(
+        &self,
+        topic: Arc<str>,
+        payload: Bytes,
+        (login, login_id): (Arc<str>, Arc<str>),
+    ) -> bool {
         let taken = match (route(&topic), serde_json::from_slice::<Value>(&payload)) {
-            (Route::Reported(device), Ok(patch)) => self.report(device, patch).await,
+            (Route::Reported(device), Ok(patch)) => self.report(&login_id, device, patch).await,
             (Route::Firmware(device), _) => self.report_firmware(device, &payload).await,
             (Route::Answered(device, id), answer) => {
                 let answer = answer.unwrap_or_else(|_| String::from_utf8_lossy(&payload).into());
@@ -164,13 +172,15 @@ impl Server {
         };
         match taken {
             Ok(_) | Err(AskError::NoSite) => true,
-            Err(AskError::Invalid(_) | AskError::NotFound(_)) => self.ingest(&topic, None, payload, login).await,
-            Err(AskError::Unavailable | AskError::Failed(_)) => false,
+            Err(AskError::Invalid(_) | AskError::NotFound(_) | AskError::TooLarge(_)) => {
+                self.ingest(&topic, None, payload, login).await
+            }
+            Err(AskError::Unavailable | AskError::Busy(_) | AskError::Failed(_)) => false,
         }
     }
 
-    async fn report(&self, device: &str, patch: Value) -> Result<(), AskError> {
-        self.node.site()?.report_state(device, patch).await.map(drop)
+    async fn report(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<(), AskError> {
+        self.node.site()?.report_state(login, device, patch).await.map(drop)
     }
 
     /// Other payloads on this topic are ordinary messages.

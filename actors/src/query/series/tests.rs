@@ -98,6 +98,8 @@ fn asked(aggregate: QueryAggregate, by: By, devices: &[&str]) -> SeriesQuery {
         aggregate: Some(aggregate),
         step: Some(Span::from_secs(20)),
         limit: 1000,
+        page_bytes: None,
+        meter: Default::default(),
     };
     let devices = devices.iter().map(|&name| name.to_owned()).collect();
     let selection = Selection { devices, device_type: None, by };
@@ -198,6 +200,7 @@ async fn totals_are_those_of_the_series() {
         [(QueryAggregate::Last, 35), (QueryAggregate::Last, 5), (QueryAggregate::Mean, 5), (QueryAggregate::Max, 5)]
     {
         let asked = TotalsQuery {
+            meter: Default::default(),
             selection: Selection::default(),
             tenant: None,
             metric: "v".into(),
@@ -223,6 +226,7 @@ async fn totals_are_those_of_the_series() {
         }
     }
     let by_type = TotalsQuery {
+        meter: Default::default(),
         selection: Selection { by: By::Type, ..Selection::default() },
         tenant: None,
         metric: "v".into(),

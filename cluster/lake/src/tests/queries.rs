@@ -82,7 +82,16 @@ proptest! {
             let all = naive(&input, &series);
             let points = lake.points(&manifest, &series, limit).await.unwrap();
             let expected: Vec<_> = all.iter().take(limit).map(|(time, _, value)| (*time, Cell::F64(*value))).collect();
-            assert_eq!((points.points, points.more), (expected, all.len() > limit));
+            assert_eq!((&points.points, points.more), (&expected, all.len() > limit));
+            let (mut paged, mut next) = (Vec::new(), Some(series.start));
+            while let Some(start) = next {
+                let rest = Series { start, ..series.clone() };
+                let page = lake.page(&manifest, &rest, limit - paged.len(), 1000).await.unwrap();
+                assert!(page.next.is_some() || page.more == points.more);
+                paged.extend(page.points);
+                next = page.next;
+            }
+            assert_eq!(paged, expected);
 
             // Bad readings are returned as points, but excluded from steps.
             let good: Vec<_> = all.iter().filter(|(time, ..)| !is_bad(time.as_millis())).collect();

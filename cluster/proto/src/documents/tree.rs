@@ -39,7 +39,8 @@ pub fn merge(
     writes
 }
 
-fn merge_field(object: &mut Map<String, Json>, name: &str, patch: &Json) {
+/// Applies one field of a patch (RFC 7396).
+pub fn merge_field(object: &mut Map<String, Json>, name: &str, patch: &Json) {
     match patch {
         Json::Null => _ = object.remove(name),
         Json::Object(fields) => {

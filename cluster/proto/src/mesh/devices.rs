@@ -67,8 +67,14 @@ impl<R: RngExt> MeshCore<R> {
     ///
     /// # Errors
     /// When the report exceeds a limit.
-    pub fn report(&mut self, time: Time, device: &str, patch: &Json) -> Result<Option<Write>, twins::Refused> {
-        self.twins.report(self.me.origin, time.wall.as_millis(), device, patch)
+    pub fn report(
+        &mut self,
+        time: Time,
+        device: &str,
+        patch: &Json,
+        admit: impl FnOnce(usize, usize) -> bool,
+    ) -> Result<Option<Write>, twins::Refused> {
+        self.twins.report(self.me.origin, time.wall.as_millis(), device, patch, admit)
     }
 
     /// A report is on disk, or could not be written.

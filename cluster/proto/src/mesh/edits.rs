@@ -76,9 +76,15 @@ impl<R: RngExt> MeshCore<R> {
                 if self.documents.is_deleted(&name) && self.twins.forget(&name) {
                     effects.push(Effect::DeleteTwin(name.clone()));
                 }
+                if self.documents.is_deleted(&name) {
+                    effects.push(Effect::DesiredChanged(name.clone()));
+                }
                 self.twins.touch(name);
             }
-            Kind::Desired => self.twins.touch(name),
+            Kind::Desired => {
+                effects.push(Effect::DesiredChanged(name.clone()));
+                self.twins.touch(name);
+            }
             kind => {
                 self.definitions.changed(kind);
                 effects.push(Effect::DefinitionChanged { kind, name });

@@ -173,6 +173,8 @@ pub enum Effect {
     SaveTwins(Vec<(String, Vec<u8>)>),
     /// Delete the row of a deleted device.
     DeleteTwin(String),
+    /// The desired state of a device has changed, or was deleted with the device.
+    DesiredChanged(String),
     /// Replace or remove a retained message.
     Retain(Retain),
     /// See [`commands::Effect`]. The inputs are passed as [`Input::Command`](super::Input::Command).

@@ -20,6 +20,9 @@ use crate::documents::tree;
 pub const LEAVES_MAX: usize = 1_024;
 pub const LEAF_BYTES_MAX: usize = 16 << 10;
 
+/// The memory of a leaf without its key and its JSON.
+const LEAF_OVERHEAD: usize = 160;
+
 /// The time and author of a report. Stamps are totally ordered, and no two are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Stamp {
@@ -58,6 +61,8 @@ pub enum Refused {
     NotAnObject,
     #[error("a device can report at most {LEAVES_MAX} values of {LEAF_BYTES_MAX} bytes each")]
     TooMuch,
+    #[error("the node has no memory for the reported state")]
+    NotAdmitted,
 }
 
 impl Reported {
@@ -109,6 +114,13 @@ impl Reported {
         self.leaves.is_empty()
     }
 
+    /// The memory of the state, with its removed leaves.
+    pub fn bytes(&self) -> usize {
+        let bytes =
+            |(key, leaf): (&String, &Leaf)| LEAF_OVERHEAD + key.len() + leaf.value.as_ref().map_or(0, String::len);
+        self.leaves.iter().map(bytes).sum()
+    }
+
     /// The state as a JSON object.
     pub fn value(&self) -> Json {
         let live = self.leaves.iter().filter_map(|(key, leaf)| Some((key.strip_prefix('/')?, leaf.value.as_deref()?)));
@@ -127,6 +139,28 @@ impl Reported {
         self.leaves.insert(key.to_string(), leaf.clone());
         true
     }
+}
+
+/// The memory of a state as leaves, each of which has its whole path as the key. Nulls have none.
+pub fn bytes_as_leaves(state: &Json) -> usize {
+    fn below(path: usize, value: &Json) -> usize {
+        match value {
+            Json::Null => 0,
+            Json::Object(fields) if path == 0 || !fields.is_empty() => {
+                fields.iter().map(|(name, value)| below(path + 1 + name.len(), value)).fold(0, usize::saturating_add)
+            }
+            leaf => LEAF_OVERHEAD + path + leaf.to_string().len(),
+        }
+    }
+    below(0, state)
+}
+
+/// A state after a patch (RFC 7396).
+pub fn patched(mut state: Json, patch: &Json) -> Json {
+    if let (Json::Object(fields), Json::Object(patch)) = (&mut state, patch) {
+        patch.iter().for_each(|(name, value)| tree::merge_field(fields, name, value));
+    }
+    state
 }
 
 /// The part of `desired` that differs from `reported`, as a patch (RFC 7396). It is an empty object when the device has

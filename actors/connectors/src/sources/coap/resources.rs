@@ -109,7 +109,7 @@ impl Server {
                     return Err((BadRequest, "events were rejected; see the dead letters"));
                 }
             }
-            ["twin", "reported"] => drop(site?.report_state(name, json()?).await.map_err(refusal)?),
+            ["twin", "reported"] => drop(site?.report_state(login.id(), name, json()?).await.map_err(refusal)?),
             ["commands", id, "result"] => drop(site?.answer_command(name, id, json()?).await.map_err(refusal)?),
             _ => return Err(UNKNOWN),
         }
@@ -158,6 +158,9 @@ fn refusal(error: AskError) -> Refusal {
         AskError::NoSite => (NotImplemented, "twins and commands need a site"),
         AskError::NotFound(_) => (NotFound, "no such command, device or file"),
         AskError::Invalid(_) => (BadRequest, "the payload is invalid"),
-        AskError::Unavailable | AskError::Failed(_) => (ServiceUnavailable, "retry later"),
+        AskError::TooLarge(_) => {
+            (BadRequest, "the twin exceeds memory.device_twin_bytes_max or memory.twins_bytes_max")
+        }
+        AskError::Unavailable | AskError::Busy(_) | AskError::Failed(_) => (ServiceUnavailable, "retry later"),
     }
 }

@@ -115,6 +115,8 @@ impl Marks {
                     aggregate: None,
                     step: None,
                     limit,
+                    page_bytes: None,
+                    meter: Default::default(),
                 };
                 let found = match self.node.backend.query(query).await {
                     Err(AskError::NotFound(_)) => break,

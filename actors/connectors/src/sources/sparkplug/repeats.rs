@@ -66,6 +66,8 @@ async fn stored_millis(
         aggregate: None,
         step: None,
         limit: QUERY_POINTS_MAX,
+        page_bytes: None,
+        meter: Default::default(),
     };
     match node.backend.query(query).await {
         Err(AskError::NotFound(_) | AskError::Invalid(_)) => Ok(BTreeSet::new()),

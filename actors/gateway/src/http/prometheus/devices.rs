@@ -91,6 +91,7 @@ impl Devices {
                 label => matcher.is_match(self.label(name, label).unwrap_or_default()),
             })
         });
+        asking.meter.add(names.capacity() * size_of::<String>() + names.iter().map(String::len).sum::<usize>())?;
         Ok(if names.len() <= FEW { Chosen::Few(names) } else { Chosen::Many(names) })
     }
 

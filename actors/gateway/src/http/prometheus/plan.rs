@@ -208,24 +208,48 @@ impl Node {
     }
 }
 
-/// # Errors
-/// A description of what is not supported.
-pub fn parse(text: &str) -> Result<Plan, String> {
-    let (mut quote, mut escaped, mut code) = (None, false, 0);
-    for c in text.chars() {
+/// Checks the length of an expression, and returns its regular expressions with their quotes.
+fn scan(text: &str) -> Result<Vec<&str>, String> {
+    let (mut quote, mut escaped, mut is_comment, mut code) = (None, false, false, 0);
+    let (mut last, mut regexes) = (' ', Vec::new());
+    for (at, c) in text.char_indices() {
         match quote {
             // The parser panics at such an escape.
             Some(_) if escaped && !c.is_ascii() => return Err(format!("`\\{c}` is not a valid escape")),
             Some(_) if escaped => escaped = false,
-            Some(open) if c == open => quote = None,
-            Some(open) => escaped = c == '\\' && open != '`',
-            None if matches!(c, '"' | '\'' | '`') => quote = Some(c),
-            None => code += c.len_utf8(),
+            Some((open, start)) if c == open => {
+                regexes.extend((last == '~').then(|| &text[start..=at]));
+                (quote, last) = (None, c);
+            }
+            Some(_) => escaped = c == '\\',
+            None if is_comment || c == '#' => is_comment = !matches!(c, '\r' | '\n'),
+            None if matches!(c, '"' | '\'' | '`') => quote = Some((c, at)),
+            None => (code, last) = (code + c.len_utf8(), if c.is_whitespace() { last } else { c }),
         }
     }
     if text.len() > BYTES_MAX || code > CODE_BYTES_MAX {
         return Err("the expression is too long".to_owned());
     }
+    Ok(regexes)
+}
+
+/// The memory that [`parse`] would need for regular expressions. More than `bytes_max` means any more.
+///
+/// # Errors
+/// When the expression is too long, or a regular expression is invalid.
+pub fn regex_bytes(text: &str, bytes_max: usize) -> Result<usize, String> {
+    let mut bytes = 0;
+    for literal in scan(text)? {
+        let Some(left) = bytes_max.checked_sub(bytes) else { break };
+        bytes += caught(|| super::regex::bytes(literal, left))?;
+    }
+    Ok(bytes)
+}
+
+/// # Errors
+/// A description of what is not supported.
+pub fn parse(text: &str) -> Result<Plan, String> {
+    scan(text)?;
     let parsed = caught(|| parser::parse(text)).map_err(|why| format!("{}; {SUPPORTED}", why.trim_end()))?;
     let mut plan = Plan { root: Node::Number(0.0), leaves: Vec::new(), needs_sites: false };
     plan.root = plan.node(&parsed, 0).map_err(|why| format!("{why}; {SUPPORTED}"))?;

@@ -21,15 +21,18 @@ use crate::{
         series::{By, Selection, SeriesQuery, Total, Totals, TotalsQuery},
     },
     backend::{AlertsAsked, AskError, Query, QueryAggregate},
+    budget::Meter,
 };
 
 /// Maximum number of parts from which the points of one series are computed.
 const PARTS_MAX: i64 = 100_000;
 /// How many values are read at once for many devices, and the maximum.
-const VALUES: usize = 1 << 20;
+const VALUES: usize = 1 << 18;
 const VALUES_MAX: usize = 4 << 20;
 /// Number of times in the first part of a query over many devices, whose number is not known yet.
 const FIRST: usize = 10;
+/// The memory of a series without its values: its labels.
+pub const LINE_BYTES: usize = 640;
 const LOOKBACK: Span = Span::from_secs(300);
 /// Times of single values are this exact.
 const INSTANT: Span = Span(1000);
@@ -55,10 +58,10 @@ pub fn first_count(chosen: &[Chosen], all: usize) -> usize {
     if chosen.iter().all(needs_little) { all } else { FIRST }
 }
 
-/// How many times are evaluated next, when there were values of so many devices. Later there may be more devices, so the
+/// How many times are evaluated next, when each had so many values. Later there may be more devices, so the
 /// number only grows step by step.
-pub fn next_count(devices: usize, before: usize) -> usize {
-    (VALUES / devices.max(1)).clamp(FIRST, before.saturating_mul(4).max(FIRST))
+pub fn next_count(values: usize, before: usize) -> usize {
+    (VALUES / values.max(1)).clamp(FIRST, before.saturating_mul(4).max(FIRST))
 }
 
 /// The values of a selector, by device.
@@ -74,8 +77,19 @@ pub struct Values {
 }
 
 impl Values {
-    pub fn len(&self) -> usize {
-        self.devices.len()
+    /// The number of values for each time.
+    pub fn per_time(&self) -> usize {
+        self.devices.len().max(self.points() / self.part.count.max(1))
+    }
+
+    fn points(&self) -> usize {
+        self.devices.iter().flat_map(|(_, parts)| parts).map(Vec::len).sum()
+    }
+
+    /// The memory until the expression is evaluated.
+    fn bytes(&self) -> usize {
+        let lines = self.devices.len() + self.alerts.len() + self.combined.len();
+        self.points() * size_of::<(i64, f64)>() + lines * (LINE_BYTES + self.part.count * size_of::<f64>())
     }
 
     /// Applies the function of the leaf.
@@ -156,8 +170,10 @@ pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen]
             count: all.count,
             range: window.range,
             aggregate: aggregates,
+            meter: asking.meter.part(),
         };
         let Some(totals) = asking.server.node.totals(asked).await? else { continue };
+        asking.meter.add(totals.len() * (LINE_BYTES + all.count * size_of::<f64>()))?;
         let across = aggregate.across;
         let value = |total: &Total| match across {
             _ if total.count == 0 => ABSENT,
@@ -181,21 +197,23 @@ pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen]
     Ok(())
 }
 
-/// Reads what the selectors of a plan need for a `part` of the times `all`.
+/// Reads what the selectors of a plan need for a `part` of the times `all`. The meter is charged for it.
 pub async fn leaves(
     asking: &Asking<'_>,
     plan: &Plan,
     chosen: &[Chosen],
     all: Range,
     part: Range,
-) -> Result<Vec<Values>, Refused> {
-    let mut found = Vec::new();
+) -> Result<(Vec<Values>, Meter), Refused> {
+    let (mut found, meter) = (Vec::new(), asking.meter.part());
     if part.count > 0 {
         for (leaf, chosen) in plan.leaves.iter().zip(chosen) {
-            found.push(values(asking, leaf, chosen, all, part).await?);
+            let values = values(asking, leaf, chosen, all, part).await?;
+            meter.add(values.bytes())?;
+            found.push(values);
         }
     }
-    Ok(found)
+    Ok((found, meter))
 }
 
 /// Reads what a leaf needs for a `part` of the times `all`.
@@ -276,6 +294,8 @@ impl Window {
             aggregate: Some(aggregate),
             step: self.part,
             limit: PARTS_MAX as usize + 2,
+            page_bytes: None,
+            meter: asking.meter.part(),
         }
     }
 
@@ -293,7 +313,12 @@ impl Window {
         };
         let mut found = Vec::new();
         for device in names {
-            let answer = match asking.server.node.query(Query { device_id: device.clone(), ..query.clone() }).await {
+            let answer = match asking
+                .server
+                .node
+                .query(Query { device_id: device.clone(), meter: query.meter.part(), ..query.clone() })
+                .await
+            {
                 Ok(answer) => answer,
                 Err(AskError::NotFound(_)) => continue,
                 Err(error) => return Err(error.into()),

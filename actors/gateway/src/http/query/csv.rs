@@ -5,14 +5,13 @@
 //!
 //! Excel reads a file without a byte order mark in the code page of the computer. Other programs may take the mark for a
 //! part of the first column's name. So only files that contain other characters than ASCII have one.
+//!
+//! The mark, the columns and the name of the file depend on all points, and come before them. So a table of several pages
+//! is read twice. It fails when the second reading contradicts what was sent, for example because a peer has failed.
 
-use std::iter::Peekable;
+use std::collections::{BTreeSet, VecDeque};
 
-use axum::{
-    body::Body,
-    response::{IntoResponse, Response},
-};
-use bytes::Bytes;
+use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use hyper::{
     HeaderMap,
@@ -23,7 +22,15 @@ use millpond_core::time::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::api::warnings::{self, Warnings};
+use super::{
+    super::pieces::{self, PIECE_BYTES},
+    cursor::Cursor,
+};
+use crate::{
+    api::warnings::{self, Warnings},
+    backend::AskError,
+    budget::Meter,
+};
 
 /// The formats of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -33,23 +40,25 @@ pub enum Format {
     Csv,
 }
 
-/// Approximate size of the pieces in which a response is made and sent.
-const PIECE_BYTES: usize = 64 << 10;
+/// The memory of a column without its name.
+const COLUMN_BYTES: usize = 1024;
+const QUALITY: &str = "quality";
 /// Maximum length of a file's name, without the ending.
 const NAME_BYTES_MAX: usize = 100;
-
-/// A name, and its points in order of time: (epoch ms, value).
-pub type Column = (String, Vec<(f64, Value)>);
 
 /// A table whose rows are the times of all columns.
 pub struct Table {
     /// What the file is named after, such as the device and the metric.
-    pub title: Vec<String>,
-    pub columns: Vec<Column>,
-    pub truncated: bool,
-    pub warnings: Warnings,
+    title: Vec<String>,
+    columns: Vec<Cursor>,
+    /// Whole events, whose values are moved to the columns. The first `metrics` columns are in order of their names.
+    events: Cursor,
+    metrics: usize,
+    is_ascii: bool,
+    truncated: bool,
+    warnings: Warnings,
     /// The time zone in which times are written.
-    pub zone: TimeZone,
+    zone: TimeZone,
 }
 
 impl Format {
@@ -71,8 +80,55 @@ impl Format {
     }
 }
 
-impl IntoResponse for Table {
-    fn into_response(self) -> Response {
+impl Table {
+    pub async fn of(
+        title: Vec<String>,
+        mut columns: Vec<Cursor>,
+        mut warnings: Warnings,
+        zone: TimeZone,
+    ) -> Result<Table, AskError> {
+        let (mut is_ascii, mut truncated) = (true, false);
+        for column in &mut columns {
+            let see = |points: &VecDeque<(f64, Value)>| {
+                is_ascii &= points.iter().all(|(_, value)| has_only_ascii(value));
+                Ok(())
+            };
+            column.preview(see).await?;
+            (is_ascii, truncated) = (is_ascii && column.name.is_ascii(), truncated || column.truncated);
+            warnings.add(column.warnings.clone());
+        }
+        Ok(Table { title, columns, events: Cursor::default(), metrics: 0, is_ascii, truncated, warnings, zone })
+    }
+
+    /// A table with a column for each metric, and one for the quality if any event is not good.
+    pub async fn of_events(
+        device: String,
+        mut events: Cursor,
+        zone: TimeZone,
+        meter: &Meter,
+    ) -> Result<Table, AskError> {
+        let (mut names, mut has_quality, mut is_ascii) = (BTreeSet::<String>::new(), false, true);
+        let see = |page: &VecDeque<(f64, Value)>| {
+            for (_, event) in page {
+                has_quality |= event.get(QUALITY).is_some();
+                for (name, value) in event["metrics"].as_object().into_iter().flatten() {
+                    is_ascii &= name.is_ascii() && has_only_ascii(value);
+                    if !names.contains(name) {
+                        meter.add(COLUMN_BYTES + name.len())?;
+                        names.insert(name.clone());
+                    }
+                }
+            }
+            Ok(())
+        };
+        events.preview(see).await?;
+        let (metrics, truncated, warnings) = (names.len(), events.truncated, events.warnings.clone());
+        let names = names.into_iter().chain(has_quality.then(|| QUALITY.to_owned()));
+        let columns = names.map(|name| Cursor::of(name, Vec::new())).collect();
+        Ok(Table { title: vec![device], columns, events, metrics, is_ascii, truncated, warnings, zone })
+    }
+
+    pub async fn respond(self, meter: Meter) -> Result<Response, AskError> {
         let headers = [
             (header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present".to_owned()),
             (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}.csv\"", self.file_name())),
@@ -82,29 +138,16 @@ impl IntoResponse for Table {
         for message in self.warnings.iter().filter_map(|of| HeaderValue::from_bytes(of.message.as_bytes()).ok()) {
             lacks.append(warnings::HEADER, message);
         }
-        let pieces = self.pieces().map(|piece| Ok::<_, std::convert::Infallible>(Bytes::from(piece)));
-        (headers, lacks, Body::from_stream(stream::iter(pieces))).into_response()
-    }
-}
-
-impl Table {
-    /// The events as a table with a column for each metric, and one for the quality if any event is not good.
-    pub fn columns_of_events(events: Vec<(f64, Value)>) -> Vec<Column> {
-        let mut columns = std::collections::BTreeMap::<String, Vec<(f64, Value)>>::new();
-        let mut qualities = Vec::new();
-        for (ms, mut event) in events {
-            if let Some(Value::Object(metrics)) = event.get_mut("metrics").map(Value::take) {
-                metrics.into_iter().for_each(|(name, value)| columns.entry(name).or_default().push((ms, value)));
+        let pieces = stream::try_unfold((self.head(), self), async |(mut piece, mut table)| {
+            while piece.len() < PIECE_BYTES {
+                table.fill().await?;
+                if !put_row(&mut piece, &mut table.columns, &table.zone) {
+                    break;
+                }
             }
-            if let Some(quality) = event.get_mut("quality").map(Value::take) {
-                qualities.push((ms, quality));
-            }
-        }
-        let mut columns: Vec<Column> = columns.into_iter().collect();
-        if !qualities.is_empty() {
-            columns.push(("quality".to_owned(), qualities));
-        }
-        columns
+            Ok((!piece.is_empty()).then(|| (piece.into_bytes(), (String::new(), table))))
+        });
+        Ok((headers, lacks, pieces::body(pieces, meter, last_line).await?).into_response())
     }
 
     /// Only characters that every system allows in the name of a file. A table without all points says so.
@@ -117,38 +160,79 @@ impl Table {
         format!("{name}{incomplete}{}", if self.truncated { "-truncated" } else { "" })
     }
 
-    fn is_ascii(&self) -> bool {
-        let is_ascii = |(_, value): &(f64, Value)| value.as_str().is_none_or(str::is_ascii);
-        self.columns.iter().all(|(name, points)| name.is_ascii() && points.iter().all(is_ascii))
+    fn head(&self) -> String {
+        let mut head = if self.is_ascii { "time" } else { "\u{feff}time" }.to_owned();
+        for column in &self.columns {
+            head.push(',');
+            put_text(&mut head, &column.name);
+        }
+        head + "\r\n"
     }
 
-    fn pieces(self) -> impl Iterator<Item = String> + Send {
-        let mut head = if self.is_ascii() { String::new() } else { "\u{feff}".to_owned() };
-        head.push_str("time");
-        for (name, _) in &self.columns {
-            head.push(',');
-            put_text(&mut head, name);
+    /// Gives each column its next point.
+    async fn fill(&mut self) -> Result<(), AskError> {
+        loop {
+            for cursor in self.columns.iter_mut().chain([&mut self.events]).filter(|cursor| cursor.is_dry()) {
+                cursor.refill().await?;
+                let is_new = |warning: &&_| self.warnings.iter().all(|sent| sent != *warning);
+                if let Some(warning) = cursor.warnings.iter().find(is_new) {
+                    return Err(AskError::Failed(warning.message.clone()));
+                }
+                if cursor.truncated && !self.truncated {
+                    return Err(changed());
+                }
+            }
+            let is_used_up = self.columns.iter().all(|column| column.points.is_empty());
+            let Some(&(time, _)) = self.events.points.front().filter(|_| is_used_up) else { return Ok(()) };
+            // Events of the same time share a row as far as they have different metrics.
+            while self.events.points.front().is_some_and(|(ms, _)| *ms == time)
+                && let Some((_, event)) = self.events.points.pop_front()
+            {
+                self.spread(time, event).ok_or_else(changed)?;
+            }
         }
-        head.push_str("\r\n");
-        let zone = self.zone;
-        let mut columns: Vec<_> = self.columns.into_iter().map(|(_, points)| points.into_iter().peekable()).collect();
-        let rows = std::iter::from_fn(move || {
-            let mut piece = String::with_capacity(PIECE_BYTES + 1024);
-            while piece.len() < PIECE_BYTES && put_row(&mut piece, &mut columns, &zone) {}
-            (!piece.is_empty()).then_some(piece)
-        });
-        std::iter::once(head).chain(rows)
+    }
+
+    /// Moves the values of an event to the columns. `None` when one has no column.
+    fn spread(&mut self, ms: f64, mut event: Value) -> Option<()> {
+        let (of_metrics, of_quality) = self.columns.split_at_mut(self.metrics);
+        if let Some(Value::Object(metrics)) = event.get_mut("metrics").map(Value::take) {
+            for (name, value) in metrics {
+                let at = of_metrics.binary_search_by(|column| column.name.cmp(&name)).ok()?;
+                of_metrics[at].points.push_back((ms, value));
+            }
+        }
+        if let Some(quality) = event.get_mut(QUALITY).map(Value::take) {
+            of_quality.first_mut()?.points.push_back((ms, quality));
+        }
+        Some(())
     }
 }
 
+fn has_only_ascii(value: &Value) -> bool {
+    value.as_str().is_none_or(str::is_ascii)
+}
+
+fn changed() -> AskError {
+    AskError::Failed("events of the range arrived during the export; repeat it".into())
+}
+
+fn last_line(error: &AskError) -> String {
+    let mut line = String::new();
+    put_text(&mut line, &format!("error: the file is incomplete: {error}"));
+    line + "\r\n"
+}
+
 /// Appends the row of the next time. `false` when there is none.
-fn put_row(out: &mut String, columns: &mut [Peekable<impl Iterator<Item = (f64, Value)>>], zone: &TimeZone) -> bool {
-    let next = columns.iter_mut().filter_map(|points| points.peek().map(|(ms, _)| *ms)).reduce(f64::min);
+fn put_row(out: &mut String, columns: &mut [Cursor], zone: &TimeZone) -> bool {
+    let next = columns.iter().filter_map(|column| column.points.front().map(|(ms, _)| *ms)).reduce(f64::min);
     let Some(next) = next else { return false };
     put_time(out, next, zone);
-    for points in columns {
+    for Cursor { points, .. } in columns {
         out.push(',');
-        if let Some((_, value)) = points.next_if(|(ms, _)| *ms <= next) {
+        if points.front().is_some_and(|(ms, _)| *ms <= next)
+            && let Some((_, value)) = points.pop_front()
+        {
             put_value(out, &value);
         }
     }
@@ -198,24 +282,25 @@ pub fn put_text(out: &mut String, text: &str) {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use jiff::tz::TimeZoneDatabase;
     use serde_json::json;
 
     use super::*;
 
     fn table(columns: Vec<(&str, Vec<(f64, Value)>)>) -> Table {
-        let columns = columns.into_iter().map(|(name, points)| (name.to_owned(), points)).collect();
-        Table {
-            title: vec!["oven-1".to_owned()],
-            columns,
-            truncated: false,
-            warnings: Warnings::default(),
-            zone: TimeZone::UTC,
-        }
+        let columns = columns.into_iter().map(|(name, points)| Cursor::of(name.to_owned(), points)).collect();
+        now(Table::of(vec!["oven-1".to_owned()], columns, Warnings::default(), TimeZone::UTC))
+    }
+
+    /// Points that are in memory need no waiting.
+    fn now<T>(future: impl Future<Output = Result<T, impl std::fmt::Debug>>) -> T {
+        future.now_or_never().expect("ready").expect("success")
     }
 
     fn text(table: Table) -> String {
-        table.pieces().collect()
+        let body = now(table.respond(Meter::default())).into_body();
+        String::from_utf8(now(axum::body::to_bytes(body, 1 << 20)).to_vec()).expect("UTF-8")
     }
 
     #[test]
@@ -292,7 +377,8 @@ mod tests {
             (0.0, json!({ "time_ns": 0, "metrics": { "b": 1, "a": "x" } })),
             (1000.0, json!({ "time_ns": 1_000_000_000, "quality": "bad", "metrics": { "b": 2 } })),
         ];
-        let found = Table { columns: Table::columns_of_events(events), ..table(vec![]) };
+        let events = Cursor::of(String::new(), events);
+        let found = now(Table::of_events("oven-1".into(), events, TimeZone::UTC, &Meter::default()));
         let expected = "time,a,b,quality\r\n1970-01-01T00:00:00.000Z,x,1,\r\n1970-01-01T00:00:01.000Z,,2,bad\r\n";
         assert_eq!(text(found), expected);
     }

@@ -36,7 +36,15 @@ pub async fn ask(server: &Server, query: Query, calendar: &Calendar) -> Result<Q
     truncated |= points.len() > query.limit;
     let points = points.into_iter().take(query.limit);
     let points = points.map(|(at, value)| (Timestamp(at).as_millis() as f64, json!(value))).collect();
-    Ok(QueryAnswer { device_id: query.device_id, metric: query.metric, points, truncated, summarized, warnings })
+    Ok(QueryAnswer {
+        device_id: query.device_id,
+        metric: query.metric,
+        points,
+        truncated,
+        next: None,
+        summarized,
+        warnings,
+    })
 }
 
 /// The same for many devices.
@@ -74,7 +82,13 @@ fn parts_of(aggregate: QueryAggregate) -> &'static [QueryAggregate] {
 }
 
 fn in_parts(query: &Query, aggregate: QueryAggregate) -> Query {
-    Query { aggregate: Some(aggregate), step: Some(PART), limit: QUERY_POINTS_MAX, ..query.clone() }
+    Query {
+        aggregate: Some(aggregate),
+        step: Some(PART),
+        limit: QUERY_POINTS_MAX,
+        meter: query.meter.part(),
+        ..query.clone()
+    }
 }
 
 /// The values by start of the day or week. With two parts, the second one has the counts of a mean.

@@ -1,9 +1,6 @@
 //! One metric of many devices, as one or several series.
 
-use axum::{
-    Json,
-    response::{IntoResponse, Response},
-};
+use axum::response::Response;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::tz::TimeZone;
 use millpond_core::{
@@ -11,13 +8,13 @@ use millpond_core::{
     limits::{LIST_LINES_MAX, QUERY_POINTS_MAX},
     schema::Pattern,
 };
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
     super::{Server, problem::Problem},
-    Code, Points,
+    Code,
     csv::{Format, Table},
+    cursor::{Cursor, PAGE_BYTES, Source},
     days,
 };
 use crate::{
@@ -25,7 +22,8 @@ use crate::{
         series::{By, DeviceTypes, Selection, Series, SeriesQuery},
         warnings::{Listed, Warnings},
     },
-    backend::{AskError, DevicesAsked, Query, WHOLE_EVENTS},
+    backend::{AskError, DeviceFilter, DevicesAsked, Query, WHOLE_EVENTS},
+    budget::Meter,
 };
 
 /// Maximum number of series in a response.
@@ -37,37 +35,16 @@ pub const DEVICES_PAGE: usize = LIST_LINES_MAX;
 /// Stands for devices that have no type. No type can have this name.
 const UNTYPED: &str = "(no type)";
 
-#[derive(Serialize)]
-struct Answer<'a> {
-    metric: &'a str,
-    series: Vec<Line<'a>>,
-    truncated: bool,
-    #[serde(skip_serializing_if = "Warnings::is_empty")]
-    warnings: Warnings,
-}
-
-#[derive(Serialize)]
-struct Line<'a> {
-    name: &'a str,
-    points: Points<'a>,
-}
-
-/// A series with its name in the response.
-struct Found {
-    name: String,
-    points: Vec<(f64, Value)>,
-    truncated: bool,
-}
-
 /// The devices that a request selects; `None` when it is about one device, whose name may contain a comma or a star.
 pub async fn selection(
     server: &Server,
+    tenant: Option<&str>,
     device: Option<&str>,
     device_type: Option<String>,
     by: Option<By>,
 ) -> Result<Option<Selection>, Problem> {
     let is_exact = match device {
-        Some(device) if device.contains([',', '*']) => is_known(server, device).await?,
+        Some(device) if device.contains([',', '*']) => is_known(server, tenant, device).await?,
         _ => true,
     };
     if is_exact && device.is_some() && device_type.is_none() && by.is_none() {
@@ -82,7 +59,13 @@ pub async fn selection(
     Ok(Some(Selection { devices, device_type, by }))
 }
 
-async fn is_known(server: &Server, device: &str) -> Result<bool, Problem> {
+async fn is_known(server: &Server, tenant: Option<&str>, device: &str) -> Result<bool, Problem> {
+    // A device of another tenant must not decide what the name means.
+    if let Some(tenant) = tenant {
+        let only = DeviceFilter::new(Some(device), None, None);
+        let asked = DevicesAsked { after: None, tenant: Some(tenant.to_owned()), only, limit: DEVICES_PAGE };
+        return Ok(server.node.devices(asked).await?.items.iter().any(|known| known.name() == device));
+    }
     match server.node.device(device).await {
         Ok(_) => Ok(true),
         Err(AskError::NotFound(_)) => Ok(false),
@@ -99,7 +82,7 @@ pub async fn respond(
     format: Format,
     zone: TimeZone,
 ) -> Result<Response, Problem> {
-    let metric = query.metric.clone();
+    let (metric, meter) = (query.metric.clone(), query.meter.clone());
     let title = match (selection.devices.as_slice(), &selection.device_type) {
         ([], None) => "all".to_owned(),
         ([], Some(of)) => of.clone(),
@@ -109,21 +92,21 @@ pub async fn respond(
         Some(_) => aggregated(server, &selection, query, calendar, &title).await?,
         None => single(server, &selection, query).await?,
     };
-    Ok(written(title, metric, found, format, zone))
+    Ok(written(title, metric, found, format, zone, meter).await?)
 }
 
-fn written(title: String, metric: String, found: Listed<Found>, format: Format, zone: TimeZone) -> Response {
-    let Listed { items: found, warnings } = found;
-    let truncated = found.iter().any(|series| series.truncated);
+async fn written(
+    title: String,
+    metric: String,
+    found: Listed<Cursor>,
+    format: Format,
+    zone: TimeZone,
+    meter: Meter,
+) -> Result<Response, AskError> {
+    let Listed { items: series, warnings } = found;
     match format {
-        Format::Json => {
-            let series = found.iter().map(|found| Line { name: &found.name, points: Points(&found.points) }).collect();
-            Json(Answer { metric: &metric, series, truncated, warnings }).into_response()
-        }
-        Format::Csv => {
-            let columns = found.into_iter().map(|found| (found.name, found.points)).collect();
-            Table { title: vec![title, metric], columns, truncated, warnings, zone }.into_response()
-        }
+        Format::Json => super::json::many(&metric, series, warnings, meter).await,
+        Format::Csv => Table::of(vec![title, metric], series, warnings, zone).await?.respond(meter).await,
     }
 }
 
@@ -133,19 +116,22 @@ async fn aggregated(
     query: Query,
     calendar: Option<Calendar>,
     title: &str,
-) -> Result<Listed<Found>, Problem> {
-    let limit = query.limit;
+) -> Result<Listed<Cursor>, Problem> {
+    let (limit, meter) = (query.limit, query.meter.clone());
+    let query = Query { meter: meter.part(), ..query };
     let asked =
         SeriesQuery { selection: selection.clone(), query, series_max: SERIES_MAX, values_max: QUERY_POINTS_MAX };
     let series = match calendar {
         None => server.node.series(asked).await?,
         Some(calendar) => days::series(server, asked, &calendar).await?,
     };
+    let points: usize = series.items.iter().map(|series| series.points.len()).sum();
+    meter.add(points * size_of::<(i64, f64)>() + points.min(limit) * size_of::<(f64, Value)>())?;
     Ok(Listed { items: named(series.items, selection.by, title, limit), warnings: series.warnings })
 }
 
 /// Names the series, and limits the number of points of all of them together.
-fn named(series: Vec<Series>, by: By, title: &str, limit: usize) -> Vec<Found> {
+fn named(series: Vec<Series>, by: By, title: &str, limit: usize) -> Vec<Cursor> {
     let of_each = (limit / series.len().max(1)).max(1);
     let found = series.into_iter().map(|series| {
         let truncated = series.truncated || series.points.len() > of_each;
@@ -155,13 +141,15 @@ fn named(series: Vec<Series>, by: By, title: &str, limit: usize) -> Vec<Found> {
             By::Type if series.name.is_empty() => UNTYPED.to_owned(),
             By::Type | By::Device => series.name,
         };
-        Found { name, points, truncated }
+        let mut series = Cursor::of(name, points);
+        series.truncated = truncated;
+        series
     });
     found.collect()
 }
 
 /// The values of each device, without an aggregate.
-async fn single(server: &Server, selection: &Selection, query: Query) -> Result<Listed<Found>, Problem> {
+async fn single(server: &Server, selection: &Selection, query: Query) -> Result<Listed<Cursor>, Problem> {
     let bad = |error: String| Problem::new(Code::BadParameter).because(error);
     if selection.by != By::Device {
         let error = "a query over many devices needs `aggregate` and `step` (aggregate=mean&step=1m), or `device_id` with a list of devices";
@@ -178,11 +166,13 @@ async fn single(server: &Server, selection: &Selection, query: Query) -> Result<
         )));
     }
     let limit = (query.limit / devices.len().max(1)).max(1);
-    let queries = devices.into_iter().map(|device_id| {
-        let query = Query { device_id, limit, ..query.clone() };
+    let page_bytes = Some(PAGE_BYTES / devices.len().max(1));
+    let queries = devices.into_iter().map(|name| {
+        let query = Query { device_id: name.clone(), limit, page_bytes, ..query.clone() };
         async {
-            match server.node.query(query).await {
-                Ok(answer) => Ok(Some(answer)),
+            let source = Source { env: server.env.clone(), node: server.node.clone(), site: None };
+            match Cursor::open(name, source, query).await {
+                Ok(series) => Ok(Some(series)),
                 Err(AskError::NotFound(_)) => Ok(None),
                 Err(error) => Err(Problem::from(error)),
             }
@@ -190,10 +180,10 @@ async fn single(server: &Server, selection: &Selection, query: Query) -> Result<
     });
     let answers: Vec<_> = stream::iter(queries).buffered(QUERIES).try_collect().await?;
     let mut items = Vec::new();
-    for answer in answers.into_iter().flatten() {
-        warnings.add(answer.warnings);
-        if !answer.points.is_empty() {
-            items.push(Found { name: answer.device_id, points: answer.points, truncated: answer.truncated });
+    for series in answers.into_iter().flatten() {
+        warnings.add(series.warnings.clone());
+        if !series.points.is_empty() {
+            items.push(series);
         }
     }
     Ok(Listed { items, warnings })
@@ -239,8 +229,10 @@ pub async fn all_devices(server: &Server, tenant: Option<&str>) -> Result<Listed
 mod tests {
     use super::*;
 
-    async fn text(found: Vec<Found>, format: Format) -> String {
-        let response = written("oven-*".into(), "t".into(), Listed::complete(found), format, TimeZone::UTC);
+    async fn text(found: Vec<Cursor>, format: Format) -> String {
+        let response =
+            written("oven-*".into(), "t".into(), Listed::complete(found), format, TimeZone::UTC, Meter::default());
+        let response = response.await.expect("a response");
         let body = axum::body::to_bytes(response.into_body(), 1 << 20).await.expect("a body");
         String::from_utf8(body.to_vec()).expect("UTF-8")
     }

@@ -137,6 +137,7 @@ impl Backend for MemoryBackend {
                     metric,
                     points,
                     truncated,
+                    next: None,
                     summarized: Vec::new(),
                     warnings: Warnings::default(),
                 })
@@ -149,6 +150,7 @@ impl Backend for MemoryBackend {
                     metric,
                     points,
                     truncated,
+                    next: None,
                     summarized: Vec::new(),
                     warnings: Warnings::default(),
                 })
@@ -161,6 +163,7 @@ impl Backend for MemoryBackend {
                     metric,
                     points,
                     truncated,
+                    next: None,
                     summarized: Vec::new(),
                     warnings: Warnings::default(),
                 })

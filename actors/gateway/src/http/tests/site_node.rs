@@ -89,12 +89,12 @@ impl TwinApi for MemorySite {
         Ok(self.twin_of(device))
     }
 
-    async fn set_desired(&self, device: &str, patch: Value) -> Result<Twin, AskError> {
+    async fn set_desired(&self, _: &std::sync::Arc<str>, device: &str, patch: Value) -> Result<Twin, AskError> {
         self.called(format!("desired {device} {patch}"));
         Ok(self.twin_of(device))
     }
 
-    async fn report_state(&self, device: &str, patch: Value) -> Result<Reported, AskError> {
+    async fn report_state(&self, _: &std::sync::Arc<str>, device: &str, patch: Value) -> Result<Reported, AskError> {
         self.called(format!("report {device} {patch}"));
         Ok(Reported { device_id: device.into(), reported_at: None })
     }
@@ -138,7 +138,7 @@ impl CloudApi for MemorySite {
         Ok(Forgotten { device: device.into(), tenant, rows_in_files_to_be_swept: 0 })
     }
 
-    async fn sql(&self, query: SqlQuery) -> Result<SqlAnswer, AskError> {
+    async fn sql(&self, query: SqlQuery, _: crate::budget::Meter) -> Result<SqlAnswer, AskError> {
         self.called(format!("sql of {:?} {}", query.tenant, query.sql));
         Ok(SqlAnswer { columns: vec![], rows: vec![], truncated: false })
     }

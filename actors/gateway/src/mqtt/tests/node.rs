@@ -83,7 +83,7 @@ impl FakeSite {
 
 #[async_trait]
 impl TwinApi for FakeSite {
-    async fn report_state(&self, device: &str, patch: Value) -> Result<Reported, AskError> {
+    async fn report_state(&self, _: &Arc<str>, device: &str, patch: Value) -> Result<Reported, AskError> {
         self.told(format!("{device} reports {patch}"))?;
         Ok(Reported { device_id: device.to_owned(), reported_at: None })
     }

@@ -427,6 +427,7 @@ impl Site {
                 let row = |(device, row): (String, Vec<u8>)| (device, record::decode(&row).expect("a state"));
                 self.nodes[at].disk.twins.extend(rows.into_iter().map(row));
             }
+            Effect::DesiredChanged(_) => {}
             Effect::DeleteTwin(device) => drop(self.nodes[at].disk.twins.remove(&device)),
             Effect::Retain(twins::Retain { device, delta }) => match delta {
                 Some(delta) => drop(self.nodes[at].retained.insert(device, delta)),

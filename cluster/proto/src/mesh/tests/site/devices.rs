@@ -64,7 +64,8 @@ impl Site {
     }
 
     pub fn report(&mut self, at: usize, device: &str, patch: &Json) {
-        let write = self.with(at, |core, time, _| core.report(time, device, patch).expect("within the limits"));
+        let write =
+            self.with(at, |core, time, _| core.report(time, device, patch, |_, _| true).expect("within the limits"));
         if let Some(write) = write {
             self.save_later(at, Save::Report { device: device.to_owned(), write });
         }
