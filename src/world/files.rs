@@ -6,7 +6,7 @@ use std::{
     io::{self, Write},
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown},
     path::{Component, Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use millpond_env::{BlockDevice, Disk, DiskSpace};
@@ -21,11 +21,13 @@ use super::{
 #[derive(Debug)]
 pub struct Directory {
     root: PathBuf,
+    /// Writers of the same file take turns, because they share its draft. A hash of the path chooses the lock.
+    turns: [Mutex<()>; 16],
 }
 
 impl Directory {
     pub fn new(root: &Path) -> Directory {
-        Directory { root: root.to_owned() }
+        Directory { root: root.to_owned(), turns: Default::default() }
     }
 
     fn path(&self, path: &str) -> io::Result<PathBuf> {
@@ -103,6 +105,8 @@ impl Disk for Directory {
     }
 
     fn write(&self, path: &str, content: &[u8]) -> io::Result<()> {
+        let turn = &self.turns[path.bytes().map(usize::from).sum::<usize>() % self.turns.len()];
+        let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.path(path)?;
         let owner = self.make_place(&path)?;
         let mut draft = path.clone().into_os_string();
@@ -215,6 +219,19 @@ mod tests {
         device.set_len(10).unwrap();
         device.sync().unwrap();
         assert_eq!(device.len().unwrap(), 10);
+    }
+
+    #[test]
+    fn concurrent_writers_of_a_file_leave_the_content_of_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = &Directory::new(dir.path());
+        std::thread::scope(|scope| {
+            for length in 1..=8 {
+                scope.spawn(move || (0..10).for_each(|_| disk.write("a", &vec![length; length.into()]).unwrap()));
+            }
+        });
+        let content = disk.read("a").unwrap().unwrap();
+        assert_eq!(content, vec![content[0]; content[0].into()]);
     }
 
     #[test]
