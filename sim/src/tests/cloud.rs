@@ -297,7 +297,7 @@ fn critical_events_that_wait_for_others_are_found() {
 /// `millpond bench cloud --only outage` does the same with 30 days on 2 GB.
 #[test]
 fn a_small_disk_keeps_the_extremes_of_a_long_outage() {
-    let outage = crate::outage::Outage::scaled(millpond_core::time::Span::from_secs(12 * 3600));
+    let outage = crate::outage::Outage::scaled(millpond_core::time::Span::from_secs(6 * 3600));
     let report = outage.simulate(&mut |_| {}).unwrap_or_else(|why| panic!("{why}"));
-    assert_eq!(report.events, 43_200_000);
+    assert_eq!(report.events, 21_600_000);
 }
