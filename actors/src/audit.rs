@@ -27,7 +27,10 @@ mod write;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use async_trait::async_trait;
-use millpond_core::time::Span;
+use millpond_core::{
+    planted::{self, Bug},
+    time::Span,
+};
 use millpond_env::{Env, Mono};
 use millpond_gateway::{
     api::{
@@ -276,7 +279,8 @@ impl AuditApi for Trail {
         }
         let trail = self.clone();
         Box::pin(async move {
-            if is_lost || !is_change {
+            // Waiting for the record also waits for the change, which was written before it.
+            if is_lost || !is_change || planted::is(Bug::ShipBeforeDurable) {
                 return !is_lost;
             }
             let is_stored = trail.stored().await;
