@@ -135,3 +135,24 @@ fn twins_are_limited(node: &Node, peer: &Node) {
     let used = node.metric("millpond_memory_used_bytes");
     peer.wait_for("the same twins", |peer| (peer.metric("millpond_memory_used_bytes") == used).then_some(()));
 }
+
+#[test]
+fn long_lists_of_dead_letters_and_panes_are_refused_and_shorter_ones_served() {
+    let folder = folder();
+    let config = write(folder.path(), "edge.toml", "[[windows]]\nname = \"each\"\nsize = \"1s\"\n");
+    let node = Node::start(&folder.path().join("data"), Some(&config), &["memory.queries_bytes_max=16777216"]);
+    for _ in 0..12 {
+        node.post("/v1/telemetry?device=camera", "application/json", &format!("{{{}", "x".repeat(900_000)));
+    }
+    let metrics: String = (0..40).map(|metric| format!(r#","m{metric}":1"#)).collect();
+    let lines: Vec<String> = (0..1500).map(|at| format!(r#"{{"ts":{}{metrics}}}"#, START_MS + at * 1000)).collect();
+    assert_eq!(node.post("/v1/telemetry?device=press", "application/x-ndjson", &lines.join("\n")), Some(200));
+    for list in ["/v1/dead-letters", "/v1/windows/each"] {
+        let refusal = |node: &Node| {
+            Some(outcome(node, "GET", &format!("{list}?limit=10000"), "")).filter(|(status, _)| *status != 200)
+        };
+        let (status, error) = node.wait_for("a list that is too long", refusal);
+        assert!(status == 422 && error.contains("memory.queries_bytes_max"), "{list}: {status} {error}");
+        assert_eq!(outcome(&node, "GET", &format!("{list}?limit=2"), "").0, 200, "{list}");
+    }
+}

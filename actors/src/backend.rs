@@ -272,6 +272,8 @@ impl Backend for Api {
 
     async fn window(&self, asked: PanesAsked) -> Result<Listed<api::windows::Pane>, AskError> {
         let spec = self.known_window(&asked.window)?;
+        let meter = asked.meter.clone();
+        let asked = PanesAsked { meter: meter.part(), ..asked };
         let Listed { items, warnings } = match self.others()? {
             Some(others) => others.panes(spec, asked).await?,
             None => {
@@ -280,7 +282,8 @@ impl Backend for Api {
                 Listed::complete(site_windows::list(&self.env, spec, asked, own, Vec::new()).await?.panes)
             }
         };
-        Ok(Listed { items: items.iter().map(api::windows::Pane::from).collect(), warnings })
+        meter.add(items.iter().map(api::windows::Pane::memory_bytes).sum())?;
+        Ok(Listed { items: items.into_iter().map(|pane| api::windows::Pane::from(&pane)).collect(), warnings })
     }
 
     async fn late(&self, name: &str, limit: usize) -> Result<Vec<api::windows::LateEvent>, AskError> {
@@ -343,39 +346,41 @@ impl Backend for Api {
     }
 
     async fn dead_letters(&self, asked: DeadLettersAsked) -> Result<Vec<api::dead_letters::DeadLetter>, AskError> {
-        let DeadLettersAsked { reason, device, after, limit } = asked;
+        let DeadLettersAsked { reason, device, after, limit, meter } = asked;
         self.read(move |reader| {
-            let mut found = Vec::new();
+            let (mut found, mut charged) = (Vec::new(), Ok(()));
             each_dead_letter(reader, after.map_or(0, |after| after.saturating_add(1)), |id, letter| {
                 let is_wanted = reason.is_none_or(|reason| reason == letter.reason)
                     && device.as_ref().is_none_or(|device| *device == letter.device);
                 if is_wanted {
-                    found.push(api::dead_letters::DeadLetter::new(id, &letter));
+                    let shown = api::dead_letters::DeadLetter::new(id, &letter);
+                    charged = meter.add(shown.memory_bytes());
+                    found.push(shown);
                 }
-                found.len() < limit
+                charged.is_ok() && found.len() < limit
             })?;
-            Ok(found)
+            Ok(charged.map(|()| found)?)
         })
         .await
     }
 
     async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, AskError> {
         let Replay { ids, reason } = wanted;
-        let letters = self.read(move |reader| {
+        let wanted = self.read(move |reader| {
             let mut found = Vec::new();
             each_dead_letter(reader, 0, |id, letter| {
                 let named = ids.as_ref().is_none_or(|ids| ids.contains(&id));
                 if named && reason.is_none_or(|reason| reason == letter.reason) {
-                    found.push((id, letter));
+                    found.push(id);
                 }
                 true
             })?;
             Ok(found)
         });
-        let letters = letters.await?;
-        let (tried, mut replayed, mut events) = (letters.len() as u64, 0, 0);
-        for (id, letter) in letters {
-            if let Some(accepted) = self.replay(id, letter, may_send).await? {
+        let wanted = wanted.await?;
+        let (tried, mut replayed, mut events) = (wanted.len() as u64, 0, 0);
+        for id in wanted {
+            if let Some(accepted) = self.replay(id, may_send).await? {
                 replayed += 1;
                 events += accepted;
             }

@@ -10,7 +10,10 @@ use millpond_core::{
     window::{self, Pane, WindowSpec, decode_panes},
 };
 use millpond_env::Env;
-use millpond_gateway::backend::{AskError, PanesAsked};
+use millpond_gateway::{
+    backend::{AskError, PanesAsked},
+    budget::Meter,
+};
 use millpond_store::Reader;
 
 use crate::{
@@ -47,7 +50,7 @@ pub async fn list(
                 && start.is_none_or(|start| pane.start >= start)
                 && end.is_none_or(|end| pane.end <= end)
         };
-        let mut shares = Shares::new(&spec);
+        let mut shares = Shares { meter: asked.meter.clone(), ..Shares::new(&spec) };
         let mut add = |copy: &Copy| {
             shares.void((copy.origin, copy.incarnation), copy.left_out);
             shares.read(&copy.reader, (copy.origin, copy.incarnation), *limit, wanted)
@@ -55,9 +58,13 @@ pub async fn list(
         add(&own)?;
         let mut unreadable = Vec::new();
         for copy in &replicas {
-            if let Err(error) = add(copy) {
-                tracing::warn!(origin = %copy.origin, %error, "cannot read a replica");
-                unreadable.push(copy.origin);
+            match add(copy) {
+                Ok(()) => {}
+                Err(error @ (AskError::Busy(_) | AskError::TooLarge(_))) => return Err(error),
+                Err(error) => {
+                    tracing::warn!(origin = %copy.origin, %error, "cannot read a replica");
+                    unreadable.push(copy.origin);
+                }
             }
         }
         Ok(Selected { panes: shares.merged(*limit), unreadable })
@@ -87,11 +94,12 @@ pub struct Shares<'a> {
     panes: BTreeMap<Name, PaneShares<(Origin, u16)>>,
     /// The last record of each store that excludes events.
     left_out: BTreeMap<(Origin, u16), Seq>,
+    meter: Meter,
 }
 
 impl<'a> Shares<'a> {
     pub fn new(spec: &'a WindowSpec) -> Shares<'a> {
-        Shares { spec, panes: BTreeMap::new(), left_out: BTreeMap::new() }
+        Shares { spec, panes: BTreeMap::new(), left_out: BTreeMap::new(), meter: Meter::default() }
     }
 
     /// Sets the store's last record that excludes events, 0 for none. Partial panes that other nodes published without
@@ -109,7 +117,7 @@ impl<'a> Shares<'a> {
         limit: usize,
         wanted: impl Fn(&Pane) -> bool,
     ) -> Result<(), AskError> {
-        let (mut found, mut damaged) = (0, None);
+        let (mut found, mut failure) = (0, None);
         newest(reader, Class::Pane, |row| {
             if row.kind != RecordKind::Panes {
                 return true;
@@ -117,16 +125,25 @@ impl<'a> Shares<'a> {
             let panes = match decode_panes(row.payload) {
                 Ok(panes) => panes,
                 Err(error) => {
-                    damaged = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
+                    failure = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
                     return false;
                 }
             };
             for pane in panes.into_iter().rev().filter(|pane| wanted(pane)) {
-                found += usize::from(self.take((origin, incarnation), row.seq, pane));
+                let shares = pane.share.as_deref().map_or(0, size_of_val);
+                let bytes = 2 * size_of::<Pane>() + size_of_val(&*pane.metrics) + shares;
+                if !self.take((origin, incarnation), row.seq, pane) {
+                    continue;
+                }
+                found += 1;
+                if let Err(exceeded) = self.meter.add(bytes) {
+                    failure = Some(exceeded.into());
+                    return false;
+                }
             }
             found < limit.saturating_mul(2)
         })?;
-        damaged.map_or(Ok(()), Err)
+        failure.map_or(Ok(()), Err)
     }
 
     /// Adds a partial pane. Returns whether it is newer than the known one.

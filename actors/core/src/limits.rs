@@ -72,9 +72,6 @@ pub const MQTT_PENDING_BYTES_MAX: usize = 4 << 20;
 pub const MQTT_OUT_BYTES_MAX: usize = 256 << 10;
 /// Topic aliases that one MQTT client may set.
 pub const MQTT_ALIASES_MAX: usize = 64;
-/// Retained MQTT messages, and their bytes.
-pub const MQTT_RETAINED_MAX: usize = 65_536;
-pub const MQTT_RETAINED_BYTES_MAX: usize = 64 << 20;
 /// Metrics of one window and key. Further ones are ignored and counted.
 pub const WINDOW_METRICS_MAX: usize = 1024;
 /// Slices (or sessions) of one window and key that are stored because late events may still change them.

@@ -296,6 +296,8 @@ pub struct PanesAsked {
     /// Panes that end at this time or earlier.
     pub end: Option<Timestamp>,
     pub limit: usize,
+    #[serde(skip)]
+    pub meter: Meter,
 }
 
 /// Selects alerts. Unset fields do not restrict the result.
@@ -361,6 +363,7 @@ pub struct DeadLettersAsked {
     /// Only those with a higher identifier.
     pub after: Option<u64>,
     pub limit: usize,
+    pub meter: Meter,
 }
 
 /// For each metric, the units in which devices send it. Devices may use the same name for different things.

@@ -18,12 +18,17 @@ use crate::journal::Work;
 impl Api {
     /// Resubmits a dead letter. It is deleted when everything in it was accepted. Events that are still rejected go
     /// into a new dead letter with the new reason.
-    pub(super) async fn replay(
-        &self,
-        id: u64,
-        letter: DeadLetter,
-        may_send: MaySend<'_>,
-    ) -> Result<Option<u64>, AskError> {
+    pub(super) async fn replay(&self, id: u64, may_send: MaySend<'_>) -> Result<Option<u64>, AskError> {
+        let letter = self.read(move |reader| {
+            let mut wanted = None;
+            each_dead_letter(reader, id, |found, letter| {
+                wanted = (found == id).then_some(letter);
+                false
+            })?;
+            Ok(wanted)
+        });
+        // Retention or another replay may have deleted it.
+        let Some(letter) = letter.await? else { return Ok(None) };
         let received = self.env.wall();
         let mut decoder = PayloadDecoder::new();
         let conventions = self.conventions();

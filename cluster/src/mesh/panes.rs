@@ -53,6 +53,9 @@ impl DataPlanePort {
         let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, start).await?;
         let question = asked.clone();
         let here = self.read(move |mesh| mesh.select_panes(spec, question)).await?.await;
+        if let Err(refusal @ (AskError::Busy(_) | AskError::TooLarge(_))) = here {
+            return Err(refusal);
+        }
         if !lagging.is_empty() || !here.as_ref().is_ok_and(|here| here.unreadable.is_empty()) {
             let body = bytes::Bytes::from(record::encode(&Elsewhere { asked, needed }));
             for link in peers {

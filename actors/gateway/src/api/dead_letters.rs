@@ -75,6 +75,13 @@ pub struct Replayed {
 }
 
 impl DeadLetter {
+    /// An estimate of its memory, and of that of its JSON, in which a control character takes six bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let texts = [self.payload.as_ref(), self.decoded.as_ref(), Some(&self.detail)].into_iter().flatten();
+        let bytes = |text: &String| 2 * text.len() + 5 * text.bytes().filter(u8::is_ascii_control).count();
+        2 * size_of::<DeadLetter>() + texts.map(bytes).sum::<usize>()
+    }
+
     pub fn new(id: u64, letter: &dead_letter::DeadLetter) -> DeadLetter {
         let shown = shown(letter.format, &letter.payload);
         let (payload, decoded) = match letter.format {
@@ -123,7 +130,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Lists rejected input with the reasons, oldest first.",
             |call| async move {
                 let Asked { reason, device, after, limit: lines } = call.params()?;
-                let asked = DeadLettersAsked { reason, device, after, limit: limit(lines) };
+                let asked = DeadLettersAsked { reason, device, after, limit: limit(lines), meter: call.meter()? };
                 Ok(DeadLetters { dead_letters: call.node().dead_letters(asked).await? })
             },
         )

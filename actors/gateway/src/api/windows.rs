@@ -96,6 +96,15 @@ pub struct LateEvent {
     pub window: String,
 }
 
+impl Pane {
+    /// An estimate of the memory for a pane in this form, and for its JSON.
+    pub fn memory_bytes(pane: &window::Pane) -> usize {
+        // A map has space for at least 11 entries.
+        let entries = pane.metrics.len().next_multiple_of(11);
+        entries * size_of::<(String, Aggregates)>() + (1 + pane.metrics.len()) * 200
+    }
+}
+
 impl From<&window::Pane> for Pane {
     fn from(pane: &window::Pane) -> Pane {
         Pane {
@@ -176,7 +185,7 @@ pub(super) fn routes() -> Vec<Route> {
                     let question = Question::Panes { window, key, start, end, limit };
                     return Ok(OfSite::Other(call.site()?.query_other_site(site, question).await?));
                 }
-                let asked = PanesAsked { window: window.clone(), key, tenant, start, end, limit };
+                let asked = PanesAsked { window: window.clone(), key, tenant, start, end, limit, meter: call.meter()? };
                 let Listed { items: panes, warnings } = call.node().window(asked).await?;
                 Ok(OfSite::Own(Panes { panes, warnings, window }))
             },

@@ -6,6 +6,7 @@ use axum::{
     Json,
     extract::{FromRequestParts, RawPathParams},
     handler::Handler,
+    response::{IntoResponse, Response},
     routing::{MethodRouter, delete, get, patch, post, put},
 };
 use hyper::{Uri, http::request::Parts};
@@ -26,6 +27,7 @@ use crate::{
     api::{SiteApi, audit::Author, cloud::CloudApi, definitions::DefinitionApi},
     backend::Backend,
     broker::Broker,
+    budget::{Budget, Charge},
     listeners::Caller,
 };
 
@@ -207,7 +209,11 @@ where
     A: Serialize + JsonSchema + 'static,
     F: Future<Output = Result<A, Problem>> + Send + 'static,
 {
-    let handler = async move |call: Call| run(call).await.map(Json);
+    let handler = async move |call: Call| {
+        // The response to a change is never refused.
+        let payer = (method == "get").then(|| (call.broker().budgets.queries.clone(), call.who.login.id().clone()));
+        charged(serde_json::to_vec(&run(call).await?), payer)
+    };
     Route::new(
         method,
         path,
@@ -239,6 +245,24 @@ where
     let answer = Answer::Type(SchemaGenerator::subschema_for::<A>);
     Route::new(method, path, access, routed(method, handler), summary, answer)
         .body(BodyOf { content: B::content, is_required: B::IS_REQUIRED })
+}
+
+/// A large response counts as a query of its login until it is sent.
+fn charged(json: serde_json::Result<Vec<u8>>, payer: Option<(Budget, Arc<str>)>) -> Result<Response, Problem> {
+    const FREE_BYTES: usize = 128 << 10;
+    struct Charged {
+        json: Vec<u8>,
+        _charge: Option<Charge>,
+    }
+    impl AsRef<[u8]> for Charged {
+        fn as_ref(&self) -> &[u8] {
+            &self.json
+        }
+    }
+    let json = json.map_err(|error| Problem::new(Code::Failed).because(error.to_string()))?;
+    let charge = payer.filter(|_| json.len() > FREE_BYTES).map(|(budget, login)| budget.take(&login, json.len()));
+    let body = bytes::Bytes::from_owner(Charged { _charge: charge.transpose()?, json });
+    Ok(([(hyper::header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
 fn routed<H: Handler<T, Arc<Server>>, T: 'static>(method: &str, handler: H) -> MethodRouter<Arc<Server>> {

@@ -198,7 +198,7 @@ impl Backend for MemoryBackend {
     }
 
     async fn window(&self, asked: PanesAsked) -> Result<Listed<Pane>, AskError> {
-        let PanesAsked { window, key, tenant, start, end, limit } = asked;
+        let PanesAsked { window, key, tenant, start, end, limit, .. } = asked;
         let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
         let (start, end) = (start.map(|at| at.0), end.map(|at| at.0));
         self.called(format!("window {window} {key:?} {start:?} {end:?} {limit}{tenant}"));
@@ -223,7 +223,7 @@ impl Backend for MemoryBackend {
     }
 
     async fn dead_letters(&self, asked: DeadLettersAsked) -> Result<Vec<DeadLetter>, AskError> {
-        let DeadLettersAsked { reason, device, after, limit } = asked;
+        let DeadLettersAsked { reason, device, after, limit, .. } = asked;
         self.called(format!("dead letters {reason:?} {device:?} {after:?} {limit}"));
         Ok(vec![])
     }
