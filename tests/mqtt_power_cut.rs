@@ -62,7 +62,13 @@ fn messages_arrive_once_at_paho_mqtt_js_and_a_browser() {
     let server = self_signed(folder.path());
     let config = write(folder.path(), "edge.toml", &encrypted("http", wss, &server, ""));
     let listen = [format!("mqtt.listen={mqtt}"), format!("http.listen={http}")];
-    let start = || Node::start(data.path(), Some(&config), &[&listen[0], &listen[1]]);
+    let start = || {
+        Node::start(
+            data.path(),
+            Some(&config),
+            &[&listen[0], &listen[1], r#"http.trusted_origins=["file://", "null"]"#],
+        )
+    };
     let node = start();
     let mut clients = Running::default();
     clients.start(Command::new("python3").arg(format!("{CLIENTS}/chat.py")).arg(mqtt.to_string()).arg("paho"));

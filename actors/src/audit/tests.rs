@@ -168,3 +168,31 @@ async fn a_full_share_deletes_only_its_own_oldest_records() {
         assert_eq!(!page.unwrap().warnings.is_empty(), is_cut);
     }
 }
+
+#[tokio::test]
+async fn runs_with_any_values_are_refused_or_can_be_listed() {
+    use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
+    let (node, trail) = start(&Memory::default()).await;
+    let mut rng = StdRng::seed_from_u64(1);
+    let numbers = [i64::MIN, -1, 0, 1, 2, 1 << 40, i64::MAX - 1, i64::MAX];
+    let mut values: Vec<_> = numbers.iter().map(|number| json!(number)).collect();
+    values.extend([json!(null), json!("\0\n"), json!([[]]), json!({"a": 1e308}), json!(u64::MAX)]);
+    let (mut accepted, mut refused) = (0, 0);
+    for number in 0..200 {
+        let mut pick = || *numbers.choose(&mut rng).unwrap();
+        let mut run = run("mill", Share::ALL[number % 3], pick(), [pick(), pick(), pick()]);
+        run.stream.number = number as u64 / 2;
+        let field = ["time", "count", "since", "login", "object", "outcome", "before"].choose(&mut rng).unwrap();
+        run.records[0].1[field] = values.choose(&mut rng).unwrap().clone();
+        match trail.accept(vec![run]).await {
+            Ok(_) => accepted += 1,
+            Err(AskError::Invalid(_)) => refused += 1,
+            Err(error) => panic!("{error}"),
+        }
+        trail.delete_excess().await.unwrap();
+        objects(&trail, AuditAsked::default()).await;
+    }
+    assert!(accepted > 20 && refused > 20, "{accepted} and {refused}");
+    trail.close().await;
+    node.stop().await;
+}

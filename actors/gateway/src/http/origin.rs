@@ -21,9 +21,12 @@ pub(super) fn is_from_another_site(method: &Method, headers: &HeaderMap, trusted
     ![text("host"), text("x-forwarded-host")].into_iter().flatten().any(is_own)
 }
 
-/// Whether `text` has the form in which browsers send an origin.
+/// Whether `text` has the form in which browsers send an origin. For a page from a file it is `file://` or `null`.
 pub(super) fn is_origin(text: &str) -> bool {
-    text.split_once("://").is_some_and(|(scheme, host)| !scheme.is_empty() && !host.is_empty() && !host.contains('/'))
+    matches!(text, "file://" | "null")
+        || text
+            .split_once("://")
+            .is_some_and(|(scheme, host)| !scheme.is_empty() && !host.is_empty() && !host.contains('/'))
 }
 
 fn without_usual_port(host: &str) -> &str {
