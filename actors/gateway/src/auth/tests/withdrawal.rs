@@ -145,13 +145,11 @@ fn one_login_inherits_the_session_of_an_earlier_version() {
 
 #[tokio::test]
 async fn no_changed_cookie_logs_in() {
-    use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
     let auth = shared(&settings(vec![viewer("vera", "vera")]));
     let cookie = auth.begin_session(&auth.token("vera", HERE).await.unwrap()).await.unwrap();
-    let (places, mut rng) = (Vec::from_iter(0..cookie.len()), StdRng::seed_from_u64(1));
-    for _ in 0..2000 {
-        let (at, mut changed) = (*places.choose(&mut rng).unwrap(), cookie.clone());
-        changed.replace_range(at..=at, ["", "~", "~~", "7", "-", "é", "~e30"].choose(&mut rng).unwrap());
+    for (at, text) in (0..cookie.len()).flat_map(|at| ["", "~", "~~", "7", "-", "é", "~e30"].map(|text| (at, text))) {
+        let mut changed = cookie.clone();
+        changed.replace_range(at..=at, text);
         assert_eq!(auth.session(&changed).await.is_ok(), changed == cookie, "{changed}");
     }
 }
