@@ -16,7 +16,10 @@ use millpond_gateway::{
 use serde_json::{Value, json};
 
 use crate::{
-    commands::{out, remote::Remote},
+    commands::{
+        out,
+        remote::{Remote, warn},
+    },
     exit::{self, Told},
     world::{World, os},
 };
@@ -82,7 +85,7 @@ pub struct Keep {
     files: Vec<PathBuf>,
 }
 
-/// Revokes the certificates of a name at a node.
+/// Revokes the certificates of a name at a node, and warns of the nodes that do not know that yet.
 pub async fn revoke(remote: &Remote, name: &str, keep: &Keep) -> anyhow::Result<Result<Value, HttpError>> {
     let mut fingerprints = Vec::new();
     for file in &keep.files {
@@ -92,7 +95,12 @@ pub async fn revoke(remote: &Remote, name: &str, keep: &Keep) -> anyhow::Result<
         fingerprints.push(certificate.ok_or_else(other)?.fingerprint);
     }
     let path = format!("/v1/certificates/{}/revoke", escape(name));
-    Ok(remote.client()?.post(&path, &json!({ "keep": fingerprints })).await)
+    let revoked = remote.client()?.post(&path, &json!({ "keep": fingerprints })).await;
+    for node in revoked.iter().filter_map(|revoked| revoked["unreached"].as_array()).flatten().filter_map(Value::as_str)
+    {
+        warn(&format!("{node} is not connected, and may accept the certificates until it is"));
+    }
+    Ok(revoked)
 }
 
 #[derive(Debug, clap::Args)]

@@ -204,6 +204,13 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         What::Import { file, form, remote } => sheet::import(&remote, &file, &form.form()).await?,
         What::Claim(args) => claim(args).await?,
         What::Replace { claim: args, keep } => {
+            // A misspelled name revokes nothing. After other failures the old device still loses its access.
+            let twin = match args.remote.client()?.get(&path(&args.device, "/twin")).await {
+                Err(error @ HttpError::Refused { status: StatusCode::NOT_FOUND, .. }) => {
+                    return Err(args.remote.told(error));
+                }
+                twin => twin,
+            };
             match certificate::revoke(&args.remote, &args.device, &keep).await? {
                 Ok(_) => eprintln!("Certificates of {} are revoked.", args.device),
                 Err(HttpError::Refused { status: StatusCode::NOT_FOUND, .. }) => {
@@ -211,7 +218,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
                 }
                 Err(error) => return Err(args.remote.told(error)),
             }
-            let mut reported = args.remote.get(&path(&args.device, "/twin")).await?["reported"].take();
+            let mut reported = twin.map_err(|error| args.remote.told(error))?["reported"].take();
             reported.as_object_mut().into_iter().flatten().for_each(|(_, value)| *value = Value::Null);
             args.remote.ask("PATCH", &path(&args.device, "/twin/reported"), Some(reported.to_string())).await?;
             claim(args).await?;

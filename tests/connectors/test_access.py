@@ -213,6 +213,13 @@ class Access(Case):
         stolen.append(Client(self, ports[1], "c", tls=deleted))
         assert [client.code for client in stolen] == [0] * 3
 
+        other = self.tls("press-9")
+        self.assertRaisesRegex(AssertionError, "no device is named", north.cli, "device", "replace", "press-9")
+        assert Client(self, ports[0], "g", tls=other).code == 0
+        self.assertRaisesRegex(AssertionError, "1 to 128 bytes", north.cli, "certificate", "revoke", "")
+        until("the lost link", lambda: north.metric("site_links") == 1)
+        assert json.loads(north.cli("certificate", "revoke", "press-9", "--json"))["unreached"] == ["west"]
+
         north.cli("device", "replace", "press-1", "--keep", self.folder / "tls/press-1.pem")
         north.cli("device", "delete", "press-2")
         north.cli("device", "set", "press-2", "line=5")

@@ -1,10 +1,12 @@
 //! Certificates with which devices and users log in.
 
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
+use super::members::Member;
 use crate::{
     auth::revocations::Revocation,
+    backend::AskError,
     http::{Access::Admin, Call, Code, OptionalBody, Problem, Route, endpoint_with_body},
 };
 
@@ -18,7 +20,15 @@ struct RevokeCertificates {
     keep: Vec<String>,
 }
 
-async fn revoke(call: Call, OptionalBody(wanted): OptionalBody<RevokeCertificates>) -> Result<Revocation, Problem> {
+#[derive(Serialize, JsonSchema)]
+struct Revoked {
+    #[serde(flatten)]
+    revocation: Revocation,
+    /// Nodes of the site without a link to this one. They may accept the certificates until they are connected again.
+    unreached: Vec<String>,
+}
+
+async fn revoke(call: Call, OptionalBody(wanted): OptionalBody<RevokeCertificates>) -> Result<Revoked, Problem> {
     // OpenSSL prints them with colons.
     let keep: Vec<String> = wanted.keep.iter().map(|given| given.replace(':', "").to_ascii_lowercase()).collect();
     let is_fingerprint = |text: &String| text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -27,10 +37,16 @@ async fn revoke(call: Call, OptionalBody(wanted): OptionalBody<RevokeCertificate
         return Err(Problem::new(Code::BadRequestBody).because(because));
     }
     let name = call.path("name");
-    if name.len() > NAME_BYTES_MAX {
-        return Err(Problem::new(Code::BadParameter).because(format!("a name has at most {NAME_BYTES_MAX} bytes")));
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+        return Err(Problem::new(Code::BadParameter).because(format!("a name has 1 to {NAME_BYTES_MAX} bytes")));
     }
-    Ok(call.auth().revoke_certificates(name, keep).await?)
+    let revocation = call.auth().revoke_certificates(name, keep).await?;
+    let members = match call.node().site() {
+        Err(AskError::NoSite) => Vec::new(),
+        site => site?.members().await?.members,
+    };
+    let is_unreached = |member: &Member| member.connection.as_ref().is_some_and(|connection| !connection.linked);
+    Ok(Revoked { revocation, unreached: members.into_iter().filter(is_unreached).map(|member| member.name).collect() })
 }
 
 pub(super) fn routes() -> Vec<Route> {
