@@ -231,15 +231,6 @@ impl Auth {
         self.directory().user(name).map(|user| user.login.clone())
     }
 
-    /// Whether input of a login of which only the name is known may be stored for `device` now. A name that the
-    /// configuration does not have counts as that of a device.
-    pub fn may_have_sent_for(&self, name: &str, device: &str) -> bool {
-        match self.user(name) {
-            Some(login) => login.may_send_for(device),
-            None => name == device || *Login::anonymous().name == *name,
-        }
-    }
-
     /// Every failed login of every listener passes here.
     pub fn note_refusal(&self, refusal: &Refusal) {
         self.refused.fetch_add(1, Ordering::Relaxed);

@@ -59,6 +59,7 @@ pub use query::csv::put_text as put_csv_text;
 pub use reference::{least_role, route_tables};
 pub(crate) use routes::{Answer, END, LIMIT, Param, Route, SITE, START, TENANT, param};
 pub use settings::HttpSettings;
+pub(crate) use telemetry::may_replay;
 
 use self::connections::{Connections, Place};
 use crate::{

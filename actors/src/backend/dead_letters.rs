@@ -39,19 +39,15 @@ impl Api {
             return Ok(None);
         }
         let batches = decoder.finish();
-        // Over HTTP a login is checked for each device in a payload, which was not possible for this one. Elsewhere the
-        // topic permits all of them.
-        if device.is_none() && letter.door == "http" {
-            let mut devices = batches.iter().flat_map(|one| one.batch.runs().iter().map(|run| one.batch.device(run)));
-            if let Some(device) = devices.find(|device| !may_send(&letter.login, device)) {
-                tracing::warn!(
-                    id,
-                    login = letter.login,
-                    device,
-                    "a dead letter stays: its login may not send for the device"
-                );
-                return Ok(None);
-            }
+        let devices = batches.iter().flat_map(|one| one.batch.runs().iter().map(|run| one.batch.device(run)));
+        if let Some(device) = devices.into_iter().find(|device| !may_send(&letter, device)) {
+            tracing::warn!(
+                id,
+                login = letter.login,
+                device,
+                "a dead letter stays: its login may not send for the device"
+            );
+            return Ok(None);
         }
         let rejected = decoded.rejected.into_iter().map(|rejected| DeadLetter {
             reason: rejected.error.reason,

@@ -10,7 +10,7 @@ use crate::{
     backend::DeadLettersAsked,
     http::{
         Access::{Admin, Viewer},
-        LIMIT, OptionalBody, Route, endpoint, endpoint_with_body, limit, param,
+        LIMIT, OptionalBody, Route, endpoint, endpoint_with_body, limit, may_replay, param,
     },
     payload::shown,
 };
@@ -60,8 +60,8 @@ pub struct Replay {
     pub reason: Option<Reason>,
 }
 
-/// Whether the login with a name may send events of a device.
-pub type MaySend<'a> = &'a (dyn for<'n> Fn(&'n str, &'n str) -> bool + Sync);
+/// Whether the events of a dead letter may be stored for a device.
+pub type MaySend<'a> = &'a (dyn Fn(&dead_letter::DeadLetter, &str) -> bool + Sync);
 
 /// Numbers of dead letters, and of their events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -150,7 +150,7 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Resubmits dead letters. Those that are accepted are deleted from the list.",
             |call, OptionalBody(replay)| async move {
-                let may_send = |login: &str, device: &str| call.auth().may_have_sent_for(login, device);
+                let may_send = |letter: &_, device: &_| may_replay(call.auth(), letter, device);
                 Ok(call.node().replay_dead_letters(replay, &may_send).await?)
             },
         ),

@@ -8,8 +8,8 @@ use std::{
 
 use millpond_env::Env;
 
-use super::{Attach, Attached, Broker, Message, Sending, withdrawal::OWN_LOGIN};
-use crate::mqtt::codec::SubscribeOptions;
+use super::{Attach, Attached, Broker, Message, Sending};
+use crate::{budget::NODE, mqtt::codec::SubscribeOptions};
 
 /// Gets messages with QoS 0 until it is dropped. It is listed among the clients.
 pub struct Inbox {
@@ -24,7 +24,7 @@ impl Inbox {
     pub fn open(env: &Env, broker: &Arc<Broker>, name: &str, filter: &str) -> Option<Inbox> {
         let attached = broker.attach(Attach {
             client_id: name.into(),
-            login: OWN_LOGIN.into(),
+            login: NODE.into(),
             earlier_login: None,
             peer: SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0),
             clean: true,

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::{Broker, Session, lock, tree};
-use crate::auth::{Auth, Login, LoginKind};
-
-/// The login of subscribers within the node. No client can have it.
-pub(super) const OWN_LOGIN: &str = "(node)";
+use crate::{
+    auth::{Auth, Login, LoginKind},
+    budget::NODE,
+};
 
 impl Broker {
     /// All sessions but those of the node itself.
     pub fn sessions_of_logins(&self) -> Vec<Arc<Session>> {
-        lock(&self.sessions).by_client.values().filter(|session| &*session.login != OWN_LOGIN).cloned().collect()
+        lock(&self.sessions).by_client.values().filter(|session| &*session.login != NODE).cloned().collect()
     }
 
     /// Ends the subscriptions of a session that its login may not have.

@@ -26,6 +26,7 @@ use super::{
     problem::{Code, Problem},
 };
 use crate::{
+    auth::{Auth, Login},
     backend::{Inbound, Line, Receipt, Refusal, Source, Submission},
     payload::{Delivery, PayloadDecoder, PayloadError, Rejected, Zone},
 };
@@ -141,6 +142,19 @@ fn format(headers: &HeaderMap) -> Result<PayloadFormat, Problem> {
             return Err(Problem::new(Code::UnknownFormat).because(error));
         }
     })
+}
+
+/// Whether a replay may store events of `device` from a dead letter. This listener checks the login for each device in a
+/// payload, which it could not do for one that it could not read. At other listeners the topic permits all of them.
+pub(crate) fn may_replay(auth: &Auth, letter: &DeadLetter, device: &str) -> bool {
+    if letter.door != DOOR || !letter.device.is_empty() {
+        return true;
+    }
+    // A dead letter has only the name of its login. One that the configuration does not have counts as a device.
+    match auth.user(&letter.login) {
+        Some(login) => login.may_send_for(device),
+        None => letter.login == device || *Login::anonymous().name == letter.login,
+    }
 }
 
 /// The first device for which the login may not send.
