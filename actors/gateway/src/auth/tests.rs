@@ -55,7 +55,7 @@ async fn refusals_come_later_and_later() {
     let mut took = Vec::new();
     for _ in 0..5 {
         let began = env.now();
-        assert!(auth.password("nobody", b"x", HERE).await.is_err());
+        assert!(auth.password("unknown", b"x", HERE).await.is_err());
         took.push(env.now().since(began).as_millis());
     }
     assert_eq!(took, [500, 1000, 2000, 4000, 4000]);

@@ -84,7 +84,7 @@ impl Meter {
     }
 }
 
-/// Queries are the same whoever is charged for them.
+/// The meter does not count when queries are compared.
 impl PartialEq for Meter {
     fn eq(&self, _: &Meter) -> bool {
         true
