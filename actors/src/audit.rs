@@ -31,14 +31,13 @@ use millpond_core::{
     planted::{self, Bug},
     time::Span,
 };
-use millpond_env::{Env, Mono};
+use millpond_env::{Env, Mono, catalog::Register};
 use millpond_gateway::{
     api::{
         audit::{AuditApi, AuditAsked, AuditOutcome, AuditPage, AuditRecord, Begun, Recorded},
         warnings::Warnings,
     },
     backend::AskError,
-    catalog::Register,
 };
 use millpond_store::Reader;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
@@ -50,7 +49,12 @@ pub use self::{
     settings::AuditRetention,
     streams::{Head, Run, Share, StreamId},
 };
-use crate::{DataPlane, JournalWriter, ages::Ages, backend, config::CloudSettings, config::Config};
+use crate::{
+    DataPlane, JournalWriter,
+    ages::Ages,
+    backend,
+    config::{CloudSettings, Config},
+};
 
 /// How long a request waits until its record is on disk.
 const STORE_TIMEOUT: Span = Span::from_secs(3);
@@ -190,7 +194,7 @@ impl Trail {
     /// When the store cannot be read.
     pub async fn read(&self, run: Run, bytes: usize) -> Result<Run, AskError> {
         let reader = self.0.reader.clone();
-        backend::read(&self.0.env, move || rows::run(&reader, run.clone(), bytes).map_err(backend::unreadable)).await
+        read(&self.0.env, move || rows::run(&reader, run.clone(), bytes).map_err(unreadable)).await
     }
 
     /// What is wrong, for the node's health.

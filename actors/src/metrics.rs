@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use millpond_core::time::Span;
 use millpond_core::{
     admission::Admitted,
     alert::{Alert, AlertState},
     clock::Synchronization,
     dead_letter::{DeadLetter, Reason},
     record::Class,
+    time::Span,
 };
-use millpond_gateway::{broker::Broker, catalog::Register, http::HttpMetrics, mqtt::MqttMetrics};
+use millpond_env::catalog::Register;
+use millpond_gateway::{broker::Broker, http::HttpMetrics, mqtt::MqttMetrics};
 use millpond_store::Committed;
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector,

@@ -19,11 +19,8 @@ use std::{
 };
 
 use millpond_core::{ids::Seq, time::Span, trace::TraceContext};
-use millpond_env::{Env, Mono, StdRng};
-use millpond_gateway::{
-    backend::{Receipt, Refusal, Submission},
-    catalog::Register,
-};
+use millpond_env::{Env, Mono, StdRng, catalog::Register};
+use millpond_gateway::backend::{Receipt, Refusal, Submission};
 use prometheus::{IntCounterVec, Opts};
 use rand::RngExt;
 use tokio::sync::oneshot;

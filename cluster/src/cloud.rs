@@ -47,8 +47,7 @@ use millpond_core::{
     ids::{Origin, Seq},
     record::Class,
 };
-use millpond_env::Env;
-use millpond_gateway::catalog::Register;
+use millpond_env::{Env, catalog::Register};
 #[cfg(feature = "s3")]
 pub use millpond_lake::bucket;
 use millpond_lake::{Lake, LakeError, Options};

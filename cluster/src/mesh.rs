@@ -57,8 +57,7 @@ use millpond_actors::{
     local_definitions,
 };
 use millpond_core::time::Span;
-use millpond_env::Env;
-use millpond_gateway::catalog::Register;
+use millpond_env::{Env, catalog::Register};
 use millpond_proto::replication::JournalId;
 use ractor::{Actor, ActorRef};
 use rustls::crypto::CryptoProvider;

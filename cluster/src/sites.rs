@@ -38,14 +38,13 @@ use millpond_actors::{
     settings::Current,
 };
 use millpond_core::{ids::Origin, record::Track};
-use millpond_env::Env;
+use millpond_env::{Env, catalog::Register};
 use millpond_gateway::{
     api::{
         members::LedgerRow,
         other_sites::{Journal, Left, Uplink, Uplinks},
     },
     backend::{AskError, Json},
-    catalog::Register,
 };
 use millpond_proto::{
     RangeSet,
@@ -60,16 +59,18 @@ use ractor::ActorRef;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
-pub use self::firmware_links::{FirmwareLinks, Responder};
 use self::metrics::Measures;
-pub use self::replica_store::FOLDER;
-pub(crate) use self::replica_store::SiteReplicas;
-pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE};
+pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE, replica_store::SiteReplicas};
+pub use self::{
+    firmware_links::{FirmwareLinks, Responder},
+    replica_store::FOLDER,
+};
 use crate::{
     cloud::Cloud,
     identity::{self, Revocations, Trusted},
     mesh::{self, Mesh, MeshMsg, OnOffer},
     transport::{OtherSite, Replies, ReplyFrames, SiteLink, Transport},
+    uplink::{self, bandwidth, cloud_definitions},
 };
 
 /// Registers the metrics, for the reference page.
@@ -107,8 +108,8 @@ pub(crate) struct Inner {
     firmware: OnceLock<Weak<dyn Responder>>,
     audit: OnceLock<Weak<audit::Exchange>>,
     /// The remaining bandwidth for each cloud.
-    lines: Mutex<BTreeMap<String, bandwidth::Bandwidth>>,
-    state: Mutex<State>,
+    pub lines: Mutex<BTreeMap<String, bandwidth::Bandwidth>>,
+    pub state: Mutex<State>,
 }
 
 /// The journal of this node.
@@ -120,39 +121,39 @@ pub(crate) struct Own {
 }
 
 #[derive(Default)]
-struct State {
-    trusted: BTreeMap<String, Entry>,
+pub(crate) struct State {
+    pub trusted: BTreeMap<String, Entry>,
     /// Nodes that this site's authority has revoked. Other sites get this list.
-    revoked: Revocations,
+    pub revoked: Revocations,
     /// The known records of each site from which this node fetches.
     ledger: BTreeMap<String, Vec<Row>>,
     /// The state of the deliveries, by cloud.
-    upward: BTreeMap<String, Upward>,
+    pub upward: BTreeMap<String, Upward>,
     /// Why the trust files could not be read the last time.
     wrong: Option<String>,
 }
 
 /// The state of the deliveries to a cloud.
 #[derive(Default)]
-struct Upward {
+pub(crate) struct Upward {
     /// The address of the cloud's node, while connected.
-    connected: Option<String>,
-    link: Weak<SiteLink>,
+    pub connected: Option<String>,
+    pub link: Weak<SiteLink>,
     /// Why there is no connection.
-    why: String,
+    pub why: String,
     /// Whether it has been connected since the start.
-    known: bool,
-    progress: Progress,
+    pub known: bool,
+    pub progress: Progress,
     /// What the cloud has of each journal known here: the journal, its node's name, the node that delivers it, and the
     /// number of records here that the cloud lacks, by track.
-    journals: Vec<(JournalId, String, Option<Origin>, [u64; 2])>,
+    pub journals: Vec<(JournalId, String, Option<Origin>, [u64; 2])>,
     /// The last definitions that the cloud sent, and the result of applying them.
-    order: Option<Outcome>,
+    pub order: Option<Outcome>,
 }
 
-struct Entry {
-    trusted: Arc<Trusted>,
-    revoked: Revocations,
+pub(crate) struct Entry {
+    pub trusted: Arc<Trusted>,
+    pub revoked: Revocations,
     permits: Arc<Semaphore>,
     ended: CancellationToken,
 }
@@ -287,8 +288,8 @@ impl Sites {
                 self.0.env.spawn(pull::take(self.0.clone(), trusted.clone(), ended.clone()));
             }
             if !trusted.uplink.is_empty() {
-                self.0.env.spawn(delivery::watch(self.0.clone(), trusted.clone(), ended.clone()));
-                self.0.env.spawn(delivery::deliver(self.0.clone(), trusted, ended));
+                self.0.env.spawn(uplink::watch(self.0.clone(), trusted.clone(), ended.clone()));
+                self.0.env.spawn(uplink::deliver(self.0.clone(), trusted, ended));
             }
         }
     }
@@ -395,7 +396,7 @@ impl Inner {
     }
 
     /// Handles another site's list of revoked nodes.
-    fn told_of_revocations(&self, site: &str, bytes: &Bytes) {
+    pub fn told_of_revocations(&self, site: &str, bytes: &Bytes) {
         if bytes.is_empty() {
             return;
         }
@@ -419,7 +420,7 @@ impl Inner {
     }
 
     /// Runs `ask` in the mesh's actor. `None` when the node is stopping.
-    async fn ask_mesh<T: Send + 'static>(
+    pub async fn ask_mesh<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&mut Mesh, oneshot::Sender<T>) + Send + 'static,
     ) -> Option<T> {
@@ -427,7 +428,7 @@ impl Inner {
     }
 
     /// The records that this node could serve to other sites.
-    async fn on_offer(&self) -> Option<Vec<OnOffer>> {
+    pub async fn on_offer(&self) -> Option<Vec<OnOffer>> {
         self.ask_mesh(|mesh, reply| drop(reply.send(mesh.on_offer()))).await
     }
 }

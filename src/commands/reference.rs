@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use millpond_gateway::{catalog::Catalog, http::route_tables};
+use millpond_env::catalog::Catalog;
+use millpond_gateway::http::route_tables;
 use millpond_sim::promise::Promise;
 
 use crate::{commands::out, config, exit};

@@ -1,6 +1,6 @@
 //! The metrics of sources and sinks.
 
-use millpond_gateway::catalog::Register;
+use millpond_env::catalog::Register;
 use prometheus::{IntCounterVec, IntGaugeVec, Opts};
 
 pub struct Metrics {

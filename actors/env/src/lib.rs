@@ -2,11 +2,14 @@
 //! network, disk, randomness, tasks, blocking work and the trace. The program implements the traits for the real
 //! environment, and the simulation for a simulated one. This crate only contains the traits and small helpers.
 
+pub mod catalog;
 mod clock;
 mod disk;
 mod entropy;
 mod net;
 mod task;
+#[cfg(feature = "testing")]
+pub mod testing;
 
 use std::sync::Arc;
 

@@ -37,30 +37,28 @@ use std::{
 };
 
 use bytes::Bytes;
+use counts::Counts;
+pub use inbox::Inbox;
 use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
-use millpond_env::Mono;
+use millpond_env::{Mono, catalog::Register};
+pub use queue::StoredMax;
+use replays::Replay;
+use retained::Retained;
+pub use session::{Outgoing, Sending, Session, SessionKey, Signal};
+pub use sessions::SessionState;
+use sessions::Sessions;
+use store::{Part, Storage, Subscription, delete, put};
+pub use store::{Row, Store, Written};
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tree::{Level, Subscriber};
 
 use crate::{
     auth::Credential,
     budget::{Budgets, Exceeded, NODE},
-    catalog::Register,
     mqtt::codec::{Properties, SubscribeOptions},
     untaken::Untaken,
 };
-use counts::Counts;
-use replays::Replay;
-use retained::Retained;
-use sessions::Sessions;
-use store::{Part, Storage, Subscription, delete, put};
-use tree::{Level, Subscriber};
-
-pub use inbox::Inbox;
-pub use queue::StoredMax;
-pub use session::{Outgoing, Sending, Session, SessionKey, Signal};
-pub use sessions::SessionState;
-pub use store::{Row, Store, Written};
 
 /// Retained messages fetched at once for a new subscription.
 const REPLAY_PAGE: usize = 64;

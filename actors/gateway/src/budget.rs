@@ -23,10 +23,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
-
-use crate::catalog::Register;
 pub use meter::{Gauge, Meter, bytes_of};
+use millpond_env::catalog::Register;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 pub use settings::MemorySettings;
 
 /// Stand for a login: the node itself, and the author of what the node found on disk or got from a peer.

@@ -6,14 +6,11 @@ pub mod auth;
 pub mod backend;
 pub mod broker;
 pub mod budget;
-pub mod catalog;
 pub mod client;
 pub mod http;
 pub mod listeners;
 pub mod mqtt;
 pub mod payload;
 pub mod tap;
-#[cfg(test)]
-mod testing;
 pub mod untaken;
 pub mod webhook;

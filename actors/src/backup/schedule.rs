@@ -7,12 +7,11 @@ use std::{
 
 use async_trait::async_trait;
 use millpond_core::time::{Span, Timestamp};
-use millpond_env::Env;
+use millpond_env::{Env, catalog::Register};
 pub use millpond_gateway::api::backup::LastBackup as Last;
 use millpond_gateway::{
     api::backup::{BackupApi, BackupState, NewBackup},
     backend::AskError,
-    catalog::Register,
 };
 use millpond_store::ReadError;
 use prometheus::{IntCounter, IntGauge};

@@ -21,8 +21,7 @@ use millpond_core::{
     record::{self, Class, LeftOut, RecordKind},
     time::Span,
 };
-use millpond_env::Env;
-use millpond_gateway::catalog::Register;
+use millpond_env::{Env, catalog::Register};
 use millpond_lake::{Lake, LakeError, Lifecycle, Manifest, Piece, Remains, Source, Taken};
 use millpond_proto::{RangeSet, replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};

@@ -1,6 +1,6 @@
 //! Metrics of the sites that deliver to the cloud.
 
-use millpond_gateway::catalog::Register;
+use millpond_env::catalog::Register;
 use prometheus::{IntCounterVec, IntGaugeVec, Opts};
 
 use super::JournalLine;

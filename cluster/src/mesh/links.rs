@@ -9,8 +9,7 @@ use millpond_core::{
     record::{Class, Track},
     time::Span,
 };
-use millpond_env::Marks;
-use millpond_gateway::catalog::Register;
+use millpond_env::{Marks, catalog::Register};
 use millpond_proto::{
     mesh::Input,
     paths::Paths,

@@ -1,7 +1,7 @@
 //! Metrics of the mesh.
 
 use millpond_core::record::Track;
-use millpond_gateway::catalog::Register;
+use millpond_env::catalog::Register;
 use millpond_proto::{
     membership::Health,
     mesh::Condition,

@@ -1,6 +1,6 @@
 //! Metrics of the exchange with other sites.
 
-use millpond_gateway::catalog::Register;
+use millpond_env::catalog::Register;
 use millpond_proto::uplink::Lane;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts};
 

@@ -2,9 +2,9 @@ mod withdrawal;
 
 use futures_util::FutureExt;
 use millpond_core::problem::SpecProblem;
+use millpond_env::testing;
 
 use super::*;
-use crate::testing;
 
 const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 

@@ -1,8 +1,7 @@
 //! Metrics of the broker.
 
+use millpond_env::catalog::Register;
 use prometheus::{IntCounter, IntGauge};
-
-use crate::catalog::Register;
 
 #[derive(Debug)]
 pub(super) struct Counts {

@@ -266,11 +266,10 @@ pub fn query_string(pairs: &[(&str, Option<String>)]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use millpond_env::Listener;
+    use millpond_env::{Listener, testing};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::testing;
 
     /// Serves one connection: reads a request's head, sends `answer`, and returns the head.
     async fn serve(mut listener: Box<dyn Listener>, answer: &'static str) -> String {

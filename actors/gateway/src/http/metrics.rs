@@ -1,8 +1,7 @@
 //! Metrics of the HTTP listener.
 
+use millpond_env::catalog::Register;
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts};
-
-use crate::catalog::Register;
 
 /// Counters of the listener. Cheap to clone.
 #[derive(Clone, Debug)]

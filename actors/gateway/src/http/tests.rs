@@ -18,7 +18,7 @@ use millpond_core::{
     limits::PAYLOAD_BYTES_MAX,
     value::Value as Metric,
 };
-use millpond_env::Listener;
+use millpond_env::{Listener, testing::env};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
@@ -28,7 +28,6 @@ use super::*;
 use crate::{
     auth::{AuthSettings, Role, UserSettings},
     backend::{Receipt, Refusal},
-    testing::env,
 };
 
 /// A listener on loopback with a device `press`, a user `line` with a list of topics, a viewer, an operator, an admin, and an admin

@@ -1,8 +1,7 @@
 //! Metrics of the MQTT listener.
 
+use millpond_env::catalog::Register;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts};
-
-use crate::catalog::Register;
 
 use super::codec::Reason;
 

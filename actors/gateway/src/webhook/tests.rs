@@ -1,7 +1,7 @@
+use millpond_env::testing::env;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::testing::env;
 
 /// Sends `answer` on one connection after the complete request has arrived. Returns the URL and, later, the request.
 async fn server(env: &Env, answer: &'static str) -> (String, tokio::sync::oneshot::Receiver<String>) {

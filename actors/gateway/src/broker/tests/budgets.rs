@@ -1,7 +1,9 @@
 //! The shares of logins in subscriptions and retained messages.
 
+use millpond_env::testing;
+
 use super::{stored::MemoryStore, *};
-use crate::{budget::MemorySettings, testing};
+use crate::budget::MemorySettings;
 
 async fn start(store: &MemoryStore, bytes_max: u64) -> Broker {
     let settings =

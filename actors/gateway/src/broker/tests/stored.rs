@@ -4,9 +4,10 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use async_trait::async_trait;
+use millpond_env::testing;
 
 use super::*;
-use crate::{broker::store::BrokerTable, testing};
+use crate::broker::store::BrokerTable;
 
 /// Rows that outlive the broker.
 #[derive(Clone, Debug, Default)]

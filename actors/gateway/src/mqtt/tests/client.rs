@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, sync::Arc};
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use millpond_env::{Listener, Stream};
+use millpond_env::{Listener, Stream, testing};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
     sync::mpsc,
@@ -21,7 +21,6 @@ use crate::{
     auth::{Auth, AuthSettings, UserSettings},
     broker::{Broker, tests::stored::MemoryStore},
     listeners::Listeners,
-    testing,
 };
 
 /// Pipes instead of sockets: the other ends are the clients.

@@ -1,7 +1,6 @@
-use millpond_env::Listener;
+use millpond_env::{Listener, testing::env};
 
 use super::*;
-use crate::testing::env;
 
 /// A server that responds to each line with the next response, and returns what it got.
 async fn server(env: &Env, responses: &'static [&'static str]) -> (u16, tokio::sync::oneshot::Receiver<String>) {

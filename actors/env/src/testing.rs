@@ -13,13 +13,14 @@ use std::{
 
 use async_trait::async_trait;
 use millpond_core::time::Timestamp;
-use millpond_env::{
+
+use crate::{
     BlockDevice, Blocking, Clock, Datagrams, Disk, DiskSpace, Entropy, Env, Listener, Mono, Net, Spawner, Stream,
     Trace, Worker,
 };
 
 /// Must be called on a tokio runtime with time and network.
-pub(crate) fn env() -> Env {
+pub fn env() -> Env {
     let world =
         Arc::new(World { began: tokio::time::Instant::now(), wall: SystemTime::now(), files: Mutex::default() });
     Env {
