@@ -12,15 +12,15 @@ mod tree;
 
 use std::path::{Path, PathBuf};
 
+use millpond_actors::config::schema;
 pub use millpond_actors::config::{Config, LogFormat, LogSettings};
+use millpond_env::Env;
+use millpond_payload::tables;
 pub use problem::{Problem, Problems};
 pub use reference::{json_schema, reference_page};
-
-use millpond_actors::config::schema;
-use millpond_env::Env;
-
-use crate::{tables, world::os};
 use tree::{Source, Tree};
+
+use crate::world::os;
 
 /// A configuration without errors, and what is odd about it.
 #[derive(Debug)]

@@ -9,7 +9,6 @@ mod demo;
 mod exit;
 mod priority;
 mod roles;
-mod tables;
 mod world;
 
 use std::process::ExitCode;

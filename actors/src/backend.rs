@@ -47,14 +47,17 @@ use millpond_gateway::{
         AlertAction, AlertsAsked, AskError, Backend, Claimant, DeadLettersAsked, DevicesAsked, Health, MetricUnits,
         PanesAsked, Query, QueryAnswer, Submission,
     },
-    payload::Conventions,
 };
+use millpond_payload::Conventions;
 use millpond_store::{Opened, ReadError, Reader, RecordRef};
 use prometheus::{Registry, TextEncoder};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use self::tenants::{is_of_another, tenant_of_alert};
-use self::{dead_letters::each_dead_letter, devices::of_json};
+use self::{
+    dead_letters::each_dead_letter,
+    devices::of_json,
+    tenants::{is_of_another, tenant_of_alert},
+};
 use crate::{
     alert::AlertMsg,
     audit::Trail,

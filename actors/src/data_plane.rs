@@ -19,8 +19,8 @@ use millpond_gateway::{
     api::{audit::Author, devices::Device},
     backend::{self, AskError, Backend},
     broker::Broker,
-    tap::Tap,
 };
+use millpond_payload::tap::Tap;
 use millpond_store::{
     Append, Commit, CommitError, Hole, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store, with_log,
 };

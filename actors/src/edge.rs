@@ -17,8 +17,8 @@ use millpond_gateway::{
     http,
     listeners::{ListenerSettings, Listeners, TlsError},
     mqtt,
-    tap::Tap,
 };
+use millpond_payload::tap::Tap;
 use prometheus::Registry;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};

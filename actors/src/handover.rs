@@ -260,7 +260,8 @@ fn homes_record(homes: &[Home]) -> Append {
 #[cfg(test)]
 mod tests {
     use millpond_core::{batch::BatchBuilder, value::Value};
-    use millpond_gateway::backend::{Inbound, Line, Receipt, Source};
+    use millpond_gateway::backend::{Line, Receipt, Source};
+    use millpond_payload::Inbound;
     use tokio::sync::oneshot;
 
     use super::*;

@@ -7,7 +7,8 @@ use std::sync::{
 };
 
 use millpond_core::{batch::Batch, ids::device_hash, limits};
-use millpond_gateway::backend::{Inbound, Receipt, Refusal, Submission};
+use millpond_gateway::backend::{Receipt, Refusal, Submission};
+use millpond_payload::Inbound;
 use tokio::sync::oneshot;
 
 use crate::{

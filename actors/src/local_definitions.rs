@@ -295,7 +295,8 @@ mod tests {
     use std::sync::Arc;
 
     use millpond_core::time::Span;
-    use millpond_gateway::{backend::AlertsAsked, broker::Broker, tap::Tap};
+    use millpond_gateway::{backend::AlertsAsked, broker::Broker};
+    use millpond_payload::tap::Tap;
     use prometheus::Registry;
 
     use super::*;

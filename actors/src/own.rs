@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use millpond_core::{batch::BatchBuilder, time::Span, value::Value};
 use millpond_env::Env;
-use millpond_gateway::backend::{Backend, Inbound, Source, Submission};
+use millpond_gateway::backend::{Backend, Source, Submission};
+use millpond_payload::Inbound;
 use prometheus::Registry;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;

@@ -11,7 +11,8 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_gateway::{broker::Broker, tap::Tap};
+use millpond_gateway::broker::Broker;
+use millpond_payload::tap::Tap;
 use millpond_store::{Put, Reader, Store};
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::oneshot;

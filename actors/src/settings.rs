@@ -16,7 +16,7 @@ use millpond_core::{
     time::Span,
     window::WindowSpec,
 };
-use millpond_gateway::payload::Conventions;
+use millpond_payload::Conventions;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

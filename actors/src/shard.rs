@@ -43,10 +43,8 @@ use millpond_core::{
     window::Change,
 };
 use millpond_env::{Env, Mono};
-use millpond_gateway::{
-    backend::{Inbound, Refusal, Source},
-    tap::Tap,
-};
+use millpond_gateway::backend::{Refusal, Source};
+use millpond_payload::{Inbound, tap::Tap};
 use millpond_store::Append;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;

@@ -15,13 +15,11 @@ use millpond_core::{
 use millpond_gateway::{
     api::dead_letters::Replay,
     backend::{
-        AlertsAsked, DeadLettersAsked, Inbound, Json, PanesAsked, Query, QueryAggregate, Receipt, Refusal, Source,
-        Submission,
+        AlertsAsked, DeadLettersAsked, Json, PanesAsked, Query, QueryAggregate, Receipt, Refusal, Source, Submission,
     },
     broker::Broker,
-    payload::{Conventions, Delivery, PayloadDecoder},
-    tap::Tap,
 };
+use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder, tap::Tap};
 use millpond_store::Append;
 use prometheus::Registry;
 use serde_json::json;

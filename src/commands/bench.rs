@@ -7,11 +7,12 @@ use clap::{Parser, Subcommand};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_gateway::webhook::Trust;
+use millpond_payload::tables;
 
 use crate::{
     bench::{self, Format, Plan, Target, node::Launch},
     commands::{out, styled},
-    config, exit, tables,
+    config, exit,
     world::{World, os},
 };
 

@@ -16,8 +16,13 @@ use std::{
     sync::Arc,
 };
 
+use columns::Role;
+use events::{Event, Survey};
 use indicatif::{ProgressBar, ProgressStyle};
+use known::Known;
 use millpond_gateway::client::http::{HttpClient, HttpError};
+use millpond_payload::tables::{Form, Input, Table};
+use sending::Counts;
 use serde_json::json;
 
 use crate::{
@@ -27,13 +32,8 @@ use crate::{
         table_file::{self, FileForm, count},
     },
     exit::{self, Failure, Told},
-    tables::{Form, Input, Table},
     world::World,
 };
-use columns::Role;
-use events::{Event, Survey};
-use known::Known;
-use sending::Counts;
 
 /// Send the rows of CSV files or spreadsheets to a node
 ///

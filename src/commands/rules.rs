@@ -3,6 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use millpond_gateway::client::http::escape;
+use millpond_payload::tables;
 use serde_json::{Value, json};
 
 use crate::{
@@ -12,7 +13,6 @@ use crate::{
         table::{self, Column},
     },
     exit::{self, Told},
-    tables,
     world::os,
 };
 

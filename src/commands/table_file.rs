@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use millpond_payload::tables::{DateOrder, Decimal, Form, Input, Problem, Separator, Table, Zone};
+
 use crate::{
     exit::{Failure, Told},
-    tables::{DateOrder, Decimal, Form, Input, Problem, Separator, Table, Zone},
     world::os,
 };
 

@@ -11,9 +11,9 @@ use millpond_core::{
     rule,
     time::Span,
 };
-
 use millpond_env::Env;
-use millpond_gateway::{auth::Auth, payload::Zone};
+use millpond_gateway::auth::Auth;
+use millpond_payload::Zone;
 
 use super::{Config, Problem, tree::Tree};
 

@@ -4,9 +4,9 @@ use std::{fmt, path::Path};
 
 use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
 pub use millpond_actors::config::problem::{Place, Problem, Severity};
+use millpond_payload::tables::NotUtf8;
 
 use super::tree::Source;
-use crate::tables::NotUtf8;
 
 /// All problems of a configuration, with the texts they point into.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use millpond_actors::{config::models::ModelSettings, feed::Feed};
 use millpond_core::time::Span;
-use millpond_gateway::payload::{Datum, Reading};
+use millpond_payload::{Datum, Reading};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! The parts of Sparkplug B's payload that the node uses. Data sets and templates are ignored.
 
 use millpond_core::value::Quality;
-use millpond_gateway::payload::Datum;
+use millpond_payload::Datum;
 use prost::Message;
 
 pub const NAMESPACE: &str = "spBv1.0";

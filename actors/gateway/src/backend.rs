@@ -7,15 +7,14 @@ use std::{
 };
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use millpond_core::{
     admission::Sender,
-    batch::Batch,
     dead_letter::{self, Reason},
     summary::Resolution,
     time::{Span, Timestamp},
     trace::TraceContext,
 };
+use millpond_payload::{Conventions, Inbound};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -40,7 +39,6 @@ use crate::{
         windows::{LateEvent, Pane},
     },
     budget::{Exceeded, Meter},
-    payload::Conventions,
 };
 
 /// Input from one read of a connection, or from one request, on its way to the journal.
@@ -90,14 +88,6 @@ impl Line {
     pub fn keeper(&self) -> Keeper {
         Keeper(Arc::downgrade(&self.0))
     }
-}
-
-#[derive(Debug)]
-pub struct Inbound {
-    pub batch: Batch,
-    /// The block that `batch` was decoded from. It is journaled unchanged when all its events are accepted and belong
-    /// to one shard.
-    pub block: Option<Bytes>,
 }
 
 /// The login that sent the input, and the listener that received it.

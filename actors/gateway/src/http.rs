@@ -34,7 +34,10 @@ mod websocket;
 
 use std::{pin::pin, sync::Arc};
 
+pub(crate) use audited::only;
 use axum::{Router, body::Body, response::IntoResponse};
+pub use console::Page;
+pub(crate) use endpoint::{Call, DefinitionBody, JsonBody, OptionalBody, endpoint, endpoint_with_body};
 use hyper::{
     Request,
     body::Incoming,
@@ -42,16 +45,11 @@ use hyper::{
     service::{Service, service_fn},
 };
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
-use millpond_core::{admission::Sender, time::Span};
-use millpond_env::{Env, Placement, yield_now};
-use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
-
-pub(crate) use audited::only;
-pub use console::Page;
-pub(crate) use endpoint::{Call, DefinitionBody, JsonBody, OptionalBody, endpoint, endpoint_with_body};
 pub(crate) use login::Access;
 pub use metrics::HttpMetrics;
+use millpond_core::{admission::Sender, time::Span};
+use millpond_env::{Env, Placement, yield_now};
+use millpond_payload::tap::Tap;
 pub use openapi::document as openapi_document;
 pub(crate) use params::{At, Limited, limit};
 pub(crate) use problem::{Code, Problem};
@@ -60,6 +58,8 @@ pub use reference::{least_role, route_tables};
 pub(crate) use routes::{Answer, END, LIMIT, Param, Route, SITE, START, TENANT, param};
 pub use settings::HttpSettings;
 pub(crate) use telemetry::may_replay;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use self::connections::{Connections, Place};
 use crate::{
@@ -68,7 +68,6 @@ use crate::{
     broker::Broker,
     budget::{Exceeded, Meter},
     listeners::{Addresses, Arrival, Listeners, Sockets},
-    tap::Tap,
 };
 
 /// How long requests may still run after the listener closes.

@@ -10,7 +10,5 @@ pub mod client;
 pub mod http;
 pub mod listeners;
 pub mod mqtt;
-pub mod payload;
-pub mod tap;
 pub mod untaken;
 pub mod webhook;

@@ -7,8 +7,8 @@ use millpond_core::{dead_letter::DeadLetter, record};
 use millpond_gateway::{
     api::dead_letters::MaySend,
     backend::{AskError, Backend, Receipt, Source, Submission},
-    payload::{Delivery, PayloadDecoder},
 };
+use millpond_payload::{Delivery, PayloadDecoder};
 use millpond_store::{Reader, Table};
 use tokio::sync::oneshot;
 

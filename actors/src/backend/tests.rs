@@ -14,9 +14,8 @@ use millpond_gateway::{
         Submission,
     },
     broker::Broker,
-    payload::{Conventions, Delivery, PayloadDecoder},
-    tap::Tap,
 };
+use millpond_payload::{Conventions, Delivery, PayloadDecoder, tap::Tap};
 use millpond_store::Append;
 use prometheus::Registry;
 use serde::Serialize;

@@ -53,7 +53,7 @@ fn has_definitions(file: &Path) -> bool {
     if bytes.len() > BYTES_MAX {
         return false;
     }
-    let text = crate::tables::utf8(bytes).unwrap_or_else(|found| found.text);
+    let text = millpond_payload::tables::utf8(bytes).unwrap_or_else(|found| found.text);
     text.lines().any(|line| KINDS.iter().any(|kind| line.trim_start().starts_with(&format!("[[{kind}]]"))))
 }
 

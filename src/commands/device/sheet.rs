@@ -9,12 +9,10 @@ use anyhow::Result;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
 use millpond_gateway::{api::devices::Fields, client::http::query_string, http::put_csv_text};
+use millpond_payload::tables::{Form, Problem};
 use serde_json::{Value, json};
 
-use crate::{
-    commands::{out, remote::Remote, table, table_file},
-    tables::{Form, Problem},
-};
+use crate::commands::{out, remote::Remote, table, table_file};
 
 const USUAL: [&str; 5] = ["type", "place", "groups", "tags", "notes"];
 /// Their cells have texts with commas between them.

@@ -3,7 +3,7 @@
 //! There are two forms. A *wide* table has a column for each metric, and a row is an event. A *long* one has a column with the names of the
 //! metrics and one with their values, and a row is one value.
 
-use crate::tables::{Cell, Looks, Problem, Row, Times};
+use millpond_payload::tables::{Cell, Looks, Problem, Row, Times};
 
 mod words;
 

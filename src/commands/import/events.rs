@@ -10,9 +10,9 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value, ValueType},
 };
+use millpond_payload::tables::{Cell, Form, Number, Numbers, Problem, Row, Small, Table, Times, Zone};
 
 use super::columns::{Columns, Role};
-use crate::tables::{Cell, Form, Number, Numbers, Problem, Row, Small, Table, Times, Zone};
 
 /// One event, with its place in the file.
 #[derive(Clone, Debug, PartialEq)]

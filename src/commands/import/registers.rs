@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
 
 use millpond_actors::config::sources::RegisterTable;
+use millpond_payload::tables::{Numbers, Row};
 use toml::Value;
 
 use crate::{
@@ -12,7 +13,6 @@ use crate::{
         table_file::{self, FileForm, count},
     },
     exit::{self, Failure, Told},
-    tables::{Numbers, Row},
 };
 
 /// Print the `registers` of a Modbus source, from the manufacturer's list as CSV or xlsx

@@ -141,7 +141,7 @@ fn batch(metrics: &Metrics, part: &[usize], events: &[Event]) -> Batch {
 pub fn line(metrics: &Metrics, event: &Event) -> String {
     let mut line = Vec::new();
     for batch in batches(metrics, std::slice::from_ref(event)) {
-        millpond_gateway::tap::event_line(&batch, &event.device, 0, &mut line);
+        millpond_payload::tap::event_line(&batch, &event.device, 0, &mut line);
     }
     String::from_utf8_lossy(&line).into_owned()
 }

@@ -1,7 +1,8 @@
 //! Files as people have them, and the events that are in them.
 
+use millpond_payload::tables::{Form, Problem, Table, Zone};
+
 use super::events::{Datum, Survey};
-use crate::tables::{Form, Problem, Table, Zone};
 
 fn open(text: &str) -> Table {
     let input = Box::new(std::io::Cursor::new(text.as_bytes().to_vec()));

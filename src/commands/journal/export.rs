@@ -19,10 +19,14 @@ use millpond_core::{
     schema::Pattern,
     window::{LateEvent, decode_panes},
 };
-use millpond_gateway::tap::event_line;
+use millpond_payload::tap::event_line;
 use millpond_store::{Options, RecordRef, Store};
 
-use crate::{commands::journal, exit, exit::Failure, exit::Told, roles::edge::store_told};
+use crate::{
+    commands::journal,
+    exit::{self, Failure, Told},
+    roles::edge::store_told,
+};
 
 /// Print records as JSON, one per line, in order
 ///

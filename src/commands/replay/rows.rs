@@ -1,12 +1,9 @@
 //! Rows of a table as keys, times and values, with columns known by their position.
 
 use millpond_core::time::Timestamp;
+use millpond_payload::tables::{self, Cell, Form, Numbers, Problem, Separator, Small, Table, Times, Zone};
 
-use crate::{
-    commands::table_file::count,
-    exit::Told,
-    tables::{self, Cell, Form, Numbers, Problem, Separator, Small, Table, Times, Zone},
-};
+use crate::{commands::table_file::count, exit::Told};
 
 /// The key of all rows of a file without keys.
 const KEY_OF_ALL: &str = "all";

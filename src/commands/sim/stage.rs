@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use millpond_core::problem::did_you_mean;
 use millpond_env::Env;
+use millpond_payload::tables;
 use millpond_sim::{
     rehearsal::Plan,
     scenario::{BadScenario, SHIPPED, Scenario, Shipped},
@@ -15,7 +16,6 @@ use crate::{
     commands::styled,
     config::{self, Layer},
     exit::{Failure, Told},
-    tables,
     world::os,
 };
 

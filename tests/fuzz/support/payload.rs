@@ -7,7 +7,7 @@ use millpond_core::{
     limits::{DEVICE_NAME_BYTES_MAX, EVENTS_PER_BATCH_MAX, METRIC_NAME_BYTES_MAX, METRICS_PER_EVENT_MAX},
     time::Timestamp,
 };
-use millpond_gateway::payload::{Conventions, Delivery, PayloadDecoder};
+use millpond_payload::{Conventions, Delivery, PayloadDecoder};
 
 /// Decodes after and before a good payload.
 pub fn decode(format: PayloadFormat, device: Option<&str>, metric: Option<&str>, payload: &Bytes) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use async_trait::async_trait;
 use millpond_core::value::Value;
-use millpond_gateway::payload::Datum;
+use millpond_payload::Datum;
 use prost::Message;
 
 use super::{Load, Rejected, Setup, Sink, item::Item, mqtt::is_in_level};

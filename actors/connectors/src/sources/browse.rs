@@ -118,7 +118,7 @@ impl Browse {
 
     #[cfg(feature = "http-sources")]
     async fn http(&self, env: &Env) -> Result<Offer> {
-        use millpond_gateway::payload::{Conventions, Delivery, PayloadDecoder};
+        use millpond_payload::{Conventions, Delivery, PayloadDecoder};
         let settings = from_value(json!({ "name": "", "url": self.url, "login": self.login }))?;
         let (body, columns) = (super::http::get(env, &settings, "*/*").await?, &["metric", "value"]);
         let text = String::from_utf8_lossy(&body);

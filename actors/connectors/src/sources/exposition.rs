@@ -1,7 +1,7 @@
 //! Reads the text format of Prometheus. Labels become part of the name, as the tags of line protocol do.
 
 use millpond_core::{batch::UNTIMED, time::Timestamp};
-use millpond_gateway::payload::{Datum, Reading};
+use millpond_payload::{Datum, Reading};
 
 /// Samples, and lines that are malformed.
 pub fn samples(text: &str) -> impl Iterator<Item = Result<Reading, &str>> {

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use millpond_actors::config::sources::HttpSource;
 use millpond_core::{dead_letter::Reason, schema::Pattern};
 use millpond_env::Env;
-use millpond_gateway::{payload::Reading, webhook::Call};
+use millpond_gateway::webhook::Call;
+use millpond_payload::Reading;
 
 use super::{exposition, intake::Intake, next_due};
 use crate::{

@@ -8,10 +8,8 @@ use millpond_core::{
     dead_letter::{DeadLetter, PayloadFormat, Reason},
     limits::PAYLOAD_BYTES_MAX,
 };
-use millpond_gateway::{
-    backend::{Receipt, Refusal, Source, Submission},
-    payload::{Delivery, PayloadDecoder, PayloadError, Reading, Rejected, Zone},
-};
+use millpond_gateway::backend::{Receipt, Refusal, Source, Submission};
+use millpond_payload::{Delivery, PayloadDecoder, PayloadError, Reading, Rejected, Zone};
 use prometheus::IntCounter;
 use tokio::sync::oneshot;
 

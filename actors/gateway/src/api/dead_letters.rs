@@ -3,6 +3,7 @@
 //! Fields are in alphabetical order, which is the order in the responses.
 
 use millpond_core::dead_letter::{self, PayloadFormat, Reason};
+use millpond_payload::shown;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
@@ -12,7 +13,6 @@ use crate::{
         Access::{Admin, Viewer},
         LIMIT, OptionalBody, Route, endpoint, endpoint_with_body, limit, may_replay, param,
     },
-    payload::shown,
 };
 
 /// Dead letters, oldest first.

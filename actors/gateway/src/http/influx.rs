@@ -10,6 +10,7 @@ use axum::{
 };
 use hyper::{HeaderMap, StatusCode, header};
 use millpond_core::admission::Sender;
+use millpond_payload::{Delivery, Precision};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -20,10 +21,7 @@ use super::{
     problem::{Code, Problem},
     telemetry::{self, Sent},
 };
-use crate::{
-    backend::Receipt,
-    payload::{Delivery, Precision},
-};
+use crate::backend::Receipt;
 
 /// Parameters of clients of both versions. They also send a retention policy, an organization and the like, which have
 /// no effect here.

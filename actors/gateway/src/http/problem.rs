@@ -6,12 +6,12 @@ use axum::{
 };
 use hyper::{StatusCode, header};
 use millpond_core::dead_letter::Reason;
+use millpond_payload::PayloadError;
 use serde_json::{Value, json};
 
 use crate::{
     backend::{AskError, Refusal},
     budget::Exceeded,
-    payload::PayloadError,
 };
 
 /// The problems of HTTP requests. Rejected events have the codes of their reasons (`MP01xx`).

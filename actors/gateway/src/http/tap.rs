@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use hyper::header;
 use millpond_core::time::Span;
+use millpond_payload::tap::{Subscription, TapFilter};
 use serde::Deserialize;
 
 use super::{
@@ -18,7 +19,6 @@ use super::{
     params::Params,
     problem::{Code, Problem},
 };
-use crate::tap::{Subscription, TapFilter};
 
 /// After this time without an event an empty line is sent, so that the node notices when a client has disconnected.
 const HEARTBEAT: Span = Span::from_secs(15);

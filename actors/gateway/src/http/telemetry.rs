@@ -14,6 +14,7 @@ use millpond_core::{
     dead_letter::{DeadLetter, PayloadFormat},
     time::Span,
 };
+use millpond_payload::{Delivery, Inbound, PayloadDecoder, PayloadError, Rejected, Zone};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::oneshot;
@@ -27,8 +28,7 @@ use super::{
 };
 use crate::{
     auth::{Auth, Login},
-    backend::{Inbound, Line, Receipt, Refusal, Source, Submission},
-    payload::{Delivery, PayloadDecoder, PayloadError, Rejected, Zone},
+    backend::{Line, Receipt, Refusal, Source, Submission},
 };
 
 const DOOR: &str = "http";

@@ -8,13 +8,11 @@ use millpond_core::{
     time::Timestamp,
     trace::TraceContext,
 };
+use millpond_payload::{Conventions, Decoded, Delivery, PayloadDecoder, PayloadError, Rejected};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{codec::Text, topics::Address};
-use crate::{
-    backend::{Keeper, Receipt, Source, Submission},
-    payload::{Conventions, Decoded, Delivery, PayloadDecoder, PayloadError, Rejected},
-};
+use crate::backend::{Keeper, Receipt, Source, Submission};
 
 /// The purpose of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

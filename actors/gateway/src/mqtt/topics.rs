@@ -6,13 +6,12 @@ mod preset;
 use std::sync::Arc;
 
 use millpond_core::problem::SpecProblem;
+use millpond_payload::Zone;
+use pattern::{Names, Pattern, Template};
+use preset::{Known, Preset};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-
-use crate::payload::Zone;
-use pattern::{Names, Pattern, Template};
-use preset::{Known, Preset};
 
 /// Topics whose messages are events of devices. The first entry that matches a topic applies. `devices/{id}/telemetry`
 /// and `telemetry` need no entry.

@@ -11,8 +11,8 @@ use millpond_gateway::{
     api::notifications::{NewAlert, NewMute},
     backend::{AlertAction, AlertsAsked},
     broker::Broker,
-    tap::Tap,
 };
+use millpond_payload::tap::Tap;
 use prometheus::Registry;
 
 use super::*;

@@ -9,10 +9,10 @@ use millpond_core::{
 };
 use millpond_gateway::{
     api::series::TotalsQuery,
-    backend::{Inbound, Receipt, Source, Submission},
+    backend::{Receipt, Source, Submission},
     broker::Broker,
-    tap::Tap,
 };
+use millpond_payload::{Inbound, tap::Tap};
 use millpond_store::Append;
 use prometheus::Registry;
 use tokio::sync::oneshot;

@@ -6,7 +6,7 @@ use millpond_core::{
     batch::UNTIMED,
     time::{Mono, Span, Timestamp},
 };
-use millpond_gateway::payload::{Datum, Reading};
+use millpond_payload::{Datum, Reading};
 use prost::Message;
 
 use crate::sparkplug::{Metric, NAMESPACE, Payload, SESSION, kind};

@@ -8,10 +8,8 @@ use millpond_core::{
     limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
 };
-use millpond_gateway::{
-    backend::{AskError, Query},
-    payload::Reading,
-};
+use millpond_gateway::backend::{AskError, Query};
+use millpond_payload::Reading;
 
 use crate::{Node, sources::intake::Intake};
 

@@ -1,0 +1,142 @@
+//! How devices write: from the configuration, and learned from earlier payloads.
+//!
+//! This is used only where a payload is ambiguous: local times, digits in quotes, and names that two things share.
+
+use std::{
+    hash::BuildHasher,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use millpond_core::{
+    admission::Policy,
+    map::FixedMap,
+    schema::{DeviceTypeSpec, Pattern, SchemaSpec},
+    value::ValueType,
+};
+
+use crate::time::Zone;
+
+/// Maximum number of remembered decisions. Further ones are made again each time.
+const REMEMBERED_MAX: usize = 65_536;
+
+#[derive(Debug, Default)]
+pub struct Conventions {
+    zone: Option<Zone>,
+    types: Vec<DeviceType>,
+    schemas: Vec<SchemaSpec>,
+    memory: Arc<Memory>,
+}
+
+#[derive(Debug)]
+struct DeviceType {
+    patterns: Vec<Pattern>,
+    schema: Option<usize>,
+    zone: Option<Zone>,
+}
+
+/// The first user of each name (both as hashes).
+#[derive(Debug, Default)]
+struct Memory(Mutex<FixedMap<u64, u64>>);
+
+impl Conventions {
+    /// Unknown time zones and schemas are ignored: the configuration was checked before.
+    pub fn new(policy: &Policy, types: &[DeviceTypeSpec], schemas: &[SchemaSpec]) -> Conventions {
+        let zone = |name: &Option<String>| name.as_deref().and_then(Zone::named);
+        let device_type = |spec: &DeviceTypeSpec| DeviceType {
+            patterns: spec.devices.iter().map(|pattern| Pattern::new(pattern)).collect(),
+            schema: schemas.iter().position(|schema| Some(&schema.name) == spec.schema.as_ref()),
+            zone: zone(&spec.time_zone),
+        };
+        Conventions {
+            zone: zone(&policy.time_zone),
+            types: types.iter().map(device_type).collect(),
+            schemas: schemas.to_vec(),
+            memory: Arc::default(),
+        }
+    }
+
+    /// Takes the remembered decisions over from the conventions that these replace.
+    pub fn remembering(self, before: &Conventions) -> Conventions {
+        Conventions { memory: before.memory.clone(), ..self }
+    }
+
+    /// Whether local times may be in another zone than UTC.
+    pub(super) fn knows_zones(&self) -> bool {
+        self.zone.is_some() || self.types.iter().any(|of| of.zone.is_some())
+    }
+
+    pub(super) fn zone_of(&self, device: &str) -> Option<Zone> {
+        self.type_of(device).and_then(|of| of.zone.clone()).or_else(|| self.zone.clone())
+    }
+
+    /// Whether digits in quotes are text for this metric: its schema defines it, or it was text before.
+    pub(super) fn is_text(&self, device: &str, metric: &str) -> bool {
+        let schema = self.type_of(device).and_then(|of| self.schemas.get(of.schema?));
+        match schema.and_then(|schema| schema.metrics.get(metric)) {
+            Some(metric) => matches!(metric.value_type, ValueType::Text | ValueType::Bytes),
+            None => self.memory.owner(self.memory.hash(&[TEXTS, device, metric])).is_some(),
+        }
+    }
+
+    /// The unit that the schema of a device names for a metric.
+    pub fn unit_of(&self, device: &str, metric: &str) -> Option<&str> {
+        let schema = self.type_of(device).and_then(|of| self.schemas.get(of.schema?))?;
+        schema.metrics.get(metric)?.unit.as_deref()
+    }
+
+    /// Whether any schema names another unit for a metric of this name.
+    pub(super) fn knows_other_unit(&self, metric: &str, unit: &str) -> bool {
+        let units = self.schemas.iter().filter_map(|schema| schema.metrics.get(metric)?.unit.as_deref());
+        units.into_iter().any(|known| known != unit)
+    }
+
+    /// Remembers that a metric of a device is text, so that digits in quotes also count as text.
+    pub(super) fn met_text(&self, device: &str, metric: &str, text: &str) {
+        if !is_placeholder(text) {
+            self.memory.first(self.memory.hash(&[TEXTS, device, metric]), 0);
+        }
+    }
+
+    /// Whether `name` belongs to `owner`. It does if nothing else used it before.
+    pub(super) fn owns(&self, name: &[&str], owner: &str) -> bool {
+        let owner = self.memory.hash(&[owner]);
+        self.memory.first(self.memory.hash(name), owner) == owner
+    }
+
+    fn type_of(&self, device: &str) -> Option<&DeviceType> {
+        self.types.iter().find(|of| of.patterns.iter().any(|pattern| pattern.matches(device)))
+    }
+}
+
+/// Prefix that keeps text metrics apart from names in the memory.
+const TEXTS: &str = "\0text";
+
+impl Memory {
+    fn hash(&self, parts: &[&str]) -> u64 {
+        foldhash_of(parts)
+    }
+
+    fn owner(&self, name: u64) -> Option<u64> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&name).copied()
+    }
+
+    fn first(&self, name: u64, owner: u64) -> u64 {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= REMEMBERED_MAX {
+            return known.get(&name).copied().unwrap_or(owner);
+        }
+        *known.entry(name).or_insert(owner)
+    }
+}
+
+fn foldhash_of(parts: &[&str]) -> u64 {
+    FixedMap::<u64, ()>::default().hasher().hash_one(parts)
+}
+
+/// Whether a sensor writes this instead of a missing number.
+fn is_placeholder(text: &str) -> bool {
+    const WORDS: [&str; 9] = ["nan", "inf", "null", "none", "n/a", "na", "error", "err", "invalid"];
+    let text = text.trim();
+    !text.bytes().any(|byte| byte.is_ascii_alphanumeric() || byte >= 0x80)
+        || WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
+}

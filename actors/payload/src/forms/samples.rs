@@ -1,0 +1,269 @@
+//! Values with a name, a time or a quality of their own: `{"name":"Flow","value":118.4,"t":…,"q":192}`.
+//!
+//! OPC servers, SCADA systems and gateways send lists of them, with different keys.
+
+use std::borrow::Cow;
+
+use millpond_core::{batch::UNTIMED, value::Quality};
+
+use super::{
+    name_in,
+    object::{HEADS, Path, leaves},
+};
+use crate::{
+    PayloadError, number, quality,
+    row::Field,
+    sheet::{Own, Sheet},
+    tape::View,
+    time::{self, Moment},
+};
+
+/// Keys for the name of a value, the most specific first. `id` counts only in lists: elsewhere it identifies a message.
+const NAME_KEYS: [&str; 14] = [
+    "propertyAlias",
+    "tagName",
+    "displayName",
+    "name",
+    "tag",
+    "n",
+    "key",
+    "nodeId",
+    "sensor",
+    "signal",
+    "variable",
+    "parameter",
+    "metric",
+    "id",
+];
+const VALUE_KEYS: [&str; 3] = ["value", "val", "v"];
+/// Keys for several values of one name.
+const SERIES_KEYS: [&str; 3] = ["propertyValues", "samples", "datapoints"];
+const QUALITY_KEYS: [&str; 5] = ["quality", "qualityCode", "q", "qc", "statusCode"];
+const UNIT_KEYS: [&str; 2] = ["unit", "units"];
+/// Other keys that a single value may have.
+const ATTRIBUTES: [&str; 11] = [
+    "type",
+    "dataType",
+    "uaType",
+    "metadata",
+    "context",
+    "properties",
+    "description",
+    "alias",
+    "serverTimestamp",
+    "sourcePicoseconds",
+    "serverPicoseconds",
+];
+/// Names of lists that do not describe their content.
+const CONTAINERS: [&str; 16] = [
+    "metrics",
+    "values",
+    "vals",
+    "tags",
+    "data",
+    "d",
+    "points",
+    "datapoints",
+    "items",
+    "entries",
+    "params",
+    "payload",
+    "measurements",
+    "readings",
+    "signals",
+    "records",
+];
+
+fn is_one_of(key: &str, keys: &[&str]) -> bool {
+    keys.iter().any(|name| key.eq_ignore_ascii_case(name))
+}
+
+fn find<'t>(view: View<'t>, keys: &[&str]) -> Option<(&'t str, View<'t>)> {
+    keys.iter().find_map(|name| view.entries().find(|(key, _)| key.eq_ignore_ascii_case(name)))
+}
+
+pub(super) fn is_value_key(key: &str) -> bool {
+    is_one_of(key, &VALUE_KEYS)
+}
+
+/// One value with its attributes.
+pub(super) struct Sample<'t> {
+    /// Appended to the path that leads to the value.
+    name: Option<Cow<'t, str>>,
+    value: View<'t>,
+    time: Option<Moment>,
+    quality: Quality,
+    /// Empty when it is unknown.
+    unit: &'t str,
+    is_listed: bool,
+    /// The record that contains the value: its other content is named after it.
+    record: Option<View<'t>>,
+}
+
+impl<'t> Sample<'t> {
+    pub fn write(self, path: &mut Path, sheet: &mut Sheet<'t>) -> Result<(), PayloadError> {
+        let time = self.time.map_or(UNTIMED, |moment| sheet.at(moment));
+        let before = std::mem::replace(&mut sheet.own, Own { time, quality: self.quality, is_sample: self.is_listed });
+        let unit_before = std::mem::replace(&mut sheet.unit, self.unit);
+        let length = match &self.name {
+            Some(name) => Some(path.down(name)?),
+            None => None,
+        };
+        match self.value.text() {
+            // When all values are in quotes, booleans are too.
+            Some(word) if self.is_listed && word.eq_ignore_ascii_case("true") => {
+                sheet.push(&path.name, Field::Bool(true))
+            }
+            Some(word) if self.is_listed && word.eq_ignore_ascii_case("false") => {
+                sheet.push(&path.name, Field::Bool(false));
+            }
+            _ => leaves(self.value, path, sheet)?,
+        }
+        sheet.unit = unit_before;
+        for (key, value) in self.record.into_iter().flat_map(View::entries).filter(|(key, _)| !is_part(key)) {
+            let length = path.down(key)?;
+            leaves(value, path, sheet)?;
+            path.up(length);
+        }
+        if let Some(length) = length {
+            path.up(length);
+        }
+        sheet.own = before;
+        Ok(())
+    }
+}
+
+/// Whether a key is an attribute of a value, and not another metric.
+fn is_part(key: &str) -> bool {
+    is_value_key(key)
+        || is_one_of(key, &UNIT_KEYS)
+        || is_one_of(key, &QUALITY_KEYS)
+        || is_one_of(key, &ATTRIBUTES)
+        || is_one_of(key, &NAME_KEYS)
+        || is_one_of(key, &HEADS)
+        || time::rank(key).is_some()
+}
+
+/// An object that is one value with its attributes, such as `{"value":21.5,"unit":"Cel"}`.
+pub(super) fn of_object(view: View<'_>) -> Option<Sample<'_>> {
+    let (_, value) = find(view, &VALUE_KEYS)?;
+    view.entries().all(|(key, _)| is_part(key)).then(|| of_value(view, value))
+}
+
+/// The unit of a record that is a number with a unit, but has no name for it: `{"value":21.5,"unit":"Cel"}`.
+pub(super) fn unit_of_record(view: View<'_>) -> Option<View<'_>> {
+    let is_number = |value: View<'_>| match value.field() {
+        Some(Field::Text(text)) => matches!(number::quoted(text), number::Quoted::Number(_)),
+        field => matches!(field, Some(Field::Unsigned(_) | Field::Signed(_) | Field::Float(_))),
+    };
+    find(view, &VALUE_KEYS).filter(|(_, value)| is_number(*value))?;
+    let (_, unit) = find(view, &UNIT_KEYS).filter(|(_, unit)| unit.text().is_some_and(|text| !text.is_empty()))?;
+    view.entries().all(|(key, _)| is_part(key)).then_some(unit)
+}
+
+/// A record that is a single value: of the metric that the topic or URL names, or else the record itself.
+pub(super) fn of_record<'t>(view: View<'t>, is_named: bool) -> Option<Sample<'t>> {
+    if is_named {
+        return of_object(view);
+    }
+    let (_, value) = find(view, &VALUE_KEYS)?;
+    let name = name_of(view, &NAME_KEYS[..NAME_KEYS.len() - 1])?;
+    // With other numbers next to it, it is a row with a readable name.
+    let is_number =
+        |value: View<'_>| matches!(value.field(), Some(Field::Unsigned(_) | Field::Signed(_) | Field::Float(_)));
+    let is_single = view.entries().all(|(key, value)| is_part(key) || !is_number(value));
+    is_single.then(|| Sample { name: Some(name), record: Some(view), ..of_value(view, value) })
+}
+
+/// Whether a list contains values with names. Some of them may currently have no value.
+pub(super) fn are_named(list: View<'_>) -> bool {
+    const LOOKED_AT: usize = 8;
+    let is_named = |item: View<'_>| {
+        name_of(item, &NAME_KEYS).is_some() && (find(item, &VALUE_KEYS).is_some() || find(item, &SERIES_KEYS).is_some())
+    };
+    list.items().take(LOOKED_AT).any(is_named)
+}
+
+/// Adds the values of a list for which [`are_named`] is true.
+pub(super) fn read_list<'t>(list: View<'t>, path: &mut Path, sheet: &mut Sheet<'t>) -> Result<(), PayloadError> {
+    let prefix = path.without(&CONTAINERS).len();
+    let inner = path.name.split_off(prefix);
+    for item in list.items() {
+        let Some(name) = name_of(item, &NAME_KEYS) else { continue };
+        if let Some((_, value)) = find(item, &VALUE_KEYS) {
+            let sample = Sample { name: Some(name), is_listed: true, ..of_value(item, value) };
+            sample.write(path, sheet)?;
+        } else if let Some((_, series)) = find(item, &SERIES_KEYS) {
+            for of_series in series.items() {
+                let Some((_, value)) = find(of_series, &VALUE_KEYS) else { continue };
+                let sample = Sample { name: Some(name.clone()), is_listed: true, ..of_value(of_series, value) };
+                sample.write(path, sheet)?;
+            }
+        }
+    }
+    path.name.push_str(&inner);
+    Ok(())
+}
+
+fn name_of<'t>(item: View<'t>, keys: &[&str]) -> Option<Cow<'t, str>> {
+    find(item, keys).and_then(|(_, name)| name_in(name.field()?))
+}
+
+/// `value` with its time and quality, from `around` or from within the value.
+fn of_value<'t>(around: View<'t>, value: View<'t>) -> Sample<'t> {
+    let (mut time, mut best, mut found) = (None, usize::MAX, Quality::Good);
+    for (key, beside) in around.entries() {
+        if is_one_of(key, &QUALITY_KEYS) {
+            found = found.max(quality_of(key, beside));
+        } else if key == "properties" {
+            let inner = beside.path("Quality.value").map_or(Quality::Good, |code| quality_of("quality", code));
+            found = found.max(inner);
+        } else if let Some(rank) = time::rank(key).filter(|rank| *rank < best)
+            && let Some(moment) = time::of(key, beside)
+        {
+            (time, best) = (Some(moment), rank);
+        }
+    }
+    let unit = find(around, &UNIT_KEYS).and_then(|(_, unit)| unit.text()).unwrap_or_default();
+    let outer = Sample { name: None, value, time, quality: found, unit, is_listed: false, record: None };
+    let inner = match of_object(value) {
+        Some(inner) => inner,
+        None => return Sample { value: typed(value), ..outer },
+    };
+    let unit = if inner.unit.is_empty() { outer.unit } else { inner.unit };
+    let (time, quality) = (inner.time.or(outer.time), inner.quality.max(outer.quality));
+    Sample { value: inner.value, time, quality, unit, ..outer }
+}
+
+/// Values with an explicit type: `{"doubleValue":182.5}` (AWS), `{"Type":11,"Body":861.5}` (OPC UA before 1.05).
+fn typed(value: View<'_>) -> View<'_> {
+    let mut entries = value.entries();
+    match (entries.next(), entries.next()) {
+        (Some((key, inner)), None) if key.ends_with("Value") => inner,
+        (Some(("Type", _)), Some(("Body", inner))) => inner,
+        _ => value,
+    }
+}
+
+fn quality_of(key: &str, value: View<'_>) -> Quality {
+    match value.field() {
+        Some(Field::Text(word)) => match word.parse() {
+            Ok(code) => quality::of_code(code),
+            Err(_) => quality::of_word(word).unwrap_or_default(),
+        },
+        Some(Field::Bool(is_good)) => {
+            if is_good {
+                Quality::Good
+            } else {
+                Quality::Bad
+            }
+        }
+        // Status codes of OPC UA start at 0 for good values.
+        Some(field) if key.eq_ignore_ascii_case("statusCode") || key.eq_ignore_ascii_case("status") => {
+            field.integer().filter(|code| *code != 0).map_or(Quality::Good, quality::of_code)
+        }
+        Some(field) => field.integer().map_or(Quality::Good, quality::of_code),
+        // `{"Code":…,"Symbol":"BadNotConnected"}`
+        None => value.get("Symbol").and_then(View::text).and_then(quality::of_word).unwrap_or_default(),
+    }
+}

@@ -1,0 +1,79 @@
+//! Names of devices and metrics: which are valid, and how others are changed.
+
+use std::borrow::Cow;
+
+use millpond_core::{
+    dead_letter::Reason,
+    limits::{DEVICE_NAME_BYTES_MAX, METRIC_NAME_BYTES_MAX},
+};
+
+use crate::{Conventions, PayloadError};
+
+/// Whether a text can be used unchanged as a device's name, which becomes a topic level.
+pub(super) fn is_device(name: &str) -> bool {
+    let is_plain = |b: u8| (0x20..0x7f).contains(&b) && !matches!(b, b'/' | b'+' | b'#');
+    // The fast path: nearly all names contain only these bytes.
+    let is_ascii = (1..=DEVICE_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain);
+    is_ascii || is_name(name, DEVICE_NAME_BYTES_MAX) && !name.contains(RESERVED)
+}
+
+pub(super) fn is_metric(name: &str) -> bool {
+    is_name(name, METRIC_NAME_BYTES_MAX)
+}
+
+/// Characters with a special meaning in topics.
+const RESERVED: [char; 3] = ['/', '+', '#'];
+
+/// The name for a device that its sender calls `name`: `hall-2/press-5` becomes `hall-2.press-5`.
+///
+/// # Errors
+/// When the name is invalid, or another device already has the changed name.
+pub(super) fn device<'n>(name: Cow<'n, str>, conventions: &Conventions) -> Result<Cow<'n, str>, PayloadError> {
+    check_device(&name)?;
+    if !name.contains(RESERVED) {
+        return Ok(name);
+    }
+    let changed = name.replace(RESERVED, ".");
+    if conventions.owns(&[&changed], &name) {
+        return Ok(Cow::Owned(changed));
+    }
+    let detail = format!("the device {:?} would be named {changed:?}, but another device has this name", shown(&name));
+    Err(PayloadError::new(Reason::BadDevice, detail))
+}
+
+/// A device's name: text without control characters, neither empty nor too long.
+pub(super) fn check_device(device: &str) -> Result<(), PayloadError> {
+    if is_name(device, DEVICE_NAME_BYTES_MAX) {
+        return Ok(());
+    }
+    let detail = format!(
+        "the device's name {:?} is empty, longer than {DEVICE_NAME_BYTES_MAX} bytes, or has control characters",
+        shown(device)
+    );
+    Err(PayloadError::new(Reason::BadDevice, detail))
+}
+
+/// Applies the rules for a device's name to a metric's name.
+pub(super) fn check_metric(name: &str) -> Result<(), PayloadError> {
+    if is_metric(name) {
+        return Ok(());
+    }
+    Err(PayloadError::malformed(format!(
+        "the metric's name {:?} is empty, longer than {METRIC_NAME_BYTES_MAX} bytes, or has control characters",
+        shown(name)
+    )))
+}
+
+/// The start of a text, for messages.
+pub(super) fn shown(text: &str) -> &str {
+    text.char_indices().nth(60).map_or(text, |(end, _)| &text[..end])
+}
+
+/// Neither empty nor too long, and no control characters: bytes below 0x20 and 0x7f in ASCII names, the C1 range too in
+/// others.
+fn is_name(name: &str, bytes_max: usize) -> bool {
+    if name.is_empty() || name.len() > bytes_max {
+        return false;
+    }
+    name.bytes().all(|byte| (0x20..0x7f).contains(&byte)) || !name.chars().any(char::is_control)
+}

@@ -1,0 +1,211 @@
+//! The plain row, which the reference documents and most devices send: a map of metrics, or of groups of them, with
+//! `device`, `ts`, `seq` and `quality`.
+//!
+//! It is written into the batch while it is read. Anything of another shape [leaves](Leave) this path:
+//! [`forms`](crate::forms) then reads the whole payload again.
+
+use millpond_core::{
+    batch::{BatchBuilder, UNTIMED},
+    limits::{EVENTS_PER_BATCH_MAX, METRICS_PER_EVENT_MAX, SHAPES_PER_PAYLOAD_MAX},
+    time::Timestamp,
+    value::{Quality, Value},
+};
+
+use crate::{Delivery, forms, name, number, time};
+
+/// The value of a key, with its type in the format.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Field<'a> {
+    Null,
+    Unsigned(u64),
+    Signed(i64),
+    Float(f64),
+    Bool(bool),
+    Text(&'a str),
+    Bytes(&'a [u8]),
+    /// A timestamp with its own type in the format.
+    Time(Timestamp),
+}
+
+impl Field<'_> {
+    /// The value as an integer, if it is one.
+    pub fn integer(self) -> Option<i64> {
+        match self {
+            Field::Unsigned(n) => i64::try_from(n).ok(),
+            Field::Signed(n) => Some(n),
+            Field::Float(x) if x.fract() == 0.0 && x.abs() <= (1u64 << 53) as f64 => Some(x as i64),
+            _ => None,
+        }
+    }
+}
+
+/// The payload is not a plain row, or it has a problem that must be reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Leave;
+
+/// Writes plain rows of one payload into the builder.
+#[derive(Debug)]
+pub(super) struct Rows<'a> {
+    builder: &'a mut BatchBuilder,
+    delivery: &'a Delivery<'a>,
+    /// Times without an offset may not be UTC.
+    is_local: bool,
+    count: usize,
+    shapes: usize,
+    seen: Seen,
+}
+
+/// The special keys that the current row has had.
+#[derive(Debug, Default)]
+struct Seen {
+    device: bool,
+    ts: bool,
+    seq: bool,
+    quality: bool,
+}
+
+impl<'a> Rows<'a> {
+    pub fn new(builder: &'a mut BatchBuilder, delivery: &'a Delivery<'a>) -> Result<Rows<'a>, Leave> {
+        // When the topic or URL names a metric, the payload is a single value.
+        let is_plain = delivery.metric.is_none() && delivery.device.is_none_or(name::is_device);
+        if !is_plain {
+            return Err(Leave);
+        }
+        builder.mark();
+        let is_local = delivery.zone.is_some() || delivery.conventions.knows_zones();
+        let shapes = builder.shapes();
+        Ok(Rows { builder, delivery, is_local, count: 0, shapes, seen: Seen::default() })
+    }
+
+    /// Number of complete rows.
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Removes all rows of the payload.
+    pub fn rollback(&mut self) {
+        self.builder.rollback();
+        self.count = 0;
+    }
+
+    /// Number of values in the current row.
+    pub fn cells(&self) -> usize {
+        self.builder.cells()
+    }
+
+    pub fn begin(&mut self) {
+        self.builder.begin(self.delivery.device.unwrap_or_default());
+        self.builder.time(UNTIMED);
+        self.seen = Seen::default();
+    }
+
+    /// Adds one key of the current row.
+    #[inline]
+    pub fn field(&mut self, key: &[u8], field: Field<'_>) -> Result<(), Leave> {
+        match key {
+            b"ts" => self.time(field),
+            b"seq" => self.seq(field),
+            b"device" | b"device_id" => self.device(field),
+            b"quality" => self.quality(field),
+            _ => self.metric(key, field),
+        }
+    }
+
+    pub fn end(&mut self) -> Result<(), Leave> {
+        let is_whole = (self.delivery.device.is_some() || self.seen.device) && self.builder.cells() > 0;
+        if !is_whole || self.count == EVENTS_PER_BATCH_MAX {
+            return Err(Leave);
+        }
+        self.builder.end();
+        self.count += 1;
+        if self.builder.shapes() - self.shapes > SHAPES_PER_PAYLOAD_MAX { Err(Leave) } else { Ok(()) }
+    }
+
+    /// Adds a value of the current row. In a group, its name consists of all keys that lead to it, joined by dots.
+    #[inline]
+    pub fn metric(&mut self, name: &[u8], field: Field<'_>) -> Result<(), Leave> {
+        // The fast path for nearly all metrics.
+        if let Some(number) = number::plain(field)
+            && self.builder.number_as_before(name, number)
+        {
+            return Ok(());
+        }
+        let value = match field {
+            Field::Null => return self.absent(name),
+            Field::Text(text) if number::may_be(text) || number::is_missing(text) => return Err(Leave),
+            field => number::value(field).ok_or(Leave)?,
+        };
+        if self.builder.cell_as_before(name, value, "") { Ok(()) } else { self.other_metric(name, value) }
+    }
+
+    /// Adds a metric that the previous row did not have in this position.
+    #[cold]
+    fn other_metric(&mut self, name: &[u8], value: Value<'_>) -> Result<(), Leave> {
+        let name = std::str::from_utf8(name).map_err(|_| Leave)?;
+        let is_event = matches!(value, Value::Text(_)) && forms::may_be_event(name);
+        let is_plain = name::is_metric(name) && !forms::has_meaning(name) && !is_event;
+        if !is_plain || self.builder.cells() == METRICS_PER_EVENT_MAX {
+            return Err(Leave);
+        }
+        if let (Value::Text(text), Some(device)) = (value, self.delivery.device) {
+            self.delivery.conventions.met_text(device, name, text);
+        }
+        if self.builder.cell(name, value) { Ok(()) } else { Err(Leave) }
+    }
+
+    fn absent(&mut self, name: &[u8]) -> Result<(), Leave> {
+        let is_name = std::str::from_utf8(name).is_ok_and(name::is_metric);
+        if is_name { Ok(()) } else { Err(Leave) }
+    }
+
+    fn device(&mut self, field: Field<'_>) -> Result<(), Leave> {
+        first(&mut self.seen.device)?;
+        let Field::Text(device) = field else { return Err(Leave) };
+        match self.delivery.device {
+            None if name::is_device(device) => self.builder.device(device),
+            Some(topic) if topic == device => {}
+            _ => return Err(Leave),
+        }
+        Ok(())
+    }
+
+    fn time(&mut self, field: Field<'_>) -> Result<(), Leave> {
+        first(&mut self.seen.ts)?;
+        let time = match field {
+            Field::Null => return Ok(()),
+            Field::Time(at) => Some(at),
+            Field::Text(text) if self.is_local && !text.ends_with('Z') => None,
+            Field::Text(text) => text.parse().ok(),
+            number => time::of_number(number),
+        };
+        self.builder.time(time.filter(|time| *time != UNTIMED).ok_or(Leave)?);
+        Ok(())
+    }
+
+    fn seq(&mut self, field: Field<'_>) -> Result<(), Leave> {
+        first(&mut self.seen.seq)?;
+        let seq = match field {
+            Field::Null => return Ok(()),
+            Field::Unsigned(n) => n,
+            field => field.integer().and_then(|n| u64::try_from(n).ok()).ok_or(Leave)?,
+        };
+        self.builder.seq(seq);
+        Ok(())
+    }
+
+    fn quality(&mut self, field: Field<'_>) -> Result<(), Leave> {
+        first(&mut self.seen.quality)?;
+        self.builder.quality(match field {
+            Field::Null => return Ok(()),
+            Field::Text("good") => Quality::Good,
+            Field::Text("uncertain") => Quality::Uncertain,
+            Field::Text("bad") => Quality::Bad,
+            _ => return Err(Leave),
+        });
+        Ok(())
+    }
+}
+
+fn first(seen: &mut bool) -> Result<(), Leave> {
+    if std::mem::replace(seen, true) { Err(Leave) } else { Ok(()) }
+}

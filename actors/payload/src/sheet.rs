@@ -1,0 +1,373 @@
+//! Collects one record of a payload before it is written into the batch: a device, a time, and cells.
+//!
+//! Cells may have their own time and quality; cells that share both become one event. A record is written completely or
+//! not at all.
+
+use std::{borrow::Cow, ops::Range};
+
+use millpond_core::{
+    batch::{BatchBuilder, UNTIMED},
+    dead_letter::Reason,
+    limits::{EVENTS_PER_BATCH_MAX, METRICS_PER_EVENT_MAX, SHAPES_PER_PAYLOAD_MAX, VALUE_BYTES_MAX},
+    time::Timestamp,
+    value::{Quality, Value},
+};
+
+use crate::{
+    Delivery, PayloadError,
+    name::{self, shown},
+    number::{self, Quoted},
+    row::Field,
+    tape::View,
+    time::{Moment, Zone},
+    unit::{self, Conversion},
+};
+
+/// The destination for the events of one payload.
+#[derive(Debug)]
+pub(super) struct Output<'b> {
+    builder: &'b mut BatchBuilder,
+    /// Number of events written.
+    pub rows: usize,
+    /// Number of shapes before this payload.
+    shapes: usize,
+}
+
+impl<'b> Output<'b> {
+    pub fn new(builder: &'b mut BatchBuilder) -> Output<'b> {
+        let shapes = builder.shapes();
+        Output { builder, rows: 0, shapes }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Sheet<'t> {
+    delivery: &'t Delivery<'t>,
+    device: Cow<'t, str>,
+    zone: Option<Option<Zone>>,
+    /// The time of cells without their own.
+    pub time: Timestamp,
+    pub quality: Quality,
+    pub seq: Option<u64>,
+    /// The part of the payload that contains the record, when several parts may have metrics of the same name.
+    pub scope: Cow<'t, str>,
+    /// Time and quality of the next cells, if they have their own.
+    pub own: Own,
+    /// Unit of the next cells; empty when it is unknown.
+    pub unit: &'t str,
+    /// The units of metrics by name, where the message has them apart from the values: `{"speed":{"unit":"rpm"}}`.
+    pub units: Option<View<'t>>,
+    cells: Vec<Cell<'t>>,
+    names: String,
+    /// Whether cells differ in time or quality.
+    is_mixed: bool,
+    /// Whether some cells are samples of a list.
+    has_samples: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Own {
+    pub time: Timestamp,
+    pub quality: Quality,
+    /// The value comes from a list of named values, which may contain several of one metric. Elsewhere two values with
+    /// one name are two metrics.
+    pub is_sample: bool,
+}
+
+impl Default for Own {
+    fn default() -> Own {
+        Own { time: UNTIMED, quality: Quality::Good, is_sample: false }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Cell<'t> {
+    name: Range<u32>,
+    value: Held<'t>,
+    unit: &'t str,
+    own: Own,
+}
+
+#[derive(Clone, Debug)]
+enum Held<'t> {
+    Field(Field<'t>),
+    /// A text that had to be unescaped: a range of `names`.
+    Copied(Range<u32>),
+}
+
+impl<'t> Sheet<'t> {
+    pub fn new(delivery: &'t Delivery<'t>) -> Sheet<'t> {
+        Sheet {
+            delivery,
+            device: Cow::Borrowed(""),
+            zone: None,
+            time: UNTIMED,
+            quality: Quality::Good,
+            seq: None,
+            scope: Cow::Borrowed(""),
+            own: Own::default(),
+            unit: "",
+            units: None,
+            cells: Vec::with_capacity(32),
+            names: String::with_capacity(512),
+            is_mixed: false,
+            has_samples: false,
+        }
+    }
+
+    /// Begins a record, for the device of the topic or URL, or else for the one in the payload.
+    pub fn begin(&mut self, device: Option<Cow<'t, str>>) -> Result<(), PayloadError> {
+        self.cells.clear();
+        self.names.clear();
+        (self.time, self.quality, self.seq) = (UNTIMED, Quality::Good, None);
+        (self.scope, self.own) = (Cow::Borrowed(""), Own::default());
+        (self.unit, self.units) = ("", None);
+        (self.is_mixed, self.has_samples) = (false, false);
+        let before = std::mem::take(&mut self.device);
+        self.device = match self.delivery.device.map(Cow::Borrowed).or(device) {
+            Some(device) => name::device(device, self.delivery.conventions)?,
+            None => return Err(PayloadError::new(Reason::BadDevice, "`device` is missing")),
+        };
+        if self.device != before {
+            self.zone = None;
+        }
+        Ok(())
+    }
+
+    pub fn delivery(&self) -> &'t Delivery<'t> {
+        self.delivery
+    }
+
+    /// Converts a time of the device to a point in time. An ambiguous one counts as missing.
+    pub fn at(&mut self, moment: Moment) -> Timestamp {
+        let Sheet { delivery, device, zone, .. } = self;
+        let zone = || {
+            let of_device = || delivery.zone.cloned().or_else(|| delivery.conventions.zone_of(device));
+            zone.get_or_insert_with(of_device).clone()
+        };
+        moment.at(zone).unwrap_or(UNTIMED)
+    }
+
+    /// Adds a metric, unless its value is null.
+    pub fn push(&mut self, name: &str, value: Field<'t>) {
+        if value != Field::Null {
+            self.hold(name, Held::Field(value));
+        }
+    }
+
+    /// Adds a metric whose text must be copied.
+    pub fn push_text(&mut self, name: &str, text: &str) {
+        let start = self.names.len() as u32;
+        self.names.push_str(text);
+        let end = self.names.len() as u32;
+        self.hold(name, Held::Copied(start..end));
+    }
+
+    fn hold(&mut self, name: &str, value: Held<'t>) {
+        let start = self.names.len() as u32;
+        if self.scope.is_empty() || self.delivery.conventions.owns(&[&self.device, name], &self.scope) {
+            self.names.push_str(name);
+        } else {
+            // Another part has a metric of this name: without a prefix the two would become one series.
+            let scope = self.scope.trim_end_matches([':', '/', '.']);
+            self.names.extend([scope, ".", name]);
+        }
+        if self.is_missing(start as usize, &value) {
+            self.names.truncate(start as usize);
+            return;
+        }
+        let apart = || self.units?.path(name)?.get("unit")?.text();
+        let unit = if self.unit.is_empty() { apart().unwrap_or_default() } else { self.unit };
+        self.is_mixed |= (self.own.time, self.own.quality) != (UNTIMED, Quality::Good);
+        self.has_samples |= self.own.is_sample;
+        self.cells.push(Cell { name: start..self.names.len() as u32, value, unit: unit::of_text(unit), own: self.own });
+    }
+
+    /// Whether the value is a number that is missing, in quotes. `start` is where the metric's name begins.
+    fn is_missing(&self, start: usize, value: &Held<'t>) -> bool {
+        let text = match value {
+            Held::Field(Field::Text(text)) => text,
+            Held::Copied(range) => &self.names[range.start as usize..range.end as usize],
+            Held::Field(_) => return false,
+        };
+        number::is_missing(text) && !self.delivery.conventions.is_text(&self.device, &self.names[start..])
+    }
+
+    /// The value in the unit of the schema, if that is another one and the value can be converted.
+    fn converted<'v>(&'v self, name: &str, value: Value<'v>, unit: &'v str) -> (Value<'v>, &'v str) {
+        let number = match value {
+            Value::F64(x) if !unit.is_empty() => x,
+            Value::I64(n) if !unit.is_empty() => n as f64,
+            _ => return (value, ""),
+        };
+        let wanted = self.delivery.conventions.unit_of(&self.device, name).filter(|wanted| *wanted != unit);
+        match wanted.and_then(|wanted| Some((Conversion::of(unit, wanted)?, wanted))) {
+            Some((way, wanted)) if way.is_none() => (value, wanted),
+            Some((way, wanted)) => (Value::F64(way.apply(number)), wanted),
+            None => (value, unit),
+        }
+    }
+
+    /// Writes the record.
+    pub fn write(&mut self, out: &mut Output<'_>) -> Result<(), PayloadError> {
+        if self.has_samples {
+            // Texts next to the list describe the message, and so does the sequence number.
+            self.cells.retain(|cell| cell.own.is_sample || !cell.value.is_text());
+            self.seq = None;
+        }
+        if self.cells.is_empty() {
+            return Err(PayloadError::malformed("the event has no metric"));
+        }
+        if self.is_mixed {
+            for Cell { own, .. } in &mut self.cells {
+                own.time = if own.time == UNTIMED { self.time } else { own.time };
+                own.quality = own.quality.max(self.quality);
+            }
+            self.cells.sort_by_key(|cell| (cell.own.time, cell.own.quality));
+        }
+        let rows = out.rows;
+        let mut event = Event { sheet: self, out, seq: self.seq, is_marked: false };
+        match event.write_all() {
+            Ok(()) => Ok(()),
+            Err(error) => {
+                if event.is_marked {
+                    event.out.builder.rollback()
+                } else {
+                    event.out.builder.abandon()
+                }
+                event.out.rows = rows;
+                Err(error)
+            }
+        }
+    }
+}
+
+impl Held<'_> {
+    fn is_text(&self) -> bool {
+        matches!(self, Held::Copied(_) | Held::Field(Field::Text(_)))
+    }
+}
+
+/// Writes the cells of a sheet as one event, or as several if necessary.
+struct Event<'s, 'o, 'b> {
+    sheet: &'s Sheet<'s>,
+    out: &'o mut Output<'b>,
+    /// Only the first event gets it: otherwise the others would count as duplicates.
+    seq: Option<u64>,
+    is_marked: bool,
+}
+
+impl Event<'_, '_, '_> {
+    fn write_all(&mut self) -> Result<(), PayloadError> {
+        let sheet = self.sheet;
+        let head = |cell: &Cell<'_>| match sheet.is_mixed {
+            true => (cell.own.time, cell.own.quality),
+            false => (sheet.time, sheet.quality),
+        };
+        let mut current = head(&sheet.cells[0]);
+        self.begin(current);
+        for cell in &sheet.cells {
+            if head(cell) != current {
+                self.end_and_go_on()?;
+                current = head(cell);
+                self.begin(current);
+            }
+            self.write(cell, current)?;
+        }
+        self.end()
+    }
+
+    fn begin(&mut self, (time, quality): (Timestamp, Quality)) {
+        let builder = &mut self.out.builder;
+        builder.begin(&self.sheet.device);
+        builder.time(time);
+        builder.quality(quality);
+        if let Some(seq) = self.seq.take() {
+            builder.seq(seq);
+        }
+    }
+
+    fn write(&mut self, cell: &Cell<'_>, head: (Timestamp, Quality)) -> Result<(), PayloadError> {
+        let text = |range: &Range<u32>| &self.sheet.names[range.start as usize..range.end as usize];
+        let name = text(&cell.name);
+        let field = match &cell.value {
+            Held::Field(field) => *field,
+            Held::Copied(range) => Field::Text(text(range)),
+        };
+        let digits;
+        let value = match self.meant(name, field) {
+            Field::Unsigned(n) if n > i64::MAX as u64 => {
+                digits = n.to_string();
+                Value::Text(&digits)
+            }
+            field => number::value(field).ok_or_else(|| too_long(name, field))?,
+        };
+        let (value, unit) = self.sheet.converted(name, value, cell.unit);
+        if self.out.builder.cell_as_before(name.as_bytes(), value, unit) {
+            return Ok(());
+        }
+        name::check_metric(name)?;
+        if let Value::Text(text) = value {
+            self.sheet.delivery.conventions.met_text(&self.sheet.device, name, text);
+        }
+        let is_full = self.out.builder.cells() == METRICS_PER_EVENT_MAX;
+        if !is_full && self.out.builder.cell_in(name, value, unit) {
+            return Ok(());
+        }
+        if !is_full && !cell.own.is_sample {
+            return Err(PayloadError::malformed(format!("the key {:?} occurs twice", shown(name))));
+        }
+        // When the event is full, or already has a value of this metric, the value goes into another event of the same
+        // time.
+        self.end_and_go_on()?;
+        self.begin(head);
+        self.out.builder.cell_in(name, value, unit);
+        Ok(())
+    }
+
+    /// A number in quotes is a number, unless the metric is text.
+    fn meant<'v>(&self, name: &str, value: Field<'v>) -> Field<'v> {
+        match value {
+            Field::Text(text) if number::may_be(text) => match number::quoted(text) {
+                Quoted::Number(number) if !self.sheet.delivery.conventions.is_text(&self.sheet.device, name) => number,
+                _ => value,
+            },
+            value => value,
+        }
+    }
+
+    fn end_and_go_on(&mut self) -> Result<(), PayloadError> {
+        if !std::mem::replace(&mut self.is_marked, true) {
+            self.out.builder.mark();
+        }
+        self.end()
+    }
+
+    fn end(&mut self) -> Result<(), PayloadError> {
+        if self.out.rows == EVENTS_PER_BATCH_MAX {
+            let detail = format!("the payload has more than {EVENTS_PER_BATCH_MAX} events");
+            return Err(PayloadError::new(Reason::TooLarge, detail));
+        }
+        let shapes = |out: &Output<'_>| out.builder.shapes() - out.shapes;
+        if shapes(self.out) >= SHAPES_PER_PAYLOAD_MAX && !std::mem::replace(&mut self.is_marked, true) {
+            self.out.builder.mark();
+        }
+        self.out.builder.end();
+        self.out.rows += 1;
+        if shapes(self.out) > SHAPES_PER_PAYLOAD_MAX {
+            let detail = format!("the payload has more than {SHAPES_PER_PAYLOAD_MAX} different sets of metrics");
+            return Err(PayloadError::new(Reason::TooLarge, detail));
+        }
+        Ok(())
+    }
+}
+
+fn too_long(name: &str, value: Field<'_>) -> PayloadError {
+    let bytes = match value {
+        Field::Text(text) => text.len(),
+        Field::Bytes(bytes) => bytes.len(),
+        _ => 0,
+    };
+    let detail = format!("metric {:?} has {bytes} bytes, more than {VALUE_BYTES_MAX}", shown(name));
+    PayloadError::new(Reason::TooLarge, detail)
+}
