@@ -26,17 +26,17 @@ use std::{
 };
 
 use anyhow::Context;
+use lines::Lines;
+use mesh::{Mesh, NODES, SITES, nodes_of};
+use millpond_client::node::HttpClient;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
+use reconcile::{Found, Question};
+use status::{Audit, NodeStatus, Status};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::roles::signals::Signals;
-use lines::Lines;
-use mesh::{Mesh, NODES, SITES, nodes_of};
-use reconcile::{Found, Question};
-use status::{Audit, NodeStatus, Status};
 
 /// How often the view is brought up to date, and the nodes' processes are looked at.
 const TICK: Span = Span::from_millis(200);

@@ -5,7 +5,6 @@ pub mod audit;
 pub mod backup;
 pub mod built_in_alerts;
 pub mod config;
-pub mod configured_files;
 mod credits;
 pub mod edge;
 pub mod feed;

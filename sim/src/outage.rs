@@ -9,9 +9,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use millpond_client::node::HttpClient;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -10,9 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use millpond_actors::config::Config;
+use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
 use serde_json::json;
 
 use crate::{

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
+use millpond_client::node::HttpClient;
 use millpond_cluster::identity::{self, Authority, Key, Order, SharingPolicy, Trusted};
 use millpond_core::{
     ids::{Incarnation, Origin},
@@ -19,7 +20,6 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, StdRng};
-use millpond_gateway::client::http::HttpClient;
 use rand::Rng;
 use serde_json::Value;
 

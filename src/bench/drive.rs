@@ -7,6 +7,7 @@ use std::sync::{
 
 use anyhow::{Context, anyhow, bail};
 use hdrhistogram::Histogram;
+use millpond_client::mqtt::{Connection, Options};
 use millpond_core::time::Span;
 use millpond_env::{Env, Mono};
 use tokio::sync::oneshot;
@@ -16,8 +17,6 @@ use super::{
     plan::Plan,
     supply::{Lane, Supply},
 };
-use millpond_gateway::client::mqtt::{Connection, Options};
-
 use crate::world::World;
 
 /// How often the user hears something.
@@ -219,7 +218,7 @@ impl Thread {
             .await
             .map_err(|_| anyhow!("publishes were still not acknowledged {} after the end", self.drain))??;
         let tally = Arc::into_inner(tally).context("a connection still runs")?;
-        let tally = tally.into_inner().map_err(|_| anyhow!("a connection panicked"))?;
+        let tally = tally.into_inner();
         let elapsed = tally.last_ack.since(begun);
         Ok((tally, elapsed))
     }
@@ -258,7 +257,7 @@ async fn drive(
         }
         connection.pump().await?;
         now = env.now();
-        let mut tally = tally.lock().map_err(|_| anyhow!("another connection panicked"))?;
+        let mut tally = tally.lock();
         let mut events = 0;
         for ack in connection.session().acks() {
             tally.publishes += 1;
@@ -270,7 +269,7 @@ async fn drive(
         acked.fetch_add(events, Ordering::Relaxed);
     }
     connection.close().await?;
-    let mut tally = tally.lock().map_err(|_| anyhow!("another connection panicked"))?;
+    let mut tally = tally.lock();
     tally.ran_dry |= ran_dry;
     tally.payload_bytes += payload_bytes;
     Ok(())

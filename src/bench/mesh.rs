@@ -10,23 +10,22 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use clap::ValueEnum;
 use hdrhistogram::Histogram;
+use millpond_client::node::HttpClient;
 use millpond_cluster::identity::{self, Authority, Key, Order};
 use millpond_core::{
     ids::{Incarnation, Origin},
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
 use rand::Rng;
 use serde_json::Value;
 
+pub use self::report::{MeshReport, Quantiles, SiteReport, histogram, quantiles};
 use super::{
     node::{ChildNode, Launch},
     process,
 };
 use crate::world::World;
-
-pub use self::report::{MeshReport, Quantiles, SiteReport, histogram, quantiles};
 
 const NAMES: [&str; 3] = ["north", "south", "west"];
 /// Pause between two looks at something that is waited for.

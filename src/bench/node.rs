@@ -9,11 +9,10 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail};
+use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::Env;
 use tokio::sync::mpsc;
-
-use millpond_gateway::client::http::HttpClient;
 
 use crate::world::os;
 

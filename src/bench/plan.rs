@@ -1,8 +1,8 @@
 //! What shall be measured.
 
 use clap::ValueEnum;
+use millpond_client::tls::Trust;
 use millpond_core::time::Span;
-use millpond_gateway::webhook::Trust;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {

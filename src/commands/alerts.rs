@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
+use millpond_client::node::{escape, query_string};
 use millpond_core::{
     definitions::{DefinitionKind, DefinitionSet},
     learned::NormalPeriod,
     rule::Condition,
     time::Timestamp,
 };
-use millpond_gateway::client::http::{escape, query_string};
 use serde_json::{Value, json};
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use millpond_client::node::query_string;
 use millpond_core::time::Span;
-use millpond_gateway::client::http::query_string;
 use serde_json::{Value, json};
 
 use crate::{

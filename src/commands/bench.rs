@@ -4,9 +4,9 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand};
+use millpond_client::tls::Trust;
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::webhook::Trust;
 use millpond_payload::tables;
 
 use crate::{

@@ -7,12 +7,10 @@ use std::{
 };
 
 use anyhow::Context;
+use millpond_client::node::{HttpError, escape};
 use millpond_cluster::identity::tls::{self, Certified, Holder, IssueError};
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::{
-    client::http::{HttpError, escape},
-    listeners::ClientCertificate,
-};
+use millpond_gateway::listeners::ClientCertificate;
 use serde_json::{Value, json};
 
 use crate::{

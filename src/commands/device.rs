@@ -6,8 +6,8 @@ mod sheet;
 use std::process::ExitCode;
 
 use hyper::StatusCode;
+use millpond_client::node::{HttpError, escape, query_string};
 use millpond_core::time::Span;
-use millpond_gateway::client::http::{HttpError, escape, query_string};
 use serde_json::{Value, json};
 
 use super::{certificate, devices};

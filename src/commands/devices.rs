@@ -1,7 +1,8 @@
 //! `millpond devices`.
 
-use millpond_gateway::client::http::{escape, query_string};
 use std::process::ExitCode;
+
+use millpond_client::node::{escape, query_string};
 
 use crate::{
     commands::{

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use millpond_client::node::{escape, query_string};
 use millpond_core::limits::QUERY_POINTS_DEFAULT;
-use millpond_gateway::client::http::{escape, query_string};
 use serde_json::Value;
 
 use crate::{

@@ -5,10 +5,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use hyper::StatusCode;
 use millpond_actors::edge::admin;
-use millpond_gateway::{
-    api::warnings::Warnings,
-    client::http::{HttpClient, HttpError},
-};
+use millpond_client::node::{HttpClient, HttpError};
+use millpond_gateway::api::warnings::Warnings;
 use serde_json::Value;
 
 use crate::{

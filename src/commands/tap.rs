@@ -1,7 +1,8 @@
 //! `millpond tap`.
 
-use millpond_gateway::client::http::query_string;
 use std::process::ExitCode;
+
+use millpond_client::node::query_string;
 
 use crate::{
     commands::{out, remote::Remote},

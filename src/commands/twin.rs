@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use millpond_gateway::client::http::escape;
+use millpond_client::node::escape;
 use serde_json::{Value, json};
 
 use super::device::{assignments, show};

@@ -1,8 +1,8 @@
 //! Whether everything that was acknowledged at a site is there: asked of one living node, which answers for the whole site.
 
+use millpond_client::node::{self as http, HttpClient};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
-use millpond_gateway::client::http::{self, HttpClient};
 use tokio_util::sync::CancellationToken;
 
 use super::{

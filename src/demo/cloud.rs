@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
+use millpond_client::node::{self as http, HttpClient, HttpError};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Env, Mono};
-use millpond_gateway::client::http::{self, HttpClient, HttpError};
 use tokio_util::sync::CancellationToken;
 
 use super::{

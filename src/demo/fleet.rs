@@ -4,12 +4,12 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
+use millpond_client::mqtt::{self, Connection, MqttError};
 use millpond_core::{
     time::{Span, Timestamp},
     value::ValueType,
 };
 use millpond_env::{Env, Mono};
-use millpond_gateway::client::mqtt::{self, Connection, MqttError};
 use millpond_sim::fleet::{FaultKind, Fleet, FleetSpec, PlannedFault, Reading};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

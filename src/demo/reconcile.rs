@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use millpond_client::node::HttpClient;
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::client::http::HttpClient;
 use serde_json::Value;
 
 use super::{

@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
-use millpond_gateway::mqtt::codec::{Packet, Split, Version, decode, encode, split};
+use millpond_client::mqtt::codec::{Packet, Split, Version, decode, encode, split};
 
 fuzz_target!(|data: &[u8]| {
     let Some((choice, rest)) = data.split_first() else { return };

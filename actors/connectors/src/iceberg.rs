@@ -5,13 +5,13 @@ use std::{convert::Infallible, sync::Arc};
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use millpond_actors::config::sinks::IcebergSettings;
+use millpond_client::{
+    http::Call,
+    node::{escape, query_string},
+};
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::{
-    backend::Json,
-    client::http::{escape, query_string},
-    webhook::Call,
-};
+use millpond_gateway::backend::Json;
 use millpond_lake::iceberg::{self, Table};
 use serde_json::json;
 

@@ -2,10 +2,14 @@
 
 use anyhow::{Error, Result};
 use bytes::Bytes;
-use millpond_actors::{config::sources::Login, configured_files};
+use millpond_actors::config::sources::Login;
+use millpond_client::{
+    configured_files,
+    http::{self as webhook, Call},
+    tls::Trust,
+};
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::webhook::{self, Call, Trust};
 
 /// Maximum size of an HTTP response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;

@@ -9,11 +9,11 @@ use std::{
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use millpond_actors::config::sources::Login;
-use millpond_core::time::Span;
-use millpond_env::{Env, Mono, Stream};
-use millpond_gateway::mqtt::codec::{
+use millpond_client::mqtt::codec::{
     self, Connect, Packet, Properties, Publish, Split, Subscribe, SubscribeOptions, Version, Will,
 };
+use millpond_core::time::Span;
+use millpond_env::{Env, Mono, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use crate::{

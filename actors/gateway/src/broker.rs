@@ -39,6 +39,7 @@ use std::{
 use bytes::Bytes;
 use counts::Counts;
 pub use inbox::Inbox;
+use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
 use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
 use millpond_env::{Mono, catalog::Register};
 pub use queue::StoredMax;
@@ -56,7 +57,6 @@ use tree::{Level, Subscriber};
 use crate::{
     auth::Credential,
     budget::{Budgets, Exceeded, NODE},
-    mqtt::codec::{Properties, SubscribeOptions},
     untaken::Untaken,
 };
 

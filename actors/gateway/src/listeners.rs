@@ -13,15 +13,13 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use futures_util::future::select_all;
-use millpond_env::{Env, Listener, Stream};
-use tokio::sync::mpsc;
-
 pub use addresses::Addresses;
 pub use certificate::ClientCertificate;
+use futures_util::future::select_all;
+use millpond_env::{Env, Listener, Stream};
 pub use settings::ListenerSettings;
-pub(crate) use tls::WallTime;
 pub use tls::{Tls, TlsError};
+use tokio::sync::mpsc;
 
 /// Number of WebSockets that wait until the MQTT listener accepts them. Further ones are closed.
 const SOCKETS_MAX: usize = 64;

@@ -25,7 +25,6 @@
 
 mod answers;
 mod audited;
-pub mod codec;
 mod connect;
 mod connection;
 mod ingest;

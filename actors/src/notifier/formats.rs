@@ -1,11 +1,11 @@
 //! Requests in the formats of other services. Each function follows the documentation of its service.
 
+use millpond_client::{http as webhook, node::escape};
 use millpond_core::{
     alert::NotificationKind,
     rule::Severity,
     time::{Span, Timestamp},
 };
-use millpond_gateway::{client::http::escape, webhook};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -1,15 +1,16 @@
 //! Notifications as mails.
 
+use millpond_client::{
+    configured_files,
+    mail::Mail,
+    smtp::{self, MailError, MailServer},
+    tls::Trust,
+};
 use millpond_core::{
     alert::{Notification, NotificationKind},
     rule::Operator,
 };
 use millpond_env::Env;
-use millpond_gateway::webhook::{
-    Trust,
-    mail::Mail,
-    smtp::{self, MailError, MailServer},
-};
 
 use super::{
     facts::Facts,
@@ -17,7 +18,6 @@ use super::{
     settings::MailSettings,
     trial,
 };
-use crate::configured_files;
 
 /// Longer subjects are cut off.
 const SUBJECT_CHARS_MAX: usize = 150;

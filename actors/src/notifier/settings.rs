@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use millpond_client::{mail, smtp::Security};
 use millpond_core::{problem::SpecProblem, rule::Severity, time::Span};
-use millpond_gateway::webhook::{mail, smtp::Security};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

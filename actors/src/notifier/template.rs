@@ -3,8 +3,8 @@
 //! A name in braces, such as `{message}`, is a placeholder. All other braces belong to the text, so that JSON can be
 //! written as usual.
 
+use millpond_client::node::escape;
 use millpond_core::problem::did_you_mean;
-use millpond_gateway::client::http::escape;
 use serde_json::Value;
 
 use super::facts::Facts;

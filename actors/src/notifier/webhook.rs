@@ -1,6 +1,11 @@
 //! Notifications to webhooks.
 
 use bytes::Bytes;
+use millpond_client::{
+    configured_files,
+    http::{self as webhook, Call, WebhookError},
+    tls::Trust,
+};
 use millpond_core::{
     alert::{LocalTime, Notification, NotificationKind},
     planted::{self, Bug},
@@ -8,10 +13,7 @@ use millpond_core::{
     time::Timestamp,
 };
 use millpond_env::Env;
-use millpond_gateway::{
-    api,
-    webhook::{self, Call, Trust, WebhookError},
-};
+use millpond_gateway::api;
 use serde_json::Value;
 
 use super::{
@@ -21,7 +23,6 @@ use super::{
     settings::WebhookSettings,
     template::{self, Encoding},
 };
-use crate::configured_files;
 
 const JSON: &str = "application/json";
 

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_client::{
+    configured_files,
+    http::{self as webhook, Call},
+};
 use millpond_core::time::Span;
-use millpond_gateway::webhook::{self, Call};
 
 use super::{Tracer, otlp};
-use crate::configured_files;
 
 const EVERY: Span = Span::from_secs(1);
 const RETRY_MAX: Span = Span::from_secs(30);

@@ -1,8 +1,8 @@
 //! Someone who asks a node of a cloud, once and near the end, how many readings of each device it counts.
 
+use millpond_client::node::{HttpClient, HttpError, escape};
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::client::http::{HttpClient, HttpError, escape};
 
 use super::{Doors, Floor, true_time};
 use crate::{witness::Counted, world::core::Instant};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
 use rand::RngExt;
 use serde_json::json;
 

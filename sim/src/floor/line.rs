@@ -6,12 +6,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use millpond_client::{
+    mqtt::{Connection, MqttError, Options, Session},
+    node::{HttpClient, HttpError},
+};
 use millpond_core::time::Span;
 use millpond_env::{Env, StdRng};
-use millpond_gateway::client::{
-    http::{HttpClient, HttpError},
-    mqtt::{Connection, MqttError, Options, Session},
-};
 use rand::RngExt;
 
 use super::{Doors, Floor, Item, Queue, true_time};

@@ -1,9 +1,9 @@
 //! An operator: changes one thing after the other, each to a value that nobody used before, and notes what nodes said to it.
 
 use bytes::Bytes;
+use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::{Env, StdRng};
-use millpond_gateway::client::http::HttpClient;
 use rand::RngExt;
 use serde_json::json;
 

@@ -1,8 +1,8 @@
 //! Someone who asks a node, again and again, whether it is ready.
 
+use millpond_client::node::{HttpClient, HttpError};
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::client::http::{HttpClient, HttpError};
 
 use super::{Doors, Floor, true_time};
 use crate::witness::{Answer, Probe};

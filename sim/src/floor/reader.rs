@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use millpond_client::node::{HttpClient, escape};
 use millpond_env::Env;
-use millpond_gateway::{
-    api::warnings::Warnings,
-    client::http::{HttpClient, escape},
-};
+use millpond_gateway::api::warnings::Warnings;
 use rand::RngExt;
 
 use super::{Doors, Floor, true_time};

@@ -1,9 +1,9 @@
 //! Somebody who gives a cloud definitions for its sites, and asks in the end what became of them.
 
 use bytes::Bytes;
+use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
 use serde_json::{Value as Json, json};
 
 use super::{Doors, Floor, true_time};

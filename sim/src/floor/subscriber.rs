@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use millpond_client::mqtt::{Connection, MqttError, Options};
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::client::mqtt::{Connection, MqttError, Options};
 use rand::RngExt;
 
 use super::{Doors, Floor, true_time};

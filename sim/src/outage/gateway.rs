@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use millpond_client::node::HttpClient;
 use millpond_core::{
     batch::{Batch, ColumnValues, Metric, Shape},
     block,
     time::{Span, Timestamp},
     value::ValueType,
 };
-use millpond_gateway::client::http::HttpClient;
 
 use super::MINUTE;
 

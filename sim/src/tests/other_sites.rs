@@ -6,13 +6,13 @@ use std::{
 };
 
 use millpond_actors::config::Config;
+use millpond_client::node::HttpClient;
 use millpond_core::{
     planted::{Bug, plant},
     record::Class,
     time::Span,
 };
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
 use millpond_proto::sites::policy::SharingPolicy;
 use serde_json::{Value, json};
 

@@ -8,15 +8,15 @@ use std::{
 
 use bytes::Bytes;
 use millpond_actors::config::Config;
+use millpond_client::{
+    mqtt::{Connection, Options},
+    node::HttpClient,
+};
 use millpond_core::{
     planted::{Bug, plant},
     time::Span,
 };
 use millpond_env::Env;
-use millpond_gateway::client::{
-    http::HttpClient,
-    mqtt::{Connection, Options},
-};
 use serde_json::{Value, json};
 
 use crate::{

@@ -2,6 +2,7 @@
 
 use anyhow::Context;
 use bytes::Bytes;
+use millpond_client::node::HttpClient;
 use millpond_core::{
     batch::BatchBuilder,
     block,
@@ -10,7 +11,6 @@ use millpond_core::{
     value::Value,
 };
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
 
 use super::{CloudPlan, Name, cloud, ledger, report::Drain, until};
 use crate::{

@@ -72,6 +72,6 @@ pub async fn run(env: &Env, plan: &CloudPlan) -> anyhow::Result<QueryTimes> {
     })
 }
 
-async fn gauge(client: &millpond_gateway::client::http::HttpClient, name: &str) -> anyhow::Result<f64> {
+async fn gauge(client: &millpond_client::node::HttpClient, name: &str) -> anyhow::Result<f64> {
     Ok(samples(client, name).await?.first().map_or(0.0, |(_, value)| *value))
 }

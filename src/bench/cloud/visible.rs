@@ -2,9 +2,9 @@
 
 use anyhow::Context;
 use bytes::Bytes;
+use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::client::http::HttpClient;
 
 use super::{Name, cloud, edge, report::Visible, until};
 use crate::bench::mesh::{histogram, quantiles};

@@ -4,17 +4,14 @@ use std::collections::BTreeSet;
 
 use hyper::StatusCode;
 use indicatif::ProgressBar;
+use millpond_client::node::{HttpClient, HttpError, query_string};
 use millpond_core::{
     batch::{Batch, BatchBuilder},
     limits::QUERY_POINTS_MAX,
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_gateway::{
-    api::warnings::Warnings,
-    backend::WHOLE_EVENTS,
-    client::http::{HttpClient, HttpError, query_string},
-};
+use millpond_gateway::{api::warnings::Warnings, backend::WHOLE_EVENTS};
 use serde_json::{Value as Json, json};
 
 use super::path;

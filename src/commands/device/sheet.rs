@@ -8,7 +8,8 @@ use std::{
 use anyhow::Result;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
-use millpond_gateway::{api::devices::Fields, client::http::query_string, http::put_csv_text};
+use millpond_client::node::query_string;
+use millpond_gateway::{api::devices::Fields, http::put_csv_text};
 use millpond_payload::tables::{Form, Problem};
 use serde_json::{Value, json};
 

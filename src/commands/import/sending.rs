@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use hyper::StatusCode;
+use millpond_client::node::{HttpClient, HttpError, query_string};
 use millpond_core::{
     batch::{Batch, Metric, Shape},
     block,
@@ -11,7 +12,6 @@ use millpond_core::{
     value::Quality,
 };
 use millpond_env::Env;
-use millpond_gateway::client::http::{HttpClient, HttpError, query_string};
 
 use super::events::{Event, Metrics};
 

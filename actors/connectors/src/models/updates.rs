@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Error, Result, ensure};
 use bytes::Bytes;
-use millpond_actors::configured_files;
+use millpond_client::configured_files;
 use millpond_core::{
     record,
     time::{Mono, Span},

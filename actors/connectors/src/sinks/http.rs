@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use millpond_actors::config::sinks::SinkKind;
-use millpond_gateway::webhook::Call;
+use millpond_client::http::Call;
 
 use super::{Load, Rejected, Setup, Sink};
 use crate::login::{self, Response};

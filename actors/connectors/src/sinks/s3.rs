@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use async_trait::async_trait;
 use millpond_actors::config::sinks::{Compression, Format};
-use millpond_gateway::webhook::Call;
+use millpond_client::http::Call;
 use millpond_lake::avro;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 

@@ -6,9 +6,9 @@ use anyhow::{Result, bail};
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::config::sources::HttpSource;
+use millpond_client::http::Call;
 use millpond_core::{dead_letter::Reason, schema::Pattern};
 use millpond_env::Env;
-use millpond_gateway::webhook::Call;
 use millpond_payload::Reading;
 
 use super::{exposition, intake::Intake, next_due};

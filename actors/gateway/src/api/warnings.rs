@@ -3,9 +3,6 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The header that carries the message of a warning, in responses that are not JSON.
-pub const HEADER: &str = "millpond-warning";
-
 /// Something that a response may lack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Warning {

@@ -6,10 +6,11 @@ use std::{
     sync::Arc,
 };
 
+use millpond_client::mqtt::codec::SubscribeOptions;
 use millpond_env::Env;
 
 use super::{Attach, Attached, Broker, Message, Sending};
-use crate::{budget::NODE, mqtt::codec::SubscribeOptions};
+use crate::budget::NODE;
 
 /// Gets messages with QoS 0 until it is dropped. It is listed among the clients.
 pub struct Inbox {

@@ -15,15 +15,13 @@ use std::{fmt, pin::Pin, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
 use millpond_core::{record, time::Span};
 use millpond_env::{Env, Mono};
 use serde::{Deserialize, Serialize};
 
 use super::{Message, Outgoing, SessionKey, Will};
-use crate::{
-    auth::Credential,
-    mqtt::codec::{Properties, SubscribeOptions},
-};
+use crate::auth::Credential;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BrokerTable {

@@ -6,11 +6,13 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
+use millpond_client::mqtt::codec::SubscribeOptions;
+
 use super::{
     session::{Session, SessionKey},
     small_map::SmallMap,
 };
-use crate::{budget::Charge, mqtt::codec::SubscribeOptions};
+use crate::budget::Charge;
 
 /// The memory of a level, and that of a subscription here and in its session, without their texts.
 const LEVEL_BYTES: usize = 128;

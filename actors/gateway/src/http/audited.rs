@@ -18,6 +18,7 @@ use axum::{
 };
 use bytes::Bytes;
 use hyper::{StatusCode, header::HeaderValue};
+use millpond_client::node::WARNING_HEADER;
 use millpond_core::{ids::device_hash, time::Span};
 use serde::Deserialize;
 use serde_json::Value;
@@ -31,10 +32,7 @@ use super::{
     routes::Route,
 };
 use crate::{
-    api::{
-        audit::{AuditApi, AuditOutcome, AuditRecord, Author, has_secrets, value_of},
-        warnings,
-    },
+    api::audit::{AuditApi, AuditOutcome, AuditRecord, Author, has_secrets, value_of},
     auth::Login,
     backend::AskError,
     listeners::Caller,
@@ -222,7 +220,7 @@ impl Audited {
         // Such a request is a failed login, which has its record.
         let is_failed_login = self.is_open && response.status() == StatusCode::UNAUTHORIZED;
         if !is_failed_login && !trail.record(record, begun).await {
-            response.headers_mut().insert(warnings::HEADER, HeaderValue::from_static(NOT_STORED));
+            response.headers_mut().insert(WARNING_HEADER, HeaderValue::from_static(NOT_STORED));
         }
         response
     }

@@ -10,20 +10,19 @@ use std::{
     pin::Pin,
     sync::{Arc, PoisonError, RwLock, Weak},
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
+use millpond_client::tls::WallTime;
 use millpond_core::time::Span;
-use millpond_env::{Clock, Disk, Env, Stream};
+use millpond_env::{Disk, Env, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{
     Accept, TlsAcceptor,
     rustls::{
         self, CertificateError, RootCertStore, ServerConfig,
         crypto::ring,
-        pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject},
+        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
         server::WebPkiClientVerifier,
-        time_provider::TimeProvider,
     },
     server::TlsStream,
 };
@@ -253,15 +252,5 @@ impl AsyncWrite for Secured {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_open(cx))?.poll_shutdown(cx)
-    }
-}
-
-/// The node's own wall clock decides whether a certificate has expired.
-#[derive(Debug)]
-pub(crate) struct WallTime(pub Arc<dyn Clock>);
-
-impl TimeProvider for WallTime {
-    fn current_time(&self) -> Option<UnixTime> {
-        u64::try_from(self.0.wall().0).ok().map(|ns| UnixTime::since_unix_epoch(Duration::from_nanos(ns)))
     }
 }

@@ -6,13 +6,11 @@ use std::{
     task::{Context, Poll},
 };
 
+use millpond_client::mqtt::codec::{Packet, Reason};
 use millpond_core::time::Span;
 use millpond_env::Env;
 
-use super::{
-    codec::{Packet, Reason},
-    connection::Timer,
-};
+use super::connection::Timer;
 use crate::broker::Stored;
 
 /// How long a client waits for its subscription to be on disk. When the disk is full, it gets the answer nevertheless.

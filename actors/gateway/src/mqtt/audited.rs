@@ -1,6 +1,8 @@
 //! Records what clients publish on the topics that devices obey. Such a message acts like a command of the node.
 
-use super::{codec::Publish, connection::Connection};
+use millpond_client::mqtt::codec::Publish;
+
+use super::connection::Connection;
 use crate::api::audit::{AuditOutcome, AuditRecord, Author, PUBLISH, value_of};
 
 /// The device that gets commands, desired states or firmware on this topic; in Sparkplug B also an edge node.
@@ -20,7 +22,7 @@ impl Connection {
     pub(super) fn record_command(&self, publish: &Publish, is_allowed: bool) {
         let device = addressee(&publish.topic).filter(|device| **device != *self.login.name);
         let Some((device, trail)) = device.zip(self.server.node.audit()) else { return };
-        let author = Author { via: "mqtt".to_owned(), ..Author::of_request(Some(&self.login), Some(self.address)) };
+        let author = Author { via: "mqtt".to_owned(), ..crate::auth::author(Some(&self.login), Some(self.address)) };
         let mut record =
             AuditRecord::new(author, format!("{PUBLISH} {}", &*publish.topic), format!("devices/{device}"));
         record.request = value_of(&publish.payload);

@@ -3,15 +3,15 @@
 use std::{io, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
+use millpond_client::mqtt::codec::{
+    ConnAck, Connect, DecodeError, Packet, Properties, Property, Reason, Split, Text, Value, Version, decode, encode,
+    id, split,
+};
 use millpond_core::{limits, time::Span};
 use millpond_env::{Placement, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{
-    codec::{
-        ConnAck, Connect, DecodeError, Packet, Properties, Property, Reason, Split, Text, Value, Version, decode,
-        encode, id, split,
-    },
     connection::{Connection, Ended},
     presence::Presence,
     server::Server,

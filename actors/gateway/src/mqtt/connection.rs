@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
+use millpond_client::mqtt::codec::{Disconnect, Packet, Properties, Reason, Text, Version, acknowledge, encode};
 use millpond_core::{
     admission::Sender,
     limits,
@@ -27,6 +28,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Mono, Stream, yield_now};
+pub(super) use sending::release;
 use tokio::{
     io::{AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::OwnedSemaphorePermit,
@@ -34,7 +36,6 @@ use tokio::{
 
 use super::{
     answers::{Answer, Answers},
-    codec::{Disconnect, Packet, Properties, Reason, Text, Version, acknowledge, encode},
     connect::Admitted,
     ingest::Ingest,
     input::Input,
@@ -50,8 +51,6 @@ use crate::{
     backend::{Claimant, Keeper, Line, Receipt, Refusal, Source},
     broker::{Attached, Sending, Session, Signal, Stored},
 };
-
-pub(super) use sending::release;
 
 /// How long a connection may drain.
 const DRAIN_MAX: Span = Span::from_secs(10);
@@ -531,8 +530,8 @@ impl Connection {
         Err(Ended { pause: true, ..Ended::told(reason) })
     }
 
-    pub(super) fn malformed(&self, error: super::codec::DecodeError) -> Ended {
-        use super::codec::DecodeError;
+    pub(super) fn malformed(&self, error: millpond_client::mqtt::codec::DecodeError) -> Ended {
+        use millpond_client::mqtt::codec::DecodeError;
         tracing::info!(client = %self.client_id, %error, "malformed packet from a client");
         Ended::told(match error {
             DecodeError::TooLarge { .. } => Reason::PacketTooLarge,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_client::mqtt::codec::Text;
 use millpond_core::{
     dead_letter::{DeadLetter, PayloadFormat, Reason},
     time::Timestamp,
@@ -11,7 +12,7 @@ use millpond_core::{
 use millpond_payload::{Conventions, Decoded, Delivery, PayloadDecoder, PayloadError, Rejected};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::{codec::Text, topics::Address};
+use super::topics::Address;
 use crate::backend::{Keeper, Receipt, Source, Submission};
 
 /// The purpose of a topic.

@@ -12,10 +12,9 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use millpond_client::mqtt::codec::{DecodeError, Split, split};
 use millpond_env::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
-
-use super::codec::{DecodeError, Split, split};
 
 const READ_BYTES_MIN: usize = 2 << 10;
 const READ_BYTES_MAX: usize = 64 << 10;

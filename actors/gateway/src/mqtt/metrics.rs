@@ -1,9 +1,8 @@
 //! Metrics of the MQTT listener.
 
+use millpond_client::mqtt::codec::Reason;
 use millpond_env::catalog::Register;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts};
-
-use super::codec::Reason;
 
 /// Why connections are refused.
 const REFUSED: [&str; 3] = ["limit", "login", "protocol"];

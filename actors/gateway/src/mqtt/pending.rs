@@ -10,9 +10,9 @@ use std::{
     task::{Context, Poll},
 };
 
+use millpond_client::mqtt::codec::Reason;
 use tokio::sync::oneshot;
 
-use super::codec::Reason;
 use crate::{
     backend::{Receipt, Refusal},
     broker::Message,

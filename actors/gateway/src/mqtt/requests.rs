@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_client::mqtt::codec::{
+    Ack, Disconnect, Packet, Properties, Publish, Reason, Split, SubAck, Subscribe, SubscribeOptions, Text,
+    Unsubscribe, decode, encode, id, split,
+};
 use millpond_core::{block, limits, time::Span};
 
 use super::{
     answers::Answer,
-    codec::{
-        Ack, Disconnect, Packet, Properties, Publish, Reason, Split, SubAck, Subscribe, SubscribeOptions, Text,
-        Unsubscribe, decode, encode, id, split,
-    },
     connect::RECEIVE_MAX,
     connection::{Connection, Ended, compact, release},
     ingest::{Held, Route, route},

@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use millpond_client::mqtt::codec::Text;
 use millpond_core::time::Span;
 use millpond_env::Env;
 use serde_json::Value;
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     MqttMetrics, MqttSettings,
-    codec::Text,
     ingest::{Held, Ingest, Route, route},
     presence::Connected,
     topics::{Address, Topics, setting_for},

@@ -7,15 +7,16 @@ mod topics;
 mod twins;
 
 use bytes::Bytes;
+use client::{Client, Served, hello, message};
+use millpond_client::mqtt::codec::*;
 use millpond_core::time::Span;
 use tokio::io::AsyncWriteExt;
 
-use super::{MqttSettings, codec::*};
+use super::MqttSettings;
 use crate::{
     auth::{Role, UserSettings},
     backend::Refusal,
 };
-use client::{Client, Served, hello, message};
 
 const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
 

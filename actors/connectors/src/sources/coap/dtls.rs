@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context as _, Error, Result};
 use dimpl::{Config, Dtls, Output, PskResolver};
-use millpond_actors::configured_files;
+use millpond_client::configured_files;
 use millpond_env::{Datagrams, Env};
 
 /// Beyond this number of unfinished handshakes, the oldest ends.

@@ -6,11 +6,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base64ct::{Base64UrlUnpadded, Encoding};
+use millpond_client::http as webhook;
 use millpond_core::time::Span;
 use millpond_env::{Env, Mono};
 use serde_json::Value;
 
-use crate::{auth::login::fingerprint, webhook};
+use crate::auth::login::fingerprint;
 
 const READ_FILE_EVERY: Span = Span::from_secs(2);
 const FETCH_EVERY: Span = Span::from_secs(60);

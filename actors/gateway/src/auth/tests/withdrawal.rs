@@ -2,11 +2,10 @@
 
 use std::{future::poll_fn, net::SocketAddr};
 
+use millpond_client::mqtt::codec::SubscribeOptions;
+
 use super::*;
-use crate::{
-    broker::{Attach, Attached, Broker},
-    mqtt::codec::SubscribeOptions,
-};
+use crate::broker::{Attach, Attached, Broker};
 
 fn settings(users: Vec<UserSettings>) -> AuthSettings {
     AuthSettings { users, ..AuthSettings::default() }

@@ -18,6 +18,7 @@ use hyper::{
     header::{self, HeaderValue},
 };
 use jiff::tz::TimeZone;
+use millpond_client::node::WARNING_HEADER;
 use millpond_core::time::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
@@ -136,7 +137,7 @@ impl Table {
         ];
         let mut lacks = HeaderMap::new();
         for message in self.warnings.iter().filter_map(|of| HeaderValue::from_bytes(of.message.as_bytes()).ok()) {
-            lacks.append(warnings::HEADER, message);
+            lacks.append(WARNING_HEADER, message);
         }
         let pieces = stream::try_unfold((self.head(), self), async |(mut piece, mut table)| {
             while piece.len() < PIECE_BYTES {

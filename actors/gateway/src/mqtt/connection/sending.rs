@@ -1,9 +1,8 @@
 //! Sends the messages of a session to its client.
 
-use super::{
-    super::codec::{Ack, Extra, Publish, publish},
-    *,
-};
+use millpond_client::mqtt::codec::{Ack, Extra, Publish, publish};
+
+use super::*;
 use crate::broker::Outgoing;
 
 impl Connection {

@@ -5,6 +5,7 @@ use std::{io, net::SocketAddr, sync::Arc};
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
+use millpond_client::mqtt::codec::*;
 use millpond_env::{Listener, Stream, testing};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
@@ -14,7 +15,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    super::{MqttMetrics, MqttSettings, codec::*, serve},
+    super::{MqttMetrics, MqttSettings, serve},
     node::FakeBackend,
 };
 use crate::{

@@ -7,7 +7,7 @@ use millpond_core::time::Span;
 use millpond_env::{Env, Stream};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use super::{Trust, mail::Written};
+use crate::{mail::Written, tls::Trust};
 
 /// Limits on a response of the server.
 const LINE_BYTES_MAX: u64 = 4096;

@@ -4,6 +4,7 @@
 //!
 //! [`Session`] decides and owns all buffers; [`Connection`] moves bytes between it and a stream.
 
+pub mod codec;
 mod packet;
 mod session;
 #[cfg(test)]
@@ -18,12 +19,11 @@ use std::{
 
 use millpond_core::time::Span;
 use millpond_env::{Env, Stream};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-use crate::webhook::Trust;
-
 pub use packet::Malformed;
 pub use session::Session;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::tls::Trust;
 
 /// Time limit for connecting and logging in.
 const CONNECT_TIMEOUT: Span = Span::from_secs(10);

@@ -11,12 +11,10 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use millpond_core::time::Span;
 use millpond_env::Env;
+use millpond_gateway::api::warnings;
 use serde_json::Value;
 
-use crate::{
-    api::warnings,
-    webhook::{Trust, WebhookError},
-};
+use crate::{http::WebhookError, tls::Trust};
 
 /// Time limit for opening a connection, and for a response. After it the node counts as unreachable.
 const PATIENCE: Span = Span::from_secs(30);
@@ -121,7 +119,7 @@ impl HttpClient {
     /// Opens a stream of lines that stays open.
     pub async fn lines(&self, path: &str) -> Result<Lines, HttpError> {
         let response = self.send(Method::GET, path, JSON, None).await?;
-        let warnings = response.headers().get_all(warnings::HEADER).iter();
+        let warnings = response.headers().get_all(WARNING_HEADER).iter();
         let warnings = warnings.map(|message| String::from_utf8_lossy(message.as_bytes()).into_owned()).collect();
         Ok(Lines { warnings, body: response.into_body(), buffer: Vec::new(), ended: false })
     }
@@ -263,6 +261,9 @@ pub fn query_string(pairs: &[(&str, Option<String>)]) -> String {
         pairs.iter().filter_map(|(key, value)| Some(format!("{key}={}", escape(value.as_deref()?)))).collect();
     if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
 }
+
+/// The header that carries the message of a warning, in responses that are not JSON.
+pub const WARNING_HEADER: &str = "millpond-warning";
 
 #[cfg(test)]
 mod tests {

@@ -14,13 +14,10 @@ use hyper_util::rt::TokioIo;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Env, Stream};
 
-pub mod mail;
-pub mod smtp;
 #[cfg(test)]
 mod tests;
-mod tls;
 
-pub use tls::Trust;
+use crate::tls::Trust;
 
 /// Maximum size of a document that [`get`] returns.
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;

@@ -1,4 +1,4 @@
-//! Writes mails (RFC 5322). The connection to the server is in [`smtp`](super::smtp).
+//! Writes mails (RFC 5322). The connection to the server is in [`smtp`](crate::smtp).
 
 use std::time::{Duration, SystemTime};
 

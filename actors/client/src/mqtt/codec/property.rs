@@ -115,7 +115,7 @@ pub struct Properties(Bytes);
 
 impl Properties {
     /// Properties that this program has encoded and stored.
-    pub(crate) fn saved(bytes: Bytes) -> Properties {
+    pub fn saved(bytes: Bytes) -> Properties {
         Properties(bytes)
     }
 

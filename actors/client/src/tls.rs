@@ -1,8 +1,8 @@
 //! The certificates that `https` webhooks trust.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
-use millpond_env::{Env, Stream};
+use millpond_env::{Clock, Env, Stream};
 use tokio_rustls::{
     TlsConnector,
     rustls::{
@@ -13,11 +13,11 @@ use tokio_rustls::{
         },
         crypto::ring,
         pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
+        time_provider::TimeProvider,
     },
 };
 
-use super::WebhookError;
-use crate::listeners::WallTime;
+use crate::http::WebhookError;
 
 /// Trusted root certificates. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -122,5 +122,15 @@ impl ServerCertVerifier for Verifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.signed.supported_verify_schemes()
+    }
+}
+
+/// The node's own wall clock decides whether a certificate has expired.
+#[derive(Debug)]
+pub struct WallTime(pub Arc<dyn Clock>);
+
+impl TimeProvider for WallTime {
+    fn current_time(&self) -> Option<UnixTime> {
+        u64::try_from(self.0.wall().0).ok().map(|ns| UnixTime::since_unix_epoch(Duration::from_nanos(ns)))
     }
 }

@@ -1,7 +1,8 @@
 //! Files that the configuration names. The node reads them for each notification or connection, because they may change.
 
 use millpond_env::Env;
-use millpond_gateway::webhook::Trust;
+
+use crate::tls::Trust;
 
 /// The first line of a file.
 pub async fn secret(env: &Env, path: &str) -> Result<String, String> {
