@@ -32,13 +32,8 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, Mono, catalog::Register};
-use millpond_gateway::{
-    api::{
-        audit::{AuditApi, AuditAsked, AuditOutcome, AuditPage, AuditRecord, Begun, Recorded},
-        warnings::Warnings,
-    },
-    backend::AskError,
-};
+use millpond_gateway::api::audit::{AuditApi, AuditAsked, AuditOutcome, AuditPage, AuditRecord, Begun, Recorded};
+use millpond_query::{AskError, warnings::Warnings};
 use millpond_store::Reader;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 use tokio::sync::Notify;

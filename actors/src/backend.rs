@@ -12,7 +12,6 @@ mod tests;
 
 use std::{
     collections::BTreeSet,
-    ops::ControlFlow,
     pin::Pin,
     sync::{Arc, OnceLock},
 };
@@ -21,7 +20,6 @@ use async_trait::async_trait;
 use millpond_core::{
     age::EARLIEST,
     alert::{Alert, AlertEffect, AlertFilter, AlertState, Alerts},
-    ids::Seq,
     problem::did_you_mean,
     record::{self, Class, RecordKind},
     time::{Span, Timestamp},
@@ -41,15 +39,17 @@ use millpond_gateway::{
         firmware::FirmwareApi,
         overview::Activity,
         rules::Preview,
-        warnings::{Listed, Warnings},
     },
     backend::{
-        AlertAction, AlertsAsked, AskError, Backend, Claimant, DeadLettersAsked, DevicesAsked, Health, MetricUnits,
-        PanesAsked, Query, QueryAnswer, Submission,
+        AlertAction, AlertsAsked, Backend, Claimant, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Submission,
     },
 };
 use millpond_payload::Conventions;
-use millpond_store::{Opened, ReadError, Reader, RecordRef};
+use millpond_query::{
+    self as query, AskError, Found, Journal, MetricUnits, Query, QueryAnswer, newest,
+    warnings::{Listed, Warnings},
+};
+use millpond_store::{Opened, Reader};
 use prometheus::{Registry, TextEncoder};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -67,10 +67,12 @@ use crate::{
     handover::Handover,
     health::Pulse,
     ingress::{Ingress, shard_of},
-    journal::{JournalMsg, Unit, Work},
+    journal::{
+        JournalMsg, Unit, Work,
+        read::{read, search},
+    },
     local_definitions::LocalDefinitions,
     metrics::Metrics,
-    query::{self, Found, Journal},
     root::Refs,
     settings::Current,
     shard::{ShardMsg, core::ShardCore},
@@ -79,10 +81,6 @@ use crate::{
 };
 
 const ASK_TIMEOUT: Span = Span::from_secs(10);
-const READ_TRIES: usize = 5;
-const READ_AGAIN_AFTER: Span = Span::from_millis(20);
-/// Maximum number of records that are read for one list.
-const RECORDS_READ_MAX: usize = 100_000;
 
 pub struct Api {
     pub env: Env,
@@ -459,7 +457,7 @@ impl Api {
         let found = match self.others()? {
             _ if is_of_another(question.tenant.as_deref()) => query::find(&[], question)?,
             Some(others) => return others.search(question).await,
-            None => query::search(&self.env, vec![Journal::whole(self.reader.clone())], question).await?,
+            None => search(&self.env, vec![Journal::whole(self.reader.clone())], question).await?,
         };
         Ok((found, Warnings::default()))
     }
@@ -517,38 +515,4 @@ impl Api {
             AskError::NotFound(format!("there is no window `{name}`: {hint}"))
         })
     }
-}
-
-/// Reads off the executor. While a store frees space on a full disk, it closes its file for a moment; then the read is
-/// repeated.
-pub(crate) async fn read<T: Send + 'static>(
-    env: &Env,
-    f: impl Fn() -> Result<T, AskError> + Send + Sync + 'static,
-) -> Result<T, AskError> {
-    let f = Arc::new(f);
-    for _ in 0..READ_TRIES {
-        let f = f.clone();
-        match env.unblock(move || f()).await.unwrap_or_else(|| Err(AskError::Failed("the reader panicked".into()))) {
-            Err(AskError::Unavailable) => env.sleep(READ_AGAIN_AFTER).await,
-            answer => return answer,
-        }
-    }
-    Err(AskError::Unavailable)
-}
-
-pub(crate) fn unreadable(error: ReadError) -> AskError {
-    match error {
-        ReadError::Closed => AskError::Unavailable,
-        other => AskError::Failed(other.to_string()),
-    }
-}
-
-/// Calls `f` for the records of a class, newest first, until it returns `false`.
-pub(crate) fn newest(reader: &Reader, class: Class, mut f: impl FnMut(RecordRef<'_>) -> bool) -> Result<(), AskError> {
-    let mut read = 0;
-    let scanned = reader.scan_newest(class, Seq(u64::MAX), |row| {
-        read += 1;
-        if f(row) && read < RECORDS_READ_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    });
-    scanned.map_err(unreadable)
 }

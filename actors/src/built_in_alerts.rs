@@ -4,8 +4,9 @@
 use millpond_core::{limits::LIST_LINES_MAX, rule::Severity};
 use millpond_gateway::{
     api::{alerts::Alert, notifications::NewAlert},
-    backend::{AlertAction, AlertsAsked, AskError, Backend},
+    backend::{AlertAction, AlertsAsked, Backend},
 };
+use millpond_query::AskError;
 
 /// Stands in alerts in place of an operator.
 const BY: &str = "node";

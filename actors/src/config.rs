@@ -19,7 +19,8 @@ use millpond_core::{
     time::Span,
     window::WindowSpec,
 };
-use millpond_gateway::{auth::AuthSettings, budget::MemorySettings, http::HttpSettings, mqtt::MqttSettings};
+use millpond_gateway::{auth::AuthSettings, http::HttpSettings, mqtt::MqttSettings};
+use millpond_query::{DEFAULT_TENANT, budget::MemorySettings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +30,6 @@ use self::{
 };
 use crate::{
     backup::settings::BackupSettings,
-    cross_site_windows::DEFAULT_TENANT,
     settings::{
         CheckpointSettings, MailSettings, Receiver, RetentionSettings, Settings, SiteSettings, StoreSettings,
         WebhookSettings,

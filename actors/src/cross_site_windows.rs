@@ -46,7 +46,7 @@ pub use self::published::{Said, published};
 use crate::partial_panes::{self, PaneShares};
 
 /// The tenant whose panes keep their keys unchanged.
-pub use millpond_gateway::backend::DEFAULT_TENANT;
+use millpond_query::DEFAULT_TENANT;
 /// Tolerance for panes that end after the current time.
 const AHEAD: Span = Span::from_secs(300);
 

@@ -7,6 +7,7 @@ use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
 };
 
+use async_trait::async_trait;
 use millpond_core::{
     admission::Known,
     ids::{Origin, Seq},
@@ -17,10 +18,14 @@ use millpond_core::{
 use millpond_env::{Disk, Env};
 use millpond_gateway::{
     api::{audit::Author, devices::Device},
-    backend::{self, AskError, Backend},
+    backend::{self, Backend},
     broker::Broker,
 };
 use millpond_payload::tap::Tap;
+use millpond_query::{
+    AskError,
+    feed::{Feed, Ready},
+};
 use millpond_store::{
     Append, Commit, CommitError, Hole, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store, with_log,
 };
@@ -463,4 +468,31 @@ fn note_schemas(env: &Env, store: &mut Store, settings: &mut Settings) -> Result
         schemas::show(&*env.disk, &store.reader()).map_err(unreadable)?;
     }
     Ok(problems)
+}
+
+struct OwnFeed(Ready, Arc<Site>);
+
+#[async_trait]
+impl Feed for OwnFeed {
+    async fn journals(&self) -> Vec<Ready> {
+        let (settled, head) = (self.1.settled(), self.1.head());
+        vec![Ready { results: head, raw: settled.min(head), ..self.0.clone() }]
+    }
+}
+
+impl DataPlane {
+    /// The node's own journal, under the name of a site.
+    pub fn feed(&self, site: &str) -> Arc<dyn Feed> {
+        let (origin, incarnation, reader) = (self.opened.origin, self.opened.incarnation, self.reader.clone());
+        let ready = Ready {
+            site: site.to_owned(),
+            origin,
+            incarnation,
+            reader,
+            results: Seq(0),
+            raw: Seq(0),
+            forgotten: Arc::default(),
+        };
+        Arc::new(OwnFeed(ready, self.site.clone()))
+    }
 }

@@ -13,12 +13,12 @@ use millpond_env::Env;
 use millpond_gateway::{
     auth::Auth,
     broker::Broker,
-    budget::Budgets,
     http,
     listeners::{ListenerSettings, Listeners, TlsError},
     mqtt,
 };
 use millpond_payload::tap::Tap;
+use millpond_query::budget::Budgets;
 use prometheus::Registry;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -9,6 +9,7 @@
 mod delivered;
 pub mod group;
 mod parties;
+pub mod read;
 pub mod saved;
 mod unit;
 

@@ -17,10 +17,10 @@ use millpond_core::{
     problem::{SpecProblem, did_you_mean},
 };
 use millpond_env::{Disk, Env};
-use millpond_gateway::{
-    api::definitions::{Changed, Definition, DefinitionApi, DefinitionStatus, Definitions, NamedText},
-    backend::AskError,
+use millpond_gateway::api::definitions::{
+    Changed, Definition, DefinitionApi, DefinitionStatus, Definitions, NamedText,
 };
+use millpond_query::AskError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, oneshot};
 

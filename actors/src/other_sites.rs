@@ -10,16 +10,12 @@ use millpond_core::{
     window::{Pane, WindowSpec},
 };
 pub use millpond_gateway::api::other_sites::Question;
-use millpond_gateway::{
-    api::{self, alerts::Alerts, warnings::Warnings, windows::Panes},
-    backend::{AskError, Json, Query},
-};
+use millpond_gateway::api::{self, alerts::Alerts, windows::Panes};
+use millpond_query::{self as query, AskError, Json, Query, newest, warnings::Warnings};
 use millpond_store::Reader;
 use serde_json::json;
 
 use crate::{
-    backend::newest,
-    query,
     site::Copy,
     site_windows::{Shares, last_left_out},
 };

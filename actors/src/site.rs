@@ -20,17 +20,17 @@ use millpond_core::{
     window::{Pane, WindowSpec},
 };
 use millpond_gateway::{
-    api::{
-        SiteApi,
-        cloud::CloudApi,
-        warnings::{Listed, Warnings},
-    },
-    backend::{AskError, DevicesAsked, Json, MetricUnits, PanesAsked, Query},
+    api::{SiteApi, cloud::CloudApi},
+    backend::{DevicesAsked, PanesAsked},
+};
+use millpond_query::{
+    AskError, Found, Json, MetricUnits, Query,
+    warnings::{Listed, Warnings},
 };
 use millpond_store::Reader;
 use tokio::sync::Notify;
 
-use crate::{ingress::Ticket, query::Found, settings::Ack, shard::gather::Counts, traces::Tracer};
+use crate::{ingress::Ticket, settings::Ack, shard::gather::Counts, traces::Tracer};
 
 /// A replica of another node's journal.
 #[derive(Clone, Debug)]

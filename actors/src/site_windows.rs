@@ -10,15 +10,13 @@ use millpond_core::{
     window::{self, Pane, WindowSpec, decode_panes},
 };
 use millpond_env::Env;
-use millpond_gateway::{
-    backend::{AskError, PanesAsked},
-    budget::Meter,
-};
+use millpond_gateway::backend::PanesAsked;
+use millpond_query::{AskError, budget::Meter, newest};
 use millpond_store::Reader;
 
 use crate::{
-    backend::{newest, read},
     cross_site_windows::tenant_of,
+    journal::read::read,
     partial_panes::{PaneShares, Said},
     site::Copy,
 };

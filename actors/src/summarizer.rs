@@ -13,13 +13,12 @@ use millpond_core::{
     value::Quality,
 };
 use millpond_env::{Env, Mono};
-use millpond_gateway::backend::AskError;
+use millpond_query::{AskError, unreadable};
 use millpond_store::{Put, Reader, Usage, summaries};
 
 use crate::{
     JournalWriter,
     ages::Ages,
-    backend::unreadable,
     ingress::Ingress,
     metrics::SummaryMetrics,
     settings::{Current, RetentionSettings},

@@ -1,5 +1,7 @@
 //! Tests of a whole node without listeners, in a small test environment.
 
+mod series;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,12 +16,11 @@ use millpond_core::{
 };
 use millpond_gateway::{
     api::dead_letters::Replay,
-    backend::{
-        AlertsAsked, DeadLettersAsked, Json, PanesAsked, Query, QueryAggregate, Receipt, Refusal, Source, Submission,
-    },
+    backend::{AlertsAsked, DeadLettersAsked, PanesAsked, Receipt, Refusal, Source, Submission},
     broker::Broker,
 };
 use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder, tap::Tap};
+use millpond_query::{Json, Query, QueryAggregate};
 use millpond_store::Append;
 use prometheus::Registry;
 use serde_json::json;

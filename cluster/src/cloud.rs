@@ -36,13 +36,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::{
-    DataPlane,
-    ages::Ages,
-    config::CloudSettings,
-    feed::{Feed, Forgotten, Forwarded, Ready},
-    traces::Tracer,
-};
+use millpond_actors::{DataPlane, ages::Ages, config::CloudSettings, traces::Tracer};
 use millpond_core::{
     ids::{Origin, Seq},
     record::Class,
@@ -58,6 +52,7 @@ use millpond_proto::{
     uplink::account::{Account, Line},
     wire::Record,
 };
+use millpond_query::feed::{Feed, Forgotten, Forwarded, Ready};
 use millpond_store::{ReadError, Retention};
 use ractor::{Actor, ActorRef};
 use tokio::sync::oneshot;

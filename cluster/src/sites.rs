@@ -39,12 +39,9 @@ use millpond_actors::{
 };
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::{Env, catalog::Register};
-use millpond_gateway::{
-    api::{
-        members::LedgerRow,
-        other_sites::{Journal, Left, Uplink, Uplinks},
-    },
-    backend::{AskError, Json},
+use millpond_gateway::api::{
+    members::LedgerRow,
+    other_sites::{Journal, Left, Uplink, Uplinks},
 };
 use millpond_proto::{
     RangeSet,
@@ -53,6 +50,7 @@ use millpond_proto::{
     uplink::{cloud_definitions::Outcome, progress::Progress},
     wire,
 };
+use millpond_query::{AskError, Json};
 use millpond_store::Reader;
 use prometheus::Registry;
 use ractor::ActorRef;

@@ -5,13 +5,11 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 use anyhow::Context;
 use millpond_actors::edge::Reload;
 use millpond_cluster::node::must_restart;
-use millpond_gateway::{
-    api::{
-        audit::{AuditApi, AuditOutcome, AuditRecord, Author, RELOAD},
-        configuration::Reloaded,
-    },
-    backend::AskError,
+use millpond_gateway::api::{
+    audit::{AuditApi, AuditOutcome, AuditRecord, Author, RELOAD},
+    configuration::Reloaded,
 };
+use millpond_query::AskError;
 
 use crate::{
     commands::{out, styled},

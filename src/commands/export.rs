@@ -5,8 +5,8 @@ use std::{io::IsTerminal, process::ExitCode, sync::Arc};
 use indicatif::ProgressBar;
 use millpond_client::node::query_string;
 use millpond_core::{limits::QUERY_POINTS_MAX, schema::Pattern, value::EXACT_MAX};
-use millpond_gateway::api::warnings::Warnings;
 use millpond_lake::export::{Export, Point};
+use millpond_query::warnings::Warnings;
 use serde_json::Value;
 
 use crate::{

@@ -6,7 +6,7 @@ use anyhow::Context;
 use hyper::StatusCode;
 use millpond_actors::edge::admin;
 use millpond_client::node::{HttpClient, HttpError};
-use millpond_gateway::api::warnings::Warnings;
+use millpond_query::warnings::Warnings;
 use serde_json::Value;
 
 use crate::{

@@ -11,7 +11,6 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::api::warnings;
 use serde_json::Value;
 
 use crate::{http::WebhookError, tls::Trust};

@@ -11,8 +11,8 @@ use millpond_client::{
 };
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::backend::Json;
 use millpond_lake::iceberg::{self, Table};
+use millpond_query::Json;
 use serde_json::json;
 
 use crate::{

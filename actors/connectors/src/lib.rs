@@ -43,11 +43,12 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow};
 pub use check::problems;
 pub use metrics::Metrics;
-use millpond_actors::{config::Config, edge::Edge, feed::Feed, settings::Current};
+use millpond_actors::{config::Config, edge::Edge, settings::Current};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_gateway::{auth::Auth, backend::Backend, broker::Broker};
 use millpond_lake::Lake;
+use millpond_query::feed::Feed;
 pub use supervisor::Connectors;
 
 /// What connectors use of their node.

@@ -7,9 +7,10 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
-use millpond_actors::{config::models::ModelSettings, feed::Feed};
+use millpond_actors::config::models::ModelSettings;
 use millpond_core::time::Span;
 use millpond_payload::{Datum, Reading};
+use millpond_query::feed::Feed;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

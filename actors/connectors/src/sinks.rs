@@ -34,11 +34,9 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
-use millpond_actors::{
-    config::sinks::{SinkKind, SinkSettings},
-    feed::{Feed, Ready},
-};
+use millpond_actors::config::sinks::{SinkKind, SinkSettings};
 use millpond_core::time::Span;
+use millpond_query::feed::{Feed, Ready};
 
 use self::{load::Load, reader::Reader};
 use crate::{

@@ -25,7 +25,6 @@ pub mod rules;
 pub mod series;
 pub mod topics;
 pub mod twins;
-pub mod warnings;
 pub mod windows;
 
 use self::{

@@ -36,30 +36,32 @@ use std::{
     },
 };
 
+use directory::Directory;
+use grants::Grants;
+pub use jwt::JwtSettings;
+pub use leases::{Change, Lease};
+pub(crate) use login::author;
+pub use login::{Credential, Login, LoginKind};
 use millpond_core::{
     limits,
     problem::SpecProblem,
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use tokio::sync::Semaphore;
-
-use crate::{
-    api::{SiteApi, claims},
-    backend::{AskError, Backend},
-    listeners::ClientCertificate,
-};
-use directory::Directory;
-use grants::Grants;
-pub use jwt::JwtSettings;
-pub use leases::{Change, Lease};
-pub use login::{Credential, Login, LoginKind};
+use millpond_query::AskError;
 pub use password::{HashError, hash_password, hash_token, new_token};
 use password::{Remembered, Verifier};
 use refusal::Failures;
 pub use refusal::{Reason, Refusal, Way};
 pub use session::SESSION_LASTS;
 pub use settings::{AuthSettings, Role, RoleSettings, UserSettings};
+use tokio::sync::Semaphore;
+
+use crate::{
+    api::{SiteApi, claims},
+    backend::Backend,
+    listeners::ClientCertificate,
+};
 
 /// Time limit for reading a login from the site's documents.
 const SITE_WAIT: Span = Span::from_secs(5);

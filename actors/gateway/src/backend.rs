@@ -2,7 +2,7 @@
 //! nothing else of them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, Weak},
 };
 
@@ -10,35 +10,31 @@ use async_trait::async_trait;
 use millpond_core::{
     admission::Sender,
     dead_letter::{self, Reason},
-    summary::Resolution,
-    time::{Span, Timestamp},
+    time::Timestamp,
     trace::TraceContext,
 };
 use millpond_payload::{Conventions, Inbound};
+use millpond_query::{AskError, Json, MetricUnits, Query, QueryAnswer, budget::Meter, warnings::Listed};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::{
-    api::{
-        SiteApi,
-        alerts::Alert,
-        audit::{AuditApi, Author},
-        backup::BackupApi,
-        cloud::CloudApi,
-        configuration::Reloaded,
-        dead_letters::{DeadLetter, MaySend, Replay, Replayed},
-        definitions::DefinitionApi,
-        devices::{Deleted, Device},
-        firmware::FirmwareApi,
-        journal::JournalApi,
-        notifications::NotificationApi,
-        overview::Activity,
-        rules::Preview,
-        series::SeriesApi,
-        warnings::{Listed, Warnings},
-        windows::{LateEvent, Pane},
-    },
-    budget::{Exceeded, Meter},
+use crate::api::{
+    SiteApi,
+    alerts::Alert,
+    audit::{AuditApi, Author},
+    backup::BackupApi,
+    cloud::CloudApi,
+    configuration::Reloaded,
+    dead_letters::{DeadLetter, MaySend, Replay, Replayed},
+    definitions::DefinitionApi,
+    devices::{Deleted, Device},
+    firmware::FirmwareApi,
+    journal::JournalApi,
+    notifications::NotificationApi,
+    overview::Activity,
+    rules::Preview,
+    series::SeriesApi,
+    windows::{LateEvent, Pane},
 };
 
 /// Input from one read of a connection, or from one request, on its way to the journal.
@@ -136,93 +132,6 @@ pub enum Refusal {
     Failed,
 }
 
-/// Used in place of a metric's name to query whole events.
-pub const WHOLE_EVENTS: &str = "*";
-
-/// Used in place of a metric's name to query the newest values. For each journal, the result has the newest value of
-/// each metric within [`NEWEST_WITHIN`] of the device's last event there. Each is a whole event, with its `units`.
-pub const NEWEST_VALUES: &str = "**";
-pub const NEWEST_WITHIN: Span = Span::from_secs(60);
-
-/// A range of one metric of one device, or of its [whole events](WHOLE_EVENTS).
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Query {
-    pub device_id: String,
-    pub metric: String,
-    /// On a cloud node: the tenant of the device. Default: `default`.
-    #[serde(default)]
-    pub tenant: Option<String>,
-    /// A choice of many devices, which replaces `device_id`. Only nodes set it, for their peers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub many: Option<String>,
-    /// Inclusive.
-    pub start: Timestamp,
-    /// Exclusive.
-    pub end: Timestamp,
-    /// Together with `step`: one point per step that has events.
-    pub aggregate: Option<QueryAggregate>,
-    pub step: Option<Span>,
-    pub limit: usize,
-    /// The result may end early, at [`QueryAnswer::next`], when the points from one journal take about so much memory.
-    /// Points of the same time stay together. Not for many devices.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub page_bytes: Option<usize>,
-    /// Is charged for the search and its result.
-    #[serde(skip)]
-    pub meter: Meter,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum QueryAggregate {
-    Count,
-    Sum,
-    Min,
-    Max,
-    Mean,
-    First,
-    Last,
-}
-
-impl QueryAggregate {
-    /// Combines the values of two consecutive ranges, the earlier one first. A mean cannot be combined from means.
-    pub fn join(self, held: f64, more: f64) -> f64 {
-        match self {
-            QueryAggregate::Sum | QueryAggregate::Count => held + more,
-            QueryAggregate::Min => held.min(more),
-            QueryAggregate::Max => held.max(more),
-            QueryAggregate::First => held,
-            QueryAggregate::Mean | QueryAggregate::Last => more,
-        }
-    }
-}
-
-/// Points in order of time: (epoch ms, value). Values are numbers, booleans, text, or bytes in base64.
-#[derive(Clone, Debug, Serialize)]
-pub struct QueryAnswer {
-    pub device_id: String,
-    pub metric: String,
-    pub points: Vec<(f64, serde_json::Value)>,
-    /// The range has more points than `limit`.
-    pub truncated: bool,
-    /// The result is a page that has all points before this time. The rest of the range may have more.
-    pub next: Option<Timestamp>,
-    /// Where points come from summaries, because the events were deleted; the coarsest first.
-    pub summarized: Vec<Summarized>,
-    pub warnings: Warnings,
-}
-
-/// A range of time in which events were deleted, and what remains of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Summarized {
-    pub resolution: Resolution,
-    /// Epoch milliseconds, both inclusive.
-    pub start: i64,
-    pub end: i64,
-}
-
-/// The tenant of sites and users that name none.
-pub const DEFAULT_TENANT: &str = "default";
-
 /// Selects devices. Unset fields do not restrict the result.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DevicesAsked {
@@ -305,37 +214,6 @@ pub struct AlertsAsked {
     pub limit: usize,
 }
 
-/// Why the node could not answer a request.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AskError {
-    #[error("{0}")]
-    NotFound(String),
-    #[error("{0}")]
-    Invalid(String),
-    #[error("the node is starting or stopping")]
-    Unavailable,
-    /// The request needs a node of a site.
-    #[error("this node does not belong to a site")]
-    NoSite,
-    /// The login has reached its share of a budget. A retry may succeed.
-    #[error("{0}")]
-    Busy(String),
-    /// The request exceeds a limit on memory, also when it is repeated.
-    #[error("{0}")]
-    TooLarge(String),
-    #[error("{0}")]
-    Failed(String),
-}
-
-impl From<Exceeded> for AskError {
-    fn from(exceeded: Exceeded) -> AskError {
-        match exceeded {
-            Exceeded::Share { .. } => AskError::Busy(exceeded.to_string()),
-            Exceeded::Size { .. } => AskError::TooLarge(exceeded.to_string()),
-        }
-    }
-}
-
 /// Whether the node works, and the reasons when it does not.
 #[derive(Clone, Debug, Serialize)]
 pub struct Health {
@@ -355,12 +233,6 @@ pub struct DeadLettersAsked {
     pub limit: usize,
     pub meter: Meter,
 }
-
-/// For each metric, the units in which devices send it. Devices may use the same name for different things.
-pub type MetricUnits = BTreeMap<String, BTreeSet<String>>;
-
-/// Any JSON.
-pub type Json = serde_json::Value;
 
 /// The node as its listeners see it. All responses reflect committed state only.
 #[async_trait]

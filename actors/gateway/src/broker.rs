@@ -42,6 +42,7 @@ pub use inbox::Inbox;
 use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
 use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
 use millpond_env::{Mono, catalog::Register};
+use millpond_query::budget::{Budgets, Exceeded, NODE};
 pub use queue::StoredMax;
 use replays::Replay;
 use retained::Retained;
@@ -54,11 +55,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tree::{Level, Subscriber};
 
-use crate::{
-    auth::Credential,
-    budget::{Budgets, Exceeded, NODE},
-    untaken::Untaken,
-};
+use crate::{auth::Credential, untaken::Untaken};
 
 /// Retained messages fetched at once for a new subscription.
 const REPLAY_PAGE: usize = 64;
@@ -223,7 +220,7 @@ impl Broker {
     /// When a name is already registered.
     pub fn register(&self, registry: &dyn Register) -> prometheus::Result<()> {
         self.counts.register(registry)?;
-        self.budgets.register(registry)
+        self.budgets.metrics().into_iter().try_for_each(|metric| registry.register(metric))
     }
 
     /// Publishes for the node itself. Retained messages are only in memory. Wildcards in `topic`, which may come from

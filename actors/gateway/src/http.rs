@@ -50,6 +50,7 @@ pub use metrics::HttpMetrics;
 use millpond_core::{admission::Sender, time::Span};
 use millpond_env::{Env, Placement, yield_now};
 use millpond_payload::tap::Tap;
+use millpond_query::budget::{Exceeded, Meter};
 pub use openapi::document as openapi_document;
 pub(crate) use params::{At, Limited, limit};
 pub(crate) use problem::{Code, Problem};
@@ -66,7 +67,6 @@ use crate::{
     auth::Auth,
     backend::{Backend, QUIET_BYTES},
     broker::Broker,
-    budget::{Exceeded, Meter},
     listeners::{Addresses, Arrival, Listeners, Sockets},
 };
 

@@ -5,7 +5,6 @@ pub mod api;
 pub mod auth;
 pub mod backend;
 pub mod broker;
-pub mod budget;
 pub mod http;
 pub mod listeners;
 pub mod mqtt;

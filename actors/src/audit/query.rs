@@ -3,17 +3,15 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use millpond_core::time::Timestamp;
-use millpond_gateway::{
-    api::{
-        audit::{AuditAsked, AuditPage, AuditRecord},
-        warnings::{Missing, Warning, Warnings},
-    },
-    backend::AskError,
+use millpond_gateway::api::audit::{AuditAsked, AuditPage, AuditRecord};
+use millpond_query::{
+    AskError,
+    warnings::{Missing, Warning, Warnings},
 };
 use millpond_store::Reader;
 
 use super::{Head, Share, StreamId, Trail, rows};
-use crate::backend;
+use crate::journal::read::read;
 
 /// A page ends before its records exceed this size.
 const PAGE_BYTES_MAX: u64 = 2 << 20;
@@ -55,7 +53,7 @@ impl Trail {
         let cut = cut.filter(|of| asked.tenant.is_none() || of.tenant.is_some()).filter_map(|of| of.head.cut).max();
         let cut = cut.map(Timestamp).filter(|cut| asked.start.is_none_or(|start| start <= *cut));
         let reader = self.0.reader.clone();
-        let (records, next) = backend::read(&self.0.env, move || find(&reader, &searched, &asked, before)).await?;
+        let (records, next) = read(&self.0.env, move || find(&reader, &searched, &asked, before)).await?;
         if let Some(cut) = cut.filter(|_| next.is_none()) {
             let message =
                 format!("changes until {cut} were deleted, because they exceeded `retention.audit.max_bytes`");
@@ -123,7 +121,7 @@ fn find(
             }
             true
         });
-        read.map_err(backend::unreadable)?;
+        read.map_err(unreadable)?;
     }
     if !is_readable {
         return Err(AskError::Failed("a record of the audit trail cannot be read".into()));

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::{api::audit::AuditRecord, backend::AskError};
+use millpond_gateway::api::audit::AuditRecord;
+use millpond_query::AskError;
 use millpond_store::Put;
 use serde::Deserialize;
 
@@ -13,7 +14,7 @@ use super::{
     rows::{self, Row},
     streams::{Excess, Head, Run, StreamId},
 };
-use crate::backend;
+use crate::journal::read::read;
 
 const RETRY_AFTER: Span = Span::from_secs(1);
 /// How often the node looks for records that are too old.
@@ -134,7 +135,7 @@ impl Trail {
         let excess = self.state().streams.excess(&self.0.retention, expired.saturating_sub(ages.unproven()));
         let Some((stream, excess)) = excess else { return Ok(false) };
         let (reader, of, what) = (self.0.reader.clone(), stream.clone(), excess.clone());
-        let (deleted, oldest) = backend::read(&self.0.env, move || {
+        let (deleted, oldest) = read(&self.0.env, move || {
             let (mut deleted, mut freed, mut oldest) = (Vec::new(), 0, None);
             let read = rows::forward(&reader, &of, 0, |row| {
                 let goes = match what {
@@ -150,7 +151,7 @@ impl Trail {
                 }
                 oldest.is_none()
             });
-            read.map(|()| (deleted, oldest)).map_err(backend::unreadable)
+            read.map(|()| (deleted, oldest)).map_err(unreadable)
         })
         .await?;
         let (mut edit, count) = (Edit::default(), deleted.len() as u64);

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use millpond_core::{dead_letter::DeadLetter, record};
 use millpond_gateway::{
     api::dead_letters::MaySend,
-    backend::{AskError, Backend, Receipt, Source, Submission},
+    backend::{Backend, Receipt, Source, Submission},
 };
 use millpond_payload::{Delivery, PayloadDecoder};
+use millpond_query::{AskError, unreadable};
 use millpond_store::{Reader, Table};
 use tokio::sync::oneshot;
 
-use super::{Api, unreadable};
+use super::Api;
 use crate::journal::Work;
 
 impl Api {

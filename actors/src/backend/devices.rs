@@ -3,8 +3,9 @@
 use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean, time::Timestamp};
 use millpond_gateway::{
     api::devices::{Deleted, Device, Seen, Session},
-    backend::{AskError, Backend, DevicesAsked, Json},
+    backend::{Backend, DevicesAsked},
 };
+use millpond_query::{AskError, Json};
 use tokio::sync::oneshot;
 
 use super::{ASK_TIMEOUT, Api};

@@ -6,13 +6,13 @@ use millpond_core::{
     schema::Importance,
     summary::{Head, Limits, Resolution, forecast},
 };
-use millpond_gateway::{
-    api::journal::{Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, ResolutionBudget},
-    backend::AskError,
+use millpond_gateway::api::journal::{
+    Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, ResolutionBudget,
 };
+use millpond_query::{AskError, newest, unreadable};
 use millpond_store::{Dropped, Usage};
 
-use super::{Api, newest, unreadable};
+use super::Api;
 use crate::settings::RetentionSettings;
 
 const DAY_MS: f64 = 86_400_000.0;

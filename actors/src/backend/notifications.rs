@@ -4,17 +4,15 @@ use std::ops::ControlFlow;
 
 use async_trait::async_trait;
 use millpond_core::{alert::Reported, problem::did_you_mean, time::Timestamp};
-use millpond_gateway::{
-    api::{
-        alerts::Alert,
-        notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
-    },
-    backend::AskError,
+use millpond_gateway::api::{
+    alerts::Alert,
+    notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
 };
+use millpond_query::{AskError, unreadable};
 use millpond_store::{Reader, Table};
 use rand::RngExt;
 
-use super::{Api, unreadable};
+use super::Api;
 use crate::{
     journal::Work,
     notifier::{mutes, receiver, status::Status, trial},

@@ -10,16 +10,11 @@ use millpond_core::{
     time::Timestamp,
     window::decode_panes,
 };
-use millpond_gateway::{
-    api::{
-        rules::{Preview, PreviewedAlert},
-        warnings::Warnings,
-    },
-    backend::AskError,
-};
+use millpond_gateway::api::rules::{Preview, PreviewedAlert};
+use millpond_query::{AskError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
 
-use super::{Api, unreadable};
+use super::Api;
 
 /// Maximum number of events that are read, which takes some seconds.
 const EVENTS_MAX: u64 = 50_000_000;

@@ -3,19 +3,18 @@
 use async_trait::async_trait;
 use millpond_core::{limits::LIST_LINES_MAX, time::Timestamp};
 use millpond_gateway::{
-    api::{
-        series::{Series, SeriesApi, SeriesQuery, Totals, TotalsQuery, TypePatterns},
-        warnings::{Listed, Warnings},
-    },
-    backend::{AskError, Backend, DevicesAsked, Query},
+    api::series::SeriesApi,
+    backend::{Backend, DevicesAsked},
+};
+use millpond_query::{
+    self as query, AskError, Found, Journal, Query,
+    series::{Rows, Series, SeriesQuery, Sought, TypePatterns},
+    totals::{Totals, TotalsQuery},
+    warnings::{Listed, Warnings},
 };
 use tokio::sync::oneshot;
 
 use super::{Api, is_of_another};
-use crate::query::{
-    self, Found, Journal,
-    series::{Rows, Sought},
-};
 
 /// Number of devices whose events in a cloud are queried concurrently.
 const CLOUD_QUERIES: usize = 8;

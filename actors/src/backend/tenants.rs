@@ -1,11 +1,9 @@
 //! Which tenant a request or an alert belongs to.
 
 use millpond_core::{alert::Alert, rule::Condition};
+use millpond_query::DEFAULT_TENANT;
 
-use crate::{
-    cross_site_windows::{DEFAULT_TENANT, tenant_of},
-    settings::Settings,
-};
+use crate::{cross_site_windows::tenant_of, settings::Settings};
 
 /// Whether a request is about a tenant to which the node's own site does not belong.
 pub(super) fn is_of_another(tenant: Option<&str>) -> bool {

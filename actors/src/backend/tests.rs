@@ -9,13 +9,11 @@ use millpond_core::{
 };
 use millpond_gateway::{
     api::dead_letters::Replay,
-    backend::{
-        AlertAction, AlertsAsked, AskError, DeadLettersAsked, DeviceFilter, DevicesAsked, PanesAsked, Source,
-        Submission,
-    },
+    backend::{AlertAction, AlertsAsked, DeadLettersAsked, DeviceFilter, DevicesAsked, PanesAsked, Source, Submission},
     broker::Broker,
 };
 use millpond_payload::{Conventions, Delivery, PayloadDecoder, tap::Tap};
+use millpond_query::AskError;
 use millpond_store::Append;
 use prometheus::Registry;
 use serde::Serialize;

@@ -9,10 +9,8 @@ use async_trait::async_trait;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Env, catalog::Register};
 pub use millpond_gateway::api::backup::LastBackup as Last;
-use millpond_gateway::{
-    api::backup::{BackupApi, BackupState, NewBackup},
-    backend::AskError,
-};
+use millpond_gateway::api::backup::{BackupApi, BackupState, NewBackup};
+use millpond_query::AskError;
 use millpond_store::ReadError;
 use prometheus::{IntCounter, IntGauge};
 use tokio_util::sync::CancellationToken;

@@ -12,9 +12,9 @@ use millpond_gateway::{
         configuration::Reloaded,
     },
     auth::{Auth, AuthSettings},
-    backend::AskError,
     broker::Broker,
 };
+use millpond_query::AskError;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 

@@ -8,6 +8,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
+use millpond_query as query;
 use millpond_store::Reader;
 
 use super::{
@@ -19,7 +20,6 @@ use super::{
     webhook,
 };
 use crate::{
-    query,
     settings::{Current, Settings},
     site::Site,
 };

@@ -7,10 +7,8 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::Value,
 };
-use millpond_gateway::{
-    api::{devices::Fields, firmware::FirmwarePolicy},
-    backend::{AskError, Json},
-};
+use millpond_gateway::api::{devices::Fields, firmware::FirmwarePolicy};
+use millpond_query::{AskError, Json};
 
 use crate::{catalog::Rollout, require};
 

@@ -6,7 +6,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_gateway::{api::firmware::NewImage, backend::AskError};
+use millpond_gateway::api::firmware::NewImage;
+use millpond_query::AskError;
 use ring::digest::{Context, SHA512};
 
 use crate::{

@@ -32,7 +32,8 @@ use std::sync::Arc;
 use millpond_actors::config::Config;
 use millpond_cluster::node::Node;
 use millpond_env::Env;
-use millpond_gateway::{api::firmware::signature, backend::AskError};
+use millpond_gateway::api::firmware::signature;
+use millpond_query::AskError;
 use tokio_util::sync::DropGuard;
 
 use self::service::Service;

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use millpond_env::{Disk, Env};
-use millpond_gateway::backend::AskError;
+use millpond_query::AskError;
 use serde::{Deserialize, Serialize};
 
 pub const PIECE_BYTES: usize = 256 << 10;

@@ -1,10 +1,8 @@
 //! Follows one device through a rollout: what its reports mean, and what it is offered.
 
 use millpond_core::time::{Mono, Timestamp};
-use millpond_gateway::{
-    api::firmware::{FirmwarePhase as Phase, FirmwareReport, FirmwareStep::*},
-    backend::AskError,
-};
+use millpond_gateway::api::firmware::{FirmwarePhase as Phase, FirmwareReport, FirmwareStep::*};
+use millpond_query::AskError;
 
 use crate::{
     catalog::{Catalog, Device, Entry, REASON_BYTES_MAX, Rollout},

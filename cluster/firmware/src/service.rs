@@ -24,9 +24,10 @@ use millpond_gateway::{
         },
         notifications::NewAlert,
     },
-    backend::{AskError, Backend},
+    backend::Backend,
     broker::Broker,
 };
+use millpond_query::AskError;
 use millpond_store::{Put, Table};
 use serde_json::json;
 use tokio::sync::Notify;

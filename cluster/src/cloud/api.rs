@@ -1,16 +1,12 @@
 //! The cloud's API for operators.
 
 use async_trait::async_trait;
-use millpond_actors::cross_site_windows::DEFAULT_TENANT;
-use millpond_gateway::{
-    api::cloud::{
-        self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlAnswer, SqlQuery,
-    },
-    backend::AskError,
-    budget::Meter,
+use millpond_gateway::api::cloud::{
+    self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlAnswer, SqlQuery,
 };
 use millpond_lake::{File, Manifest, Tier};
 use millpond_proto::uplink::account::Line;
+use millpond_query::{AskError, DEFAULT_TENANT, budget::Meter};
 
 use super::{Cloud, JournalLine, archive::Archive};
 

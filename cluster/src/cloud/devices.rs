@@ -7,13 +7,12 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::query;
 use millpond_core::{
     ids::Seq,
     record::{self, Class, Home, RecordKind},
 };
-use millpond_gateway::backend::{AskError, Json};
 use millpond_proto::{replication::JournalId, wire::Record};
+use millpond_query::{self as query, AskError, Json};
 use millpond_store::ReadError;
 use serde_json::json;
 

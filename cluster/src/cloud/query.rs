@@ -5,19 +5,14 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
-use millpond_actors::{
-    cross_site_windows::DEFAULT_TENANT,
-    query::{self, Found, Journal, Step},
-};
 use millpond_core::{
     planted::{self, Bug},
     time::{Span, Timestamp},
 };
-use millpond_gateway::{
-    backend::{AskError, NEWEST_VALUES, Query, WHOLE_EVENTS},
-    budget::Meter,
-};
 use millpond_lake::{Lake, LakeError, Manifest, Partial, Series};
+use millpond_query::{
+    self as query, AskError, DEFAULT_TENANT, Found, Journal, NEWEST_VALUES, Query, Step, WHOLE_EVENTS, budget::Meter,
+};
 
 use super::{Cloud, archive::source_of};
 

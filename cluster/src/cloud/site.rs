@@ -7,7 +7,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::feed::Ready;
 use millpond_core::{
     ids::{Origin, Seq},
     planted::{self, Bug},
@@ -26,6 +25,7 @@ use millpond_proto::{
         intake::{Intake, Next, Waiting},
     },
 };
+use millpond_query::feed::Ready;
 use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, Retention, Table, Usage};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};

@@ -12,8 +12,10 @@ use std::sync::Arc;
 use datafusion::{
     arrow::{
         array::{Array, AsArray, RecordBatch},
-        datatypes::{DataType, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, SchemaRef},
-        datatypes::{UInt8Type, UInt16Type, UInt32Type, UInt64Type},
+        datatypes::{
+            DataType, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, SchemaRef, UInt8Type,
+            UInt16Type, UInt32Type, UInt64Type,
+        },
         error::ArrowError,
         util::display::{ArrayFormatter, FormatOptions},
     },
@@ -26,11 +28,10 @@ use datafusion::{
     },
 };
 use futures_util::StreamExt;
-use millpond_actors::cross_site_windows::DEFAULT_TENANT;
 use millpond_core::time::Span;
-use millpond_gateway::{
-    api::cloud::{SqlAnswer, SqlColumn, SqlQuery},
-    backend::{AskError, Json},
+use millpond_gateway::api::cloud::{SqlAnswer, SqlColumn, SqlQuery};
+use millpond_query::{
+    AskError, DEFAULT_TENANT, Json,
     budget::{Meter, bytes_of},
 };
 

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_gateway::{
-    api::commands::{self as api, CommandApi, CommandStatus, NewCommand},
-    backend::{AskError, Json},
-};
+use millpond_gateway::api::commands::{self as api, CommandApi, CommandStatus, NewCommand};
 use millpond_proto::{
     commands::{self, Command, CommandId, Draft, Effect, Entry, Status},
     mesh::{CommandError, Input, Placed},
 };
+use millpond_query::{AskError, Json};
 use millpond_store::{Put, Table};
 use serde::de::DeserializeOwned;
 use serde_json::json;

@@ -7,10 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::{
-    query::{self, Found},
-    site::{Arrived, ClusterPort, Copy},
-};
+use millpond_actors::site::{Arrived, ClusterPort, Copy};
 use millpond_core::{
     admission::Known,
     record::Track,
@@ -22,13 +19,16 @@ use millpond_gateway::{
     api::{
         cloud::CloudApi,
         other_sites::{OtherSiteApi, Question, Uplinks},
-        warnings::{Listed, Warnings},
     },
-    backend::{AskError, DEFAULT_TENANT, DevicesAsked, Json, MetricUnits, PanesAsked, Query},
+    backend::{DevicesAsked, PanesAsked},
 };
 use millpond_proto::{
     mesh::{Arrival, Asked, Input},
     wire::{self, Request},
+};
+use millpond_query::{
+    self as query, AskError, DEFAULT_TENANT, Found, Json, MetricUnits, Query,
+    warnings::{Listed, Warnings},
 };
 use ractor::ActorRef;
 use serde_json::json;

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use millpond_actors::local_definitions::texts_of;
 use millpond_core::definitions::DefinitionSet;
-use millpond_gateway::{api::definitions as api, backend::AskError};
+use millpond_gateway::api::definitions as api;
 use millpond_proto::{
     definitions::{self, Heads, kind_of},
     documents::Kind,
     mesh::Input,
     uplink::cloud_definitions::{CloudStatus, Order},
 };
+use millpond_query::AskError;
 
 use super::{MeshMsg, actor::Mesh, data_plane_port::DataPlanePort, journal_writer::Reply};
 

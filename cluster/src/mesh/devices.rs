@@ -8,12 +8,15 @@ use millpond_gateway::{
     api::{
         claims::LOGIN,
         devices::{Deleted, Device, DeviceApi, Fields},
-        warnings::{Listed, Missing, Warning, Warnings},
     },
     auth::revocations::Revocation,
-    backend::{AskError, DevicesAsked, Json},
+    backend::DevicesAsked,
 };
 use millpond_proto::{documents::Kind, mesh::query_plan::Cause};
+use millpond_query::{
+    AskError, Json,
+    warnings::{Listed, Missing, Warning, Warnings},
+};
 use serde_json::json;
 
 use super::{

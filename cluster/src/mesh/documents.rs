@@ -2,14 +2,12 @@
 
 use millpond_core::time::Span;
 use millpond_env::{Mono, StdRng};
-use millpond_gateway::{
-    api::definitions::{self, Choice, Resolved},
-    backend::AskError,
-};
+use millpond_gateway::api::definitions::{self, Choice, Resolved};
 use millpond_proto::{
     documents::{Conflict, Kind, Version},
     mesh::{EditError, Effect, MeshCore, Time},
 };
+use millpond_query::AskError;
 
 use super::{actor::Mesh, journal_writer::Reply};
 

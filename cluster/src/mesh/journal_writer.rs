@@ -3,8 +3,9 @@
 use millpond_actors::JournalWriter;
 use millpond_core::{record::Class, time::Span};
 use millpond_env::Env;
-use millpond_gateway::{api::twins, backend::AskError, budget::Charge};
+use millpond_gateway::api::twins;
 use millpond_proto::{commands::CommandId, documents::SaveId, twins::Reported};
+use millpond_query::{AskError, budget::Charge};
 use millpond_store::{Append, Put};
 use ractor::ActorRef;
 use tokio::sync::{mpsc, oneshot};

@@ -1,14 +1,14 @@
 //! The nodes of the site, and which records this node has, for operators.
 
 use async_trait::async_trait;
-use millpond_gateway::{
-    api::members::{Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress},
-    backend::AskError,
+use millpond_gateway::api::members::{
+    Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress,
 };
 use millpond_proto::{
     membership::Health,
     replication::{self, JournalId},
 };
+use millpond_query::AskError;
 
 use super::{actor::Mesh, data_plane_port::DataPlanePort};
 use crate::transport::Link;

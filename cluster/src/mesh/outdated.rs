@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use millpond_actors::query::Found;
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::backend::{AskError, Json, NEWEST_VALUES, Query, WHOLE_EVENTS};
+use millpond_query::{AskError, Found, Json, NEWEST_VALUES, Query, WHOLE_EVENTS};
 use serde_json::json;
 
 /// The range in which the newest values are looked for.

@@ -10,11 +10,12 @@ use millpond_core::{
     time::{Span, Timestamp},
     window::{Pane, WindowSpec},
 };
-use millpond_gateway::{
-    api::warnings::{Listed, Missing, Warning, Warnings},
-    backend::{AskError, PanesAsked},
-};
+use millpond_gateway::backend::PanesAsked;
 use millpond_proto::{mesh::query_plan::Needed, wire::Reply};
+use millpond_query::{
+    AskError,
+    warnings::{Listed, Missing, Warning, Warnings},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use millpond_actors::{DevicesAsked, settings::Ack};
 use millpond_core::{admission::Known, ids::Origin, record, time::Span};
 use millpond_env::Env;
-use millpond_gateway::backend::{self, AskError, DeviceFilter, Json};
+use millpond_gateway::backend::{self, DeviceFilter};
 use millpond_proto::{
     commands::{Command, CommandId},
     lineage::PROBES_MAX,
@@ -14,6 +14,7 @@ use millpond_proto::{
     replication::{JournalId, RunKey},
     wire::{self, Reply, Request},
 };
+use millpond_query::{AskError, Json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::oneshot;
 

@@ -5,23 +5,23 @@ use std::{
     sync::Arc,
 };
 
-use millpond_actors::query::{self, Found, Journal};
+use millpond_actors::journal::read::search;
 use millpond_core::{
     ids::Origin,
     record::{self, Track},
     time::Span,
 };
 use millpond_env::Env;
-use millpond_gateway::{
-    api::warnings::{Missing, Warnings},
-    backend::{AskError, MetricUnits, Query},
-    budget::UNKNOWN,
-};
 use millpond_proto::{
     RangeSet,
     mesh::query_plan::{Cause, Gap, QueryPlan, Read, Records, StoreId, Stores},
     replication::JournalId,
     wire::Reply,
+};
+use millpond_query::{
+    self as query, AskError, Found, Journal, MetricUnits, Query,
+    budget::UNKNOWN,
+    warnings::{Missing, Warnings},
 };
 use serde::{Deserialize, Serialize};
 
@@ -143,7 +143,7 @@ fn parts_of(read: &Read) -> Vec<(Origin, Stores)> {
 
 async fn carry_out(env: &Env, read: Read, place: Place, query: Query, is_outdated: bool) -> Result<Found, AskError> {
     match place {
-        Place::Here(journals) => query::search(env, journals, &query).await,
+        Place::Here(journals) => search(env, journals, &query).await,
         Place::Peer(link) if is_outdated => {
             outdated::search(query, env.wall(), |query| ask(env, &link, &read, query)).await
         }
@@ -200,7 +200,7 @@ impl Mesh {
         self.context.env.spawn(async move {
             let found = async {
                 query.meter = meter?;
-                query::search(&env, journals, &query).await
+                search(&env, journals, &query).await
             };
             respond_packed(replies, found.await).await;
         });

@@ -8,15 +8,15 @@ use millpond_core::{
     record::{self, Class, Track},
     time::{Span, Timestamp},
 };
-use millpond_gateway::{
-    api::warnings::{Missing, Warning, Warnings},
-    backend::AskError,
-};
 use millpond_proto::{
     RangeSet,
     mesh::query_plan::{Cause, Gap, Holdings, StoreId, Survey},
     replication::{Coverage, JournalId},
     wire::{HELD_RANGES_MAX, Reply, Request},
+};
+use millpond_query::{
+    AskError,
+    warnings::{Missing, Warning, Warnings},
 };
 use millpond_store::{ReadError, Reader, RecordRef};
 

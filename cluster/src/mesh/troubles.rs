@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 
 use millpond_actors::built_in_alerts;
 use millpond_core::time::{Mono, Span};
-use millpond_gateway::backend::{AskError, Backend};
+use millpond_gateway::backend::Backend;
 use millpond_proto::{
     mesh::Facts,
     troubles::{Kind, Level, Trouble},
 };
+use millpond_query::AskError;
 
 use super::{MeshMsg, actor::Mesh};
 

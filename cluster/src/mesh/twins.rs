@@ -8,15 +8,15 @@ use millpond_core::{
     record::{Hlc, RecordKind},
     time::Timestamp,
 };
-use millpond_gateway::{
-    api::twins as api,
-    backend::{AskError, Json},
-    budget::{Budgets, Charge, Exceeded, UNKNOWN},
-};
+use millpond_gateway::api::twins as api;
 use millpond_proto::{
     devices::check_name,
     documents::Kind,
     twins::{Reported, Retain, Write, bytes_as_leaves, delta, patched},
+};
+use millpond_query::{
+    AskError, Json,
+    budget::{Budgets, Charge, Exceeded, UNKNOWN},
 };
 use millpond_store::{Append, Put, Table};
 use serde_json::json;

@@ -17,25 +17,24 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::audit::{Peers, Run, StreamId, Trail};
 use millpond_core::{ids::Origin, record::Class, time::Span};
-use millpond_gateway::api::{
-    audit::{AuditApi, AuditRecord, Author, ROLLOUT},
-    warnings::{Missing, Warning, Warnings},
-};
+use millpond_gateway::api::audit::{AuditApi, AuditRecord, Author, ROLLOUT};
 use millpond_proto::{
     sites::{Answer, Question},
     uplink::budget::Lane,
     wire::{self, Reply, Request},
 };
+use millpond_query::warnings::{Missing, Warning, Warnings};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{Sites, bandwidth};
+use super::Sites;
 use crate::{
     identity::Trusted,
     mesh::peer_requests::{ask, concurrently},
     transport::{Link, Replies, SiteLink},
+    uplink::bandwidth,
 };
 
 pub(crate) const AUDIT: &str = "audit";

@@ -4,12 +4,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use millpond_core::{record::Class, time::Span};
-use millpond_gateway::{api::other_sites::CloudDefinitions, backend::AskError};
+use millpond_gateway::api::other_sites::CloudDefinitions;
 use millpond_proto::{
     sites::{Question, VERSION},
     uplink::cloud_definitions::{Action, Applying, CloudStatus, Order, Outcome, PROBLEMS_MAX, Shadow, State},
     wire,
 };
+use millpond_query::AskError;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

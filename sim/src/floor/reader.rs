@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use millpond_client::node::{HttpClient, escape};
 use millpond_env::Env;
-use millpond_gateway::api::warnings::Warnings;
+use millpond_query::warnings::Warnings;
 use rand::RngExt;
 
 use super::{Doors, Floor, true_time};

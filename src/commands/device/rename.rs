@@ -11,7 +11,7 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_gateway::{api::warnings::Warnings, backend::WHOLE_EVENTS};
+use millpond_query::{WHOLE_EVENTS, warnings::Warnings};
 use serde_json::{Value as Json, json};
 
 use super::path;

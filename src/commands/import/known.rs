@@ -10,7 +10,7 @@ use std::{
 
 use millpond_client::node::{HttpClient, HttpError, query_string};
 use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp, value::Value};
-use millpond_gateway::api::warnings::Warnings;
+use millpond_query::warnings::Warnings;
 use serde_json::Value as Json;
 
 use super::events::{Event, Metrics};

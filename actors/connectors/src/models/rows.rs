@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use millpond_actors::config::models::ModelSettings;
 use millpond_core::time::Timestamp;
-use millpond_gateway::backend::{Backend, Json};
+use millpond_gateway::backend::Backend;
+use millpond_query::Json;
 
 use crate::sinks::load::Message;
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use millpond_actors::feed::Ready;
 use millpond_core::{
     ids::{Incarnation, Origin, RecordId, Seq},
     record,
 };
 use millpond_env::Env;
+use millpond_query::feed::Ready;
 
 use crate::unblock;
 

@@ -6,7 +6,7 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_gateway::backend::Json;
+use millpond_query::Json;
 
 pub struct Item<'a> {
     pub key: &'a str,

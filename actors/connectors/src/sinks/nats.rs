@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use async_trait::async_trait;
 use millpond_core::time::Span;
 use millpond_env::{Mono, Stream};
-use millpond_gateway::backend::Json;
+use millpond_query::Json;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, fmt::Write, ops::ControlFlow};
 
 use anyhow::Result;
-use millpond_actors::feed::{Forgotten, Forwarded, Ready};
 use millpond_core::{
     alert::Alert,
     batch::Batch,
@@ -15,7 +14,10 @@ use millpond_core::{
     value::{Quality, Value},
     window::decode_panes,
 };
-use millpond_gateway::backend::Json;
+use millpond_query::{
+    Json,
+    feed::{Forgotten, Forwarded, Ready},
+};
 use millpond_store::RecordRef;
 use serde_json::json;
 

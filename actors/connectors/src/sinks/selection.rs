@@ -84,7 +84,7 @@ impl Selection {
     }
 
     pub fn token(&self, value: Value<'_>) -> String {
-        let text = millpond_actors::query::json_of(value).to_string();
+        let text = millpond_query::json_of(value).to_string();
         blake3::keyed_hash(&self.key, text.as_bytes()).to_hex()[..20].to_owned()
     }
 

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use millpond_actors::config::sources::{Login, OpcuaSecurity, RegisterTable};
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_gateway::backend::Json;
+use millpond_query::Json;
 use serde_json::{from_value, json};
 
 pub struct Browse {
@@ -134,7 +134,7 @@ impl Browse {
             bail!("the response has no values: {}", first.error);
         }
         for batch in decoder.finish().into_iter().map(|inbound| inbound.batch).filter(|batch| batch.rows() > 0) {
-            let values = batch.columns.iter().map(|column| json!(column.value(0).map(millpond_actors::query::json_of)));
+            let values = batch.columns.iter().map(|column| json!(column.value(0).map(millpond_query::json_of)));
             rows.extend(
                 batch.shape.metrics().iter().zip(values).map(|(metric, value)| vec![json!(metric.name), value]),
             );

@@ -3,7 +3,8 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use anyhow::{Context, Result};
-use millpond_gateway::{backend::Json, broker::Inbox};
+use millpond_gateway::broker::Inbox;
+use millpond_query::Json;
 use serde_json::json;
 
 use crate::Node;

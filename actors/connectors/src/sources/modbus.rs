@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use millpond_actors::config::sources::{ModbusSource, Register};
 use millpond_core::{dead_letter::Reason, time::Span};
 use millpond_env::Mono;
-use millpond_gateway::backend::Json;
 use millpond_payload::Reading;
+use millpond_query::Json;
 
 pub use self::bus::SharedBus;
 use self::bus::{Device, Illegal};

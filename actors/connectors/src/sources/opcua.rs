@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use millpond_actors::config::sources::OpcuaSource;
 use millpond_core::{dead_letter::Reason, time::Span};
-use millpond_gateway::backend::Json;
+use millpond_query::Json;
 use opcua_client::{DataChangeCallback, Session};
 use opcua_types::{
     CallMethodRequest, DataValue, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters, TimestampsToReturn,

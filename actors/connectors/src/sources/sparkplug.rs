@@ -9,8 +9,8 @@ use anyhow::Result;
 use async_trait::async_trait;
 use millpond_actors::config::sources::SparkplugSource;
 use millpond_core::dead_letter::Reason;
-use millpond_gateway::backend::Json;
 use millpond_payload::Datum;
+use millpond_query::Json;
 use prost::Message;
 use serde_json::json;
 

@@ -9,6 +9,7 @@ use millpond_core::{
     rule::Severity,
     time::Timestamp,
 };
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -18,7 +19,7 @@ use super::{
     other_sites::{OfSite, Question},
 };
 use crate::{
-    backend::{AlertAction, AlertsAsked, AskError},
+    backend::{AlertAction, AlertsAsked},
     http::{
         Access::{Operator, Viewer},
         Call, Code, LIMIT, OptionalBody, Problem, Route, SITE, TENANT, endpoint, endpoint_with_body, limit, only,

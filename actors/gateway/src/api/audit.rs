@@ -6,15 +6,14 @@ use std::{net::IpAddr, pin::Pin};
 
 use async_trait::async_trait;
 use millpond_core::{schema::Pattern, time::Timestamp};
+use millpond_query::{AskError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(crate) use self::mask::{has_secrets, name as masked_name};
-use super::warnings::Warnings;
 use crate::{
     auth::Login,
-    backend::AskError,
     http::{Access::Admin, At, Call, Code, END, LIMIT, Problem, Route, START, TENANT, endpoint, limit, param},
 };
 

@@ -5,15 +5,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    backend::AskError,
-    http::{
-        Access::{Admin, Viewer},
-        Call, JsonBody, Problem, Route, endpoint, endpoint_with_body,
-    },
+use crate::http::{
+    Access::{Admin, Viewer},
+    Call, JsonBody, Problem, Route, endpoint, endpoint_with_body,
 };
 
 /// The backup that is being written, and the last complete one. Times are in epoch milliseconds.

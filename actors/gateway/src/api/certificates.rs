@@ -1,12 +1,12 @@
 //! Certificates with which devices and users log in.
 
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::members::Member;
 use crate::{
     auth::revocations::Revocation,
-    backend::AskError,
     http::{Access::Admin, Call, Code, OptionalBody, Problem, Route, endpoint_with_body},
 };
 

@@ -6,6 +6,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use axum::{Extension, Json, extract::State, routing::post};
 use millpond_core::time::Span;
+use millpond_query::AskError;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 use super::SiteApi;
 use crate::{
     auth::{Credential, Reason, Refusal, Way, hash_token, new_token},
-    backend::AskError,
     http::{Access, Answer, Call, Code, OptionalBody, Problem, Route, Server, body, endpoint_with_body},
     listeners::Caller,
 };

@@ -3,18 +3,15 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
+use millpond_query::{AskError, budget::Meter};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::rollouts::RolloutApi;
-use crate::{
-    backend::AskError,
-    budget::Meter,
-    http::{
-        Access::{Admin, Viewer},
-        JsonBody, Param, Route, endpoint, endpoint_with_body,
-    },
+use crate::http::{
+    Access::{Admin, Viewer},
+    JsonBody, Param, Route, endpoint, endpoint_with_body,
 };
 
 /// With a `tenant`, only the sites of that tenant are visible.

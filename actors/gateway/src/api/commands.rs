@@ -1,16 +1,14 @@
 //! Commands to devices. They are stored on disk until the device has responded or the deadline has passed.
 
 use async_trait::async_trait;
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{
-    backend::AskError,
-    http::{
-        Access::{Operator, Viewer},
-        JsonBody, LIMIT, Limited, Route, endpoint, endpoint_with_body,
-    },
+use crate::http::{
+    Access::{Operator, Viewer},
+    JsonBody, LIMIT, Limited, Route, endpoint, endpoint_with_body,
 };
 
 #[async_trait]

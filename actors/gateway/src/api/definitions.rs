@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{
-    backend::AskError,
-    http::{
-        Access::{Admin, Viewer},
-        Call, DefinitionBody, JsonBody, Route, endpoint, endpoint_with_body,
-    },
+use crate::http::{
+    Access::{Admin, Viewer},
+    Call, DefinitionBody, JsonBody, Route, endpoint, endpoint_with_body,
 };
 
 /// Changes return when they are on disk.

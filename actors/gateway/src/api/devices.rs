@@ -7,15 +7,18 @@ use millpond_core::{
     limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
 };
+use millpond_query::{
+    AskError, NEWEST_VALUES, NEWEST_WITHIN, Query,
+    budget::Meter,
+    warnings::{Listed, Warnings},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::warnings::{Listed, Warnings};
 use crate::{
     auth::revocations::Revocation,
-    backend::{AskError, Backend, DeviceFilter, DevicesAsked, NEWEST_VALUES, NEWEST_WITHIN, Query},
-    budget::Meter,
+    backend::{Backend, DeviceFilter, DevicesAsked},
     http::{
         Access::{Admin, Viewer},
         Call, JsonBody, LIMIT, Route, TENANT, endpoint, endpoint_with_body, limit, only, param,

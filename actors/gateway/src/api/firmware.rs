@@ -8,17 +8,15 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::time::Span;
+use millpond_query::{AskError, DEFAULT_TENANT};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::devices::Fields;
-use crate::{
-    backend::{AskError, DEFAULT_TENANT},
-    http::{
-        Access::{Admin, Anyone, Operator, Viewer},
-        Call, JsonBody, Route, endpoint, endpoint_with_body, only, param,
-    },
+use crate::http::{
+    Access::{Admin, Anyone, Operator, Viewer},
+    Call, JsonBody, Route, endpoint, endpoint_with_body, only, param,
 };
 
 /// Changes return when they are on disk.

@@ -6,13 +6,11 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use millpond_core::record::{self, Class, DropReason};
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    backend::AskError,
-    http::{Access::Viewer, LIMIT, Limited, Route, endpoint, param},
-};
+use crate::http::{Access::Viewer, LIMIT, Limited, Route, endpoint, param};
 
 #[async_trait]
 pub trait JournalApi: Send + Sync {

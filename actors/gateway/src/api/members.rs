@@ -2,13 +2,11 @@
 
 use async_trait::async_trait;
 use millpond_core::ids::Origin;
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{
-    backend::AskError,
-    http::{Access::Viewer, Route, endpoint},
-};
+use crate::http::{Access::Viewer, Route, endpoint};
 
 #[async_trait]
 pub trait MemberApi: Send + Sync {

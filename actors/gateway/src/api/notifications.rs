@@ -2,17 +2,15 @@
 
 use async_trait::async_trait;
 use millpond_core::{limits::DEVICE_NAME_BYTES_MAX, problem::is_name, rule::Severity, time::Span};
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::alerts::Alert;
-use crate::{
-    backend::AskError,
-    http::{
-        Access::{Operator, Viewer},
-        Call, Code, JsonBody, Problem, Route, endpoint, endpoint_with_body,
-    },
+use crate::http::{
+    Access::{Operator, Viewer},
+    Call, Code, JsonBody, Problem, Route, endpoint, endpoint_with_body,
 };
 
 /// Length of a note, and of the message of a reported alert.

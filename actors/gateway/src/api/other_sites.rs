@@ -4,13 +4,11 @@ use std::borrow::Cow;
 
 use async_trait::async_trait;
 use millpond_core::time::Timestamp;
+use millpond_query::{AskError, Json, Query};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    backend::{AskError, Json, Query},
-    http::{Access::Viewer, Route, endpoint},
-};
+use crate::http::{Access::Viewer, Route, endpoint};
 
 #[async_trait]
 pub trait OtherSiteApi: Send + Sync {

@@ -2,17 +2,15 @@
 
 use async_trait::async_trait;
 use millpond_core::time::Span;
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::cloud::OfTenant;
-use crate::{
-    backend::AskError,
-    http::{
-        Access::{Admin, Viewer},
-        JsonBody, Param, Route, endpoint, endpoint_with_body, only,
-    },
+use crate::http::{
+    Access::{Admin, Viewer},
+    JsonBody, Param, Route, endpoint, endpoint_with_body, only,
 };
 
 /// With a `tenant`, only the rollouts of that tenant are visible.

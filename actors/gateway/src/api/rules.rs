@@ -1,11 +1,11 @@
 //! What a rule would have done.
 
+use millpond_core::time::{Span, Timestamp};
+use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::warnings::Warnings;
 use crate::http::{Access::Viewer, At, DefinitionBody, END, Route, START, endpoint_with_body};
-use millpond_core::time::{Span, Timestamp};
 
 const DEFAULT_RANGE: Span = Span::from_secs(7 * 86_400);
 

@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{definitions::Conflict, devices::Fields};
-use crate::{
-    backend::AskError,
-    http::{
-        Access::{Anyone, Operator, Viewer},
-        Call, JsonBody, Problem, Route, endpoint, endpoint_with_body,
-    },
+use crate::http::{
+    Access::{Anyone, Operator, Viewer},
+    Call, JsonBody, Problem, Route, endpoint, endpoint_with_body,
 };
 
 /// Changes return when they are on disk. Patches are merged according to RFC 7396. The login is charged for the memory

@@ -5,14 +5,12 @@
 use std::collections::BTreeMap;
 
 use millpond_core::{time::Timestamp, window};
+use millpond_query::warnings::{Listed, Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
-use super::{
-    other_sites::{OfSite, Question},
-    warnings::{Listed, Warnings},
-};
+use super::other_sites::{OfSite, Question};
 use crate::{
     backend::PanesAsked,
     http::{Access::Viewer, At, END, LIMIT, Limited, Param, Route, SITE, START, TENANT, endpoint, limit, param},

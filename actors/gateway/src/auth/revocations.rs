@@ -9,12 +9,13 @@ use std::{collections::BTreeMap, sync::OnceLock};
 
 use millpond_core::time::Timestamp;
 use millpond_env::Env;
+use millpond_query::AskError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::{Auth, Reason};
-use crate::{backend::AskError, listeners::ClientCertificate};
+use crate::listeners::ClientCertificate;
 
 /// In the data directory.
 pub const FILE: &str = "revoked.json";

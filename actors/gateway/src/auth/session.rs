@@ -15,10 +15,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
+use millpond_query::AskError;
 use tokio::sync::OnceCell;
 
 use super::{Auth, Credential, Login, Reason, password::Verifier};
-use crate::backend::AskError;
 
 /// Name of the file with the key, in the data directory.
 const KEY_FILE: &str = "session.key";

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use millpond_query::budget::{Charge, Exceeded};
 use tokio::sync::oneshot;
 
 use super::{
@@ -15,7 +16,6 @@ use super::{
     store::{BrokerTable, Part, delete, key_of, put, read_key},
     tree::{Match, Subscriber},
 };
-use crate::budget::{Charge, Exceeded};
 
 /// Bytes that are read from disk at once.
 pub(super) const READ_BYTES: usize = 256 << 10;

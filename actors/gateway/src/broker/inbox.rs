@@ -8,9 +8,9 @@ use std::{
 
 use millpond_client::mqtt::codec::SubscribeOptions;
 use millpond_env::Env;
+use millpond_query::budget::NODE;
 
 use super::{Attach, Attached, Broker, Message, Sending};
-use crate::budget::NODE;
 
 /// Gets messages with QoS 0 until it is dropped. It is listed among the clients.
 pub struct Inbox {

@@ -7,9 +7,9 @@ use std::{
 };
 
 use millpond_env::Mono;
+use millpond_query::budget::{Budget, Charge, UNKNOWN};
 
 use super::{Message, topic};
-use crate::budget::{Budget, Charge, UNKNOWN};
 
 /// The memory of a retained message without its topic, payload and properties.
 const MESSAGE_BYTES: usize = 384;

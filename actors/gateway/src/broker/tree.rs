@@ -7,12 +7,12 @@ use std::sync::{
 };
 
 use millpond_client::mqtt::codec::SubscribeOptions;
+use millpond_query::budget::Charge;
 
 use super::{
     session::{Session, SessionKey},
     small_map::SmallMap,
 };
-use crate::budget::Charge;
 
 /// The memory of a level, and that of a subscription here and in its session, without their texts.
 const LEVEL_BYTES: usize = 128;

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use millpond_query::budget::NODE;
+
 use super::{Broker, Session, lock, tree};
-use crate::{
-    auth::{Auth, Login, LoginKind},
-    budget::NODE,
-};
+use crate::auth::{Auth, Login, LoginKind};
 
 impl Broker {
     /// All sessions but those of the node itself.

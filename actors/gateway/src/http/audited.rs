@@ -20,6 +20,7 @@ use bytes::Bytes;
 use hyper::{StatusCode, header::HeaderValue};
 use millpond_client::node::WARNING_HEADER;
 use millpond_core::{ids::device_hash, time::Span};
+use millpond_query::AskError;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::{Mutex, oneshot};
@@ -34,7 +35,6 @@ use super::{
 use crate::{
     api::audit::{AuditApi, AuditOutcome, AuditRecord, Author, has_secrets, value_of},
     auth::Login,
-    backend::AskError,
     listeners::Caller,
 };
 

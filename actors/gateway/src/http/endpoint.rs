@@ -12,6 +12,7 @@ use axum::{
 use hyper::{Uri, http::request::Parts};
 use millpond_core::time::Timestamp;
 use millpond_env::Mono;
+use millpond_query::budget::{Budget, Charge};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -27,7 +28,6 @@ use crate::{
     api::{SiteApi, audit::Author, cloud::CloudApi, definitions::DefinitionApi},
     backend::Backend,
     broker::Broker,
-    budget::{Budget, Charge},
     listeners::Caller,
 };
 
@@ -85,7 +85,7 @@ impl Call {
     }
 
     /// Begins a query, which is charged to the login.
-    pub fn meter(&self) -> Result<crate::budget::Meter, Problem> {
+    pub fn meter(&self) -> Result<millpond_query::budget::Meter, Problem> {
         Ok(self.server.meter(&self.who)?)
     }
 

@@ -1,6 +1,7 @@
 //! The OpenAPI document, generated from the table of routes.
 
 use millpond_core::limits::PAYLOAD_BYTES_MAX;
+use millpond_query::warnings::Warning;
 use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
@@ -9,7 +10,7 @@ use super::{
     problem::Code,
     routes::{Answer, Route, routes},
 };
-use crate::{api::warnings::Warning, auth::Role};
+use crate::auth::Role;
 
 /// OpenAPI 3.1.
 pub fn document() -> Value {

@@ -8,8 +8,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use millpond_env::yield_now;
-
-use crate::{backend::AskError, budget::Meter};
+use millpond_query::{AskError, budget::Meter};
 
 /// Approximate size of a piece.
 pub const PIECE_BYTES: usize = 64 << 10;

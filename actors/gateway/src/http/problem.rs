@@ -7,12 +7,10 @@ use axum::{
 use hyper::{StatusCode, header};
 use millpond_core::dead_letter::Reason;
 use millpond_payload::PayloadError;
+use millpond_query::{AskError, budget::Exceeded};
 use serde_json::{Value, json};
 
-use crate::{
-    backend::{AskError, Refusal},
-    budget::Exceeded,
-};
+use crate::backend::Refusal;
 
 /// The problems of HTTP requests. Rejected events have the codes of their reasons (`MP01xx`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

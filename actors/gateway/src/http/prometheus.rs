@@ -11,12 +11,8 @@
 //! the rest. A query over many devices is evaluated in several parts of its time, so that it needs little memory.
 
 mod devices;
-mod eval;
-mod plan;
 mod read;
-mod regex;
 mod response;
-mod window;
 
 use std::{
     collections::BTreeSet,
@@ -32,22 +28,24 @@ use millpond_core::{
     map::FixedMap,
     time::{Span, Timestamp},
 };
+use millpond_query::{
+    AskError, DEFAULT_TENANT, Query, QueryAggregate,
+    budget::Meter,
+    promql::{
+        eval::{self, Evaluation, LabelSet},
+        plan::{self, Across, DEVICE, NAME, Node, Plan, SITE, Selector, TYPE},
+        window::is_absent,
+    },
+    warnings::Warnings,
+};
 use serde_json::{Value, json};
 
 use self::{
     devices::Devices,
-    eval::{Evaluation, LabelSet},
-    plan::{Across, DEVICE, NAME, Node, Plan, SITE, Selector, TYPE},
     read::{LINE_BYTES, Range},
     response::{Answer, Matrix, Refused, bad, point},
-    window::is_absent,
 };
 use super::{Server, body, login::Who, params::parse_time};
-use crate::{
-    api::warnings::Warnings,
-    backend::{AskError, DEFAULT_TENANT, Query, QueryAggregate},
-    budget::Meter,
-};
 
 /// Maximum number of points of one series, as in Prometheus.
 const POINTS_MAX: i64 = 11_000;

@@ -19,6 +19,8 @@ mod days;
 mod json;
 pub(super) mod many;
 
+use millpond_query::{Query, QueryAggregate, WHOLE_EVENTS, budget::Meter, series::By, warnings::Warnings};
+
 use self::{
     chart::Downsample,
     csv::{Format, Table},
@@ -29,11 +31,6 @@ use super::{
     login::Who,
     params::{At, Params},
     problem::{Code, Problem},
-};
-use crate::{
-    api::{series::By, warnings::Warnings},
-    backend::{Query, QueryAggregate, WHOLE_EVENTS},
-    budget::Meter,
 };
 
 const DEFAULT_RANGE: Span = Span::from_secs(3600);

@@ -11,12 +11,12 @@ use std::{
 };
 
 use millpond_client::mqtt::codec::Reason;
+use millpond_query::budget::Charge;
 use tokio::sync::oneshot;
 
 use crate::{
     backend::{Receipt, Refusal},
     broker::Message,
-    budget::Charge,
 };
 
 /// One publish.

@@ -8,6 +8,7 @@ use millpond_client::mqtt::codec::{
     Unsubscribe, decode, encode, id, split,
 };
 use millpond_core::{block, limits, time::Span};
+use millpond_query::budget::Charge;
 
 use super::{
     answers::Answer,
@@ -18,10 +19,7 @@ use super::{
     presence::Presence,
     topics::Address,
 };
-use crate::{
-    broker::{Message, Row, SubscribeError, topic},
-    budget::Charge,
-};
+use crate::broker::{Message, Row, SubscribeError, topic};
 
 /// Refused filters of one SUBSCRIBE that are logged.
 const LOGGED_REFUSALS_MAX: usize = 8;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use millpond_client::mqtt::codec::Text;
 use millpond_core::time::Span;
 use millpond_env::Env;
+use millpond_query::{AskError, budget::UNKNOWN};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -25,9 +26,8 @@ use super::{
 };
 use crate::{
     auth::{Auth, Reason},
-    backend::{AskError, Backend, Receipt, Source},
+    backend::{Backend, Receipt, Source},
     broker::{Broker, DueWill, Will},
-    budget::UNKNOWN,
 };
 
 /// The name of the listener in sources and dead letters.

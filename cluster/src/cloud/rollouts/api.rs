@@ -3,19 +3,16 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_actors::cross_site_windows::DEFAULT_TENANT;
 use millpond_core::time::Span;
-use millpond_gateway::{
-    api::rollouts::{
-        self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi,
-        RolloutAtSite, ShadowRule,
-    },
-    backend::AskError,
+use millpond_gateway::api::rollouts::{
+    self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi,
+    RolloutAtSite, ShadowRule,
 };
 use millpond_proto::uplink::{
     cloud_definitions::{Shadow, State, Text, definition_set, head_of},
     rollout::{Begun, Canary, Plan, Rollout, Rollouts, Step, UndoError},
 };
+use millpond_query::{AskError, DEFAULT_TENANT};
 
 use super::{Control, FOLDER};
 use crate::cloud::Cloud;

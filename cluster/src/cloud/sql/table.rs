@@ -17,11 +17,10 @@ use datafusion::{
     },
 };
 use futures_util::stream;
-use millpond_actors::query::{Journal, Wanted, each_event};
 use millpond_core::time::Timestamp;
 use millpond_env::Env;
-use millpond_gateway::backend::AskError;
 use millpond_lake::{Filter, LakeError, Row, Scan};
+use millpond_query::{AskError, Journal, Wanted, each_event};
 use tokio::sync::mpsc;
 
 use super::{

@@ -1,10 +1,10 @@
 //! JSON, and MessagePack with the same structure.
 
-use millpond_actors::query::json_of;
 use millpond_core::{
     record,
     value::{Quality, Value},
 };
+use millpond_query::json_of;
 use serde::{Serialize, Serializer, ser::SerializeMap};
 
 use crate::sinks::item::Item;

@@ -1,7 +1,7 @@
 //! InfluxDB's line protocol, for events.
 
-use millpond_actors::query::json_of;
 use millpond_core::value::{Quality, Value};
+use millpond_query::json_of;
 
 use super::json;
 use crate::sinks::item::Item;

@@ -8,10 +8,8 @@ use coap_lite::{
     ResponseType::{self, *},
 };
 use millpond_core::time::Span;
-use millpond_gateway::{
-    auth::{Lease, Login},
-    backend::AskError,
-};
+use millpond_gateway::auth::{Lease, Login};
+use millpond_query::AskError;
 use serde_json::json;
 
 use super::{Refusal, Server, blocks, message};

@@ -4,8 +4,8 @@ use millpond_actors::config::sources::{
     ByteOrder, Register, RegisterTable,
     RegisterType::{self, *},
 };
-use millpond_gateway::backend::Json;
 use millpond_payload::Datum;
+use millpond_query::Json;
 
 /// A request spans this many unused registers at most. On a serial line they take about as long as another request.
 const GAP_MAX: u32 = 32;

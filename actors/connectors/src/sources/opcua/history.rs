@@ -8,8 +8,8 @@ use millpond_core::{
     record,
     time::{Span, Timestamp},
 };
-use millpond_gateway::backend::{AskError, Query};
 use millpond_payload::Reading;
+use millpond_query::{AskError, Query};
 use opcua_client::{HistoryReadAction, Session};
 use opcua_types::{DataValue, HistoryData, HistoryReadValueId, ReadRawModifiedDetails, StatusCode, TimestampsToReturn};
 

@@ -1,8 +1,8 @@
 //! Converts values and times of OPC UA.
 
 use millpond_core::{batch::UNTIMED, time::Timestamp, value::Quality};
-use millpond_gateway::backend::Json;
 use millpond_payload::{Datum, Reading};
+use millpond_query::Json;
 use opcua_types::{DataValue, DateTime, NodeId, Variant};
 
 use super::nodes::Variable;

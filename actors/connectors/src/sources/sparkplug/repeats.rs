@@ -8,8 +8,8 @@ use millpond_core::{
     limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
 };
-use millpond_gateway::backend::{AskError, Query};
 use millpond_payload::Reading;
+use millpond_query::{AskError, Query};
 
 use crate::{Node, sources::intake::Intake};
 

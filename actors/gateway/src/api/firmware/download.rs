@@ -12,11 +12,9 @@ use hyper::{
     HeaderMap, StatusCode,
     header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE},
 };
+use millpond_query::AskError;
 
-use crate::{
-    backend::AskError,
-    http::{Access, Answer, Code, Problem, Route, Server},
-};
+use crate::http::{Access, Answer, Code, Problem, Route, Server};
 
 const BYTES: &str = "application/octet-stream";
 

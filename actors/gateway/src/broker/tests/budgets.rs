@@ -1,9 +1,9 @@
 //! The shares of logins in subscriptions and retained messages.
 
 use millpond_env::testing;
+use millpond_query::budget::MemorySettings;
 
 use super::{stored::MemoryStore, *};
-use crate::budget::MemorySettings;
 
 async fn start(store: &MemoryStore, bytes_max: u64) -> Broker {
     let settings =

@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millpond_query::{
+    promql::{
+        eval::{LabelSet, Line},
+        plan::{DEVICE, NAME, Plan, SITE, Selector, TYPE},
+    },
+    series::DeviceTypes,
+};
 use promql_parser::label::{MatchOp, Matcher};
 
-use super::{
-    Asking, Refused,
-    eval::{LabelSet, Line},
-    plan::{DEVICE, NAME, Plan, SITE, Selector, TYPE},
-};
-use crate::{api::series::DeviceTypes, backend::DevicesAsked, http::query::many};
+use super::{Asking, Refused};
+use crate::{backend::DevicesAsked, http::query::many};
 
 /// The node finds the events of a few devices by its index. For more devices, it reads all events once.
 const FEW: usize = 10;
@@ -177,7 +180,9 @@ fn names_in(matcher: &Matcher) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::plan, *};
+    use millpond_query::promql::plan;
+
+    use super::*;
 
     #[test]
     fn a_choice_of_names_needs_no_list_of_devices() {

@@ -6,23 +6,24 @@ use millpond_core::{
     limits::LIST_LINES_MAX,
     time::{Span, Timestamp},
 };
+use millpond_query::{
+    AskError, Query, QueryAggregate,
+    budget::Meter,
+    promql::{
+        eval::{LabelSet, Line},
+        plan::{ALERT_NAME, ALERT_STATE, ALERTS, Across, Labels, Leaf, NAME, Node, Plan, SEVERITY, Selector, TYPE},
+        window::{ABSENT, Function},
+    },
+    series::{By, Selection, SeriesQuery},
+    totals::{Total, Totals, TotalsQuery},
+};
 use serde_json::json;
 
 use super::{
     Asking, Refused, bad,
     devices::{Chosen, Devices},
-    eval::{LabelSet, Line},
-    plan::{ALERT_NAME, ALERT_STATE, ALERTS, Across, Labels, Leaf, NAME, Node, Plan, SEVERITY, Selector, TYPE},
-    window::{ABSENT, Function},
 };
-use crate::{
-    api::{
-        alerts::Alert,
-        series::{By, Selection, SeriesQuery, Total, Totals, TotalsQuery},
-    },
-    backend::{AlertsAsked, AskError, Query, QueryAggregate},
-    budget::Meter,
-};
+use crate::{api::alerts::Alert, backend::AlertsAsked};
 
 /// Maximum number of parts from which the points of one series are computed.
 const PARTS_MAX: i64 = 100_000;
@@ -393,11 +394,12 @@ fn common(a: Span, b: Span) -> Span {
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::plan::{self, DEVICE},
-        *,
+    use millpond_query::{
+        promql::plan::{self, DEVICE},
+        series::DeviceTypes,
     };
-    use crate::api::series::DeviceTypes;
+
+    use super::*;
 
     fn window(text: &str, first: i64, step: i64, count: usize) -> Window {
         let plan = plan::parse(text).expect("an expression");

@@ -4,15 +4,15 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use hyper::{StatusCode, header};
 use millpond_core::time::Timestamp;
+use millpond_query::{
+    AskError,
+    budget::{Exceeded, Meter},
+    promql::eval::LabelSet,
+    warnings::Warnings,
+};
 use serde_json::{Value, json};
 
-use super::eval::LabelSet;
-use crate::{
-    api::warnings::Warnings,
-    backend::AskError,
-    budget::{Exceeded, Meter},
-    http::pieces::{self, put_json},
-};
+use crate::http::pieces::{self, put_json};
 
 const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
 

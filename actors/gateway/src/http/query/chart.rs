@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use millpond_core::{downsample, value::EXACT_MAX};
+use millpond_query::{
+    AskError,
+    budget::{Meter, bytes_of},
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
-use crate::{
-    backend::AskError,
-    budget::{Meter, bytes_of},
-};
 
 /// The memory of a point while the points are selected, and what a value that is not a plain number takes in addition.
 const POINT_BYTES: usize = 20;

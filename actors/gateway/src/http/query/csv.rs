@@ -20,17 +20,17 @@ use hyper::{
 use jiff::tz::TimeZone;
 use millpond_client::node::WARNING_HEADER;
 use millpond_core::time::Timestamp;
+use millpond_query::{
+    AskError,
+    budget::Meter,
+    warnings::{self, Warnings},
+};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
     super::pieces::{self, PIECE_BYTES},
     cursor::Cursor,
-};
-use crate::{
-    api::warnings::{self, Warnings},
-    backend::AskError,
-    budget::Meter,
 };
 
 /// The formats of a response.

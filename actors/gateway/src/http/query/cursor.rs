@@ -7,13 +7,10 @@ use std::{collections::VecDeque, sync::Arc};
 
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
+use millpond_query::{AskError, Query, QueryAnswer, Summarized, budget::Meter, warnings::Warnings};
 use serde_json::Value;
 
-use crate::{
-    api::{other_sites::Question, warnings::Warnings},
-    backend::{AskError, Backend, Query, QueryAnswer, Summarized},
-    budget::Meter,
-};
+use crate::{api::other_sites::Question, backend::Backend};
 
 /// The memory for the pages of all series of a response, from each journal.
 pub const PAGE_BYTES: usize = 4 << 20;
@@ -138,7 +135,7 @@ impl Source {
         let Some(site) = &self.site else { return self.node.query(query).await };
         let (device_id, metric, meter) = (query.device_id.clone(), query.metric.clone(), query.meter.clone());
         let mut found = self.node.site()?.query_other_site(site, Question::Query { query }).await?;
-        meter.add(crate::budget::bytes_of(&found))?;
+        meter.add(millpond_query::budget::bytes_of(&found))?;
         let points = found.get_mut("points").and_then(Value::as_array_mut).into_iter().flatten();
         let points = points.filter_map(|point| Some((point[0].as_f64()?, point.get_mut(1)?.take()))).collect();
         Ok(QueryAnswer {

@@ -7,16 +7,14 @@ use millpond_core::{
     limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
 };
+use millpond_query::{
+    AskError, Query, QueryAggregate, QueryAnswer,
+    series::{Series, SeriesQuery},
+    warnings::{Listed, Warnings},
+};
 use serde_json::json;
 
 use super::super::{Server, problem::Problem};
-use crate::{
-    api::{
-        series::{Series, SeriesQuery},
-        warnings::{Listed, Warnings},
-    },
-    backend::{AskError, Query, QueryAggregate, QueryAnswer},
-};
 
 /// The days of every time zone begin at a multiple of this.
 const PART: Span = Span::from_secs(900);

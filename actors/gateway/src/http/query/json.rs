@@ -5,15 +5,11 @@ use std::collections::VecDeque;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use hyper::header;
+use millpond_query::{AskError, Summarized, budget::Meter, warnings::Warnings};
 
 use super::{
     super::pieces::{self, PIECE_BYTES, put_json},
     cursor::Cursor,
-};
-use crate::{
-    api::warnings::Warnings,
-    backend::{AskError, Summarized},
-    budget::Meter,
 };
 
 /// What is left to write. What the response lacks is written last, when all pages have been read.

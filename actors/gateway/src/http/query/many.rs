@@ -8,6 +8,12 @@ use millpond_core::{
     limits::{LIST_LINES_MAX, QUERY_POINTS_MAX},
     schema::Pattern,
 };
+use millpond_query::{
+    AskError, Query, WHOLE_EVENTS,
+    budget::Meter,
+    series::{By, DeviceTypes, Selection, Series, SeriesQuery},
+    warnings::{Listed, Warnings},
+};
 use serde_json::{Value, json};
 
 use super::{
@@ -17,14 +23,7 @@ use super::{
     cursor::{Cursor, PAGE_BYTES, Source},
     days,
 };
-use crate::{
-    api::{
-        series::{By, DeviceTypes, Selection, Series, SeriesQuery},
-        warnings::{Listed, Warnings},
-    },
-    backend::{AskError, DeviceFilter, DevicesAsked, Query, WHOLE_EVENTS},
-    budget::Meter,
-};
+use crate::backend::{DeviceFilter, DevicesAsked};
 
 /// Maximum number of series in a response.
 pub const SERIES_MAX: usize = 100;

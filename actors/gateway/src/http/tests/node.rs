@@ -7,6 +7,10 @@ use std::{
 
 use async_trait::async_trait;
 use millpond_core::{alert, dead_letter, rule::Severity, time::Timestamp};
+use millpond_query::{
+    AskError, MetricUnits, Query, QueryAggregate, QueryAnswer,
+    warnings::{Listed, Warnings},
+};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -21,12 +25,11 @@ use crate::{
         journal::{DroppedRecords, JournalApi},
         notifications::NotificationApi,
         series::SeriesApi,
-        warnings::{Listed, Warnings},
         windows::{LateEvent, Pane},
     },
     backend::{
-        AlertAction, AlertsAsked, AskError, Backend, DeadLettersAsked, DevicesAsked, Health, MetricUnits, PanesAsked,
-        Query, QueryAggregate, QueryAnswer, Receipt, Refusal, Submission,
+        AlertAction, AlertsAsked, Backend, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Receipt, Refusal,
+        Submission,
     },
 };
 

@@ -3,21 +3,19 @@
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use millpond_query::AskError;
 use serde_json::{Value, json};
 
 use super::node::Seen;
-use crate::{
-    api::{
-        cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlAnswer, SqlQuery},
-        commands::{CommandApi, CommandStatus, NewCommand, Status},
-        definitions::{Changed, Choice, Definition, DefinitionApi, Resolved},
-        devices::{Deleted, DeviceApi},
-        members::{MemberApi, Members},
-        other_sites::OtherSiteApi,
-        rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
-        twins::{Reported, Twin, TwinApi},
-    },
-    backend::AskError,
+use crate::api::{
+    cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlAnswer, SqlQuery},
+    commands::{CommandApi, CommandStatus, NewCommand, Status},
+    definitions::{Changed, Choice, Definition, DefinitionApi, Resolved},
+    devices::{Deleted, DeviceApi},
+    members::{MemberApi, Members},
+    other_sites::OtherSiteApi,
+    rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
+    twins::{Reported, Twin, TwinApi},
 };
 
 pub(super) struct MemorySite(pub Arc<Mutex<Seen>>);
@@ -138,7 +136,7 @@ impl CloudApi for MemorySite {
         Ok(Forgotten { device: device.into(), tenant, rows_in_files_to_be_swept: 0 })
     }
 
-    async fn sql(&self, query: SqlQuery, _: crate::budget::Meter) -> Result<SqlAnswer, AskError> {
+    async fn sql(&self, query: SqlQuery, _: millpond_query::budget::Meter) -> Result<SqlAnswer, AskError> {
         self.called(format!("sql of {:?} {}", query.tenant, query.sql));
         Ok(SqlAnswer { columns: vec![], rows: vec![], truncated: false })
     }

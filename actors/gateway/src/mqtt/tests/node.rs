@@ -6,6 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use millpond_query::{AskError, Query, QueryAnswer, warnings::Listed};
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -23,12 +24,11 @@ use crate::{
         other_sites::OtherSiteApi,
         series::SeriesApi,
         twins::{Reported, TwinApi},
-        warnings::Listed,
         windows::{LateEvent, Pane},
     },
     backend::{
-        AlertAction, AlertsAsked, AskError, Backend, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Query,
-        QueryAnswer, Receipt, Refusal, Submission,
+        AlertAction, AlertsAsked, Backend, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Receipt, Refusal,
+        Submission,
     },
 };
 

@@ -1,7 +1,8 @@
 //! Tests of reported states and of messages to devices.
 
+use millpond_query::AskError;
+
 use super::*;
-use crate::backend::AskError;
 
 #[tokio::test]
 async fn reports_and_answers_go_to_the_site() {

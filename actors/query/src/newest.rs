@@ -3,14 +3,11 @@
 use std::{cell::Cell, collections::BTreeMap};
 
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::{
-    backend::{AskError, Json, NEWEST_WITHIN, Query},
-    budget::bytes_of,
-};
 use serde_json::json;
 
-use super::{Journal, events::each_event_of, json_of};
-use crate::backend::unreadable;
+use crate::{
+    AskError, Journal, Json, NEWEST_WITHIN, Query, budget::bytes_of, events::each_event_of, json_of, unreadable,
+};
 
 /// The searched range grows by this factor while it has no event of the device.
 const GROWTH: i64 = 8;
@@ -21,7 +18,7 @@ const METRIC_BYTES: usize = 2400;
 /// The time, the value and the unit of each metric.
 type Newest = BTreeMap<String, (Timestamp, Json, String)>;
 
-/// The result of a query for [`NEWEST_VALUES`](millpond_gateway::backend::NEWEST_VALUES) in one journal.
+/// The result of a query for [`NEWEST_VALUES`](crate::NEWEST_VALUES) in one journal.
 pub(super) fn values(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, AskError> {
     let groups = journal.reader.earliest_times(query.start, query.end).map_err(unreadable)?;
     let Some(top) = groups.into_iter().map(|(_, time)| time).max() else { return Ok(Vec::new()) };

@@ -2,7 +2,7 @@
 
 use millpond_core::time::Span;
 
-use crate::backend::QueryAggregate;
+use crate::QueryAggregate;
 
 /// Marks a time without a value. It is a NaN that no calculation returns, as in Prometheus.
 pub const ABSENT: f64 = f64::from_bits(0x7ff0_0000_0000_0002);

@@ -7,11 +7,9 @@ use millpond_core::{
     summary::{Head, Layer, Resolution},
     time::Timestamp,
 };
-use millpond_gateway::backend::{AskError, Query, QueryAggregate};
 use millpond_store::Reader;
 
-use super::Step;
-use crate::backend::unreadable;
+use crate::{AskError, Query, QueryAggregate, Step, unreadable};
 
 /// For each resolution, the earliest and the latest time at which a result has no finer one.
 pub type Coarse = BTreeMap<Resolution, (Timestamp, Timestamp)>;

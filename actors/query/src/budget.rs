@@ -24,8 +24,7 @@ use std::{
 };
 
 pub use meter::{Gauge, Meter, bytes_of};
-use millpond_env::catalog::Register;
-use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector};
 pub use settings::MemorySettings;
 
 /// Stand for a login: the node itself, and the author of what the node found on disk or got from a peer.
@@ -140,12 +139,8 @@ impl Budgets {
         }
     }
 
-    /// # Errors
-    /// When a name is already registered.
-    pub fn register(&self, registry: &dyn Register) -> prometheus::Result<()> {
-        registry.register(Box::new(self.used.clone()))?;
-        registry.register(Box::new(self.limits.clone()))?;
-        registry.register(Box::new(self.refused.clone()))
+    pub fn metrics(&self) -> [Box<dyn Collector>; 3] {
+        [Box::new(self.used.clone()), Box::new(self.limits.clone()), Box::new(self.refused.clone())]
     }
 }
 

@@ -53,7 +53,7 @@ fn with_plain_braces(pattern: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::plan::regex_bytes;
+    use crate::promql::plan::regex_bytes;
 
     const LIMIT: usize = 16 << 20;
 

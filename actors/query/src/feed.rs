@@ -9,8 +9,6 @@ use millpond_core::{
 };
 use millpond_store::Reader;
 
-use crate::{DataPlane, site::Site};
-
 #[async_trait]
 pub trait Feed: Send + Sync + 'static {
     async fn journals(&self) -> Vec<Ready>;
@@ -38,31 +36,4 @@ pub struct Ready {
     pub raw: Seq,
     /// Events that may still be in the journal, and must not be forwarded.
     pub forgotten: Arc<Forgotten>,
-}
-
-struct Own(Ready, Arc<Site>);
-
-#[async_trait]
-impl Feed for Own {
-    async fn journals(&self) -> Vec<Ready> {
-        let (settled, head) = (self.1.settled(), self.1.head());
-        vec![Ready { results: head, raw: settled.min(head), ..self.0.clone() }]
-    }
-}
-
-impl DataPlane {
-    /// The node's own journal, under the name of a site.
-    pub fn feed(&self, site: &str) -> Arc<dyn Feed> {
-        let (origin, incarnation, reader) = (self.opened.origin, self.opened.incarnation, self.reader.clone());
-        let ready = Ready {
-            site: site.to_owned(),
-            origin,
-            incarnation,
-            reader,
-            results: Seq(0),
-            raw: Seq(0),
-            forgotten: Arc::default(),
-        };
-        Arc::new(Own(ready, self.site.clone()))
-    }
 }

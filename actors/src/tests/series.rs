@@ -1,27 +1,30 @@
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
 use millpond_core::{
     batch::BatchBuilder,
     ids::Seq,
-    record::{self, Class, Hlc, LeftOut},
-    time::Span,
-    value::Value,
+    record::{self, Class, Hlc, LeftOut, RecordKind},
+    time::{Span, Timestamp},
+    value::{Quality, Value},
 };
 use millpond_gateway::{
-    api::series::TotalsQuery,
     backend::{Receipt, Source, Submission},
     broker::Broker,
 };
 use millpond_payload::{Inbound, tap::Tap};
+use millpond_query::{
+    Query, QueryAggregate,
+    series::{By, Selection, Series, SeriesQuery, TypePatterns, *},
+    totals::TotalsQuery,
+};
 use millpond_store::Append;
 use prometheus::Registry;
 use tokio::sync::oneshot;
 
-use super::*;
+use super::settings;
 use crate::{
     DataPlane, Settings,
     testing::{self, Memory},
-    tests::settings,
 };
 
 const BASE: Timestamp = Timestamp::from_millis(1_760_000_000_000);
@@ -211,7 +214,7 @@ async fn totals_are_those_of_the_series() {
             aggregate,
         };
         let found = node.node.totals(asked.clone()).await.expect("totals").expect("a single node");
-        let mut each = super::tests::asked(aggregate, By::Device, &[]);
+        let mut each = self::asked(aggregate, By::Device, &[]);
         each.query.start = asked.first.saturating_sub(asked.range);
         each.query.end = BASE.saturating_add(Span::from_secs(140));
         // Steps start where the ranges do.
@@ -319,5 +322,5 @@ fn the_query_for_peers_carries_the_selection() {
     let sought = sought(&read).expect("many devices");
     let classes = sought.classes();
     assert_eq!((classes.of("a"), classes.of("oven-1")), (Some(""), None));
-    assert!(super::sought(&Query { many: None, ..query }).is_none());
+    assert!(millpond_query::series::sought(&Query { many: None, ..query }).is_none());
 }

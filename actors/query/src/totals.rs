@@ -5,15 +5,17 @@
 
 use std::ops::ControlFlow;
 
-use millpond_core::{batch::ColumnValues, block::Readings, exclusions::ExcludedRows, time::Timestamp};
-use millpond_gateway::{
-    api::series::{Total, Totals, TotalsQuery, TypePatterns},
-    backend::{AskError, QueryAggregate},
+use millpond_core::{
+    batch::ColumnValues,
+    block::Readings,
+    exclusions::ExcludedRows,
+    time::{Span, Timestamp},
 };
 
-use super::{
-    Journal, Summaries,
-    series::{Classes, Numbers, Sought, counts, each_block},
+use crate::{
+    AskError, Journal, QueryAggregate, Summaries,
+    budget::Meter,
+    series::{Classes, Numbers, Selection, Sought, TypePatterns, counts, each_block},
 };
 
 /// Maximum number of values that wait for their time.
@@ -33,7 +35,7 @@ pub fn find(journal: &Journal, query: &TotalsQuery, types: Vec<TypePatterns>) ->
     if !Summaries::of(&journal.reader, start, end)?.is_empty() {
         return Ok(None);
     }
-    let mut groups = journal.reader.earliest_times(start, end).map_err(crate::backend::unreadable)?;
+    let mut groups = journal.reader.earliest_times(start, end).map_err(crate::unreadable)?;
     // For each group of records, the earliest time in it and in all later ones.
     let mut earliest = Timestamp::MAX;
     for (_, time) in groups.iter_mut().rev() {
@@ -249,4 +251,38 @@ impl Current {
             QueryAggregate::Count | QueryAggregate::First | QueryAggregate::Last => {}
         }
     }
+}
+
+/// Combines devices at several times: for each device a value of the range before the time, then the totals of these.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TotalsQuery {
+    /// By type or all together.
+    pub selection: Selection,
+    pub tenant: Option<String>,
+    pub metric: String,
+    pub first: Timestamp,
+    pub step: Span,
+    pub count: usize,
+    /// The range includes its start and excludes the time itself.
+    pub range: Span,
+    /// `Last`, or any other if `range` is as long as `step`.
+    pub aggregate: QueryAggregate,
+    pub meter: Meter,
+}
+
+/// The totals of a series of devices, by time.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Totals {
+    /// As in [`Series`].
+    pub name: String,
+    pub at: Vec<Total>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Total {
+    /// The devices with a value. Without any, the other fields have no meaning.
+    pub count: u32,
+    pub sum: f64,
+    pub min: f64,
+    pub max: f64,
 }

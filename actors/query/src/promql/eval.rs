@@ -334,10 +334,8 @@ fn selected(
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::plan::{self, TYPE},
-        *,
-    };
+    use super::*;
+    use crate::promql::plan::{self, TYPE};
 
     /// Evaluates an expression at two times, over the same four devices for each selector.
     fn value(text: &str) -> Result<Value, String> {
@@ -438,7 +436,7 @@ mod tests {
 
     #[test]
     fn the_queries_of_the_dashboard_work() {
-        let text = include_str!("../../../../../deploy/grafana/devices.json");
+        let text = include_str!("../../../../deploy/grafana/devices.json");
         let dashboard: serde_json::Value = serde_json::from_str(text).expect("JSON");
         let filled = |text: &serde_json::Value| {
             let text = text.as_str().expect("a query").replace("$metric", "t").replace("$__interval", "1m");

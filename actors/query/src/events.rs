@@ -10,10 +10,9 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_gateway::backend::{AskError, Json, Query};
 use serde_json::json;
 
-use super::{Journal, exclusions, json_of};
+use crate::{AskError, Journal, Json, Query, exclusions, json_of};
 
 /// Selects events from `start` (inclusive) to `end` (exclusive), of one device or of all.
 #[derive(Clone, Debug)]
@@ -129,6 +128,6 @@ fn each_event_until(
         }
         ControlFlow::Continue(())
     });
-    scanned.map_err(crate::backend::unreadable)?;
+    scanned.map_err(crate::unreadable)?;
     damaged.map_or(Ok(()), Err)
 }

@@ -3,12 +3,11 @@
 use std::cell::Cell;
 
 use millpond_core::time::Timestamp;
-use millpond_gateway::{
-    backend::{AskError, Json, Query},
+
+use crate::{
+    AskError, Found, Json, Query,
     budget::{Gauge, bytes_of},
 };
-
-use super::Found;
 
 /// The memory of a point on its way to the response, without what its value has allocated.
 const POINT_BYTES: usize = 96;
@@ -83,13 +82,10 @@ impl<'a> Earliest<'a> {
 
 #[cfg(test)]
 mod tests {
-    use millpond_gateway::budget::Meter;
     use serde_json::json;
 
-    use super::{
-        super::{answer, join},
-        *,
-    };
+    use super::*;
+    use crate::{answer, budget::Meter, join};
 
     /// All points of two journals, read in pages, and whether the limit has cut them.
     fn read(journals: &[Vec<i64>], limit: usize, page_bytes: Option<usize>) -> (Vec<(f64, Json)>, bool) {

@@ -19,14 +19,9 @@ use millpond_core::{
     time::Timestamp,
     value::Quality,
 };
-use millpond_gateway::{
-    api::series::{By, DeviceTypes, Selection, Series, SeriesQuery, TypePatterns},
-    backend::{AskError, Query, QueryAggregate},
-    budget::Gauge,
-};
 use serde::{Deserialize, Serialize};
 
-use super::{Found, Journal, Step, Summaries, exclusions, step_length};
+use crate::{AskError, Found, Journal, Query, QueryAggregate, Step, Summaries, budget::Gauge, exclusions, step_length};
 
 /// What a peer needs to know of a query over many devices, in addition to [`Query`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -376,7 +371,7 @@ pub fn each_block(
             ControlFlow::Break(())
         })
     });
-    scanned.map_err(crate::backend::unreadable)?;
+    scanned.map_err(crate::unreadable)?;
     failed.map_or(Ok(()), Err)
 }
 
@@ -575,5 +570,99 @@ impl<'a> Scan<'a> {
     }
 }
 
+/// The devices of a query, and which of them form a series together.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Selection {
+    /// Names, or patterns with `*`. Empty: all devices.
+    pub devices: Vec<String>,
+    pub device_type: Option<String>,
+    pub by: By,
+}
+
+/// Which devices form a series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum By {
+    /// All selected devices.
+    #[default]
+    None,
+    /// Those of the same type.
+    Type,
+    /// Each one.
+    Device,
+}
+
+/// A range of one metric of many devices.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SeriesQuery {
+    pub selection: Selection,
+    /// Metric, range, aggregate and step. `limit` is the maximum number of steps of a series, and `device_id` is unused.
+    pub query: Query,
+    /// With more series or values than these, the query fails.
+    pub series_max: usize,
+    pub values_max: usize,
+}
+
+/// The aggregated values of some devices.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Series {
+    /// The device or the type; empty for devices without a type, and for all devices.
+    pub name: String,
+    /// (start of the step in ns, value), in order of time.
+    pub points: Vec<(i64, f64)>,
+    /// There are more steps than the limit.
+    pub truncated: bool,
+}
+
+/// A device type: its name, and the patterns of its devices' names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypePatterns {
+    pub name: String,
+    pub devices: Vec<String>,
+}
+
+/// Finds the types of devices.
+#[derive(Debug)]
+pub struct DeviceTypes(Vec<(String, Vec<Pattern>)>);
+
+impl DeviceTypes {
+    pub fn new(types: &[TypePatterns]) -> DeviceTypes {
+        let patterns = |of: &TypePatterns| of.devices.iter().map(|pattern| Pattern::new(pattern)).collect();
+        DeviceTypes(types.iter().map(|of| (of.name.clone(), patterns(of))).collect())
+    }
+
+    /// The first type with a pattern that matches.
+    pub fn of(&self, device: &str) -> Option<&str> {
+        let is_of = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.matches(device));
+        self.0.iter().find(|(_, patterns)| is_of(patterns)).map(|(name, _)| name.as_str())
+    }
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_values_are_put_in_order_and_the_first_steps_are_kept() {
+        let mut row = Row { name: String::new(), cells: Vec::new(), cut: None };
+        for step in [5, 7, 3, 5, 9, 1, 8] {
+            row.add(QueryAggregate::Sum, Cell::of(QueryAggregate::Sum, step, 0, 1.0), 3);
+        }
+        let steps: Vec<_> = row.cells.iter().map(|cell| (cell.0, cell.2)).collect();
+        assert_eq!((steps, row.cut), (vec![(1, 1.0), (3, 1.0), (5, 2.0)], Some(7)));
+    }
+
+    #[test]
+    fn a_sum_does_not_depend_on_the_order_of_its_values() {
+        let sum = |values: &[f64]| {
+            let cells = values.iter().map(|value| Cell::of(QueryAggregate::Sum, 0, 0, *value));
+            let sum = cells.reduce(|mut sum, cell| {
+                sum.merge(QueryAggregate::Sum, cell);
+                sum
+            });
+            sum.expect("values").value(QueryAggregate::Sum)
+        };
+        assert_eq!((sum(&[1e16, 1.0, -1e16]), sum(&[1e16, -1e16, 1.0])), (1.0, 1.0));
+        assert_eq!(sum(&[f64::INFINITY, 1.0]), f64::INFINITY);
+    }
+}

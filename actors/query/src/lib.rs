@@ -3,12 +3,18 @@
 //! [`Found`] is the result from one node's journals. It is merged with those of other nodes before it becomes the
 //! response.
 
+pub mod budget;
 mod earliest;
+mod error;
 mod events;
+pub mod feed;
 mod newest;
+pub mod promql;
+mod request;
 pub mod series;
 mod summaries;
 pub mod totals;
+pub mod warnings;
 
 use std::{
     cell::Cell,
@@ -25,23 +31,24 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_env::Env;
-use millpond_gateway::{
-    api::warnings::Warnings,
-    backend::{
-        AskError, Json, MetricUnits, NEWEST_VALUES, Query, QueryAggregate, QueryAnswer, Summarized, WHOLE_EVENTS,
-    },
-    budget::Gauge,
-};
-use millpond_store::Reader;
+use millpond_store::{ReadError, Reader, RecordRef};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-pub use self::events::{Event, Wanted, each_event};
-use self::{
+pub use self::{
+    error::ApiError,
+    events::{Event, Wanted, each_event},
+    request::{
+        DEFAULT_TENANT, Json, MetricUnits, NEWEST_VALUES, NEWEST_WITHIN, Query, QueryAggregate, QueryAnswer,
+        Summarized, WHOLE_EVENTS,
+    },
+};
+use crate::{
+    budget::Gauge,
     earliest::{Earliest, bytes_of_point},
     events::each_event_of,
     summaries::{Coarse, Summaries, widen},
+    warnings::Warnings,
 };
 
 /// The memory of a step on its way to the response.
@@ -139,10 +146,7 @@ impl Journal {
     /// # Errors
     /// When the journal cannot be read.
     pub fn snapshot(&self) -> Result<Journal, AskError> {
-        Ok(Journal {
-            reader: self.reader.snapshot().map_err(crate::backend::unreadable)?,
-            without: self.without.clone(),
-        })
+        Ok(Journal { reader: self.reader.snapshot().map_err(self::unreadable)?, without: self.without.clone() })
     }
 }
 
@@ -173,27 +177,8 @@ pub fn find(journals: &[&Reader], query: &Query) -> Result<Found, AskError> {
     find_in(&journals.iter().map(|reader| Journal::whole((*reader).clone())).collect::<Vec<_>>(), query)
 }
 
-/// [`find_in`] off the executor. For many devices, both halves of the range are read at the same time.
-///
-/// # Errors
-/// When the query contradicts itself or a journal cannot be read.
-pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<Found, AskError> {
-    let read = |query: Query| {
-        let journals = journals.clone();
-        crate::backend::read(env, move || find_in(&journals, &query))
-    };
-    if query.many.is_none() || query.end < query.start {
-        return read(query.clone()).await;
-    }
-    let [first, second] = halves(query).map(read);
-    let (first, second) = tokio::join!(first, second);
-    let mut found = first?;
-    join(&mut found, second?);
-    Ok(found)
-}
-
 /// The query for the first and for the second half of the range. No step is in both.
-fn halves(query: &Query) -> [Query; 2] {
+pub fn halves(query: &Query) -> [Query; 2] {
     let length = step_length(query);
     let middle = query.start.0 / 2 + query.end.0 / 2;
     let middle = Timestamp(middle.div_euclid(length).saturating_mul(length)).clamp(query.start, query.end);
@@ -418,7 +403,7 @@ fn each(
         }
         if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
-    scanned.map_err(crate::backend::unreadable)?;
+    scanned.map_err(self::unreadable)?;
     failed.map_or(Ok(()), Err)
 }
 
@@ -439,7 +424,7 @@ pub fn metric_names(reader: &Reader) -> Result<BTreeSet<String>, AskError> {
 /// When the journal cannot be read.
 pub fn metric_units(reader: &Reader) -> Result<MetricUnits, AskError> {
     let (mut found, mut read, mut decoder) = (MetricUnits::new(), 0, block::Decoder::new());
-    crate::backend::newest(reader, Class::Raw, |row| {
+    self::newest(reader, Class::Raw, |row| {
         if let Ok(batch) = decoder.decode(row.payload) {
             for metric in batch.shape.metrics() {
                 let unit = Some(metric.unit.to_string()).filter(|unit| !unit.is_empty());
@@ -459,7 +444,7 @@ pub fn metric_units(reader: &Reader) -> Result<MetricUnits, AskError> {
 /// When the journal cannot be read.
 pub fn unit_of(reader: &Reader, device: &str, metric: &str) -> Result<String, AskError> {
     let (mut own, mut of_all, mut read, mut decoder) = (None, BTreeSet::new(), 0, block::Decoder::new());
-    crate::backend::newest(reader, Class::Raw, |row| {
+    self::newest(reader, Class::Raw, |row| {
         if let Ok(batch) = decoder.decode(row.payload)
             && let Some(at) = batch.shape.position(metric)
         {
@@ -510,12 +495,32 @@ fn read_without(
 
 /// The events of a journal that count in another one.
 fn exclusions(reader: &Reader) -> Result<Exclusions, AskError> {
-    reader.exclusions(Seq(0)).map_err(crate::backend::unreadable)
+    reader.exclusions(Seq(0)).map_err(self::unreadable)
 }
 
 /// Whole milliseconds are exact; a fraction is rounded to about 200 ns.
 fn epoch_ms(time: Timestamp) -> f64 {
     time.as_millis() as f64 + time.0.rem_euclid(1_000_000) as f64 / 1e6
+}
+
+/// Maximum number of records that are read for one list.
+const RECORDS_READ_MAX: usize = 100_000;
+
+pub fn unreadable(error: ReadError) -> AskError {
+    match error {
+        ReadError::Closed => AskError::Unavailable,
+        other => AskError::Failed(other.to_string()),
+    }
+}
+
+/// Calls `f` for the records of a class, newest first, until it returns `false`.
+pub fn newest(reader: &Reader, class: Class, mut f: impl FnMut(RecordRef<'_>) -> bool) -> Result<(), AskError> {
+    let mut read = 0;
+    let scanned = reader.scan_newest(class, Seq(u64::MAX), |row| {
+        read += 1;
+        if f(row) && read < RECORDS_READ_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    scanned.map_err(unreadable)
 }
 
 #[cfg(test)]

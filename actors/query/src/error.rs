@@ -1,0 +1,34 @@
+//! Why a request has no result.
+
+use crate::budget::Exceeded;
+
+/// Why the node could not answer a request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AskError {
+    #[error("{0}")]
+    NotFound(String),
+    #[error("{0}")]
+    Invalid(String),
+    #[error("the node is starting or stopping")]
+    Unavailable,
+    /// The request needs a node of a site.
+    #[error("this node does not belong to a site")]
+    NoSite,
+    /// The login has reached its share of a budget. A retry may succeed.
+    #[error("{0}")]
+    Busy(String),
+    /// The request exceeds a limit on memory, also when it is repeated.
+    #[error("{0}")]
+    TooLarge(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<Exceeded> for AskError {
+    fn from(exceeded: Exceeded) -> AskError {
+        match exceeded {
+            Exceeded::Share { .. } => AskError::Busy(exceeded.to_string()),
+            Exceeded::Size { .. } => AskError::TooLarge(exceeded.to_string()),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! A query, and its result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millpond_core::{
+    summary::Resolution,
+    time::{Span, Timestamp},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{budget::Meter, warnings::Warnings};
+
+/// Used in place of a metric's name to query whole events.
+pub const WHOLE_EVENTS: &str = "*";
+
+/// Used in place of a metric's name to query the newest values. For each journal, the result has the newest value of
+/// each metric within [`NEWEST_WITHIN`] of the device's last event there. Each is a whole event, with its `units`.
+pub const NEWEST_VALUES: &str = "**";
+
+pub const NEWEST_WITHIN: Span = Span::from_secs(60);
+
+/// A range of one metric of one device, or of its [whole events](WHOLE_EVENTS).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Query {
+    pub device_id: String,
+    pub metric: String,
+    /// On a cloud node: the tenant of the device. Default: `default`.
+    #[serde(default)]
+    pub tenant: Option<String>,
+    /// A choice of many devices, which replaces `device_id`. Only nodes set it, for their peers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub many: Option<String>,
+    /// Inclusive.
+    pub start: Timestamp,
+    /// Exclusive.
+    pub end: Timestamp,
+    /// Together with `step`: one point per step that has events.
+    pub aggregate: Option<QueryAggregate>,
+    pub step: Option<Span>,
+    pub limit: usize,
+    /// The result may end early, at [`QueryAnswer::next`], when the points from one journal take about so much memory.
+    /// Points of the same time stay together. Not for many devices.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page_bytes: Option<usize>,
+    /// Is charged for the search and its result.
+    #[serde(skip)]
+    pub meter: Meter,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum QueryAggregate {
+    Count,
+    Sum,
+    Min,
+    Max,
+    Mean,
+    First,
+    Last,
+}
+
+impl QueryAggregate {
+    /// Combines the values of two consecutive ranges, the earlier one first. A mean cannot be combined from means.
+    pub fn join(self, held: f64, more: f64) -> f64 {
+        match self {
+            QueryAggregate::Sum | QueryAggregate::Count => held + more,
+            QueryAggregate::Min => held.min(more),
+            QueryAggregate::Max => held.max(more),
+            QueryAggregate::First => held,
+            QueryAggregate::Mean | QueryAggregate::Last => more,
+        }
+    }
+}
+
+/// Points in order of time: (epoch ms, value). Values are numbers, booleans, text, or bytes in base64.
+#[derive(Clone, Debug, Serialize)]
+pub struct QueryAnswer {
+    pub device_id: String,
+    pub metric: String,
+    pub points: Vec<(f64, serde_json::Value)>,
+    /// The range has more points than `limit`.
+    pub truncated: bool,
+    /// The result is a page that has all points before this time. The rest of the range may have more.
+    pub next: Option<Timestamp>,
+    /// Where points come from summaries, because the events were deleted; the coarsest first.
+    pub summarized: Vec<Summarized>,
+    pub warnings: Warnings,
+}
+
+/// A range of time in which events were deleted, and what remains of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Summarized {
+    pub resolution: Resolution,
+    /// Epoch milliseconds, both inclusive.
+    pub start: i64,
+    pub end: i64,
+}
+
+/// The tenant of sites and users that name none.
+pub const DEFAULT_TENANT: &str = "default";
+
+/// For each metric, the units in which devices send it. Devices may use the same name for different things.
+pub type MetricUnits = BTreeMap<String, BTreeSet<String>>;
+
+/// Any JSON.
+pub type Json = serde_json::Value;

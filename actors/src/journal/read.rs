@@ -1,0 +1,47 @@
+//! Reads journals off the executor.
+
+use std::sync::Arc;
+
+use millpond_core::time::Span;
+use millpond_env::Env;
+use millpond_query::{AskError, Found, Journal, Query, find_in, halves, join};
+
+const READ_TRIES: usize = 5;
+
+const READ_AGAIN_AFTER: Span = Span::from_millis(20);
+
+/// Reads off the executor. While a store frees space on a full disk, it closes its file for a moment; then the read is
+/// repeated.
+pub(crate) async fn read<T: Send + 'static>(
+    env: &Env,
+    f: impl Fn() -> Result<T, AskError> + Send + Sync + 'static,
+) -> Result<T, AskError> {
+    let f = Arc::new(f);
+    for _ in 0..READ_TRIES {
+        let f = f.clone();
+        match env.unblock(move || f()).await.unwrap_or_else(|| Err(AskError::Failed("the reader panicked".into()))) {
+            Err(AskError::Unavailable) => env.sleep(READ_AGAIN_AFTER).await,
+            answer => return answer,
+        }
+    }
+    Err(AskError::Unavailable)
+}
+
+/// [`find_in`] off the executor. For many devices, both halves of the range are read at the same time.
+///
+/// # Errors
+/// When the query contradicts itself or a journal cannot be read.
+pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<Found, AskError> {
+    let read = |query: Query| {
+        let journals = journals.clone();
+        crate::journal::read::read(env, move || find_in(&journals, &query))
+    };
+    if query.many.is_none() || query.end < query.start {
+        return read(query.clone()).await;
+    }
+    let [first, second] = halves(query).map(read);
+    let (first, second) = tokio::join!(first, second);
+    let mut found = first?;
+    join(&mut found, second?);
+    Ok(found)
+}
