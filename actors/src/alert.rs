@@ -9,6 +9,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_api as api;
 use millpond_core::{
     alert::{Alert, AlertEffect, AlertState, Alerts, Notification},
     record::{self, Class, Hlc, RecordKind},
@@ -16,7 +17,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_gateway::{api, broker::Broker};
+use millpond_gateway::broker::Broker;
 use millpond_store::{Append, Put, Table};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 

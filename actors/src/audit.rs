@@ -27,12 +27,12 @@ mod write;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use async_trait::async_trait;
+use millpond_api::audit::{AuditApi, AuditAsked, AuditOutcome, AuditPage, AuditRecord, Begun, Recorded};
 use millpond_core::{
     planted::{self, Bug},
     time::Span,
 };
 use millpond_env::{Env, Mono, catalog::Register};
-use millpond_gateway::api::audit::{AuditApi, AuditAsked, AuditOutcome, AuditPage, AuditRecord, Begun, Recorded};
 use millpond_query::{AskError, warnings::Warnings};
 use millpond_store::Reader;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};

@@ -17,6 +17,23 @@ use std::{
 };
 
 use async_trait::async_trait;
+use millpond_api::{
+    self as api, SiteApi,
+    alerts::{AlertAction, AlertsAsked},
+    audit::{AuditApi, Author},
+    backend::Backend,
+    backup::BackupApi,
+    cloud::CloudApi,
+    configuration::Reloaded,
+    dead_letters::{DeadLettersAsked, MaySend, Replay, Replayed},
+    definitions::DefinitionApi,
+    devices::{Deleted, Device, DevicesAsked},
+    firmware::FirmwareApi,
+    ingest::{Claimant, Submission},
+    overview::{Activity, Health},
+    rules::Preview,
+    windows::PanesAsked,
+};
 use millpond_core::{
     age::EARLIEST,
     alert::{Alert, AlertEffect, AlertFilter, AlertState, Alerts},
@@ -26,24 +43,6 @@ use millpond_core::{
     window::{LateEvent, WindowSpec},
 };
 use millpond_env::Env;
-use millpond_gateway::{
-    api::{
-        self, SiteApi,
-        audit::{AuditApi, Author},
-        backup::BackupApi,
-        cloud::CloudApi,
-        configuration::Reloaded,
-        dead_letters::{MaySend, Replay, Replayed},
-        definitions::DefinitionApi,
-        devices::{Deleted, Device},
-        firmware::FirmwareApi,
-        overview::Activity,
-        rules::Preview,
-    },
-    backend::{
-        AlertAction, AlertsAsked, Backend, Claimant, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Submission,
-    },
-};
 use millpond_payload::Conventions;
 use millpond_query::{
     self as query, AskError, Found, Journal, MetricUnits, Query, QueryAnswer, newest,

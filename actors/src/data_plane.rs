@@ -8,6 +8,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use millpond_api::{audit::Author, backend::Backend, devices::Device};
 use millpond_core::{
     admission::Known,
     ids::{Origin, Seq},
@@ -16,11 +17,7 @@ use millpond_core::{
     window::Pane,
 };
 use millpond_env::{Disk, Env};
-use millpond_gateway::{
-    api::{audit::Author, devices::Device},
-    backend::{self, Backend},
-    broker::Broker,
-};
+use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
 use millpond_query::{
     AskError,
@@ -314,7 +311,7 @@ impl DataPlane {
     }
 
     /// Makes firmware available to users and devices, as long as the caller keeps it.
-    pub fn serve_firmware(&self, firmware: &Arc<dyn millpond_gateway::api::firmware::FirmwareApi>) {
+    pub fn serve_firmware(&self, firmware: &Arc<dyn millpond_api::firmware::FirmwareApi>) {
         let _ = self.api.firmware.set(Arc::downgrade(firmware));
     }
 

@@ -1,5 +1,6 @@
 //! Turns rejected rows into dead letters: one for each device and reason of a batch.
 
+use millpond_api::ingest::Source;
 use millpond_core::{
     admission::RowVerdict,
     batch::Batch,
@@ -7,7 +8,6 @@ use millpond_core::{
     dead_letter::{DeadLetter, PayloadFormat, Reason},
     time::Timestamp,
 };
-use millpond_gateway::backend::Source;
 
 /// Dead letters of the rejected rows of a batch; `rows` has one verdict per row.
 pub fn of_rejected(batch: &Batch, rows: &[RowVerdict], source: &Source, received: Timestamp) -> Vec<DeadLetter> {

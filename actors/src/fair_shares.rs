@@ -11,9 +11,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use millpond_api::ingest::{Claimant, QUIET_BYTES};
 use millpond_core::{ids::device_hash, map::FixedMap, time::Span};
 use millpond_env::Mono;
-use millpond_gateway::backend::{Claimant, QUIET_BYTES};
 
 use crate::credits::{Credit, Credits};
 

@@ -25,6 +25,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use millpond_api::ingest::Submission;
 use millpond_core::{
     admission::Known,
     ids::device_hash,
@@ -33,7 +34,6 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_gateway::backend::Submission;
 use millpond_store::{Append, Put, ReadError, Reader, Table};
 use ractor::ActorRef;
 
@@ -259,8 +259,8 @@ fn homes_record(homes: &[Home]) -> Append {
 
 #[cfg(test)]
 mod tests {
+    use millpond_api::ingest::{Line, Receipt, Source};
     use millpond_core::{batch::BatchBuilder, value::Value};
-    use millpond_gateway::backend::{Line, Receipt, Source};
     use millpond_payload::Inbound;
     use tokio::sync::oneshot;
 

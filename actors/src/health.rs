@@ -2,13 +2,13 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use millpond_api::overview::Health;
 use millpond_core::{
     planted::{self, Bug},
     problem::SpecProblem,
     time::Span,
 };
 use millpond_env::Mono;
-use millpond_gateway::backend::Health;
 
 use crate::journal::group::Room;
 

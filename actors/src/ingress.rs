@@ -6,8 +6,8 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use millpond_api::ingest::{Receipt, Refusal, Submission};
 use millpond_core::{batch::Batch, ids::device_hash, limits};
-use millpond_gateway::backend::{Receipt, Refusal, Submission};
 use millpond_payload::Inbound;
 use tokio::sync::oneshot;
 

@@ -3,7 +3,6 @@
 
 pub mod audit;
 pub mod backup;
-pub mod built_in_alerts;
 pub mod config;
 mod credits;
 pub mod edge;

@@ -12,14 +12,12 @@ use std::{
 };
 
 use async_trait::async_trait;
+use millpond_api::definitions::{Changed, Definition, DefinitionApi, DefinitionStatus, Definitions, NamedText};
 use millpond_core::{
     definitions::{DefinitionKind, DefinitionSet},
     problem::{SpecProblem, did_you_mean},
 };
 use millpond_env::{Disk, Env};
-use millpond_gateway::api::definitions::{
-    Changed, Definition, DefinitionApi, DefinitionStatus, Definitions, NamedText,
-};
 use millpond_query::AskError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, oneshot};
@@ -294,8 +292,9 @@ fn load(disk: &dyn Disk) -> Result<Texts, String> {
 mod tests {
     use std::sync::Arc;
 
+    use millpond_api::alerts::AlertsAsked;
     use millpond_core::time::Span;
-    use millpond_gateway::{backend::AlertsAsked, broker::Broker};
+    use millpond_gateway::broker::Broker;
     use millpond_payload::tap::Tap;
     use prometheus::Registry;
 

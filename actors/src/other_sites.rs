@@ -3,14 +3,14 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+pub use millpond_api::other_sites::Question;
+use millpond_api::{self as api, alerts::Alerts, windows::Panes};
 use millpond_core::{
     alert::{Alert, AlertState},
     record::{self, Class, RecordKind},
     time::Timestamp,
     window::{Pane, WindowSpec},
 };
-pub use millpond_gateway::api::other_sites::Question;
-use millpond_gateway::api::{self, alerts::Alerts, windows::Panes};
 use millpond_query::{self as query, AskError, Json, Query, newest, warnings::Warnings};
 use millpond_store::Reader;
 use serde_json::json;

@@ -3,9 +3,12 @@
 
 use std::sync::Arc;
 
+use millpond_api::{
+    backend::Backend,
+    ingest::{Source, Submission},
+};
 use millpond_core::{batch::BatchBuilder, time::Span, value::Value};
 use millpond_env::Env;
-use millpond_gateway::backend::{Backend, Source, Submission};
 use millpond_payload::Inbound;
 use prometheus::Registry;
 use tokio::sync::oneshot;

@@ -26,6 +26,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_api::ingest::{Refusal, Source};
 use millpond_core::{
     admission::{Admitted, Gate, Known},
     age,
@@ -43,7 +44,6 @@ use millpond_core::{
     window::Change,
 };
 use millpond_env::{Env, Mono};
-use millpond_gateway::backend::{Refusal, Source};
 use millpond_payload::{Inbound, tap::Tap};
 use millpond_store::Append;
 use ractor::{Actor, ActorProcessingErr, ActorRef};

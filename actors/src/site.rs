@@ -11,6 +11,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use millpond_api::{SiteApi, cloud::CloudApi, devices::DevicesAsked, windows::PanesAsked};
 use millpond_core::{
     admission::Known,
     ids::{Incarnation, Origin, Seq},
@@ -18,10 +19,6 @@ use millpond_core::{
     rule::Tally,
     time::{Span, Timestamp},
     window::{Pane, WindowSpec},
-};
-use millpond_gateway::{
-    api::{SiteApi, cloud::CloudApi},
-    backend::{DevicesAsked, PanesAsked},
 };
 use millpond_query::{
     AskError, Found, Json, MetricUnits, Query,

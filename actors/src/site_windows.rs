@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use millpond_api::windows::PanesAsked;
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{Class, RecordKind},
@@ -10,7 +11,6 @@ use millpond_core::{
     window::{self, Pane, WindowSpec, decode_panes},
 };
 use millpond_env::Env;
-use millpond_gateway::backend::PanesAsked;
 use millpond_query::{AskError, budget::Meter, newest};
 use millpond_store::Reader;
 

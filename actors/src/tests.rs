@@ -5,6 +5,12 @@ mod series;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_api::{
+    alerts::AlertsAsked,
+    dead_letters::{DeadLettersAsked, Replay},
+    ingest::{Receipt, Refusal, Source, Submission},
+    windows::PanesAsked,
+};
 use millpond_core::{
     batch::BatchBuilder,
     dead_letter::Reason,
@@ -14,11 +20,7 @@ use millpond_core::{
     value::Value,
     window::{Pane, PaneMetric, WindowSpec},
 };
-use millpond_gateway::{
-    api::dead_letters::Replay,
-    backend::{AlertsAsked, DeadLettersAsked, PanesAsked, Receipt, Refusal, Source, Submission},
-    broker::Broker,
-};
+use millpond_gateway::broker::Broker;
 use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder, tap::Tap};
 use millpond_query::{Json, Query, QueryAggregate};
 use millpond_store::Append;

@@ -18,9 +18,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use millpond_api::ingest::{Receipt, Refusal, Submission};
 use millpond_core::{ids::Seq, time::Span, trace::TraceContext};
 use millpond_env::{Env, Mono, StdRng, catalog::Register};
-use millpond_gateway::backend::{Receipt, Refusal, Submission};
 use prometheus::{IntCounterVec, Opts};
 use rand::RngExt;
 use tokio::sync::oneshot;

@@ -6,6 +6,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_api as api;
 use millpond_core::{
     record::{self, Blob, Class, Hlc, RecordKind},
     rule::{PaneRules, Signal},
@@ -13,7 +14,7 @@ use millpond_core::{
     window::{Change, Emit, LateEvent, Packer, Pane, Panes, WindowEffect, decode_panes},
 };
 use millpond_env::Env;
-use millpond_gateway::{api, broker::Broker};
+use millpond_gateway::broker::Broker;
 use millpond_store::Append;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;

@@ -37,12 +37,12 @@ use millpond_actors::{
     other_sites::{self, Question},
     settings::Current,
 };
-use millpond_core::{ids::Origin, record::Track};
-use millpond_env::{Env, catalog::Register};
-use millpond_gateway::api::{
+use millpond_api::{
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
+use millpond_core::{ids::Origin, record::Track};
+use millpond_env::{Env, catalog::Register};
 use millpond_proto::{
     RangeSet,
     replication::JournalId,

@@ -13,9 +13,9 @@ use millpond_actors::{
     STORE_FILE,
     backup::{self, BackupError, Last, Progress, RestoreError, manifest},
 };
+use millpond_api::backup::{BackupState, NewBackup};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Disk, Env};
-use millpond_gateway::api::backup::{BackupState, NewBackup};
 
 use crate::{
     commands::{out, places::Places, remote::Remote, sim::words},

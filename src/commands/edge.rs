@@ -4,11 +4,11 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 
 use anyhow::Context;
 use millpond_actors::edge::Reload;
-use millpond_cluster::node::must_restart;
-use millpond_gateway::api::{
+use millpond_api::{
     audit::{AuditApi, AuditOutcome, AuditRecord, Author, RELOAD},
     configuration::Reloaded,
 };
+use millpond_cluster::node::must_restart;
 use millpond_query::AskError;
 
 use crate::{

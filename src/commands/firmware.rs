@@ -9,13 +9,13 @@ use std::{
 use anyhow::Result;
 use bytes::Bytes;
 use indicatif::ProgressBar;
-use millpond_client::node::escape;
-use millpond_core::time::Span;
-use millpond_firmware::{FILE_BYTES_MAX, PIECE_BYTES};
-use millpond_gateway::api::firmware::{
+use millpond_api::firmware::{
     Signed,
     signature::{self, SigningKey},
 };
+use millpond_client::node::escape;
+use millpond_core::time::Span;
+use millpond_firmware::{FILE_BYTES_MAX, PIECE_BYTES};
 use serde::Serialize;
 use serde_json::{Value, json};
 

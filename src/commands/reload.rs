@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use millpond_gateway::api::configuration::Reloaded;
+use millpond_api::configuration::Reloaded;
 
 use crate::{
     commands::{out, remote::Remote},

@@ -5,7 +5,7 @@ use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc};
 use anyhow::Result;
 use async_trait::async_trait;
 use futures_util::FutureExt;
-use millpond_actors::built_in_alerts;
+use millpond_api::built_in_alerts;
 use millpond_core::time::Span;
 use millpond_env::{Mono, StdRng};
 use prometheus::{IntCounter, IntGauge};

@@ -14,6 +14,7 @@
 //! 3. A client cannot widen a pattern by choosing its name: `%c` and `%u` stand for text, not for wildcards or further
 //!    levels.
 
+pub(crate) mod claims;
 mod directory;
 mod grants;
 mod jwt;
@@ -42,6 +43,7 @@ pub use jwt::JwtSettings;
 pub use leases::{Change, Lease};
 pub(crate) use login::author;
 pub use login::{Credential, Login, LoginKind};
+use millpond_api::{SiteApi, backend::Backend};
 use millpond_core::{
     limits,
     problem::SpecProblem,
@@ -57,11 +59,7 @@ pub use session::SESSION_LASTS;
 pub use settings::{AuthSettings, Role, RoleSettings, UserSettings};
 use tokio::sync::Semaphore;
 
-use crate::{
-    api::{SiteApi, claims},
-    backend::Backend,
-    listeners::ClientCertificate,
-};
+use crate::listeners::ClientCertificate;
 
 /// Time limit for reading a login from the site's documents.
 const SITE_WAIT: Span = Span::from_secs(5);

@@ -47,6 +47,7 @@ use hyper::{
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 pub(crate) use login::Access;
 pub use metrics::HttpMetrics;
+use millpond_api::{backend::Backend, ingest::QUIET_BYTES};
 use millpond_core::{admission::Sender, time::Span};
 use millpond_env::{Env, Placement, yield_now};
 use millpond_payload::tap::Tap;
@@ -65,7 +66,6 @@ use tokio_util::sync::CancellationToken;
 use self::connections::{Connections, Place};
 use crate::{
     auth::Auth,
-    backend::{Backend, QUIET_BYTES},
     broker::Broker,
     listeners::{Addresses, Arrival, Listeners, Sockets},
 };

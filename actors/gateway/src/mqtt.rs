@@ -43,21 +43,21 @@ mod traffic;
 
 use std::sync::Arc;
 
+pub use metrics::MqttMetrics;
+use millpond_api::backend::Backend;
 use millpond_core::time::Span;
 use millpond_env::{Env, Placement, Stream};
+use server::Server;
+pub use settings::MqttSettings;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+pub use topics::{TopicSettings, Topics, entry_for};
 
 use crate::{
     auth::Auth,
-    backend::Backend,
     broker::Broker,
     listeners::{Addresses, Listeners},
 };
-pub use metrics::MqttMetrics;
-use server::Server;
-pub use settings::MqttSettings;
-pub use topics::{TopicSettings, Topics, entry_for};
 
 /// Serves connections until `stop` is cancelled and all connections have ended. They finish pending publishes, for at
 /// most ten seconds, and send DISCONNECT.

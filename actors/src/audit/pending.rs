@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use millpond_api::audit::{AuditOutcome, AuditRecord, Author};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Mono, StdRng};
-use millpond_gateway::api::audit::{AuditOutcome, AuditRecord, Author};
 use rand::RngExt;
 use serde_json::json;
 

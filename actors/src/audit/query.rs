@@ -2,8 +2,8 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use millpond_api::audit::{AuditAsked, AuditPage, AuditRecord};
 use millpond_core::time::Timestamp;
-use millpond_gateway::api::audit::{AuditAsked, AuditPage, AuditRecord};
 use millpond_query::{
     AskError,
     warnings::{Missing, Warning, Warnings},

@@ -12,8 +12,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use millpond_api::audit::AuditRecord;
 use millpond_core::{record, time::Timestamp};
-use millpond_gateway::api::audit::AuditRecord;
 use millpond_store::{Put, ReadError, Reader, Table};
 use serde_json::json;
 

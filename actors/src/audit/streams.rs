@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use millpond_api::audit::{AuditOutcome, AuditRecord};
 use millpond_core::time::Timestamp;
-use millpond_gateway::api::audit::{AuditOutcome, AuditRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -1,5 +1,6 @@
+use millpond_api::audit::Author;
 use millpond_core::{schema::Pattern, time::Timestamp};
-use millpond_gateway::{api::audit::Author, broker::Broker};
+use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
 use prometheus::Registry;
 use serde_json::json;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use millpond_api::audit::AuditRecord;
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::api::audit::AuditRecord;
 use millpond_query::AskError;
 use millpond_store::Put;
 use serde::Deserialize;

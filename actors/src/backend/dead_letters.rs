@@ -3,11 +3,12 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use millpond_core::{dead_letter::DeadLetter, record};
-use millpond_gateway::{
-    api::dead_letters::MaySend,
-    backend::{Backend, Receipt, Source, Submission},
+use millpond_api::{
+    backend::Backend,
+    dead_letters::MaySend,
+    ingest::{Receipt, Source, Submission},
 };
+use millpond_core::{dead_letter::DeadLetter, record};
 use millpond_payload::{Delivery, PayloadDecoder};
 use millpond_query::{AskError, unreadable};
 use millpond_store::{Reader, Table};

@@ -1,10 +1,10 @@
 //! The devices that this node itself knows.
 
-use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean, time::Timestamp};
-use millpond_gateway::{
-    api::devices::{Deleted, Device, Seen, Session},
-    backend::{Backend, DevicesAsked},
+use millpond_api::{
+    backend::Backend,
+    devices::{Deleted, Device, DevicesAsked, Seen, Session},
 };
+use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean, time::Timestamp};
 use millpond_query::{AskError, Json};
 use tokio::sync::oneshot;
 

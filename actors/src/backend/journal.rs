@@ -1,13 +1,11 @@
 //! The size of the journal, and what it deletes.
 
 use async_trait::async_trait;
+use millpond_api::journal::{Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, ResolutionBudget};
 use millpond_core::{
     record::{self, Class, DropRange, RecordKind},
     schema::Importance,
     summary::{Head, Limits, Resolution, forecast},
-};
-use millpond_gateway::api::journal::{
-    Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, ResolutionBudget,
 };
 use millpond_query::{AskError, newest, unreadable};
 use millpond_store::{Dropped, Usage};

@@ -3,11 +3,11 @@
 use std::ops::ControlFlow;
 
 use async_trait::async_trait;
-use millpond_core::{alert::Reported, problem::did_you_mean, time::Timestamp};
-use millpond_gateway::api::{
+use millpond_api::{
     alerts::Alert,
     notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
 };
+use millpond_core::{alert::Reported, problem::did_you_mean, time::Timestamp};
 use millpond_query::{AskError, unreadable};
 use millpond_store::{Reader, Table};
 use rand::RngExt;

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use millpond_api::rules::{Preview, PreviewedAlert};
 use millpond_core::{
     block::Decoder,
     definitions::{DefinitionKind, DefinitionSet},
@@ -10,7 +11,6 @@ use millpond_core::{
     time::Timestamp,
     window::decode_panes,
 };
-use millpond_gateway::api::rules::{Preview, PreviewedAlert};
 use millpond_query::{AskError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
 

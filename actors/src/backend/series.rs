@@ -1,11 +1,8 @@
 //! Queries over many devices.
 
 use async_trait::async_trait;
+use millpond_api::{backend::Backend, devices::DevicesAsked, series::SeriesApi};
 use millpond_core::{limits::LIST_LINES_MAX, time::Timestamp};
-use millpond_gateway::{
-    api::series::SeriesApi,
-    backend::{Backend, DevicesAsked},
-};
 use millpond_query::{
     self as query, AskError, Found, Journal, Query,
     series::{Rows, Series, SeriesQuery, Sought, TypePatterns},

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_api::{
+    alerts::{AlertAction, AlertsAsked},
+    dead_letters::{DeadLettersAsked, Replay},
+    devices::{DeviceFilter, DevicesAsked},
+    ingest::{Source, Submission},
+    windows::PanesAsked,
+};
 use millpond_core::{
     record::{Class, DropRange, DropReason, Hlc, RecordKind},
     time::Timestamp,
 };
-use millpond_gateway::{
-    api::dead_letters::Replay,
-    backend::{AlertAction, AlertsAsked, DeadLettersAsked, DeviceFilter, DevicesAsked, PanesAsked, Source, Submission},
-    broker::Broker,
-};
+use millpond_gateway::broker::Broker;
 use millpond_payload::{Conventions, Delivery, PayloadDecoder, tap::Tap};
 use millpond_query::AskError;
 use millpond_store::Append;

@@ -6,10 +6,10 @@ use std::{
 };
 
 use async_trait::async_trait;
+pub use millpond_api::backup::LastBackup as Last;
+use millpond_api::backup::{BackupApi, BackupState, NewBackup};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Env, catalog::Register};
-pub use millpond_gateway::api::backup::LastBackup as Last;
-use millpond_gateway::api::backup::{BackupApi, BackupState, NewBackup};
 use millpond_query::AskError;
 use millpond_store::ReadError;
 use prometheus::{IntCounter, IntGauge};

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use millpond_api::{
+    audit::{AuditApi, AuditRecord, Author, RELOAD},
+    configuration::Reloaded,
+};
 use millpond_core::{
     definitions::DefinitionKind,
     schema::{SchemaSpec, compatible},
 };
 use millpond_gateway::{
-    api::{
-        audit::{AuditApi, AuditRecord, Author, RELOAD},
-        configuration::Reloaded,
-    },
     auth::{Auth, AuthSettings},
     broker::Broker,
 };

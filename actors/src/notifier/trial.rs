@@ -1,11 +1,11 @@
 //! Sends examples, so that people can test a receiver before a machine fails.
 
+use millpond_api::notifications::Test;
 use millpond_core::{
     alert::{Alert, AlertState, Notification, NotificationKind},
     rule::Severity,
     time::Timestamp,
 };
-use millpond_gateway::api::notifications::Test;
 
 use super::{
     outcome::Outcome,

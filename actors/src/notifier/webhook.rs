@@ -1,6 +1,7 @@
 //! Notifications to webhooks.
 
 use bytes::Bytes;
+use millpond_api as api;
 use millpond_client::{
     configured_files,
     http::{self as webhook, Call, WebhookError},
@@ -13,7 +14,6 @@ use millpond_core::{
     time::Timestamp,
 };
 use millpond_env::Env;
-use millpond_gateway::api;
 use serde_json::Value;
 
 use super::{

@@ -1,5 +1,6 @@
 use std::{ops::ControlFlow, sync::Arc};
 
+use millpond_api::ingest::{Receipt, Source, Submission};
 use millpond_core::{
     batch::BatchBuilder,
     ids::Seq,
@@ -7,10 +8,7 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::{Quality, Value},
 };
-use millpond_gateway::{
-    backend::{Receipt, Source, Submission},
-    broker::Broker,
-};
+use millpond_gateway::broker::Broker;
 use millpond_payload::{Inbound, tap::Tap};
 use millpond_query::{
     Query, QueryAggregate,

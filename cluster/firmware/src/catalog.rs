@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use millpond_api::firmware::{FirmwarePhase as Phase, FirmwarePolicy, FirmwareStep as Step, Signed};
 use millpond_core::{
     ids::{Origin, device_hash},
     limits::DEVICE_NAME_BYTES_MAX,
     time::Mono,
 };
-use millpond_gateway::api::firmware::{FirmwarePhase as Phase, FirmwarePolicy, FirmwareStep as Step, Signed};
 use serde::{Deserialize, Serialize};
 
 use crate::{conditions, pieces::File, signature::is_label};

@@ -1,5 +1,6 @@
 //! Whether a policy lets a device install now.
 
+use millpond_api::{devices::Fields, firmware::FirmwarePolicy};
 use millpond_core::{
     alert::{Hours, LocalTime},
     batch::BatchBuilder,
@@ -7,7 +8,6 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::Value,
 };
-use millpond_gateway::api::{devices::Fields, firmware::FirmwarePolicy};
 use millpond_query::{AskError, Json};
 
 use crate::{catalog::Rollout, require};

@@ -160,7 +160,7 @@ impl Service {
     }
 
     fn interval(&self) -> Span {
-        use millpond_gateway::api::firmware::FirmwarePhase::Running;
+        use millpond_api::firmware::FirmwarePhase::Running;
         if self.state().catalog.rollouts().iter().any(|rollout| rollout.phase == Running) { TICK + TICK } else { IDLE }
     }
 

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use millpond_api::firmware::FirmwarePhase as Phase;
 use millpond_cluster::sites::FirmwareLinks;
 use millpond_core::time::Span;
-use millpond_gateway::api::firmware::FirmwarePhase as Phase;
 
 use crate::{
     exchange::Request,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_gateway::api::firmware::NewImage;
+use millpond_api::firmware::NewImage;
 use millpond_query::AskError;
 use ring::digest::{Context, SHA512};
 

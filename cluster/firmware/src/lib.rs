@@ -30,9 +30,9 @@ mod waves;
 use std::sync::Arc;
 
 use millpond_actors::config::Config;
+use millpond_api::firmware::signature;
 use millpond_cluster::node::Node;
 use millpond_env::Env;
-use millpond_gateway::api::firmware::signature;
 use millpond_query::AskError;
 use tokio_util::sync::DropGuard;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millpond_gateway::api::firmware::{
+use millpond_api::firmware::{
     Firmware, FirmwareImage, FirmwarePhase as Phase, FirmwareRollout, FirmwareStep as Step, Straggler,
 };
 

@@ -1,7 +1,7 @@
 //! Follows one device through a rollout: what its reports mean, and what it is offered.
 
+use millpond_api::firmware::{FirmwarePhase as Phase, FirmwareReport, FirmwareStep::*};
 use millpond_core::time::{Mono, Timestamp};
-use millpond_gateway::api::firmware::{FirmwarePhase as Phase, FirmwareReport, FirmwareStep::*};
 use millpond_query::AskError;
 
 use crate::{

@@ -8,6 +8,15 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::{JournalWriter, config::Config};
+use millpond_api::{
+    backend::Backend,
+    devices::Fields,
+    firmware::{
+        Firmware, FirmwareApi, FirmwareImage, FirmwarePhase as Phase, FirmwareReport, FirmwareRollout,
+        NewFirmwareRollout, NewImage, Offered, Piece,
+    },
+    notifications::NewAlert,
+};
 use millpond_cluster::node::Node;
 use millpond_core::{
     ids::device_hash,
@@ -15,18 +24,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_gateway::{
-    api::{
-        devices::Fields,
-        firmware::{
-            Firmware, FirmwareApi, FirmwareImage, FirmwarePhase as Phase, FirmwareReport, FirmwareRollout,
-            NewFirmwareRollout, NewImage, Offered, Piece,
-        },
-        notifications::NewAlert,
-    },
-    backend::Backend,
-    broker::Broker,
-};
+use millpond_gateway::broker::Broker;
 use millpond_query::AskError;
 use millpond_store::{Put, Table};
 use serde_json::json;

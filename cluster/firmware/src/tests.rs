@@ -1,11 +1,11 @@
 //! A cloud and four sites with 1,000 devices, on simulated time, with uplinks that fail half of the time.
 
+use millpond_api::firmware::{FirmwarePhase as Phase, FirmwareReport, FirmwareRollout, FirmwareStep as Step};
 use millpond_core::{
     ids::Origin,
     record,
     time::{Mono, Span, Timestamp},
 };
-use millpond_gateway::api::firmware::{FirmwarePhase as Phase, FirmwareReport, FirmwareRollout, FirmwareStep as Step};
 use proptest::{prelude::ProptestConfig, proptest, sample::Index};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};

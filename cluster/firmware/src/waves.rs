@@ -1,7 +1,7 @@
 //! Starts a rollout, opens its waves, and rolls it back.
 
+use millpond_api::firmware::{FirmwarePhase as Phase, FirmwareStep as Step, NewFirmwareRollout};
 use millpond_core::schema::Pattern;
-use millpond_gateway::api::firmware::{FirmwarePhase as Phase, FirmwareStep as Step, NewFirmwareRollout};
 use millpond_query::AskError;
 
 use crate::{

@@ -1,7 +1,7 @@
 //! The cloud's API for operators.
 
 use async_trait::async_trait;
-use millpond_gateway::api::cloud::{
+use millpond_api::cloud::{
     self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlAnswer, SqlQuery,
 };
 use millpond_lake::{File, Manifest, Tier};

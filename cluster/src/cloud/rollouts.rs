@@ -19,9 +19,9 @@ use std::{
 };
 
 use millpond_actors::config::CloudSettings;
+use millpond_api::cloud::AppliedDefinitions;
 use millpond_core::time::Span;
 use millpond_env::{Disk, Env};
-use millpond_gateway::api::cloud::AppliedDefinitions;
 use millpond_proto::uplink::{
     cloud_definitions::{Order, Text},
     rollout::{Effect, Rollouts},

@@ -28,8 +28,8 @@ use datafusion::{
     },
 };
 use futures_util::StreamExt;
+use millpond_api::cloud::{SqlAnswer, SqlColumn, SqlQuery};
 use millpond_core::time::Span;
-use millpond_gateway::api::cloud::{SqlAnswer, SqlColumn, SqlQuery};
 use millpond_query::{
     AskError, DEFAULT_TENANT, Json,
     budget::{Meter, bytes_of},

@@ -4,6 +4,7 @@
 
 use std::{collections::VecDeque, ops::ControlFlow};
 
+use millpond_api as api;
 use millpond_core::{
     alert::Alert,
     ids::Seq,
@@ -11,7 +12,6 @@ use millpond_core::{
     record::{self, Class, RecordKind, Track},
     time::Span,
 };
-use millpond_gateway::api;
 use millpond_proto::{
     replication::{JournalId, RunKey},
     wire::{self, Message, Run},

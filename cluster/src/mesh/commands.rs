@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_gateway::api::commands::{self as api, CommandApi, CommandStatus, NewCommand};
+use millpond_api::commands::{self as api, CommandApi, CommandStatus, NewCommand};
 use millpond_proto::{
     commands::{self, Command, CommandId, Draft, Effect, Entry, Status},
     mesh::{CommandError, Input, Placed},

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use millpond_actors::{DataPlane, DevicesAsked, Fill, Found, JournalWriter, Settings, ages::Ages, site::Site};
+use millpond_api::backend::Backend;
 use millpond_core::{admission::Known, ids::Incarnation, problem::SpecProblem};
-use millpond_gateway::{backend::Backend, broker::Broker};
+use millpond_gateway::broker::Broker;
 use millpond_store::Reader;
 use prometheus::Registry;
 use tokio::sync::oneshot;

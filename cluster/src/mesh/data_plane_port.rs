@@ -8,6 +8,12 @@ use std::{
 
 use async_trait::async_trait;
 use millpond_actors::site::{Arrived, ClusterPort, Copy};
+use millpond_api::{
+    cloud::CloudApi,
+    devices::DevicesAsked,
+    other_sites::{OtherSiteApi, Question, Uplinks},
+    windows::PanesAsked,
+};
 use millpond_core::{
     admission::Known,
     record::Track,
@@ -15,13 +21,6 @@ use millpond_core::{
     window::{Pane, WindowSpec},
 };
 use millpond_env::Env;
-use millpond_gateway::{
-    api::{
-        cloud::CloudApi,
-        other_sites::{OtherSiteApi, Question, Uplinks},
-    },
-    backend::{DevicesAsked, PanesAsked},
-};
 use millpond_proto::{
     mesh::{Arrival, Asked, Input},
     wire::{self, Request},

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use millpond_actors::local_definitions::texts_of;
+use millpond_api::definitions as api;
 use millpond_core::definitions::DefinitionSet;
-use millpond_gateway::api::definitions as api;
 use millpond_proto::{
     definitions::{self, Heads, kind_of},
     documents::Kind,

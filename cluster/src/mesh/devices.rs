@@ -3,15 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
+use millpond_api::devices::{Deleted, Device, DeviceApi, DevicesAsked, Fields, LOGIN, Revocation};
 use millpond_core::ids::Origin;
-use millpond_gateway::{
-    api::{
-        claims::LOGIN,
-        devices::{Deleted, Device, DeviceApi, Fields},
-    },
-    auth::revocations::Revocation,
-    backend::DevicesAsked,
-};
 use millpond_proto::{documents::Kind, mesh::query_plan::Cause};
 use millpond_query::{
     AskError, Json,

@@ -1,8 +1,8 @@
 //! Edits of the site's documents: responds to them when they are on disk, and shows their conflicts.
 
+use millpond_api::definitions::{self, Choice, Resolved};
 use millpond_core::time::Span;
 use millpond_env::{Mono, StdRng};
-use millpond_gateway::api::definitions::{self, Choice, Resolved};
 use millpond_proto::{
     documents::{Conflict, Kind, Version},
     mesh::{EditError, Effect, MeshCore, Time},

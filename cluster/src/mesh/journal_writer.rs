@@ -1,9 +1,9 @@
 //! Writes the mesh's own records and rows to the node's journal and tables, in order.
 
 use millpond_actors::JournalWriter;
+use millpond_api::twins;
 use millpond_core::{record::Class, time::Span};
 use millpond_env::Env;
-use millpond_gateway::api::twins;
 use millpond_proto::{commands::CommandId, documents::SaveId, twins::Reported};
 use millpond_query::{AskError, budget::Charge};
 use millpond_store::{Append, Put};

@@ -1,7 +1,7 @@
 //! The nodes of the site, and which records this node has, for operators.
 
 use async_trait::async_trait;
-use millpond_gateway::api::members::{
+use millpond_api::members::{
     Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress,
 };
 use millpond_proto::{

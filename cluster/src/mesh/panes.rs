@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use millpond_actors::site_windows::{self, Selected};
+use millpond_api::windows::PanesAsked;
 use millpond_core::{
     ids::Origin,
     record::{self, Track},
     time::{Span, Timestamp},
     window::{Pane, WindowSpec},
 };
-use millpond_gateway::backend::PanesAsked;
 use millpond_proto::{mesh::query_plan::Needed, wire::Reply};
 use millpond_query::{
     AskError,

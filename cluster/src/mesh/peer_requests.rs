@@ -4,9 +4,9 @@ use std::{net::SocketAddr, pin::Pin};
 
 use bytes::Bytes;
 use millpond_actors::{DevicesAsked, settings::Ack};
+use millpond_api::{backend, devices::DeviceFilter};
 use millpond_core::{admission::Known, ids::Origin, record, time::Span};
 use millpond_env::Env;
-use millpond_gateway::backend::{self, DeviceFilter};
 use millpond_proto::{
     commands::{Command, CommandId},
     lineage::PROBES_MAX,

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use millpond_actors::built_in_alerts;
+use millpond_api::{backend::Backend, built_in_alerts};
 use millpond_core::time::{Mono, Span};
-use millpond_gateway::backend::Backend;
 use millpond_proto::{
     mesh::Facts,
     troubles::{Kind, Level, Trouble},

@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_api::twins as api;
 use millpond_core::{
     record::{Hlc, RecordKind},
     time::Timestamp,
 };
-use millpond_gateway::api::twins as api;
 use millpond_proto::{
     devices::check_name,
     documents::Kind,

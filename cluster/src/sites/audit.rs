@@ -16,8 +16,8 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::audit::{Peers, Run, StreamId, Trail};
+use millpond_api::audit::{AuditApi, AuditRecord, Author, ROLLOUT};
 use millpond_core::{ids::Origin, record::Class, time::Span};
-use millpond_gateway::api::audit::{AuditApi, AuditRecord, Author, ROLLOUT};
 use millpond_proto::{
     sites::{Answer, Question},
     uplink::budget::Lane,

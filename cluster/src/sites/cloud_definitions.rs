@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use millpond_api::other_sites::CloudDefinitions;
 use millpond_core::{record::Class, time::Span};
-use millpond_gateway::api::other_sites::CloudDefinitions;
 use millpond_proto::{
     sites::{Question, VERSION},
     uplink::cloud_definitions::{Action, Applying, CloudStatus, Order, Outcome, PROBLEMS_MAX, Shadow, State},

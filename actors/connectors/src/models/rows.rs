@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use millpond_actors::config::models::ModelSettings;
+use millpond_api::backend::Backend;
 use millpond_core::time::Timestamp;
-use millpond_gateway::backend::Backend;
 use millpond_query::Json;
 
 use crate::sinks::load::Message;

@@ -2,12 +2,12 @@
 
 use anyhow::{Context, Error, Result, ensure};
 use bytes::Bytes;
+use millpond_api::firmware::{FirmwareReport, FirmwareStep, Offered, signature};
 use millpond_client::configured_files;
 use millpond_core::{
     record,
     time::{Mono, Span},
 };
-use millpond_gateway::api::firmware::{FirmwareReport, FirmwareStep, Offered, signature};
 
 use super::Model;
 use crate::unblock;

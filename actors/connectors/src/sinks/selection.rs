@@ -6,12 +6,12 @@ use millpond_actors::config::{
     SiteOfCloud,
     sinks::{SinkKind, SinkSettings},
 };
+use millpond_api::{alerts::Alert, windows::Pane};
 use millpond_core::{
     record::Class,
     schema::{DeviceTypeSpec, Pattern},
     value::Value,
 };
-use millpond_gateway::api::{alerts::Alert, windows::Pane};
 
 /// In `mask`, it stands for the names of devices.
 const DEVICE: &str = "device";

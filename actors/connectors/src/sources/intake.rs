@@ -4,11 +4,11 @@ use std::{collections::VecDeque, sync::Arc};
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
+use millpond_api::ingest::{Receipt, Refusal, Source, Submission};
 use millpond_core::{
     dead_letter::{DeadLetter, PayloadFormat, Reason},
     limits::PAYLOAD_BYTES_MAX,
 };
-use millpond_gateway::backend::{Receipt, Refusal, Source, Submission};
 use millpond_payload::{Delivery, PayloadDecoder, PayloadError, Reading, Rejected, Zone};
 use prometheus::IntCounter;
 use tokio::sync::oneshot;

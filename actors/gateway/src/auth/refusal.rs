@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use millpond_api::audit::{AuditOutcome, AuditRecord, Author, LOG_IN, masked_name};
 use millpond_core::{
     limits::REFUSED_NAMES_MAX,
     time::{Span, Timestamp},
@@ -9,7 +10,6 @@ use millpond_core::{
 use millpond_env::Mono;
 
 use super::{AuthSettings, jwt::BadToken};
-use crate::api::audit::{AuditOutcome, AuditRecord, Author, LOG_IN, masked_name};
 
 /// The delay before a wrong password is refused. It doubles with each failure in a row, up to eight times this value.
 const DELAY: Span = Span::from_millis(500);

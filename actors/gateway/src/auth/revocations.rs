@@ -7,10 +7,10 @@
 
 use std::{collections::BTreeMap, sync::OnceLock};
 
+use millpond_api::devices::Revocation;
 use millpond_core::time::Timestamp;
 use millpond_env::Env;
 use millpond_query::AskError;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
@@ -21,16 +21,6 @@ use crate::listeners::ClientCertificate;
 pub const FILE: &str = "revoked.json";
 /// Ended sessions that are listed for each login. Beyond that, all sessions end that began before the oldest of them.
 const ENDED_MAX: usize = 256;
-
-/// The revoked certificates of one name.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Revocation {
-    /// Certificates that were issued until this time are revoked. Epoch milliseconds.
-    pub issued_until: i64,
-    /// SHA-256 fingerprints of certificates that stay valid.
-    #[serde(default)]
-    pub keep: Vec<String>,
-}
 
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
@@ -52,12 +42,6 @@ struct Ended {
     below: u64,
     /// The others by number, with the epoch milliseconds at which their last cookie expires.
     listed: BTreeMap<u64, i64>,
-}
-
-impl Revocation {
-    fn covers(&self, certificate: &ClientCertificate) -> bool {
-        certificate.issued_ms <= self.issued_until && !self.keep.contains(&certificate.fingerprint)
-    }
 }
 
 impl Revocations {
@@ -125,7 +109,7 @@ impl Auth {
     }
 
     pub(super) async fn check_certificate(&self, certificate: &ClientCertificate) -> Result<(), Reason> {
-        match self.revocation(&certificate.name).await?.filter(|revocation| revocation.covers(certificate)) {
+        match self.revocation(&certificate.name).await?.filter(|revocation| covers(revocation, certificate)) {
             Some(revocation) => Err(Reason::Revoked(Timestamp::from_millis(revocation.issued_until))),
             None => Ok(()),
         }
@@ -172,4 +156,8 @@ impl Auth {
         let above = |ended: &Ended| ended.listed.last_key_value().map_or(ended.below, |(number, _)| number + 1);
         Ok(saved.sessions.get(login).map_or(0, above))
     }
+}
+
+fn covers(revocation: &Revocation, certificate: &ClientCertificate) -> bool {
+    certificate.issued_ms <= revocation.issued_until && !revocation.keep.contains(&certificate.fingerprint)
 }

@@ -18,6 +18,7 @@ use axum::{
 };
 use bytes::Bytes;
 use hyper::{StatusCode, header::HeaderValue};
+use millpond_api::audit::{AuditApi, AuditOutcome, AuditRecord, has_secrets, value_of};
 use millpond_client::node::WARNING_HEADER;
 use millpond_core::{ids::device_hash, time::Span};
 use millpond_query::AskError;
@@ -33,8 +34,7 @@ use super::{
     routes::Route,
 };
 use crate::{
-    api::audit::{AuditApi, AuditOutcome, AuditRecord, Author, has_secrets, value_of},
-    auth::Login,
+    auth::{Login, author},
     listeners::Caller,
 };
 
@@ -182,7 +182,7 @@ impl Audited {
     }
 
     fn record(&self, login: Option<&Login>, address: Option<std::net::IpAddr>) -> AuditRecord {
-        let record = AuditRecord::new(Author::of_request(login, address), &*self.operation, "");
+        let record = AuditRecord::new(author(login, address), &*self.operation, "");
         AuditRecord { is_unauthenticated: login.is_none(), ..record }
     }
 
@@ -211,7 +211,7 @@ impl Audited {
             record.author.tenant = record.author.tenant.or(tenant);
             if self.is_open {
                 // Its handler has checked a secret, and names the login or the device.
-                record.author = Author::of_request(response.extensions().get(), address);
+                record.author = author(response.extensions().get(), address);
                 answer["device_id"].as_str().inspect(|device| record.author.login = (*device).to_owned());
             }
             self.add_values(&mut record, call.as_ref(), answer).await;

@@ -6,6 +6,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::{HeaderMap, header};
+use millpond_api::ingest::Claimant;
 use millpond_core::{
     block,
     limits::PAYLOAD_BYTES_MAX,
@@ -19,7 +20,6 @@ use super::{
     login::Who,
     problem::{Code, Problem},
 };
-use crate::backend::Claimant;
 
 /// How long a request waits for byte credit before it is refused with a `Retry-After`.
 const CREDIT_WAIT: Span = Span::from_secs(10);

@@ -10,6 +10,7 @@ use axum::{
     routing::{MethodRouter, delete, get, patch, post, put},
 };
 use hyper::{Uri, http::request::Parts};
+use millpond_api::{SiteApi, audit::Author, backend::Backend, cloud::CloudApi, definitions::DefinitionApi};
 use millpond_core::time::Timestamp;
 use millpond_env::Mono;
 use millpond_query::budget::{Budget, Charge};
@@ -24,12 +25,7 @@ use super::{
     problem::{Code, Problem},
     routes::{Answer, Route},
 };
-use crate::{
-    api::{SiteApi, audit::Author, cloud::CloudApi, definitions::DefinitionApi},
-    backend::Backend,
-    broker::Broker,
-    listeners::Caller,
-};
+use crate::{broker::Broker, listeners::Caller};
 
 /// A request to an endpoint.
 #[derive(Clone)]
@@ -56,7 +52,7 @@ impl FromRequestParts<Arc<Server>> for Call {
 impl Call {
     /// For an operation that writes further records to the audit trail.
     pub fn author(&self) -> Author {
-        Author::of_request(Some(&self.who.login), self.address)
+        crate::auth::author(Some(&self.who.login), self.address)
     }
 
     pub fn node(&self) -> &dyn Backend {

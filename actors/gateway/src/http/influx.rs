@@ -9,6 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use hyper::{HeaderMap, StatusCode, header};
+use millpond_api::ingest::Receipt;
 use millpond_core::admission::Sender;
 use millpond_payload::{Delivery, Precision};
 use serde::Deserialize;
@@ -21,7 +22,6 @@ use super::{
     problem::{Code, Problem},
     telemetry::{self, Sent},
 };
-use crate::backend::Receipt;
 
 /// Parameters of clients of both versions. They also send a retention policy, an organization and the like, which have
 /// no effect here.

@@ -5,12 +5,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use hyper::{StatusCode, header};
+use millpond_api::ingest::Refusal;
 use millpond_core::dead_letter::Reason;
 use millpond_payload::PayloadError;
 use millpond_query::{AskError, budget::Exceeded};
 use serde_json::{Value, json};
-
-use crate::backend::Refusal;
 
 /// The problems of HTTP requests. Rejected events have the codes of their reasons (`MP01xx`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

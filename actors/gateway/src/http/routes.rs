@@ -1,5 +1,30 @@
 //! All routes of the HTTP listener, in one table.
 
+mod alerts;
+mod audit;
+mod backup;
+mod certificates;
+mod claims;
+mod clients;
+mod cloud;
+mod commands;
+mod configuration;
+mod dead_letters;
+mod definitions;
+mod devices;
+mod download;
+mod firmware;
+mod journal;
+mod members;
+mod notifications;
+mod other_sites;
+mod overview;
+mod rollouts;
+mod rules;
+mod topics;
+mod twins;
+mod windows;
+
 use std::sync::Arc;
 
 use axum::{
@@ -73,7 +98,32 @@ pub(crate) const SITE: Param = param("site", "Another site, whose records this n
 pub(super) fn routes() -> Vec<Route> {
     let mut routes = data();
     routes.extend(influx().into_iter().map(Route::changes_nothing));
-    routes.extend(crate::api::routes());
+    let subjects = [
+        dead_letters::routes,
+        clients::routes,
+        topics::routes,
+        backup::routes,
+        windows::routes,
+        alerts::routes,
+        journal::routes,
+        overview::routes,
+        members::routes,
+        other_sites::routes,
+        definitions::routes,
+        rules::routes,
+        devices::routes,
+        twins::routes,
+        commands::routes,
+        claims::routes,
+        certificates::routes,
+        firmware::routes,
+        cloud::routes,
+        rollouts::routes,
+        notifications::routes,
+        configuration::routes,
+        audit::routes,
+    ];
+    routes.extend(subjects.into_iter().flat_map(|routes| routes()));
     routes.extend(grafana().into_iter().map(Route::changes_nothing));
     routes.extend(node());
     routes.extend(console::own_routes());

@@ -8,10 +8,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use hyper::{StatusCode, header};
+use millpond_api::overview::Health;
 use serde_json::Value;
 
 use super::Server;
-use crate::backend::Health;
 
 pub(super) async fn metrics(State(server): State<Arc<Server>>) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], server.node.metrics()).into_response()

@@ -9,6 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use hyper::{HeaderMap, header};
+use millpond_api::ingest::{Line, Receipt, Refusal, Source, Submission};
 use millpond_core::{
     admission::Sender,
     dead_letter::{DeadLetter, PayloadFormat},
@@ -26,10 +27,7 @@ use super::{
     params::Params,
     problem::{Code, Problem},
 };
-use crate::{
-    auth::{Auth, Login},
-    backend::{Line, Receipt, Refusal, Source, Submission},
-};
+use crate::auth::{Auth, Login};
 
 const DOOR: &str = "http";
 /// How long a request waits until its events are stored, also on other nodes if the site requires that.

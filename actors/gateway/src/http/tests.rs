@@ -11,6 +11,7 @@ mod websocket;
 use std::{io::Write, net::SocketAddr};
 
 use ::prometheus::Registry;
+use millpond_api::ingest::{Receipt, Refusal};
 use millpond_core::{
     batch::BatchBuilder,
     block,
@@ -25,10 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::node::{CREDIT, MemoryBackend, field, refused, stored};
 use super::*;
-use crate::{
-    auth::{AuthSettings, Role, UserSettings},
-    backend::{Receipt, Refusal},
-};
+use crate::auth::{AuthSettings, Role, UserSettings};
 
 /// A listener on loopback with a device `press`, a user `line` with a list of topics, a viewer, an operator, an admin, and an admin
 /// of the tenant `acme`. Their tokens are their names.

@@ -1,9 +1,9 @@
 //! Records what clients publish on the topics that devices obey. Such a message acts like a command of the node.
 
+use millpond_api::audit::{AuditOutcome, AuditRecord, Author, PUBLISH, value_of};
 use millpond_client::mqtt::codec::Publish;
 
 use super::connection::Connection;
-use crate::api::audit::{AuditOutcome, AuditRecord, Author, PUBLISH, value_of};
 
 /// The device that gets commands, desired states or firmware on this topic; in Sparkplug B also an edge node.
 pub(super) fn addressee(topic: &str) -> Option<&str> {

@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
+use millpond_api::ingest::{Claimant, Keeper, Line, Receipt, Refusal, Source};
 use millpond_client::mqtt::codec::{Disconnect, Packet, Properties, Reason, Text, Version, acknowledge, encode};
 use millpond_core::{
     admission::Sender,
@@ -48,7 +49,6 @@ use super::{
 };
 use crate::{
     auth::{Change, Lease, Login},
-    backend::{Claimant, Keeper, Line, Receipt, Refusal, Source},
     broker::{Attached, Sending, Session, Signal, Stored},
 };
 

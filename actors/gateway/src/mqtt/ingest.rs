@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_api::ingest::{Keeper, Receipt, Source, Submission};
 use millpond_client::mqtt::codec::Text;
 use millpond_core::{
     dead_letter::{DeadLetter, PayloadFormat, Reason},
@@ -13,7 +14,6 @@ use millpond_payload::{Conventions, Decoded, Delivery, PayloadDecoder, PayloadEr
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::topics::Address;
-use crate::backend::{Keeper, Receipt, Source, Submission};
 
 /// The purpose of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use millpond_api::backend::Backend;
 use millpond_core::planted::{self, Bug};
 
 use super::{connection::Connection, ingest::device_of};
-use crate::backend::Backend;
 
 pub(super) struct Listening {
     node: Arc<dyn Backend>,

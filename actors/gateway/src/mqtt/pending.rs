@@ -10,14 +10,12 @@ use std::{
     task::{Context, Poll},
 };
 
+use millpond_api::ingest::{Receipt, Refusal};
 use millpond_client::mqtt::codec::Reason;
 use millpond_query::budget::Charge;
 use tokio::sync::oneshot;
 
-use crate::{
-    backend::{Receipt, Refusal},
-    broker::Message,
-};
+use crate::broker::Message;
 
 /// One publish.
 #[derive(Debug)]

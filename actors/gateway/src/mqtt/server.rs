@@ -11,6 +11,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use millpond_api::{
+    backend::Backend,
+    ingest::{Receipt, Source},
+};
 use millpond_client::mqtt::codec::Text;
 use millpond_core::time::Span;
 use millpond_env::Env;
@@ -26,7 +30,6 @@ use super::{
 };
 use crate::{
     auth::{Auth, Reason},
-    backend::{Backend, Receipt, Source},
     broker::{Broker, DueWill, Will},
 };
 

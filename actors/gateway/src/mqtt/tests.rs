@@ -8,15 +8,13 @@ mod twins;
 
 use bytes::Bytes;
 use client::{Client, Served, hello, message};
+use millpond_api::ingest::Refusal;
 use millpond_client::mqtt::codec::*;
 use millpond_core::time::Span;
 use tokio::io::AsyncWriteExt;
 
 use super::MqttSettings;
-use crate::{
-    auth::{Role, UserSettings},
-    backend::Refusal,
-};
+use crate::auth::{Role, UserSettings};
 
 const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
 

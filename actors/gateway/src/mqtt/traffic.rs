@@ -1,10 +1,9 @@
 //! Decides whether a connection runs in the background: while it is busy, and while it is new, because clients reconnect
 //! in crowds. A subscriber of alerts does not count as new, and may carry more before it counts as busy.
 
+use millpond_api::ingest::QUIET_BYTES;
 use millpond_core::time::Span;
 use millpond_env::{Mono, Placement};
-
-use crate::backend::QUIET_BYTES;
 
 const PERIOD: Span = Span::from_secs(1);
 const NEW: Span = Span::from_secs(10);

@@ -6,12 +6,12 @@ use std::{
     time::Duration,
 };
 
-use millpond_env::{Clock, Mono};
-use millpond_gateway::{
-    api::notifications::{NewAlert, NewMute},
-    backend::{AlertAction, AlertsAsked},
-    broker::Broker,
+use millpond_api::{
+    alerts::{AlertAction, AlertsAsked},
+    notifications::{NewAlert, NewMute},
 };
+use millpond_env::{Clock, Mono};
+use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
 use prometheus::Registry;
 

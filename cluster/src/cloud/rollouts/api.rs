@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_core::time::Span;
-use millpond_gateway::api::rollouts::{
+use millpond_api::rollouts::{
     self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi,
     RolloutAtSite, ShadowRule,
 };
+use millpond_core::time::Span;
 use millpond_proto::uplink::{
     cloud_definitions::{Shadow, State, Text, definition_set, head_of},
     rollout::{Begun, Canary, Plan, Rollout, Rollouts, Step, UndoError},

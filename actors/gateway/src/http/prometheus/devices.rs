@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millpond_api::devices::DevicesAsked;
 use millpond_query::{
     promql::{
         eval::{LabelSet, Line},
@@ -12,7 +13,7 @@ use millpond_query::{
 use promql_parser::label::{MatchOp, Matcher};
 
 use super::{Asking, Refused};
-use crate::{backend::DevicesAsked, http::query::many};
+use crate::http::query::many;
 
 /// The node finds the events of a few devices by its index. For more devices, it reads all events once.
 const FEW: usize = 10;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use millpond_api::alerts::{Alert, AlertsAsked};
 use millpond_core::{
     limits::LIST_LINES_MAX,
     time::{Span, Timestamp},
@@ -23,7 +24,6 @@ use super::{
     Asking, Refused, bad,
     devices::{Chosen, Devices},
 };
-use crate::{api::alerts::Alert, backend::AlertsAsked};
 
 /// Maximum number of parts from which the points of one series are computed.
 const PARTS_MAX: i64 = 100_000;

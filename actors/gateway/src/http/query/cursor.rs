@@ -5,12 +5,11 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use millpond_api::{backend::Backend, other_sites::Question};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
 use millpond_query::{AskError, Query, QueryAnswer, Summarized, budget::Meter, warnings::Warnings};
 use serde_json::Value;
-
-use crate::{api::other_sites::Question, backend::Backend};
 
 /// The memory for the pages of all series of a response, from each journal.
 pub const PAGE_BYTES: usize = 4 << 20;

@@ -3,6 +3,7 @@
 use axum::response::Response;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::tz::TimeZone;
+use millpond_api::devices::{DeviceFilter, DevicesAsked};
 use millpond_core::{
     calendar::Calendar,
     limits::{LIST_LINES_MAX, QUERY_POINTS_MAX},
@@ -23,7 +24,6 @@ use super::{
     cursor::{Cursor, PAGE_BYTES, Source},
     days,
 };
-use crate::backend::{DeviceFilter, DevicesAsked};
 
 /// Maximum number of series in a response.
 pub const SERIES_MAX: usize = 100;

@@ -6,6 +6,20 @@ use std::{
 };
 
 use async_trait::async_trait;
+use millpond_api::{
+    SiteApi,
+    alerts::{Alert, AlertAction, AlertsAsked},
+    backend::Backend,
+    cloud::CloudApi,
+    dead_letters::{DeadLetter, DeadLettersAsked, Replay, Replayed},
+    devices::{Device, DevicesAsked},
+    ingest::{Receipt, Refusal, Submission},
+    journal::{DroppedRecords, JournalApi},
+    notifications::NotificationApi,
+    overview::Health,
+    series::SeriesApi,
+    windows::{LateEvent, Pane, PanesAsked},
+};
 use millpond_core::{alert, dead_letter, rule::Severity, time::Timestamp};
 use millpond_query::{
     AskError, MetricUnits, Query, QueryAggregate, QueryAnswer,
@@ -15,23 +29,6 @@ use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::site_node::MemorySite;
-use crate::{
-    api::{
-        SiteApi,
-        alerts::Alert,
-        cloud::CloudApi,
-        dead_letters::{DeadLetter, Replay, Replayed},
-        devices::Device,
-        journal::{DroppedRecords, JournalApi},
-        notifications::NotificationApi,
-        series::SeriesApi,
-        windows::{LateEvent, Pane},
-    },
-    backend::{
-        AlertAction, AlertsAsked, Backend, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Receipt, Refusal,
-        Submission,
-    },
-};
 
 pub(super) const CREDIT: usize = 4 << 20;
 
@@ -234,7 +231,7 @@ impl Backend for MemoryBackend {
     async fn replay_dead_letters(
         &self,
         wanted: Replay,
-        _: crate::api::dead_letters::MaySend<'_>,
+        _: millpond_api::dead_letters::MaySend<'_>,
     ) -> Result<Replayed, AskError> {
         let Replay { ids, reason } = wanted;
         self.called(format!("replay {ids:?} {reason:?}"));

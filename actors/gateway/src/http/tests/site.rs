@@ -1,5 +1,6 @@
+use millpond_api::commands::CommandStatus;
+
 use super::*;
-use crate::api::commands::CommandStatus;
 
 async fn call(server: &Opened, method: &str, path: &str, token: &str, body: &str) -> (u16, String) {
     let answer = server.send(method, path, &format!("authorization: Bearer {token}\r\n"), body.as_bytes()).await;

@@ -3,11 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use millpond_query::AskError;
-use serde_json::{Value, json};
-
-use super::node::Seen;
-use crate::api::{
+use millpond_api::{
     cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlAnswer, SqlQuery},
     commands::{CommandApi, CommandStatus, NewCommand, Status},
     definitions::{Changed, Choice, Definition, DefinitionApi, Resolved},
@@ -17,6 +13,10 @@ use crate::api::{
     rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
     twins::{Reported, Twin, TwinApi},
 };
+use millpond_query::AskError;
+use serde_json::{Value, json};
+
+use super::node::Seen;
 
 pub(super) struct MemorySite(pub Arc<Mutex<Seen>>);
 

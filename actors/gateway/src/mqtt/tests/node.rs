@@ -6,31 +6,27 @@ use std::{
 };
 
 use async_trait::async_trait;
+use millpond_api::{
+    SiteApi,
+    alerts::{Alert, AlertAction, AlertsAsked},
+    backend::Backend,
+    commands::{CommandApi, CommandStatus, Status},
+    dead_letters::{DeadLetter, DeadLettersAsked, Replay, Replayed},
+    definitions::DefinitionApi,
+    devices::{Device, DeviceApi, DevicesAsked},
+    ingest::{Receipt, Refusal, Submission},
+    journal::JournalApi,
+    members::MemberApi,
+    notifications::NotificationApi,
+    other_sites::OtherSiteApi,
+    overview::Health,
+    series::SeriesApi,
+    twins::{Reported, TwinApi},
+    windows::{LateEvent, Pane, PanesAsked},
+};
 use millpond_query::{AskError, Query, QueryAnswer, warnings::Listed};
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::{
-    api::{
-        SiteApi,
-        alerts::Alert,
-        commands::{CommandApi, CommandStatus, Status},
-        dead_letters::{DeadLetter, Replay, Replayed},
-        definitions::DefinitionApi,
-        devices::{Device, DeviceApi},
-        journal::JournalApi,
-        members::MemberApi,
-        notifications::NotificationApi,
-        other_sites::OtherSiteApi,
-        series::SeriesApi,
-        twins::{Reported, TwinApi},
-        windows::{LateEvent, Pane},
-    },
-    backend::{
-        AlertAction, AlertsAsked, Backend, DeadLettersAsked, DevicesAsked, Health, PanesAsked, Receipt, Refusal,
-        Submission,
-    },
-};
 
 #[derive(Debug)]
 pub(crate) struct FakeBackend {
@@ -175,7 +171,7 @@ impl Backend for FakeBackend {
     async fn replay_dead_letters(
         &self,
         _: Replay,
-        _: crate::api::dead_letters::MaySend<'_>,
+        _: millpond_api::dead_letters::MaySend<'_>,
     ) -> Result<Replayed, AskError> {
         Err(AskError::Unavailable)
     }

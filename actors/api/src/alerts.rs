@@ -1,0 +1,146 @@
+//! Alerts, and the notifications about them.
+//!
+//! Fields are in alphabetical order, which is the order in the responses.
+
+use std::collections::BTreeMap;
+
+use millpond_core::{
+    alert::{self, AlertState, NotificationKind},
+    rule::Severity,
+    time::Timestamp,
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// Alerts, newest first.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Alerts {
+    pub alerts: Vec<Alert>,
+}
+
+/// One occurrence of a rule's condition. Times are in epoch milliseconds.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Alert {
+    pub acknowledged_at: Option<i64>,
+    /// The login that acknowledged it.
+    pub acknowledged_by: Option<String>,
+    /// The last change, by the node's clock.
+    pub changed: i64,
+    /// What the rule's enrichment added.
+    pub facts: BTreeMap<String, String>,
+    /// When the condition had held for long enough.
+    pub fired: Option<i64>,
+    pub id: String,
+    /// The device, or the key of the pane.
+    pub key: String,
+    pub message: String,
+    pub metric: String,
+    /// What operators wrote about it, one note per line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+    /// When a notification was sent, by the node's clock.
+    pub notified: Option<i64>,
+    /// The worst value since it began.
+    pub peak: f64,
+    /// Alerts of the same rule and key since the last notification, this one included.
+    pub repeats: u32,
+    pub resolved: Option<i64>,
+    /// The login that resolved it, unless its condition ended.
+    pub resolved_by: Option<String>,
+    pub rule: String,
+    pub severity: Severity,
+    /// When the condition began to hold.
+    pub since: i64,
+    #[schemars(with = "State")]
+    pub state: AlertState,
+    /// The latest value.
+    pub value: f64,
+}
+
+/// The body that a webhook receives.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Notification {
+    /// Up to 50 of the alerts that it covers.
+    pub alerts: Vec<Alert>,
+    pub at: i64,
+    pub id: String,
+    pub kind: NotificationKind,
+    pub message: String,
+    pub rule: String,
+    pub severity: Severity,
+    pub total: u64,
+}
+
+/// The schema of [`AlertState`].
+#[derive(JsonSchema)]
+#[schemars(rename_all = "lowercase")]
+#[expect(dead_code, reason = "only its schema is used")]
+enum State {
+    Pending,
+    Firing,
+    Resolved,
+}
+
+impl From<&alert::Alert> for Alert {
+    fn from(alert: &alert::Alert) -> Alert {
+        let ms = |time: Option<Timestamp>| time.map(Timestamp::as_millis);
+        Alert {
+            acknowledged_at: alert.acknowledged.as_ref().map(|acknowledged| acknowledged.at.as_millis()),
+            acknowledged_by: alert.acknowledged.as_ref().map(|acknowledged| acknowledged.by.clone()),
+            changed: alert.changed.as_millis(),
+            facts: alert.facts.clone(),
+            fired: ms(alert.fired),
+            id: alert.id.clone(),
+            key: alert.key.to_string(),
+            message: alert.message.clone(),
+            metric: alert.metric.to_string(),
+            note: alert.acknowledged.as_ref().and_then(|acknowledged| acknowledged.note.clone()),
+            notified: ms(alert.notified),
+            peak: alert.peak,
+            repeats: alert.repeats,
+            resolved: ms(alert.resolved),
+            resolved_by: alert.resolved_by.clone(),
+            rule: alert.rule.to_string(),
+            severity: alert.severity,
+            since: alert.since.as_millis(),
+            state: alert.state,
+            value: alert.value,
+        }
+    }
+}
+
+impl From<&alert::Notification> for Notification {
+    fn from(notification: &alert::Notification) -> Notification {
+        Notification {
+            alerts: notification.alerts.iter().map(Alert::from).collect(),
+            at: notification.at.as_millis(),
+            id: notification.id.clone(),
+            kind: notification.kind,
+            message: notification.message.clone(),
+            rule: notification.rule.to_string(),
+            severity: notification.severity,
+            total: notification.total,
+        }
+    }
+}
+
+/// Selects alerts. Unset fields do not restrict the result.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AlertsAsked {
+    /// `pending`, `firing` or `resolved`.
+    pub state: Option<String>,
+    pub rule: Option<String>,
+    /// The device, or the key of the pane.
+    pub key: Option<String>,
+    /// A single alert.
+    pub id: Option<String>,
+    /// On a cloud node: the tenant of the alerts' sites.
+    pub tenant: Option<String>,
+    pub limit: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlertAction {
+    Acknowledge,
+    Resolve,
+}

@@ -1,0 +1,49 @@
+//! Alerts that the node raises about itself, its connectors and its site. They have no rule, and fire until the node
+//! ends them.
+
+use millpond_core::{limits::LIST_LINES_MAX, rule::Severity};
+use millpond_query::AskError;
+
+use crate::{
+    alerts::{Alert, AlertAction, AlertsAsked},
+    backend::Backend,
+    notifications::NewAlert,
+};
+
+/// Stands in alerts in place of an operator.
+const BY: &str = "node";
+const MESSAGE_CHARS_MAX: usize = 1000;
+
+/// Raises an alert, unless one with the same rule and key fires.
+///
+/// # Errors
+/// When the alerts cannot be changed now.
+pub async fn raise(node: &dyn Backend, rule: &str, key: &str, message: &str) -> Result<(), AskError> {
+    let message = message.chars().take(MESSAGE_CHARS_MAX).collect();
+    let alert = NewAlert { device_id: key.to_owned(), rule: rule.to_owned(), message, severity: Severity::Warning };
+    node.report_alert(alert, BY).await.map(drop)
+}
+
+/// The alerts of a rule that fire, possibly since before the node started.
+///
+/// # Errors
+/// When the alerts cannot be read now.
+pub async fn firing(node: &dyn Backend, rule: &str) -> Result<Vec<Alert>, AskError> {
+    let (state, rule) = (Some("firing".to_owned()), Some(rule.to_owned()));
+    node.alerts(AlertsAsked { state, rule, limit: LIST_LINES_MAX, ..AlertsAsked::default() }).await
+}
+
+/// Ends the alerts of a rule with the chosen keys.
+///
+/// # Errors
+/// When the alerts cannot be changed now.
+pub async fn end(node: &dyn Backend, rule: &str, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), AskError> {
+    for alert in firing(node, rule).await?.iter().filter(|alert| chosen(&alert.key)) {
+        match node.alert_action(&alert.id, AlertAction::Resolve, BY).await {
+            // The list also has the alerts of peers.
+            Ok(_) | Err(AskError::NotFound(_) | AskError::Invalid(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

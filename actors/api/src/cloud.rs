@@ -1,0 +1,152 @@
+//! What a cloud node has received from the sites that deliver to it.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use millpond_query::{AskError, budget::Meter};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::rollouts::RolloutApi;
+
+/// With a `tenant`, only the sites of that tenant are visible.
+#[async_trait]
+pub trait CloudApi: RolloutApi + Send + Sync {
+    async fn sites(&self, tenant: Option<&str>) -> Result<Sites, AskError>;
+
+    async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, AskError>;
+
+    async fn archive(&self, tenant: Option<&str>) -> Result<Archive, AskError>;
+
+    /// Archives all events for which deduplication is final, and merges and deletes files that are due.
+    async fn archive_now(&self) -> Result<Archive, AskError>;
+
+    /// Deletes the events of a device.
+    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, AskError>;
+
+    async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, AskError>;
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Sites {
+    pub sites: Vec<SiteOfCloud>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct SiteOfCloud {
+    pub site: String,
+    pub tenant: String,
+    pub region: String,
+    pub place: String,
+    /// Journals of the site.
+    pub nodes: usize,
+    /// Journals that are being delivered now.
+    pub connected: usize,
+    /// Known records, and where they are.
+    pub records: u64,
+    pub delivered: u64,
+    pub at_site: u64,
+    pub missing: u64,
+    #[serde(flatten)]
+    pub definitions: AppliedDefinitions,
+}
+
+/// The definitions that a site has applied.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct AppliedDefinitions {
+    pub head: Option<String>,
+    /// Epoch milliseconds.
+    pub head_since: Option<i64>,
+    /// The head that the site should apply, and the rollout that requires it.
+    pub wanted: Option<String>,
+    pub rollout: Option<u64>,
+    /// `none`, `away`, `ordered`, `received`, `applied` or `rejected`.
+    pub state: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct SiteLedger {
+    pub site: String,
+    pub rows: Vec<JournalLedger>,
+}
+
+/// Where the records of one journal are.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct JournalLedger {
+    pub name: String,
+    pub origin: String,
+    pub incarnation: u32,
+    pub records: u64,
+    pub delivered: u64,
+    /// Excluded from delivery by the site's sharing policy. The results that were computed from them are delivered.
+    pub aggregated: u64,
+    /// Deleted at the site before they were delivered, by reason.
+    pub expired: BTreeMap<String, u64>,
+    /// Delivered, but malformed.
+    pub quarantined: u64,
+    pub missing: u64,
+    pub at_site: u64,
+    /// Neither `missing` nor `at_site`.
+    pub closed: bool,
+    /// Results up to this record are part of the cloud's state.
+    pub applied: u64,
+    pub delivered_by: Option<String>,
+    pub clock_ahead_ms: i64,
+}
+
+/// The newest manifest of the archive.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Archive {
+    pub manifest: u64,
+    pub rows: u64,
+    pub bytes: u64,
+    pub files: Vec<ArchiveFile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct ArchiveFile {
+    pub path: String,
+    pub tenant: String,
+    pub day: String,
+    /// `warm` or `cold`.
+    pub tier: &'static str,
+    pub rows: u64,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Forgotten {
+    pub device: String,
+    pub tenant: String,
+    /// Rows that no query returns any more. They are deleted when their files are rewritten.
+    pub rows_in_files_to_be_swept: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SqlQuery {
+    /// For example `SELECT device, avg(value) FROM readings WHERE metric = 'temperature' GROUP BY device`.
+    pub sql: String,
+    /// Maximum number of rows to return. Default 10000, at most 100000.
+    pub limit: Option<u64>,
+    /// The tenant whose sites are queried. Default: `default`.
+    pub tenant: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct SqlAnswer {
+    pub columns: Vec<SqlColumn>,
+    /// Times, and all other values that are neither numbers nor booleans, are text.
+    pub rows: Vec<Vec<Value>>,
+    /// Only present when there are more rows than `limit`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub truncated: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct SqlColumn {
+    pub name: String,
+    #[serde(rename = "type")]
+    pub data_type: String,
+}

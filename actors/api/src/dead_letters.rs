@@ -1,0 +1,116 @@
+//! Rejected input.
+//!
+//! Fields are in alphabetical order, which is the order in the responses.
+
+use millpond_core::dead_letter::{self, PayloadFormat, Reason};
+use millpond_payload::shown;
+use millpond_query::budget::Meter;
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
+
+/// Dead letters, oldest first.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct DeadLetters {
+    pub dead_letters: Vec<DeadLetter>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct DeadLetter {
+    /// Length of the stored payload.
+    pub bytes: usize,
+    /// The error code of the reason.
+    pub code: &'static str,
+    /// Only present for binary formats: one JSON object per event and line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub decoded: Option<String>,
+    pub detail: String,
+    /// Empty when the payload names no device.
+    pub device_id: String,
+    /// The listener that received it: `mqtt`, `http`.
+    pub door: String,
+    /// How the payload is stored. Events that were rejected after decoding are a block.
+    pub format: PayloadFormat,
+    pub id: u64,
+    pub login: String,
+    /// What was sent; `null` for binary formats.
+    pub payload: Option<String>,
+    pub reason: Reason,
+    /// Epoch milliseconds.
+    pub received: i64,
+    /// Only present when the payload has more events than are shown.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub truncated: bool,
+}
+
+/// Which dead letters to resubmit; all of them when neither is given.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Replay {
+    pub ids: Option<Vec<u64>>,
+    /// By name or code.
+    #[serde(deserialize_with = "reason")]
+    #[schemars(with = "Option<String>")]
+    pub reason: Option<Reason>,
+}
+
+/// Whether the events of a dead letter may be stored for a device.
+pub type MaySend<'a> = &'a (dyn Fn(&dead_letter::DeadLetter, &str) -> bool + Sync);
+
+/// Numbers of dead letters, and of their events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Replayed {
+    /// Events that were accepted.
+    pub events: u64,
+    /// Dead letters that were not accepted completely.
+    pub remaining: u64,
+    pub replayed: u64,
+    pub tried: u64,
+}
+
+impl DeadLetter {
+    /// An estimate of its memory, and of that of its JSON, in which a control character takes six bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let texts = [self.payload.as_ref(), self.decoded.as_ref(), Some(&self.detail)].into_iter().flatten();
+        let bytes = |text: &String| 2 * text.len() + 5 * text.bytes().filter(u8::is_ascii_control).count();
+        2 * size_of::<DeadLetter>() + texts.map(bytes).sum::<usize>()
+    }
+
+    pub fn new(id: u64, letter: &dead_letter::DeadLetter) -> DeadLetter {
+        let shown = shown(letter.format, &letter.payload);
+        let (payload, decoded) = match letter.format {
+            PayloadFormat::Block | PayloadFormat::Msgpack => (None, Some(shown.text)),
+            _ => (Some(shown.text), None),
+        };
+        DeadLetter {
+            bytes: letter.payload.len(),
+            code: letter.reason.code(),
+            decoded,
+            detail: letter.detail.clone(),
+            device_id: letter.device.clone(),
+            door: letter.door.clone(),
+            format: letter.format,
+            id,
+            login: letter.login.clone(),
+            payload,
+            reason: letter.reason,
+            received: letter.received.as_millis(),
+            truncated: shown.is_cut,
+        }
+    }
+}
+
+pub fn reason<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Reason>, D::Error> {
+    let text = Option::<String>::deserialize(deserializer)?;
+    text.map(|text| Reason::named(&text).map_err(D::Error::custom)).transpose()
+}
+
+/// Selects dead letters. Unset fields do not restrict the result.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DeadLettersAsked {
+    pub reason: Option<Reason>,
+    pub device: Option<String>,
+    /// Only those with a higher identifier.
+    pub after: Option<u64>,
+    pub limit: usize,
+    pub meter: Meter,
+}

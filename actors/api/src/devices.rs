@@ -1,0 +1,250 @@
+//! Devices: what the nodes know of them, and the site's registry.
+
+use async_trait::async_trait;
+use millpond_core::time::Timestamp;
+use millpond_gateway::http::{limit, only};
+use millpond_query::{AskError, Json, warnings::Warnings};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// Changes return when they are on disk.
+#[async_trait]
+pub trait DeviceApi: Send + Sync {
+    /// Replaces the registry entry of a device.
+    async fn register_device(&self, _device: &str, _fields: Fields) -> Result<Device, AskError> {
+        Err(AskError::NoSite)
+    }
+
+    /// With the device's [`LOGIN`]. Empty when the device is not registered.
+    async fn registry_entry(&self, _device: &str) -> Result<Fields, AskError> {
+        Err(AskError::NoSite)
+    }
+
+    /// Fails when the login is not the `expected` one.
+    async fn set_login(&self, _device: &str, _expected: Option<Value>, _login: Value) -> Result<Device, AskError> {
+        Err(AskError::NoSite)
+    }
+
+    async fn delete_device(&self, _device: &str) -> Result<Deleted, AskError> {
+        Err(AskError::NoSite)
+    }
+
+    /// Replaces what is revoked of a name. It outlasts the registry entry.
+    async fn revoke_certificates(&self, _name: &str, _revocation: Revocation) -> Result<(), AskError> {
+        Err(AskError::NoSite)
+    }
+
+    async fn revoked_certificates(&self, _name: &str) -> Result<Option<Revocation>, AskError> {
+        Err(AskError::NoSite)
+    }
+
+    /// Changes whenever a login in the registry or a revocation may have changed.
+    async fn logins_version(&self) -> Result<u64, AskError> {
+        Err(AskError::NoSite)
+    }
+}
+
+/// Any fields.
+pub type Fields = Map<String, Value>;
+
+/// Devices, by name.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Devices {
+    pub devices: Vec<Device>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+/// A device, with everything that the nodes know of it. Which fields there are depends on who knows it: a node that got
+/// its events, the registry of a site, or a cloud. The fields of its registry entry are added where they have names of
+/// their own.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct Device(#[schemars(with = "Known")] pub Fields);
+
+/// The known fields of a device.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct Known {
+    device_id: String,
+    #[serde(flatten)]
+    seen: Option<Seen>,
+    #[serde(flatten)]
+    session: Option<Session>,
+    #[serde(flatten)]
+    registered: Option<Registered>,
+    #[serde(flatten)]
+    sites: Option<Sites>,
+    /// Only for a single device.
+    warnings: Option<Warnings>,
+}
+
+/// What a node knows of a device from its events. Times are in epoch milliseconds.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Seen {
+    pub device_id: String,
+    /// The device type.
+    #[serde(rename = "type")]
+    pub device_type: Option<String>,
+    pub quarantined: bool,
+    /// The device's times can be used. Otherwise its events get the time of receipt.
+    pub has_clock: bool,
+    pub first_seen: i64,
+    /// When its last event was accepted.
+    pub last_seen: i64,
+    /// The newest time of an event.
+    pub last_time: Option<i64>,
+    /// How far the device's times are behind the node's clock.
+    pub clock_skew_ms: Option<f64>,
+    pub accepted: u64,
+    pub duplicates: u64,
+    pub rejected: u64,
+}
+
+/// The MQTT sessions of a device. Times are in epoch milliseconds.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Session {
+    pub connected: bool,
+    /// Number of sessions so far.
+    pub sessions: u64,
+    pub connected_at: Option<i64>,
+    pub disconnected_at: Option<i64>,
+    pub quarantine_reason: Option<String>,
+}
+
+/// In a site: the registry and the home node.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct Registered {
+    registered: bool,
+    deleted: Option<bool>,
+    /// Name of the home node.
+    home: Option<String>,
+    /// When its claim code or token expires, in epoch milliseconds.
+    login_expires: Option<i64>,
+    /// The registry entry.
+    registry: Option<Fields>,
+}
+
+/// On a cloud node: the sites that know the device.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct Sites {
+    tenant: String,
+    sites: Vec<String>,
+}
+
+impl Device {
+    pub fn name(&self) -> &str {
+        self.0.get("device_id").and_then(Value::as_str).unwrap_or_default()
+    }
+
+    pub fn with_session(mut self, session: &Session) -> Device {
+        self.0.extend(fields(session));
+        self
+    }
+}
+
+impl From<&Seen> for Device {
+    fn from(seen: &Seen) -> Device {
+        Device(fields(seen))
+    }
+}
+
+fn fields(of: &impl Serialize) -> Fields {
+    match serde_json::to_value(of) {
+        Ok(Value::Object(fields)) => fields,
+        _ => Fields::new(),
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Deleted {
+    pub device_id: String,
+    pub deleted: bool,
+}
+
+/// The newest value of each metric that the device sent within a minute of its last event.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Latest {
+    pub device_id: String,
+    /// The time of its last event.
+    pub time: Option<i64>,
+    pub values: Vec<LatestValue>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct LatestValue {
+    pub metric: String,
+    pub value: Value,
+    pub time: f64,
+    /// Unit of the value, if it is known.
+    pub unit: Option<String>,
+}
+
+/// The field of a registry entry with the hash of the claim code or token.
+pub const LOGIN: &str = "$login";
+
+/// The revoked certificates of one name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Revocation {
+    /// Certificates that were issued until this time are revoked. Epoch milliseconds.
+    pub issued_until: i64,
+    /// SHA-256 fingerprints of certificates that stay valid.
+    #[serde(default)]
+    pub keep: Vec<String>,
+}
+
+/// Selects devices. Unset fields do not restrict the result.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DevicesAsked {
+    /// Only names after this one.
+    pub after: Option<String>,
+    /// On a cloud node: the tenant of the devices' sites.
+    pub tenant: Option<String>,
+    pub only: DeviceFilter,
+    pub limit: usize,
+}
+
+/// Selects devices by name and type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeviceFilter {
+    /// A part of the name, in any case.
+    search: Option<String>,
+    #[serde(rename = "type")]
+    device_type: Option<String>,
+    /// The last event came before this time, in epoch milliseconds.
+    silent_since: Option<i64>,
+}
+
+impl DeviceFilter {
+    pub fn new(search: Option<&str>, device_type: Option<String>, silent_since: Option<Timestamp>) -> DeviceFilter {
+        let search = search.map(|part| part.trim().to_lowercase()).filter(|part| !part.is_empty());
+        DeviceFilter { search, device_type, silent_since: silent_since.map(Timestamp::as_millis) }
+    }
+
+    /// `last_seen` is in epoch milliseconds; 0 if the device has sent nothing.
+    pub fn matches(&self, name: &str, device_type: Option<&str>, last_seen: i64) -> bool {
+        self.device_type.as_deref().is_none_or(|wanted| device_type == Some(wanted))
+            && self.silent_since.is_none_or(|since| last_seen < since)
+            && self.search.as_ref().is_none_or(|part| contains(name, part))
+    }
+
+    /// The same for a device as JSON.
+    pub fn matches_json(&self, device: &Json) -> bool {
+        let last_seen = device["last_seen"].as_i64().unwrap_or_default();
+        self.matches(device["device_id"].as_str().unwrap_or_default(), device["type"].as_str(), last_seen)
+    }
+}
+
+/// Whether `name` contains `part`, which is in lower case. Most names are ASCII, and need no copy.
+fn contains(name: &str, part: &str) -> bool {
+    if !name.is_ascii() {
+        return name.to_lowercase().contains(part);
+    }
+    name.as_bytes().windows(part.len()).any(|window| window.eq_ignore_ascii_case(part.as_bytes()))
+}

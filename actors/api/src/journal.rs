@@ -1,0 +1,119 @@
+//! The journal of the node: its size, and which records were deleted.
+//!
+//! Fields are in alphabetical order, which is the order in the responses.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use millpond_core::record::{self, Class, DropReason};
+use millpond_query::AskError;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+#[async_trait]
+pub trait JournalApi: Send + Sync {
+    async fn journal(&self) -> Result<Journal, AskError> {
+        Err(AskError::Unavailable)
+    }
+
+    async fn drop_ranges(&self, _limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
+        Err(AskError::Unavailable)
+    }
+
+    async fn budget(&self, _change: BudgetChange) -> Result<Budget, AskError> {
+        Err(AskError::Unavailable)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Journal {
+    /// By name of the class.
+    pub classes: BTreeMap<&'static str, ClassUsage>,
+    pub dead_letters: u64,
+    /// Deleted to make room for newer ones, since the store was created.
+    pub dead_letters_dropped: u64,
+    /// Length of the file, including free space in it.
+    pub file_bytes: u64,
+    /// Bytes between the sockets and the journal.
+    pub in_flight_bytes: usize,
+    pub incarnation: u32,
+    pub origin: String,
+}
+
+/// The records of one class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct ClassUsage {
+    pub bytes: u64,
+    pub dropped_events: u64,
+    pub dropped_records: u64,
+    pub events: u64,
+    pub first_seq: u64,
+    pub last_seq: u64,
+    pub records: u64,
+}
+
+/// How long the node keeps its events at the present rate.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Budget {
+    /// The limits that the estimate assumes.
+    pub raw_bytes: u64,
+    /// The events, and then for each importance its summaries from fine to coarse.
+    pub resolutions: Vec<ResolutionBudget>,
+    pub summary_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct ResolutionBudget {
+    /// The present size, without that of coarser resolutions.
+    pub bytes: u64,
+    /// `null` while it is unknown.
+    pub bytes_per_day: Option<u64>,
+    /// How long the node will keep this resolution.
+    pub days: Option<f64>,
+    /// `critical`, `normal` or `low`; `null` for `raw`.
+    pub importance: Option<&'static str>,
+    /// `raw`, `1s`, `1m` or `extremes`.
+    pub resolution: &'static str,
+}
+
+/// Limits that replace those of the configuration in an estimate.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BudgetChange {
+    pub raw_bytes: Option<u64>,
+    pub summary_bytes: Option<u64>,
+}
+
+/// Ranges of deleted records, newest first.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Drops {
+    pub drops: Vec<DroppedRecords>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct DroppedRecords {
+    /// Epoch milliseconds.
+    pub at: i64,
+    pub range: DropRange,
+    /// Number of the record that documents the range.
+    pub seq: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct DropRange {
+    pub class: Class,
+    /// Number of events in the records.
+    pub events: u64,
+    /// First and last record of the range. Records of other classes in it may still exist.
+    pub first: u64,
+    pub last: u64,
+    pub reason: DropReason,
+    pub records: u64,
+}
+
+impl From<record::DropRange> for DropRange {
+    fn from(range: record::DropRange) -> DropRange {
+        let record::DropRange { class, first, last, records, events, reason } = range;
+        DropRange { class, events, first, last, reason, records }
+    }
+}

@@ -1,0 +1,130 @@
+//! Notifications: who gets which, mutes, and alerts that other systems report.
+
+use async_trait::async_trait;
+use millpond_core::{rule::Severity, time::Span};
+use millpond_query::AskError;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::alerts::Alert;
+
+/// What a node does about notifications.
+#[async_trait]
+pub trait NotificationApi: Send + Sync {
+    /// The receivers of notifications.
+    async fn receivers(&self) -> Result<Vec<Receiver>, AskError> {
+        Err(AskError::Unavailable)
+    }
+    /// Sends an example to every address of a receiver.
+    async fn test_receiver(&self, _name: &str) -> Result<Vec<Test>, AskError> {
+        Err(AskError::Unavailable)
+    }
+    /// Mutes that have not ended.
+    async fn mutes(&self) -> Result<Vec<Mute>, AskError> {
+        Err(AskError::Unavailable)
+    }
+    async fn mute(&self, _wanted: NewMute, _by: &str) -> Result<Mute, AskError> {
+        Err(AskError::Unavailable)
+    }
+    async fn unmute(&self, _id: &str, _by: &str) -> Result<Mute, AskError> {
+        Err(AskError::Unavailable)
+    }
+    /// Adds a note to a firing alert, and acknowledges it.
+    async fn note_alert(&self, _id: &str, _note: &str, _by: &str) -> Result<(), AskError> {
+        Err(AskError::Unavailable)
+    }
+    /// Raises an alert on behalf of another system.
+    async fn report_alert(&self, _alert: NewAlert, _by: &str) -> Result<Alert, AskError> {
+        Err(AskError::Unavailable)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Receivers {
+    pub receivers: Vec<Receiver>,
+}
+
+/// One address that receives notifications. Times are in epoch milliseconds.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Receiver {
+    /// The last time at which a notification was delivered.
+    pub delivered_at: Option<i64>,
+    /// Why the last failed attempt failed.
+    pub error: Option<String>,
+    /// The last time at which an attempt failed.
+    pub failed_at: Option<i64>,
+    /// `webhook` or `mail`.
+    pub kind: String,
+    pub name: String,
+    /// The host of a webhook, or the address of a mail.
+    pub to: String,
+    /// Notifications in the outbox: new ones, failed ones, and those that wait for `hours`, `after` or the end of a mute.
+    pub waiting: u64,
+}
+
+/// What came of an example.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Test {
+    /// The response of the other side, or the reason why there was none.
+    pub answer: String,
+    pub delivered: bool,
+    /// What to do about a failure.
+    pub hint: Option<String>,
+    /// The host of a webhook, or the address of a mail.
+    pub to: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Tests {
+    pub tests: Vec<Test>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Mutes {
+    pub mutes: Vec<Mute>,
+}
+
+/// A time without notifications about some alerts. Times are in epoch milliseconds.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Mute {
+    /// The login that created it.
+    pub by: String,
+    /// The muted devices; `null` means all.
+    pub device: Option<String>,
+    pub id: String,
+    pub note: Option<String>,
+    /// The muted rules; `null` means all.
+    pub rule: Option<String>,
+    pub since: i64,
+    pub until: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewMute {
+    /// Name of the rule; `*` stands for any run of characters. Default: all rules.
+    #[serde(default)]
+    pub rule: Option<String>,
+    /// Name of the device; `*` stands for any run of characters. Default: all devices.
+    #[serde(default)]
+    pub device: Option<String>,
+    /// How long it lasts, from 1s to 30d.
+    #[serde(rename = "for")]
+    pub lasts: Span,
+    /// Why, in up to 1000 characters.
+    #[serde(default)]
+    pub note: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewAlert {
+    pub device_id: String,
+    /// Name of the problem: letters, digits, `-` and `_`. It must not be one of the node's own rules.
+    pub rule: String,
+    /// Up to 1000 characters.
+    pub message: String,
+    /// Default: `warning`.
+    #[serde(default)]
+    pub severity: Severity,
+}

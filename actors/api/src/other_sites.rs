@@ -1,0 +1,107 @@
+//! Deliveries to clouds, and records that were fetched from other sites.
+
+use std::borrow::Cow;
+
+use async_trait::async_trait;
+use millpond_core::time::Timestamp;
+use millpond_query::{AskError, Json, Query};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+
+#[async_trait]
+pub trait OtherSiteApi: Send + Sync {
+    async fn uplinks(&self) -> Result<Uplinks, AskError> {
+        Err(AskError::NoSite)
+    }
+
+    /// Runs a query on this node's records of another site. The response has the same form as that of the other site.
+    async fn query_other_site(&self, _site: &str, _question: Question) -> Result<Json, AskError> {
+        Err(AskError::NoSite)
+    }
+}
+
+/// A query about another site. Nodes of a site exchange it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "what", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Question {
+    Query { query: Query },
+    Panes { window: String, key: Option<String>, start: Option<Timestamp>, end: Option<Timestamp>, limit: usize },
+    Alerts { state: Option<String>, rule: Option<String>, limit: usize },
+}
+
+/// A response about this site, or about another one in the same form.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+pub enum OfSite<T> {
+    Own(T),
+    /// As the node that has the records wrote it.
+    Other(Json),
+}
+
+impl<T: JsonSchema> JsonSchema for OfSite<T> {
+    fn schema_name() -> Cow<'static, str> {
+        T::schema_name()
+    }
+
+    fn schema_id() -> Cow<'static, str> {
+        T::schema_id()
+    }
+
+    fn json_schema(schemas: &mut SchemaGenerator) -> Schema {
+        T::json_schema(schemas)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Uplinks {
+    pub uplinks: Vec<Uplink>,
+}
+
+/// Deliveries to one cloud.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Uplink {
+    pub cloud: String,
+    /// The address, while there is a connection.
+    pub connected: Option<String>,
+    /// Why there is no connection.
+    pub why: String,
+    /// Records of this node's journal that the cloud does not have yet.
+    pub left: Left,
+    /// Seconds until they are delivered, at the present rate; `null` when unknown.
+    pub eta_s: Option<f64>,
+    /// The definitions that the cloud has sent, and whether they are applied.
+    pub order: Option<CloudDefinitions>,
+    /// The journals that this node delivers.
+    #[serde(rename = "lives")]
+    pub journals: Vec<Journal>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Left {
+    pub results: u64,
+    pub raw: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct CloudDefinitions {
+    /// The number of the rollout.
+    pub number: u64,
+    pub head: String,
+    /// `received`, `applied` or `rejected`.
+    pub state: &'static str,
+    pub problems: Vec<String>,
+    /// Definitions of the site that they replace.
+    pub replaced: Vec<String>,
+}
+
+/// A journal that is delivered.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Journal {
+    pub name: String,
+    pub origin: String,
+    pub incarnation: u32,
+    /// The origin of the node that delivers it now.
+    pub delivered_by: Option<String>,
+    /// Records that the cloud does not have yet.
+    pub left: u64,
+}

@@ -1,0 +1,171 @@
+//! Definitions that a cloud rolls out to its sites, a canary first.
+
+use async_trait::async_trait;
+use millpond_core::time::Span;
+use millpond_query::AskError;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// With a `tenant`, only the rollouts of that tenant are visible.
+#[async_trait]
+pub trait RolloutApi: Send + Sync {
+    async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, AskError>;
+
+    /// Returns when the rollout is on disk.
+    async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, AskError>;
+
+    async fn rollouts(&self, tenant: Option<&str>) -> Result<Rollouts, AskError>;
+
+    async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<Rollout, AskError>;
+}
+
+/// A definition in the form that `rules apply` reads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct CloudDefinition {
+    /// `rules`, `windows`, `schemas` or `device_types`.
+    pub kind: String,
+    pub name: String,
+    /// TOML or JSON.
+    pub text: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct DefinitionSets {
+    pub heads: Vec<DefinitionSet>,
+}
+
+/// The newest definitions for one set of sites.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct DefinitionSet {
+    pub tenant: String,
+    pub sites: Vec<String>,
+    pub head: String,
+    pub rollout: u64,
+    pub step: &'static str,
+    pub texts: Option<Vec<CloudDefinition>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewRollout {
+    /// Default: `default`.
+    pub tenant: Option<String>,
+    /// Names of sites, or patterns such as `mill-*`. Default: all.
+    #[serde(default = "all_sites")]
+    pub sites: Vec<String>,
+    pub texts: Vec<CloudDefinition>,
+    /// The sites that get the definitions first: the name of one, or a percentage such as `5%`. Default: one site.
+    pub canary: Option<String>,
+    /// How long the canary is monitored. Default: 10m.
+    #[serde(default = "ten_minutes")]
+    pub watch: Span,
+    /// How long a site may take to apply the definitions. Default: 5m.
+    #[serde(default = "five_minutes")]
+    pub patience: Span,
+    /// The rollout is undone when a canary site raises more alerts per minute. Default: no limit.
+    pub max_alert_rate: Option<f64>,
+    /// Only returns what would happen.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+fn all_sites() -> Vec<String> {
+    vec!["*".to_owned()]
+}
+
+fn ten_minutes() -> Span {
+    Span::from_secs(600)
+}
+
+fn five_minutes() -> Span {
+    Span::from_secs(300)
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Planned {
+    pub head: String,
+    pub texts: Vec<CloudDefinition>,
+    /// The rollout whose definitions these replace, and those definitions.
+    pub base: Option<Base>,
+    pub before: Vec<CloudDefinition>,
+    /// Names of the sites that the rollout is for.
+    pub meant: Vec<String>,
+    /// `null` when nothing was rolled out.
+    pub rollout: Option<u64>,
+    /// The sites already have the same definitions, or are about to get them.
+    pub unchanged: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Base {
+    pub rollout: u64,
+    pub head: String,
+    pub sites: Vec<String>,
+    pub step: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Rollouts {
+    pub rollouts: Vec<Rollout>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Rollout {
+    pub rollout: u64,
+    pub tenant: String,
+    pub sites: Vec<String>,
+    pub head: String,
+    /// `staged`, `canary`, `everywhere`, `done`, `returned` or `replaced`.
+    pub step: &'static str,
+    /// Start of the rollout in epoch milliseconds; `since` is that of the present step.
+    pub begun: i64,
+    pub since: i64,
+    /// Why the rollout was undone.
+    pub why: String,
+    pub canary: String,
+    pub canaries: Vec<String>,
+    pub watch_s: i64,
+    pub patience_s: i64,
+    pub max_alert_rate: Option<f64>,
+    /// What happened, in order.
+    pub said: Vec<Event>,
+    pub at: Vec<RolloutAtSite>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Event {
+    /// Epoch milliseconds.
+    pub at: i64,
+    pub words: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct RolloutAtSite {
+    pub site: String,
+    pub canary: bool,
+    pub connected: bool,
+    /// `received`, `applied` or `rejected`; `null` before the site has reported anything.
+    pub state: Option<&'static str>,
+    /// Epoch milliseconds.
+    pub since: Option<i64>,
+    /// Alerts that started to fire under the new definitions.
+    pub alerts: u64,
+    /// The highest number of restarts of one node of the site.
+    pub starts: u64,
+    pub problems: Vec<String>,
+    /// Definitions of the site that were replaced.
+    pub replaced: Vec<String>,
+    pub shadow: Vec<ShadowRule>,
+}
+
+/// A rule that only counts its alerts, next to the rule that it may replace.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct ShadowRule {
+    /// The rule that raises alerts.
+    pub rule: String,
+    pub fired_old: u64,
+    pub fired_new: u64,
+    /// Alerts of the old rule during which the new one did not fire, and the reverse.
+    pub only_old: u64,
+    pub only_new: u64,
+}

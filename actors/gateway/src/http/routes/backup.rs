@@ -1,0 +1,36 @@
+//! Routes: backups of the running node.
+
+use std::sync::Arc;
+
+use millpond_api::backup::{BackupApi, BackupState, NewBackup};
+
+use crate::http::{
+    Access::{Admin, Viewer},
+    Call, JsonBody, Problem, Route, endpoint, endpoint_with_body,
+};
+
+async fn state(call: Call) -> Result<BackupState, Problem> {
+    Ok(backups(&call)?.state())
+}
+
+async fn begin(call: Call, JsonBody(wanted): JsonBody<NewBackup>) -> Result<BackupState, Problem> {
+    Ok(backups(&call)?.begin(wanted).await?)
+}
+
+fn backups(call: &Call) -> Result<Arc<dyn BackupApi>, Problem> {
+    Ok(call.node().backups()?)
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        endpoint("get", "/v1/backup", Viewer, "Shows the running and the last backup.", state),
+        endpoint_with_body(
+            "post",
+            "/v1/backup",
+            Admin,
+            "Starts a backup to a directory on the node's machine. `GET /v1/backup` shows its progress.",
+            begin,
+        )
+        .request_fields(&["target", "keep"]),
+    ]
+}
