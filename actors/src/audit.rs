@@ -46,9 +46,8 @@ pub use self::{
 };
 use crate::{
     DataPlane, JournalWriter,
-    ages::Ages,
-    backend,
     config::{CloudSettings, Config},
+    journal::{ages::Ages, read::read},
 };
 
 /// How long a request waits until its record is on disk.
@@ -108,7 +107,7 @@ pub(crate) struct Measures {
 
 impl Measures {
     pub fn new(registry: &dyn Register) -> prometheus::Result<Measures> {
-        use crate::metrics::add;
+        use crate::monitoring::metrics::add;
         let counters = |name, help, label, values: &[&str]| {
             let counters = add(registry, IntCounterVec::new(Opts::new(name, help), &[label])?)?;
             values.iter().for_each(|value| drop(counters.with_label_values(&[value])));

@@ -58,25 +58,28 @@ use self::{
     tenants::{is_of_another, tenant_of_alert},
 };
 use crate::{
-    alert::AlertMsg,
     audit::Trail,
     backup::{self, Backups},
     config::schema::problems_of_definition,
+    data_plane::root::Refs,
     device::{DeviceMsg, DirectoryMsg},
-    handover::Handover,
-    health::Pulse,
-    ingress::{Ingress, shard_of},
+    ingest::{
+        handover::Handover,
+        ingress::{Ingress, shard_of},
+    },
     journal::{
         JournalMsg, Unit, Work,
         read::{read, search},
     },
     local_definitions::LocalDefinitions,
-    metrics::Metrics,
-    root::Refs,
+    monitoring::{health::Pulse, metrics::Metrics},
+    panes::site_windows,
+    pipeline::{
+        alert::AlertMsg,
+        shard::{ShardMsg, core::ShardCore},
+    },
     settings::Current,
-    shard::{ShardMsg, core::ShardCore},
     site::{ClusterPort, Copy, Site},
-    site_windows,
 };
 
 const ASK_TIMEOUT: Span = Span::from_secs(10);

@@ -42,7 +42,7 @@ pub const FILES: [&str; 6] = [
     crate::edge::admin::TOKEN_FILE,
     "session.key",
     millpond_gateway::auth::revocations::FILE,
-    crate::schemas::FILE,
+    crate::journal::schemas::FILE,
     crate::local_definitions::FILE,
     LAST_FILE,
 ];

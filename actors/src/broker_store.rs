@@ -9,7 +9,10 @@ use millpond_env::Env;
 use millpond_gateway::broker::{Row, Store, Written, store::BrokerTable};
 use millpond_store::{Put, Reader, Table};
 
-use crate::{ages::Ages, data_plane::DataPlane, journal_writer::JournalWriter};
+use crate::{
+    data_plane::DataPlane,
+    journal::{ages::Ages, writer::JournalWriter},
+};
 
 pub struct BrokerStore {
     env: Env,

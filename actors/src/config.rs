@@ -30,11 +30,11 @@ use self::{
 };
 use crate::{
     backup::settings::BackupSettings,
+    monitoring::traces::TraceSettings,
     settings::{
         CheckpointSettings, MailSettings, Receiver, RetentionSettings, Settings, SiteSettings, StoreSettings,
         WebhookSettings,
     },
-    traces::TraceSettings,
 };
 
 /// The whole file. Every section is optional.

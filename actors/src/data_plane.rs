@@ -1,5 +1,12 @@
 //! Starts and stops the data plane of a node.
 
+pub(crate) mod root;
+pub(crate) mod supervision;
+#[cfg(test)]
+pub(crate) mod testing;
+#[cfg(test)]
+pub(crate) mod tests;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -31,24 +38,26 @@ use ractor::{Actor, ActorRef};
 use rand::RngExt;
 use tokio::sync::oneshot;
 
+use self::root::{Root, RootMsg};
 use crate::{
-    ages::Ages,
     backend::{Api, Reloading},
     backup::{Backups, Journals},
-    handover::Handover,
-    health::Pulse,
-    ingress::{Ingress, shard_of},
-    journal::saved::Saved,
-    journal_writer::JournalWriter,
+    ingest::{
+        handover::Handover,
+        ingress::{Ingress, shard_of},
+    },
+    journal::{
+        ages::Ages,
+        saved::Saved,
+        schemas::{self, Compared},
+        summarizer::Summarizer,
+        writer::JournalWriter,
+    },
     local_definitions::LocalDefinitions,
-    metrics::Metrics,
-    root::{self, Root, RootMsg},
-    schemas::{self, Compared},
+    monitoring::{health::Pulse, metrics::Metrics},
+    pipeline::{shard::ShardMsg, window::WindowMsg},
     settings::{Ack, Current, Settings},
-    shard::ShardMsg,
     site::Site,
-    summarizer::Summarizer,
-    window::WindowMsg,
 };
 
 /// Name of the store's file in the data directory.
@@ -262,7 +271,7 @@ impl DataPlane {
         }
     }
 
-    /// Journals merged panes of other sites (see [`Merged`](crate::cross_site_windows::Merged)), publishes them and
+    /// Journals merged panes of other sites (see [`Merged`](crate::panes::cross_site_windows::Merged)), publishes them and
     /// evaluates rules on them, as if they had fired here. Resolves to `true` when they are on disk, and to `false`
     /// when the node stops or the disk refuses them. Waits while the data plane is being replaced. Revisions of a pane
     /// must arrive in order: wait for one call before the next. Panes of unknown windows are ignored. The same panes

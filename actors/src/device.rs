@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     journal::{JournalMsg, Unit, Work},
-    metrics::DeviceMetrics,
+    monitoring::metrics::DeviceMetrics,
 };
 
 /// A device actor without work is passivated after this time.

@@ -31,9 +31,9 @@ use crate::{
     config::Config,
     data_plane::{DataPlane, StartError},
     local_definitions::LocalDefinitions,
+    monitoring::traces::Tracer,
     own,
     settings::{Membership, Settings},
-    traces::Tracer,
 };
 
 /// A node with open listeners.

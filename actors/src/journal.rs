@@ -6,12 +6,17 @@
 //! Windows and alerts wait for the barrier from all their senders. When all parts have arrived, they are written in one
 //! commit, together with the cursor at which they are valid.
 
+pub mod ages;
 mod delivered;
 pub mod group;
 mod parties;
 pub mod read;
+pub mod repair;
 pub mod saved;
+pub mod schemas;
+pub(crate) mod summarizer;
 mod unit;
+pub(crate) mod writer;
 
 use std::{
     collections::BTreeMap,
@@ -20,6 +25,8 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use delivered::Delivered;
+use group::{Group, Next, Room};
 use millpond_core::{
     age,
     clock::ClockState,
@@ -30,23 +37,20 @@ use millpond_core::{
 };
 use millpond_env::{DiskSpace, Env, Mono, Worker};
 use millpond_store::{Commit, CommitError, Committed, Put, Shed, Store, Table};
+use parties::Parties;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use saved::{CheckpointRow, Saved, part_key};
 use tokio::sync::oneshot;
+use unit::give_back;
+pub use unit::{Unit, Work};
 
+use self::ages::Ages;
 use crate::{
-    ages::Ages,
-    health::Pulse,
-    metrics::JournalMetrics,
+    monitoring::{health::Pulse, metrics::JournalMetrics},
     pipeline::{Party, Pipeline},
     settings::Settings,
     site::Site,
 };
-use delivered::Delivered;
-use group::{Group, Next, Room};
-use parties::Parties;
-use saved::{CheckpointRow, Saved, part_key};
-use unit::give_back;
-pub use unit::{Unit, Work};
 
 /// A checkpoint that is not complete after this time is abandoned, and a new one starts.
 const CHECKPOINT_TIMEOUT: Span = Span::from_secs(60);

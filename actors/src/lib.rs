@@ -4,68 +4,37 @@
 pub mod audit;
 pub mod backup;
 pub mod config;
-mod credits;
 pub mod edge;
+mod ingest;
 pub mod local_definitions;
-pub mod other_sites;
+pub mod monitoring;
 mod own;
-pub mod repair;
+pub mod panes;
 pub mod settings;
 pub mod site;
 
-pub mod ages;
-pub mod failover;
-
-mod alert;
-mod alerted;
 mod backend;
 mod broker_store;
-pub mod cross_site_windows;
 mod data_plane;
-mod dead_letters;
-mod definition_version;
 mod device;
-mod fair_shares;
-mod firing;
-mod handover;
-mod health;
-mod ingress;
 pub mod journal;
-mod journal_writer;
-mod metrics;
 mod notifier;
-mod partial_panes;
-mod pipeline;
-mod recovery;
-mod root;
-pub mod schemas;
-mod shard;
-pub mod site_windows;
-mod summarizer;
-mod supervision;
-pub mod traces;
-mod window;
-
-#[cfg(test)]
-mod testing;
-#[cfg(test)]
-mod tests;
+pub mod pipeline;
 
 pub use backend::Reloading;
 pub use data_plane::{
     DataPlane, DevicesAsked, Fill, Found, LOG_FILE, Merging, STORE_FILE, StartError, device, stopped_journal,
 };
-pub use journal_writer::JournalWriter;
-pub use metrics::describe as describe_metrics;
-pub use recovery::names_a_record;
-pub use settings::Settings;
-
+pub use journal::writer::JournalWriter;
 use millpond_core::{
     planted::{self, Bug},
     time::Span,
 };
 use millpond_env::Env;
 use millpond_store::{Retention, RetentionRule};
+pub use monitoring::metrics::describe as describe_metrics;
+pub use pipeline::recovery::names_a_record;
+pub use settings::Settings;
 
 /// Sends a message to an actor periodically until the actor has stopped.
 fn every<M: ractor::Message>(

@@ -301,8 +301,10 @@ mod tests {
     use super::*;
     use crate::{
         DataPlane,
-        testing::{self, Memory},
-        tests::{publish, settings, until},
+        data_plane::{
+            testing::{self, Memory},
+            tests::{publish, settings, until},
+        },
     };
 
     const HIGH: &str = "when = { type = \"threshold\", metric = \"v\", op = \">\", value = 30.0 }";

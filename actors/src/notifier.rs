@@ -27,9 +27,8 @@ use self::{
     status::Status,
 };
 use crate::{
-    ages::Ages,
-    journal::{JournalMsg, Unit, Work},
-    metrics::NotifierMetrics,
+    journal::{JournalMsg, Unit, Work, ages::Ages},
+    monitoring::metrics::NotifierMetrics,
     settings::{Current, Settings},
     site::Site,
 };

@@ -1,9 +1,20 @@
 //! The actors between the listeners and the journal, which fail together. Their state is a function of the journal's
 //! records, so when one of them fails, all are rebuilt from the last checkpoint and the records after it.
 
+pub(crate) mod alert;
+pub(crate) mod alerted;
+pub(crate) mod dead_letters;
+pub(crate) mod definition_version;
+pub mod failover;
+pub(crate) mod firing;
+pub(crate) mod recovery;
+pub(crate) mod shard;
+pub(crate) mod window;
+
 use ractor::ActorRef;
 
-use crate::{alert::AlertMsg, journal::Verdict, shard::ShardMsg, window::WindowMsg};
+use self::{alert::AlertMsg, shard::ShardMsg, window::WindowMsg};
+use crate::journal::Verdict;
 
 /// The sender of work for the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

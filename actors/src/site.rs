@@ -27,7 +27,7 @@ use millpond_query::{
 use millpond_store::Reader;
 use tokio::sync::Notify;
 
-use crate::{ingress::Ticket, settings::Ack, shard::gather::Counts, traces::Tracer};
+use crate::{ingest::ingress::Ticket, monitoring::traces::Tracer, pipeline::shard::gather::Counts, settings::Ack};
 
 /// A replica of another node's journal.
 #[derive(Clone, Debug)]

@@ -36,7 +36,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::{DataPlane, ages::Ages, config::CloudSettings, traces::Tracer};
+use millpond_actors::{DataPlane, config::CloudSettings, journal::ages::Ages, monitoring::traces::Tracer};
 use millpond_core::{
     ids::{Origin, Seq},
     record::Class,

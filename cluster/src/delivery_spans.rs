@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use millpond_actors::traces::{OpenSpan, Step, Tracer, WAITING_MAX};
+use millpond_actors::monitoring::traces::{OpenSpan, Step, Tracer, WAITING_MAX};
 use millpond_core::{ids::Seq, trace::TraceContext};
 use millpond_proto::uplink::{Lane, Receipt, Sent};
 

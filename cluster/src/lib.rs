@@ -12,5 +12,6 @@ pub mod rescue;
 pub mod sites;
 pub mod succession;
 pub mod transport;
+mod uplink;
 
 pub use sites::FOLDER as OTHER_SITES_FOLDER;

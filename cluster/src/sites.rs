@@ -17,10 +17,8 @@
 //! 2. A record of another site is stored under the name of the site whose authority certified the node that sent it.
 //! 3. Ranges that are reported as stored are on disk.
 
+mod answer;
 mod audit;
-mod bandwidth;
-mod cloud_definitions;
-mod delivery;
 mod firmware_links;
 mod metrics;
 mod pull;
@@ -33,10 +31,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_actors::{
-    other_sites::{self, Question},
-    settings::Current,
-};
+use millpond_actors::settings::Current;
 use millpond_api::{
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
@@ -57,7 +52,10 @@ use ractor::ActorRef;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use self::metrics::Measures;
+use self::{
+    answer::{self as other_sites, Question},
+    metrics::Measures,
+};
 pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE, replica_store::SiteReplicas};
 pub use self::{
     firmware_links::{FirmwareLinks, Responder},

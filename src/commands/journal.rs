@@ -7,7 +7,7 @@ use std::{path::PathBuf, process::ExitCode};
 use indicatif::{ProgressBar, ProgressStyle};
 use millpond_actors::{
     STORE_FILE,
-    repair::{self, Repair},
+    journal::repair::{self, Repair},
     stopped_journal,
 };
 use millpond_env::Env;

@@ -1,6 +1,6 @@
 //! Checks the configuration against what the node has stored.
 
-use millpond_actors::schemas;
+use millpond_actors::journal::schemas;
 use millpond_core::schema::{SchemaSpec, compatible};
 
 use super::{Config, Problem, tree::Tree};

@@ -10,7 +10,7 @@ use super::{
     streams::Excess,
     *,
 };
-use crate::testing::{self, Memory};
+use crate::data_plane::testing::{self, Memory};
 
 const NOON: Timestamp = Timestamp(1_760_000_000_000_000_000);
 

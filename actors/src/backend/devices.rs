@@ -11,9 +11,9 @@ use tokio::sync::oneshot;
 use super::{ASK_TIMEOUT, Api};
 use crate::{
     device::{DeviceMsg, DirectoryMsg},
-    ingress::shard_of,
+    ingest::ingress::shard_of,
+    pipeline::shard::core::ShardCore,
     settings::Settings,
-    shard::core::ShardCore,
 };
 
 impl Api {

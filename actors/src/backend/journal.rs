@@ -36,7 +36,7 @@ impl JournalApi for Api {
     }
 
     async fn budget(&self, change: BudgetChange) -> Result<Budget, AskError> {
-        let (_, heads, usage) = self.read(crate::summarizer::load).await?;
+        let (_, heads, usage) = self.read(crate::journal::summarizer::load).await?;
         Ok(estimate(&self.settings.now().retention, change, &usage, &heads))
     }
 

@@ -3,7 +3,7 @@
 use millpond_core::{alert::Alert, rule::Condition};
 use millpond_query::DEFAULT_TENANT;
 
-use crate::{cross_site_windows::tenant_of, settings::Settings};
+use crate::{panes::cross_site_windows::tenant_of, settings::Settings};
 
 /// Whether a request is about a tenant to which the node's own site does not belong.
 pub(super) fn is_of_another(tenant: Option<&str>) -> bool {

@@ -24,8 +24,10 @@ use tokio::sync::oneshot;
 
 use crate::{
     DataPlane, Settings,
-    testing::{self, Memory},
-    tests::{publish, settings, until},
+    data_plane::{
+        testing::{self, Memory},
+        tests::{publish, settings, until},
+    },
 };
 
 /// The text of an answer, with `_` for the values that differ from run to run.

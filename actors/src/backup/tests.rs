@@ -16,7 +16,7 @@ use millpond_env::{BlockDevice, Disk, DiskSpace};
 use millpond_store::{Append, Commit, Opened, Options, Put, Reader, Retention, Store, Table};
 
 use super::*;
-use crate::{STORE_FILE, testing::Memory};
+use crate::{STORE_FILE, data_plane::testing::Memory};
 
 /// A folder in memory, which fails after some writes.
 #[derive(Clone, Debug, Default)]

@@ -40,7 +40,7 @@ pub(super) fn user(token: &str) -> UserSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{self, Memory};
+    use crate::data_plane::testing::{self, Memory};
 
     #[tokio::test]
     async fn a_fresh_node_makes_a_token_once() {

@@ -25,7 +25,7 @@ use super::{
     settings::WebhookSettings,
     webhook,
 };
-use crate::testing::{self, Memory};
+use crate::data_plane::testing::{self, Memory};
 
 /// A name that breaks every text in which it is not encoded.
 const DEVICE: &str = "press \"7\" <b>&\\ 🔥\n{value}";

@@ -13,7 +13,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::{ages::Ages, config::CloudSettings};
+use millpond_actors::{config::CloudSettings, journal::ages::Ages};
 use millpond_core::{
     block::Decoder,
     ids::{RecordId, Seq},

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use millpond_actors::{
     DataPlane,
     config::CloudSettings,
-    cross_site_windows::{Merged, published},
+    panes::cross_site_windows::{Merged, published},
     settings::{Current, Settings},
 };
 use millpond_core::{

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millpond_actors::{DataPlane, DevicesAsked, Fill, Found, JournalWriter, Settings, ages::Ages, site::Site};
+use millpond_actors::{DataPlane, DevicesAsked, Fill, Found, JournalWriter, Settings, journal::ages::Ages, site::Site};
 use millpond_api::backend::Backend;
 use millpond_core::{admission::Known, ids::Incarnation, problem::SpecProblem};
 use millpond_gateway::broker::Broker;

@@ -1,6 +1,6 @@
 //! Recovers the windows and devices of failed nodes from replicas, and publishes their partial panes.
 
-use millpond_actors::failover;
+use millpond_actors::pipeline::failover;
 use millpond_core::{
     ids::Seq,
     record::Class,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use millpond_actors::site_windows::{self, Selected};
+use millpond_actors::panes::site_windows::{self, Selected};
 use millpond_api::windows::PanesAsked;
 use millpond_core::{
     ids::Origin,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_actors::{Fill, ages::Ages};
+use millpond_actors::{Fill, journal::ages::Ages};
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     limits::STATE_KEY_BYTES_MAX,

@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use millpond_actors::{ages::Ages, site::Copy};
+use millpond_actors::{journal::ages::Ages, site::Copy};
 use millpond_core::{record, window::WindowSpec};
 use millpond_env::Env;
 use millpond_proto::{

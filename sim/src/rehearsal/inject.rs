@@ -1,6 +1,6 @@
 //! Faults as they happen, and as they end.
 
-use millpond_actors::repair::{self, Repair};
+use millpond_actors::journal::repair::{self, Repair};
 use millpond_core::time::Span;
 
 use super::{Rehearsal, Todo, calm, damage};

@@ -16,7 +16,7 @@ use millpond_payload::tap::Tap;
 use prometheus::Registry;
 
 use super::*;
-use crate::{DataPlane, config::Config, tests::publish};
+use crate::{DataPlane, config::Config, data_plane::tests::publish};
 
 /// A clock that tests can put forward.
 #[derive(Debug)]

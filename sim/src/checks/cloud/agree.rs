@@ -3,7 +3,7 @@
 //! Of windows around the loss of a disk nothing is said: the cloud may know more of them than the site. A node that has lost its disk is not
 //! asked: it does not fetch what it wrote before.
 
-use millpond_actors::site_windows;
+use millpond_actors::panes::site_windows;
 
 use super::Delivered;
 use crate::{

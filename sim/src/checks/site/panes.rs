@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use millpond_actors::site_windows;
+use millpond_actors::panes::site_windows;
 use millpond_core::{
     time::{Span, Timestamp},
     window::{GroupBy, Pane, WindowSpec},

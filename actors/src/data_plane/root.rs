@@ -1,0 +1,477 @@
+//! The root supervisor: starts the supervision tree and applies its strategies.
+
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use millpond_core::{
+    ids::Seq,
+    planted::{self, Bug},
+    problem::SpecProblem,
+    record::Class,
+    time::Span,
+};
+use millpond_env::Env;
+use millpond_gateway::broker::Broker;
+use millpond_payload::tap::Tap;
+use millpond_store::{Put, Reader, Store};
+use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
+use tokio::sync::oneshot;
+
+use super::supervision::{Branch, Failures, Strategy, TREE};
+use crate::{
+    device::{self, Directory, DirectoryMsg, quarantine_put},
+    ingest::ingress::Ingress,
+    journal::{self, Journal, JournalMsg, Unit, Work, ages::Ages},
+    monitoring::{health::Pulse, metrics::Metrics},
+    notifier::{self, Notifier, NotifierMsg},
+    pipeline::{
+        Pipeline,
+        alert::{self, AlertActor},
+        alerted::Alerted,
+        recovery::{self, Recovered, RecoveryError},
+        shard::{
+            self, Shard, ShardMsg,
+            core::{ShardCore, Trips},
+        },
+        window::{self, Window, WindowCore, WindowMsg},
+    },
+    settings::{Current, Settings},
+    site::Site,
+};
+
+/// How long the journal may take to finish its queue before the data plane is rebuilt.
+const DRAIN_TIMEOUT: Span = Span::from_secs(10);
+/// How long new definitions wait for their first checkpoint before others can follow.
+const REDEFINED_TIMEOUT: Span = Span::from_secs(5);
+/// Maximum number of records that one recovery may exclude before the node stops.
+const POISON_MAX: usize = 64;
+
+pub struct Root;
+
+pub struct Arguments {
+    pub env: Env,
+    pub settings: Arc<Settings>,
+    pub current: Current,
+    pub store: Arc<Mutex<Store>>,
+    pub reader: Reader,
+    pub next_seq: Seq,
+    pub front: Arc<Ingress>,
+    pub broker: Arc<Broker>,
+    pub tap: Arc<Tap>,
+    pub metrics: Arc<Metrics>,
+    pub pulse: Arc<Pulse>,
+    pub site: Arc<Site>,
+    pub ages: Arc<Ages>,
+}
+
+pub enum RootMsg {
+    /// Requests references to the long-lived actors.
+    Refs(oneshot::Sender<Refs>),
+    /// Replaces the data plane by a newly recovered one. The reply is sent when it is running.
+    Rebuild(oneshot::Sender<()>),
+    /// The same with the windows, rules, device types and schemas of these settings.
+    Reconfigure(Box<Settings>, oneshot::Sender<Result<(), Vec<SpecProblem>>>),
+    /// The node cannot continue, for this reason.
+    End(String),
+    /// Stops the data plane, makes a last checkpoint, and lets the journal finish its queue.
+    Stop(oneshot::Sender<()>),
+}
+
+/// The actors that other parts of the node use.
+#[derive(Clone)]
+pub struct Refs {
+    pub journal: ActorRef<JournalMsg>,
+    pub directory: ActorRef<DirectoryMsg>,
+}
+
+pub struct State {
+    args: Arguments,
+    ended: Option<oneshot::Sender<String>>,
+    journal: ActorRef<JournalMsg>,
+    directory: ActorRef<DirectoryMsg>,
+    notifier: ActorRef<NotifierMsg>,
+    plane: Option<Arc<Pipeline>>,
+    members: Vec<(ActorId, Branch, ActorCell)>,
+    failures: [Failures; TREE.len()],
+    generation: u64,
+    /// Whether the definitions are those that the site agreed on.
+    agreed: bool,
+    /// Whether the node has got back the definitions that it had before its start. All later ones are new.
+    has_resumed: bool,
+    stopping: bool,
+}
+
+#[async_trait]
+impl Actor for Root {
+    type Msg = RootMsg;
+    type State = State;
+    /// The sender gets the reason when the node stops because of an error.
+    type Arguments = (Arguments, oneshot::Sender<String>);
+
+    async fn pre_start(
+        &self,
+        me: ActorRef<RootMsg>,
+        (args, ended): Self::Arguments,
+    ) -> Result<State, ActorProcessingErr> {
+        let recovered = recover(&args, None, None).await?;
+        let (journal, _) = me.spawn_linked(None, Journal, journal_arguments(&args, &recovered)).await?;
+        let (directory, _) = me.spawn_linked(None, Directory, directory_arguments(&args, &journal)).await?;
+        let (notifier, _) = me.spawn_linked(None, Notifier, notifier_arguments(&args, &journal)).await?;
+        let members = vec![
+            (journal.get_id(), Branch::Journal, journal.get_cell()),
+            (directory.get_id(), Branch::Directory, directory.get_cell()),
+            (notifier.get_id(), Branch::Notifier, notifier.get_cell()),
+        ];
+        let mut state = State {
+            args,
+            ended: Some(ended),
+            journal,
+            directory,
+            notifier,
+            plane: None,
+            members,
+            failures: Default::default(),
+            generation: 0,
+            agreed: false,
+            has_resumed: false,
+            stopping: false,
+        };
+        state.start_plane(&me, recovered).await?;
+        Ok(state)
+    }
+
+    async fn handle(&self, me: ActorRef<RootMsg>, msg: RootMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
+        match msg {
+            RootMsg::Rebuild(reply) => {
+                if !state.stopping {
+                    state.rebuild_or_end(&me, None).await;
+                }
+                let _ = reply.send(());
+            }
+            RootMsg::Reconfigure(settings, reply) => {
+                let _ = reply.send(state.reconfigure(&me, *settings).await);
+            }
+            RootMsg::Refs(reply) => {
+                let _ = reply.send(Refs { journal: state.journal.clone(), directory: state.directory.clone() });
+            }
+            RootMsg::End(why) => state.end(why),
+            RootMsg::Stop(reply) => {
+                state.stopping = true;
+                state.settle().await;
+                let _ = reply.send(());
+            }
+        }
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        me: ActorRef<RootMsg>,
+        event: SupervisionEvent,
+        state: &mut State,
+    ) -> Result<(), ActorProcessingErr> {
+        let SupervisionEvent::ActorFailed(cell, error) = event else { return Ok(()) };
+        let Some(at) = state.members.iter().position(|(id, _, _)| *id == cell.get_id()) else { return Ok(()) };
+        let (_, branch, _) = state.members.remove(at);
+        if state.stopping {
+            return Ok(());
+        }
+        tracing::error!(?branch, %error, "actor failed");
+        state.args.metrics.restarts(branch).inc();
+        match state.failures[branch as usize].judge(branch, state.args.env.now()) {
+            Strategy::NodeEnds => state.end(format!("{branch:?} failed: {error}")),
+            Strategy::OneForOne => state.restart(branch, &me).await?,
+            Strategy::OneForAll => state.rebuild_or_end(&me, None).await,
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    async fn restart(&mut self, branch: Branch, me: &ActorRef<RootMsg>) -> Result<(), ActorProcessingErr> {
+        let member = match branch {
+            Branch::Directory => {
+                let arguments = directory_arguments(&self.args, &self.journal);
+                self.directory = me.spawn_linked(None, Directory, arguments).await?.0;
+                (self.directory.get_id(), branch, self.directory.get_cell())
+            }
+            Branch::Notifier => {
+                let arguments = notifier_arguments(&self.args, &self.journal);
+                self.notifier = me.spawn_linked(None, Notifier, arguments).await?.0;
+                (self.notifier.get_id(), branch, self.notifier.get_cell())
+            }
+            Branch::Journal | Branch::Pipeline => return Ok(()),
+        };
+        self.members.push(member);
+        Ok(())
+    }
+
+    async fn rebuild_or_end(&mut self, me: &ActorRef<RootMsg>, before: Option<Arc<Settings>>) {
+        if let Err(error) = self.rebuild_plane(me, before).await {
+            self.end(format!("cannot rebuild the data plane: {error}"));
+        }
+    }
+
+    /// New windows and rules start with the next event, unchanged ones continue. When a node starts, the first
+    /// definitions that its site agreed on are not new: they continue from the checkpoint.
+    async fn reconfigure(&mut self, me: &ActorRef<RootMsg>, wanted: Settings) -> Result<(), Vec<SpecProblem>> {
+        let Settings { device_types, schemas, windows, rules, .. } = wanted;
+        let now = &self.args.settings;
+        if (&device_types, &schemas, &windows, &rules) == (&now.device_types, &now.schemas, &now.windows, &now.rules) {
+            self.has_resumed = true;
+            return Ok(());
+        }
+        let settings = Settings { device_types, schemas, windows, rules, ..(*self.args.settings).clone() };
+        ShardCore::new(&settings, &Trips::default())?;
+        (0..settings.windows.len()).try_for_each(|index| WindowCore::new(&settings, index).map(|_| ()))?;
+        if self.stopping {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut self.args.settings, Arc::new(settings));
+        let are_new = std::mem::replace(&mut self.has_resumed, true);
+        self.agreed = true;
+        self.args.current.set(self.args.settings.clone());
+        tracing::info!("the data plane now uses other definitions");
+        self.rebuild_or_end(me, are_new.then_some(before)).await;
+        // A recovery from an older checkpoint would apply new rules to old events, and restore the state of deleted ones.
+        if are_new && !self.checkpoint(REDEFINED_TIMEOUT).await {
+            tracing::warn!("could not make a checkpoint; after a restart, new rules may apply to earlier events");
+        }
+        Ok(())
+    }
+
+    /// `before` are the settings until now, if the definitions have changed.
+    async fn rebuild_plane(
+        &mut self,
+        me: &ActorRef<RootMsg>,
+        before: Option<Arc<Settings>>,
+    ) -> Result<(), ActorProcessingErr> {
+        self.args.front.hold();
+        self.args.pulse.rebuilding(self.args.env.now());
+        self.stop_plane().await;
+        self.drain().await;
+        let recovered = recover(&self.args, before, Some(&self.journal)).await?;
+        self.start_plane(me, recovered).await
+    }
+
+    /// Afterwards no event of this data plane can reach the disk, so a recovery sees all of them. The waits have no
+    /// timeout: every commit ends, and a recovery that missed events would accept them a second time.
+    async fn stop_plane(&mut self) {
+        // A submission without a verdict would be refused, which closes its MQTT connection.
+        let plane = self.plane.take().filter(|_| !planted::is(Bug::RebuildWithoutWaiting));
+        for shard in plane.iter().flat_map(|plane| &plane.shards) {
+            let (tx, rx) = oneshot::channel();
+            let _ = shard.cast(ShardMsg::Drain(tx));
+            let _ = rx.await;
+        }
+        for (.., cell) in self.members.extract_if(.., |(_, branch, _)| *branch == Branch::Pipeline) {
+            cell.kill();
+        }
+        let (tx, rx) = oneshot::channel();
+        let _ = self.journal.cast(JournalMsg::Retire(tx));
+        let _ = rx.await;
+    }
+
+    /// Starts the alerts first, then windows, then shards: each needs references to those before it.
+    async fn start_plane(&mut self, me: &ActorRef<RootMsg>, recovered: Recovered) -> Result<(), ActorProcessingErr> {
+        self.generation += 1;
+        let (args, generation) = (&self.args, self.generation);
+        let (records, events) = (recovered.records, recovered.events);
+        let mut members: Vec<ActorCell> = Vec::new();
+        let alerted = Alerted::default();
+        let arguments = alert::Arguments {
+            env: args.env.clone(),
+            settings: args.settings.clone(),
+            generation,
+            alerts: recovered.alerts,
+            alerted: alerted.clone(),
+            defined: recovered.defined,
+            agreed: self.agreed,
+            backlog: recovered.signals,
+            journal: self.journal.clone(),
+            notifier: self.notifier.clone(),
+            broker: args.broker.clone(),
+            metrics: args.metrics.alerts.clone(),
+            tally: args.site.tally(),
+            ages: args.ages.clone(),
+        };
+        let (alerts, _) = me.spawn_linked(None, AlertActor, arguments).await?;
+        members.push(alerts.get_cell());
+        let mut windows = Vec::new();
+        for (index, (core, backlog)) in recovered.windows.into_iter().zip(recovered.effects).enumerate() {
+            let arguments = window::Arguments {
+                env: args.env.clone(),
+                settings: args.settings.clone(),
+                index,
+                generation,
+                core,
+                backlog,
+                journal: self.journal.clone(),
+                alerts: alerts.clone(),
+                broker: args.broker.clone(),
+                metrics: args.metrics.window(&args.settings.windows[index].name),
+            };
+            windows.push(me.spawn_linked(None, Window, arguments).await?.0);
+        }
+        members.extend(windows.iter().map(ActorRef::get_cell));
+        let mut shards = Vec::new();
+        for (index, core) in recovered.shards.into_iter().enumerate() {
+            let arguments = shard::Arguments {
+                env: args.env.clone(),
+                settings: args.settings.clone(),
+                index,
+                generation,
+                core,
+                journal: self.journal.clone(),
+                windows: windows.clone(),
+                alerts: alerts.clone(),
+                alerted: alerted.clone(),
+                tap: args.tap.clone(),
+                site: args.site.clone(),
+                credits: args.front.windows().clone(),
+                ages: args.ages.clone(),
+                metrics: args.metrics.shards.clone(),
+            };
+            shards.push(me.spawn_linked(None, Shard, arguments).await?.0);
+        }
+        members.extend(shards.iter().map(ActorRef::get_cell));
+        self.members.extend(members.into_iter().map(|cell| (cell.get_id(), Branch::Pipeline, cell)));
+        let window_names = args.settings.windows.iter().map(|spec| spec.name.clone()).collect();
+        let plane = Arc::new(Pipeline { generation, shards, windows, window_names, alerts });
+        for window in &plane.windows {
+            let _ = window.cast(WindowMsg::Pipeline(plane.clone()));
+        }
+        let _ = self.journal.cast(JournalMsg::Pipeline { plane: plane.clone(), is_stale: recovered.is_stale });
+        args.front.open(plane.clone());
+        args.pulse.running();
+        tracing::info!(generation, records, events, "the data plane is running");
+        self.plane = Some(plane);
+        Ok(())
+    }
+
+    async fn drain(&self) {
+        let (tx, rx) = oneshot::channel();
+        let _ = self.journal.cast(JournalMsg::Drain(tx));
+        if self.args.env.timeout(DRAIN_TIMEOUT, rx).await.is_err() {
+            tracing::warn!("the journal did not finish its queue in time");
+        }
+    }
+
+    /// Makes a checkpoint, and returns whether it is on disk in time.
+    async fn checkpoint(&self, timeout: Span) -> bool {
+        let (tx, rx) = oneshot::channel();
+        let _ = self.journal.cast(JournalMsg::Checkpoint(tx));
+        matches!(self.args.env.timeout(timeout, rx).await, Ok(Ok(true)))
+    }
+
+    /// Stops in order: no new events are accepted, pending units are committed, and the state is saved.
+    async fn settle(&mut self) {
+        self.args.front.close();
+        self.drain().await;
+        if !self.checkpoint(DRAIN_TIMEOUT).await {
+            tracing::warn!("could not make a last checkpoint; the next start replays more of the journal");
+        }
+        self.drain().await;
+    }
+
+    fn end(&mut self, why: String) {
+        tracing::error!(why, "the node stops");
+        self.args.pulse.ended(why.clone());
+        self.args.front.close();
+        if let Some(ended) = self.ended.take() {
+            let _ = ended.send(why);
+        }
+    }
+}
+
+/// Runs the recovery off the executor. Records that make it fail are excluded one after the other, which is stored on
+/// disk. With `before`, the data plane is recovered with these settings and then gets the present ones.
+async fn recover(
+    args: &Arguments,
+    before: Option<Arc<Settings>>,
+    journal: Option<&ActorRef<JournalMsg>>,
+) -> Result<Recovered, ActorProcessingErr> {
+    for _ in 0..POISON_MAX {
+        let (settings, reader, before) = (args.settings.clone(), args.reader.clone(), before.clone());
+        let trips = Trips::of(args.env.trace.as_ref());
+        let recover = move || match before {
+            None => recovery::recover(&settings, &reader, &trips),
+            Some(before) => recovery::recover(&before, &reader, &trips)
+                .and_then(|recovered| recovery::redefine(recovered, &before, &settings, &reader, &trips)),
+        };
+        let outcome = args.env.unblock(recover).await;
+        let (seq, devices) = match outcome {
+            Some(Ok(recovered)) => return Ok(recovered),
+            Some(Err(RecoveryError::Poison { seq, devices })) => (seq, devices),
+            Some(Err(error)) => return Err(error.into()),
+            None => return Err("recovery panicked".into()),
+        };
+        tracing::error!(
+            seq = seq.0,
+            ?devices,
+            "a record makes the data plane fail; excluding it and quarantining its devices (MP0113)"
+        );
+        let mut puts: Vec<Put> = devices.iter().map(|device| recovery::poison_put(seq, device)).collect();
+        puts.extend(devices.iter().map(|device| quarantine_put(device, "its data made windows fail")));
+        if devices.is_empty() {
+            puts.push(recovery::poison_put(seq, ""));
+        }
+        let work = Work { puts, ..Work::default() };
+        match journal {
+            Some(journal) => {
+                let (tx, rx) = oneshot::channel();
+                let unit = Unit::awaited(Class::State, work, tx);
+                let _ = journal.cast(JournalMsg::Append(unit));
+                if !matches!(args.env.timeout(DRAIN_TIMEOUT, rx).await, Ok(Ok(true))) {
+                    return Err("cannot mark a failing record as excluded".into());
+                }
+            }
+            None => {
+                let (store, now_ms) = (args.store.clone(), args.env.wall().as_millis());
+                let commit = millpond_store::Commit { puts: work.puts, now_ms, ..Default::default() };
+                let done = args
+                    .env
+                    .unblock(move || store.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).commit(&commit));
+                done.await.ok_or("the store panicked")??;
+            }
+        }
+    }
+    Err("too many records make the data plane fail".into())
+}
+
+fn journal_arguments(args: &Arguments, recovered: &Recovered) -> journal::Arguments {
+    journal::Arguments {
+        env: args.env.clone(),
+        settings: args.settings.clone(),
+        store: args.store.clone(),
+        hlc: recovered.hlc,
+        replayed: recovered.events > 0,
+        next_seq: args.next_seq,
+        metrics: args.metrics.journal.clone(),
+        pulse: args.pulse.clone(),
+        site: args.site.clone(),
+        ages: args.ages.clone(),
+    }
+}
+
+fn directory_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> device::Arguments {
+    device::Arguments {
+        env: args.env.clone(),
+        reader: args.reader.clone(),
+        journal: journal.clone(),
+        metrics: args.metrics.devices.clone(),
+    }
+}
+
+fn notifier_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> notifier::Arguments {
+    notifier::Arguments {
+        env: args.env.clone(),
+        settings: args.settings.clone(),
+        current: args.current.clone(),
+        reader: args.reader.clone(),
+        site: args.site.clone(),
+        journal: journal.clone(),
+        metrics: args.metrics.notifier.clone(),
+        ages: args.ages.clone(),
+    }
+}

@@ -1,0 +1,6 @@
+//! Events on their way from the listeners to the shards.
+
+pub(crate) mod credits;
+pub(crate) mod fair_shares;
+pub(crate) mod handover;
+pub(crate) mod ingress;

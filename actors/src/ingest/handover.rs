@@ -1,0 +1,341 @@
+//! The handover of a device that comes from another node of the site.
+//!
+//! When an acknowledgement is lost, a device resends events that a node has already stored, possibly to another node:
+//! the first one may have failed. So before a node accepts the first events of such a device, it asks the device's
+//! former home nodes (or, when they are down, the holders of their records) which events they have. Until the response
+//! arrives, these events wait, and so do later events of the same devices; others pass.
+//!
+//! A record of kind [`Homes`](millpond_core::record::RecordKind::Homes) announces which devices have this node as their
+//! home node. It precedes their first events in the journal, so that no other node can see the events before the
+//! announcement.
+//!
+//! Invariants
+//! 1. Submissions with a common device are passed on in the order in which they arrived.
+//! 2. What other nodes report about a device is journaled before the first event of the device.
+//! 3. A device is not counted as this node's own after the mesh has released it, even during its arrival. Its next event
+//!    then records the move again, so a home that was recorded with too few moves does not last.
+//!
+//! If a node does not respond within [`PATIENCE`], the events are accepted and counted as unverified; resent events may
+//! then be stored twice. To avoid this, a waiting submission is dropped when its sender has disconnected in the
+//! meantime and will resend it to another node: it was not acknowledged.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bytes::Bytes;
+use millpond_api::ingest::Submission;
+use millpond_core::{
+    admission::Known,
+    ids::device_hash,
+    map::{FixedMap, FixedSet},
+    record::{self, Class, Hlc, Home, RecordKind},
+    time::{Span, Timestamp},
+};
+use millpond_env::Env;
+use millpond_store::{Append, Put, ReadError, Reader, Table};
+use ractor::ActorRef;
+
+use super::ingress::Ingress;
+use crate::{
+    journal::{JournalMsg, Unit, Work},
+    pipeline::shard::ShardMsg,
+    site::{Arrived, Site},
+};
+
+/// How long a device's events wait for the responses of other nodes.
+pub const PATIENCE: Span = Span::from_secs(5);
+/// Additional time for the mesh to return the responses that have arrived.
+const GRACE: Span = Span::from_secs(1);
+/// Assumed number of moves when no node responded: the device has moved at least once.
+const UNKNOWN_MOVES: u64 = 2;
+/// How often a handover checks whether the mesh or the data plane is running.
+const POLL: Span = Span::from_millis(20);
+/// Prefix of the rows in [`Table::Meta`] with reports about a device. The device's name follows, and from the second
+/// row on a zero byte and a number.
+const LEARNT_PREFIX: &[u8] = b"learnt/";
+
+/// Tracks the devices whose home node this is.
+#[derive(Debug)]
+pub struct Handover {
+    state: Mutex<State>,
+    journal: ActorRef<JournalMsg>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Hashes of the devices whose home node this is.
+    ours: FixedSet<u64>,
+    /// Devices that other nodes are being asked about.
+    asking: BTreeSet<String>,
+    /// Those of them that were released meanwhile.
+    released: BTreeSet<String>,
+    waiting: VecDeque<Submission>,
+    /// Hashes of the devices in waiting submissions, with the number of submissions.
+    held: FixedMap<u64, u32>,
+}
+
+/// What happens to a submission.
+enum Way {
+    /// All its devices have their home here: it is passed on.
+    Open(Submission),
+    /// It waits until other nodes have reported about these devices.
+    Ask(Vec<String>),
+}
+
+impl Handover {
+    /// At first no device has its home here: each may have been at another node since the last run.
+    pub fn new(journal: ActorRef<JournalMsg>) -> Handover {
+        Handover { state: Mutex::default(), journal }
+    }
+
+    /// Passes a submission on, immediately or later.
+    pub fn submit(self: &Arc<Self>, env: &Env, site: &Arc<Site>, front: &Arc<Ingress>, submission: Submission) {
+        match self.lock().admit(submission) {
+            Way::Open(submission) => front.submit(submission),
+            Way::Ask(devices) if devices.is_empty() => {}
+            Way::Ask(devices) => {
+                let (this, env, site, front) = (self.clone(), env.clone(), site.clone(), front.clone());
+                env.clone().spawn(async move { this.ask(&env, &site, &front, devices).await });
+            }
+        }
+    }
+
+    /// These devices now have another home node.
+    pub fn release<'a>(&self, devices: impl Iterator<Item = &'a str>) {
+        let mut state = self.lock();
+        devices.for_each(|device| state.release(device));
+    }
+
+    async fn ask(&self, env: &Env, site: &Site, front: &Ingress, devices: Vec<String>) {
+        // The listeners open before the mesh runs.
+        while site.others().is_none() && !front.is_closed() {
+            env.sleep(POLL).await;
+        }
+        let Some(others) = site.others() else {
+            return self.lock().settle(&devices, |submission| front.submit(submission));
+        };
+        let arrived = env.timeout(PATIENCE + GRACE, others.arrive(&devices, PATIENCE)).await;
+        let Arrived { known, homes, unverified } = arrived.unwrap_or_else(|_| Arrived {
+            homes: devices.iter().map(|device| Home { device: device.clone(), moves: UNKNOWN_MOVES }).collect(),
+            unverified: devices.len(),
+            ..Arrived::default()
+        });
+        if unverified > 0 {
+            tracing::warn!(
+                devices = unverified,
+                "other nodes did not report in time which events of these devices they have"
+            );
+            site.unverified(unverified);
+        }
+        // The reports are one unit and precede the devices' events, because the journal writes units in order.
+        let mut by_device: BTreeMap<&str, Vec<&Known>> = BTreeMap::new();
+        for known in &known {
+            let all = by_device.entry(&known.device).or_default();
+            if !all.contains(&known) {
+                all.push(known);
+            }
+        }
+        let rows = by_device.values().flat_map(|all| all.iter().enumerate());
+        let puts = rows.map(|(number, known)| learnt_put(known, number as u16)).collect();
+        let work = Work { records: Append::split(&homes, homes_record), puts, ..Work::default() };
+        let _ = self.journal.cast(JournalMsg::Append(Unit::other(Class::State, work)));
+        let received = env.wall();
+        // While the data plane is being rebuilt it cannot receive them.
+        while front.plane().is_none() && !front.is_closed() && !known.is_empty() {
+            env.sleep(POLL).await;
+        }
+        if let Some(plane) = front.plane() {
+            for known in known {
+                let shard = super::ingress::shard_of(&known.device, plane.shards.len());
+                let learn = ShardMsg::Ask(Box::new(move |core| core.gate.learn(&known, received)));
+                let _ = plane.shards[shard].cast(learn);
+            }
+        }
+        self.lock().settle(&devices, |submission| front.submit(submission));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn release(&mut self, device: &str) {
+        self.ours.remove(&device_hash(device));
+        self.released.extend(self.asking.get(device).cloned());
+    }
+
+    fn admit(&mut self, submission: Submission) -> Way {
+        let (mut unknown, mut is_held): (BTreeSet<&str>, bool) = (BTreeSet::new(), false);
+        for device in devices(&submission) {
+            let hash = device_hash(device);
+            is_held |= !self.held.is_empty() && self.held.contains_key(&hash);
+            if !self.ours.contains(&hash) {
+                unknown.insert(device);
+            }
+        }
+        if unknown.is_empty() && !is_held {
+            return Way::Open(submission);
+        }
+        let new: Vec<String> =
+            unknown.into_iter().filter(|device| !self.asking.contains(*device)).map(str::to_owned).collect();
+        self.asking.extend(new.iter().cloned());
+        self.hold(submission);
+        Way::Ask(new)
+    }
+
+    fn hold(&mut self, submission: Submission) {
+        for device in devices(&submission) {
+            *self.held.entry(device_hash(device)).or_default() += 1;
+        }
+        self.waiting.push_back(submission);
+    }
+
+    /// Marks the devices as ours, and calls `go` for the submissions that wait for no other device.
+    fn settle(&mut self, done: &[String], mut go: impl FnMut(Submission)) {
+        for device in done {
+            self.asking.remove(device);
+            if !self.released.remove(device) {
+                self.ours.insert(device_hash(device));
+            }
+        }
+        self.held.clear();
+        for submission in std::mem::take(&mut self.waiting) {
+            if submission.comes_again() {
+                tracing::debug!(
+                    door = submission.source.door,
+                    "dropped events whose sender disconnected during the handover and will resend them"
+                );
+                continue;
+            }
+            // A submission must not overtake an earlier one that has one of its devices and still waits (invariant 1).
+            let waits = |device: &str| self.asking.contains(device) || self.held.contains_key(&device_hash(device));
+            if devices(&submission).any(waits) {
+                self.hold(submission);
+            } else {
+                go(submission);
+            }
+        }
+    }
+}
+
+fn devices(submission: &Submission) -> impl Iterator<Item = &str> {
+    submission.batches.iter().flat_map(|inbound| inbound.batch.runs().iter().map(|run| inbound.batch.device(run)))
+}
+
+/// The row for a report about a device. When several nodes report different things, each report gets its own number.
+fn learnt_put(known: &Known, number: u16) -> Put {
+    let suffix = if number == 0 { Vec::new() } else { [&[0], &number.to_be_bytes()[..]].concat() };
+    let key = [LEARNT_PREFIX, known.device.as_bytes(), &suffix].concat();
+    Put { table: Table::Meta, key, value: Some(record::encode(known).into()) }
+}
+
+/// Reports about devices from before the restart.
+pub fn learnt(reader: &Reader) -> Result<Vec<Known>, ReadError> {
+    let mut all = Vec::new();
+    reader.range(Table::Meta, LEARNT_PREFIX, |key, value: Bytes| {
+        if !key.starts_with(LEARNT_PREFIX) {
+            return std::ops::ControlFlow::Break(());
+        }
+        all.extend(record::decode::<Known>(&value).ok());
+        std::ops::ControlFlow::Continue(())
+    })?;
+    Ok(all)
+}
+
+fn homes_record(homes: &[Home]) -> Append {
+    Append {
+        kind: RecordKind::Homes,
+        hlc: Hlc::default(),
+        rows: 0,
+        min_time: Timestamp::MAX,
+        max_time: Timestamp::MIN,
+        devices: Vec::new(),
+        payload: record::encode(&homes).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millpond_api::ingest::{Line, Receipt, Source};
+    use millpond_core::{batch::BatchBuilder, value::Value};
+    use millpond_payload::Inbound;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn what_two_nodes_know_of_a_device_has_two_rows() {
+        let known = |seq| Known { device: "press-1".into(), seen: vec![(1, seq)], ..Known::default() };
+        let keys = [learnt_put(&known(1), 0).key, learnt_put(&known(2), 1).key, learnt_put(&known(3), 2).key];
+        assert_eq!(keys.iter().collect::<BTreeSet<_>>().len(), 3);
+        assert!(keys.iter().all(|key| key.starts_with(b"learnt/press-1")));
+    }
+
+    fn submission(device: &str, line: Option<&Line>) -> (Submission, oneshot::Receiver<Receipt>) {
+        let mut rows = BatchBuilder::default();
+        rows.begin(device);
+        rows.cell("v", Value::F64(1.0));
+        rows.end();
+        let (receipt, told) = oneshot::channel();
+        let submission = Submission {
+            batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
+            dead_letters: Vec::new(),
+            source: Source { login: device.into(), door: "test", sender: None },
+            received: Timestamp::MIN,
+            credit: None,
+            receipt,
+            keeper: line.map(Line::keeper),
+            traces: Vec::new(),
+        };
+        (submission, told)
+    }
+
+    /// Returns the senders of the submissions that are passed on when the devices have arrived.
+    fn handed_on(state: &mut State, devices: &[&str]) -> Vec<String> {
+        let devices: Vec<String> = devices.iter().map(|device| (*device).to_owned()).collect();
+        let mut all = Vec::new();
+        state.settle(&devices, |submission| all.push(submission.source.login.to_string()));
+        all
+    }
+
+    #[test]
+    fn what_waited_is_left_to_its_sender_when_that_one_has_gone_and_keeps_it() {
+        let (stays, goes, mut state) = (Line::default(), Line::default(), State::default());
+        let (lines, mut told) = ([("stays", Some(&stays)), ("goes", Some(&goes)), ("keeps-nothing", None)], Vec::new());
+        for (device, line) in lines {
+            let (submission, receipt) = submission(device, line);
+            assert!(matches!(state.admit(submission), Way::Ask(devices) if devices == [device]));
+            told.push(receipt);
+        }
+        drop(goes);
+        assert_eq!(handed_on(&mut state, &["stays", "goes", "keeps-nothing"]), ["stays", "keeps-nothing"]);
+        assert!(told[1].try_recv().is_err(), "it is not acknowledged");
+    }
+
+    #[test]
+    fn a_device_that_is_released_during_its_arrival_arrives_again() {
+        let mut state = State::default();
+        state.admit(submission("a", None).0);
+        state.release("a");
+        assert_eq!(handed_on(&mut state, &["a"]), ["a"]);
+        assert!(matches!(state.admit(submission("a", None).0), Way::Ask(devices) if devices == ["a"]));
+        assert_eq!(handed_on(&mut state, &["a"]), ["a"]);
+        assert!(matches!(state.admit(submission("a", None).0), Way::Open(_)));
+    }
+
+    #[test]
+    fn submissions_with_a_common_device_keep_their_order() {
+        let mut state = State::default();
+        for _ in 0..2 {
+            let (submission, _) = submission("a", None);
+            assert!(matches!(state.admit(submission), Way::Ask(_)));
+        }
+        let (submission, _) = submission("b", None);
+        assert!(matches!(state.admit(submission), Way::Ask(devices) if devices == ["b"]));
+        assert_eq!(handed_on(&mut state, &["a"]), ["a", "a"]);
+        assert_eq!(handed_on(&mut state, &["b"]), ["b"]);
+    }
+}

@@ -1,0 +1,120 @@
+//! The node's [`AgeClock`], shared by everything that stamps records or measures their age.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use millpond_core::{
+    age::{AgeClock, Dates, Saved},
+    planted::{self, Bug},
+    record,
+    time::{Span, Timestamp},
+};
+use millpond_env::Env;
+use millpond_store::{Put, ReadError, Reader, Retention, Table, Usage};
+
+use crate::monitoring::metrics::ClockMetrics;
+
+/// Key in [`Table::Meta`] of the clock state that a restart needs.
+const KEY: &[u8] = b"clock";
+
+#[derive(Debug)]
+pub struct Ages {
+    env: Env,
+    clock: Mutex<AgeClock>,
+    metrics: ClockMetrics,
+}
+
+impl Ages {
+    /// # Errors
+    /// When the store cannot be read.
+    pub(crate) fn resume(env: Env, reader: &Reader, metrics: ClockMetrics) -> Result<Ages, ReadError> {
+        let (now, wall) = (env.now(), env.wall());
+        let clock = match newest(&reader.stats()?) {
+            Some(newest) => AgeClock::resume(now, wall, newest, saved(reader)?),
+            None => AgeClock::new(now, wall),
+        };
+        Ok(Ages { env, clock: Mutex::new(clock), metrics })
+    }
+
+    /// The time to stamp records with, in ms.
+    pub fn stamp_ms(&self) -> i64 {
+        if planted::is(Bug::AgeByWallClock) {
+            return self.env.wall().as_millis();
+        }
+        self.read().stamp().as_millis()
+    }
+
+    /// The minimum age of something that was stamped with [`stamp_ms`](Self::stamp_ms).
+    pub fn age_of(&self, stamped: Timestamp) -> Span {
+        let clock = self.read();
+        Span(clock.stamp().since(stamped).0.saturating_sub(clock.unproven().0))
+    }
+
+    /// The date, as far as the wall clock can be trusted.
+    pub fn calendar(&self) -> Timestamp {
+        self.read().calendar()
+    }
+
+    /// The dates that it may be.
+    pub fn dates(&self) -> Dates {
+        self.read().dates()
+    }
+
+    /// Whether the wall clock has not jumped for this long.
+    pub fn is_steady(&self, span: Span) -> bool {
+        self.read().is_steady(span)
+    }
+
+    /// By how much the age of records is uncertain.
+    pub fn unproven(&self) -> Span {
+        self.read().unproven()
+    }
+
+    /// Disables retention by age for records whose age is uncertain.
+    pub fn spare(&self, mut retention: Retention) -> Retention {
+        let unproven = self.unproven().as_millis();
+        for rule in &mut retention.rules {
+            rule.max_age_ms = rule.max_age_ms.saturating_add(unproven);
+        }
+        retention
+    }
+
+    /// The state to store with the next commit, if it has changed. Call [`saved`](Self::saved) when it is on disk.
+    pub(crate) fn to_save(&self) -> Option<(Saved, Put)> {
+        let saved = self.read().to_save()?;
+        Some((saved, Put { table: Table::Meta, key: KEY.to_vec(), value: Some(Bytes::from(record::encode(&saved))) }))
+    }
+
+    pub(crate) fn saved(&self, saved: Saved) {
+        self.lock().saved(saved);
+    }
+
+    fn read(&self) -> MutexGuard<'_, AgeClock> {
+        let mut clock = self.lock();
+        if let Some(by) = clock.read(self.env.now(), self.env.wall()) {
+            self.metrics.jumped(by);
+            let by = Span::from_millis(by.as_millis());
+            tracing::warn!(%by, wall = %self.env.wall(), "the wall clock jumped; the age of records is not affected");
+        }
+        clock
+    }
+
+    fn lock(&self) -> MutexGuard<'_, AgeClock> {
+        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The stamp of the newest record.
+fn newest(usage: &Usage) -> Option<Timestamp> {
+    let classes = usage.classes.iter().filter(|class| class.values > 0);
+    classes.max_by_key(|class| class.last_seq).map(|class| Timestamp::from_millis(class.newest_ms))
+}
+
+fn saved(reader: &Reader) -> Result<Option<Saved>, ReadError> {
+    let Some(row) = reader.get(Table::Meta, KEY)? else { return Ok(None) };
+    let saved = record::decode(&row);
+    if let Err(error) = &saved {
+        tracing::error!(%error, "cannot read the saved clock state; measuring the downtime by the wall clock alone");
+    }
+    Ok(saved.ok())
+}

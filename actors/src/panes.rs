@@ -1,0 +1,5 @@
+//! Panes that are merged from those of several nodes or sites.
+
+pub mod cross_site_windows;
+pub(crate) mod partial_panes;
+pub mod site_windows;

@@ -1,0 +1,176 @@
+//! The panes of a site from this node's view: merged from its own journal and its replicas of the other nodes'
+//! journals.
+
+use std::collections::BTreeMap;
+
+use millpond_api::windows::PanesAsked;
+use millpond_core::{
+    ids::{Incarnation, Origin, Seq},
+    record::{Class, RecordKind},
+    time::Timestamp,
+    window::{self, Pane, WindowSpec, decode_panes},
+};
+use millpond_env::Env;
+use millpond_query::{AskError, budget::Meter, newest};
+use millpond_store::Reader;
+
+use super::{
+    cross_site_windows::tenant_of,
+    partial_panes::{PaneShares, Said},
+};
+use crate::{journal::read::read, site::Copy};
+
+/// The panes that a request selects.
+pub struct Selected {
+    pub panes: Vec<Pane>,
+    /// The nodes whose replicas could not be read.
+    pub unreadable: Vec<Origin>,
+}
+
+/// Lists panes, off the executor.
+///
+/// # Errors
+/// When the node's own journal cannot be read.
+pub async fn list(
+    env: &Env,
+    spec: WindowSpec,
+    asked: PanesAsked,
+    own: Copy,
+    replicas: Vec<Copy>,
+) -> Result<Selected, AskError> {
+    read(env, move || {
+        let PanesAsked { key, tenant, start, end, limit, .. } = &asked;
+        let wanted = |pane: &Pane| {
+            pane.window == spec.name
+                && key.as_ref().is_none_or(|key| pane.key == *key)
+                && tenant.as_deref().is_none_or(|tenant| tenant_of(&spec, &pane.key) == Some(tenant))
+                && start.is_none_or(|start| pane.start >= start)
+                && end.is_none_or(|end| pane.end <= end)
+        };
+        let mut shares = Shares { meter: asked.meter.clone(), ..Shares::new(&spec) };
+        let mut add = |copy: &Copy| {
+            shares.void((copy.origin, copy.incarnation), copy.left_out);
+            shares.read(&copy.reader, (copy.origin, copy.incarnation), *limit, wanted)
+        };
+        add(&own)?;
+        let mut unreadable = Vec::new();
+        for copy in &replicas {
+            match add(copy) {
+                Ok(()) => {}
+                Err(error @ (AskError::Busy(_) | AskError::TooLarge(_))) => return Err(error),
+                Err(error) => {
+                    tracing::warn!(origin = %copy.origin, %error, "cannot read a replica");
+                    unreadable.push(copy.origin);
+                }
+            }
+        }
+        Ok(Selected { panes: shares.merged(*limit), unreadable })
+    })
+    .await
+}
+
+/// The panes of one window, merged from these journals, the node's own first. The newest ends come first.
+///
+/// # Errors
+/// When a journal cannot be read.
+pub fn of_site(spec: &WindowSpec, journals: &[(&Reader, (Origin, Incarnation))]) -> Result<Vec<Pane>, AskError> {
+    let mut shares = Shares::new(spec);
+    for (reader, journal_id) in journals {
+        shares.read(reader, *journal_id, usize::MAX, |pane| pane.window == spec.name)?;
+        shares.void(*journal_id, last_left_out(reader)?);
+    }
+    Ok(shares.merged(usize::MAX))
+}
+
+/// (end, start, key, and the node for windows that are not merged between nodes)
+type Name = (Timestamp, Timestamp, String, Option<Origin>);
+
+/// The newest partial pane of each node in the panes of one window.
+pub struct Shares<'a> {
+    spec: &'a WindowSpec,
+    panes: BTreeMap<Name, PaneShares<(Origin, u16)>>,
+    /// The last record of each store that excludes events.
+    left_out: BTreeMap<(Origin, u16), Seq>,
+    meter: Meter,
+}
+
+impl<'a> Shares<'a> {
+    pub fn new(spec: &'a WindowSpec) -> Shares<'a> {
+        Shares { spec, panes: BTreeMap::new(), left_out: BTreeMap::new(), meter: Meter::default() }
+    }
+
+    /// Sets the store's last record that excludes events, 0 for none. Partial panes that other nodes published without
+    /// knowing this record are ignored.
+    pub fn void(&mut self, (origin, incarnation): (Origin, Incarnation), left_out: Seq) {
+        let known = self.left_out.entry((origin, incarnation.founding())).or_default();
+        *known = left_out.max(*known);
+    }
+
+    /// Reads about the newest `limit` panes of a journal.
+    pub fn read(
+        &mut self,
+        reader: &Reader,
+        (origin, incarnation): (Origin, Incarnation),
+        limit: usize,
+        wanted: impl Fn(&Pane) -> bool,
+    ) -> Result<(), AskError> {
+        let (mut found, mut failure) = (0, None);
+        newest(reader, Class::Pane, |row| {
+            if row.kind != RecordKind::Panes {
+                return true;
+            }
+            let panes = match decode_panes(row.payload) {
+                Ok(panes) => panes,
+                Err(error) => {
+                    failure = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
+                    return false;
+                }
+            };
+            for pane in panes.into_iter().rev().filter(|pane| wanted(pane)) {
+                let shares = pane.share.as_deref().map_or(0, size_of_val);
+                let bytes = 2 * size_of::<Pane>() + size_of_val(&*pane.metrics) + shares;
+                if !self.take((origin, incarnation), row.seq, pane) {
+                    continue;
+                }
+                found += 1;
+                if let Err(exceeded) = self.meter.add(bytes) {
+                    failure = Some(exceeded.into());
+                    return false;
+                }
+            }
+            found < limit.saturating_mul(2)
+        })?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Adds a partial pane. Returns whether it is newer than the known one.
+    fn take(&mut self, by: (Origin, Incarnation), record: Seq, pane: Pane) -> bool {
+        let (origin, incarnation, at) =
+            pane.of.map_or((by.0, by.1, record), |of| (of.origin, of.incarnation, of.through));
+        let alone = (!window::of_site(self.spec)).then_some(origin);
+        let name = (pane.end, pane.start, pane.key.clone(), alone);
+        self.panes.entry(name).or_default().take((origin, incarnation.founding()), Said { incarnation, at, pane })
+    }
+
+    /// The merged panes, the newest ends first.
+    pub fn merged(&self, limit: usize) -> Vec<Pane> {
+        let left_out = |store: &(Origin, u16)| self.left_out.get(store).copied().unwrap_or_default();
+        let merge = |shares: &PaneShares<_>| shares.merged(self.spec, left_out);
+        self.panes.values().rev().filter_map(merge).take(limit).collect()
+    }
+}
+
+/// The last record that excludes events; 0 for none.
+///
+/// # Errors
+/// When the journal cannot be read.
+pub fn last_left_out(reader: &Reader) -> Result<Seq, AskError> {
+    let mut last = Seq(0);
+    newest(reader, Class::State, |row| {
+        if row.kind == RecordKind::LeftOut {
+            last = row.seq;
+        }
+        last == Seq(0)
+    })?;
+    Ok(last)
+}

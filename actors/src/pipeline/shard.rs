@@ -1,0 +1,582 @@
+//! A shard: the data plane for some of the devices.
+//!
+//! Submissions come from the listeners. The shard checks their rows, groups the accepted ones into units of the
+//! journal, and keeps each unit in memory until the journal's verdict. Only then it releases the tickets and applies
+//! the rows to windows and rules, in the order of the journal. All state of a shard is therefore a function of the
+//! records.
+//!
+//! Invariants
+//! 1. A ticket is reported as `stored` only after the verdict on the unit that contains its rows.
+//! 2. When a unit is refused, its changes to the gate are undone, and events that counted as duplicates of its events
+//!    or were skipped in their favor are not acknowledged.
+//! 3. A checkpoint's state contains exactly the units with a verdict before its barrier.
+//!
+//! A batch that makes the gate panic becomes a dead letter, and its devices are quarantined. The shard then fails, and
+//! the data plane is rebuilt without that batch.
+
+pub mod core;
+pub mod gather;
+mod noisy;
+
+use std::{
+    collections::VecDeque,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use millpond_api::ingest::{Refusal, Source};
+use millpond_core::{
+    admission::{Admitted, Gate, Known},
+    age,
+    batch::Batch,
+    block,
+    dead_letter::{DeadLetter, PayloadFormat, Reason},
+    ids::device_hash,
+    limits,
+    planted::{self, Bug},
+    record::{self, Class, Hlc, RecordKind},
+    sampling::Sampler,
+    schema::Importances,
+    time::{Span, Timestamp},
+    trace::TraceContext,
+    window::Change,
+};
+use millpond_env::{Env, Mono};
+use millpond_payload::{Inbound, tap::Tap};
+use millpond_store::Append;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::oneshot;
+
+use self::{
+    core::{Outputs, ShardCore, Trips},
+    gather::{Counts, Gather, Piece},
+    noisy::NoisyDevices,
+};
+use super::{Party, alert::AlertMsg, alerted::Alerted, dead_letters, recovery, shard_part, window::WindowMsg};
+use crate::{
+    device::quarantine_put,
+    ingest::{
+        credits::{Credit, Credits},
+        ingress::Ticket,
+    },
+    journal::{JournalMsg, Unit, Verdict, Work, ages::Ages},
+    monitoring::metrics::ShardMetrics,
+    settings::Settings,
+    site::Site,
+};
+
+const TICK: Span = Span::from_millis(200);
+/// A unit of this size goes to the journal even while an earlier unit is being written.
+const GATHER_BYTES_MAX: usize = 256 << 10;
+/// Minimum number of changed devices that are sent to a window together.
+const DEVICES_AT_ONCE: usize = 1024;
+/// How long events wait for the windows to journal the results of earlier events.
+const WINDOWS_WAIT: Span = Span::from_secs(1);
+
+/// The part of a submission that concerns one shard.
+pub struct Part {
+    pub batches: Vec<Inbound>,
+    pub dead_letters: Vec<DeadLetter>,
+    pub source: Source,
+    pub received: Timestamp,
+    pub ticket: Arc<Ticket>,
+    pub traces: Vec<TraceContext>,
+}
+
+pub enum ShardMsg {
+    Events(Part),
+    /// Sent by the shard to itself, after everything received before has been added to the unit.
+    Flush,
+    Verdict(Verdict),
+    Barrier(u64),
+    /// The watermark of a group of devices, as computed by its window.
+    Learn {
+        window: usize,
+        key: String,
+        watermark: Timestamp,
+    },
+    /// Requests which events of these devices are known, once everything received before is on disk.
+    Known {
+        devices: Vec<String>,
+        reply: oneshot::Sender<Vec<Known>>,
+    },
+    /// The reply is sent when every submission received before has its verdict.
+    Drain(oneshot::Sender<()>),
+    /// A read of the shard's state, or a change of it that does not concern the data plane.
+    Ask(Box<dyn FnOnce(&mut ShardCore) + Send>),
+    Tick,
+}
+
+pub struct Shard;
+
+pub struct Arguments {
+    pub env: Env,
+    pub settings: Arc<Settings>,
+    pub index: usize,
+    pub generation: u64,
+    pub core: ShardCore,
+    pub journal: ActorRef<JournalMsg>,
+    pub windows: Vec<ActorRef<WindowMsg>>,
+    pub alerts: ActorRef<AlertMsg>,
+    pub alerted: Alerted,
+    pub tap: Arc<Tap>,
+    pub site: Arc<Site>,
+    pub credits: Arc<Credits>,
+    pub ages: Arc<Ages>,
+    pub metrics: ShardMetrics,
+}
+
+pub struct State {
+    args: Arguments,
+    importances: Importances,
+    sampler: Sampler,
+    noisy: NoisyDevices,
+    gather: Gather,
+    flush_sent: bool,
+    in_flight: VecDeque<InFlight>,
+    next_no: u64,
+    /// Units up to this number may contain rows that counted as duplicates of a refused unit (invariant 2).
+    refused_through: u64,
+    /// Why that unit was refused.
+    refused_for: Refusal,
+    /// Everything received before this time has been applied.
+    applied_until: Timestamp,
+    /// Both clocks at the last tick.
+    clocks: (Mono, Timestamp),
+    /// Requests that wait for the verdict on the unit with this number.
+    questions: Vec<(u64, Vec<String>, oneshot::Sender<Vec<Known>>)>,
+    drains: Vec<oneshot::Sender<()>>,
+}
+
+struct InFlight {
+    no: u64,
+    pieces: Vec<Piece>,
+    admissions: Vec<(Arc<Batch>, Admitted)>,
+    tickets: Vec<(Arc<Ticket>, Counts)>,
+}
+
+#[async_trait]
+impl Actor for Shard {
+    type Msg = ShardMsg;
+    type State = State;
+    type Arguments = Arguments;
+
+    async fn pre_start(&self, me: ActorRef<ShardMsg>, args: Arguments) -> Result<State, ActorProcessingErr> {
+        crate::every(&args.env, TICK, me, || ShardMsg::Tick);
+        let clocks = (args.env.now(), args.env.wall());
+        let importances = args.settings.importances();
+        Ok(State {
+            sampler: Sampler::new(&args.settings.device_types, importances.clone(), &args.settings.rules),
+            importances,
+            noisy: NoisyDevices::new(clocks.0, args.metrics.noisy.clone()),
+            args,
+            gather: Gather::default(),
+            flush_sent: false,
+            in_flight: VecDeque::new(),
+            next_no: 1,
+            refused_through: 0,
+            refused_for: Refusal::Full,
+            applied_until: Timestamp::MIN,
+            clocks,
+            questions: Vec::new(),
+            drains: Vec::new(),
+        })
+    }
+
+    async fn handle(&self, me: ActorRef<ShardMsg>, msg: ShardMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
+        state.args.env.schedule_point().await;
+        match msg {
+            ShardMsg::Events(part) => {
+                let is_critical = state.is_critical(&part);
+                if is_critical {
+                    // Other events must not get the reserves of critical ones.
+                    state.flush();
+                    state.gather.is_urgent = true;
+                }
+                state.events(part)?;
+                if is_critical || state.gather.bytes >= GATHER_BYTES_MAX {
+                    state.flush();
+                } else if !state.flush_sent {
+                    state.flush_sent = true;
+                    let _ = me.cast(ShardMsg::Flush);
+                }
+            }
+            ShardMsg::Flush => {
+                state.flush_sent = false;
+                // While the journal is busy the shard continues to collect rows: large units save more than early ones
+                // gain.
+                if state.in_flight.is_empty() {
+                    state.flush();
+                }
+            }
+            ShardMsg::Verdict(verdict) => {
+                state.verdict(verdict).await;
+                if !state.gather.is_empty() {
+                    state.flush();
+                }
+                state.answer_known();
+            }
+            ShardMsg::Known { devices, reply } => state.ask_known(devices, reply),
+            ShardMsg::Drain(reply) => {
+                state.flush();
+                state.drains.push(reply);
+            }
+            ShardMsg::Barrier(id) => state.barrier(id),
+            ShardMsg::Learn { window, key, watermark } => state.args.core.learn(window, &key, watermark),
+            ShardMsg::Ask(question) => question(&mut state.args.core),
+            ShardMsg::Tick => {
+                let mut out = state.args.core.outputs();
+                let clocks = (state.args.env.now(), state.args.env.wall());
+                if let Some(by) = age::jump(std::mem::replace(&mut state.clocks, clocks), clocks.0, clocks.1) {
+                    state.args.core.clock_jumped(by);
+                    state.applied_until = state.applied_until.saturating_add(by);
+                }
+                // A device whose events wait for the disk is delayed, not idle.
+                if state.in_flight.is_empty() && state.gather.is_empty() {
+                    state.applied_until = clocks.1;
+                }
+                state.args.core.tick(state.applied_until, &mut out);
+                state.send(out);
+                state.noisy.tick(clocks.0, &state.args.core.gate);
+            }
+        }
+        if state.in_flight.is_empty() {
+            state.drains.drain(..).for_each(|reply| _ = reply.send(()));
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    fn is_critical(&self, part: &Part) -> bool {
+        let is_critical = |batch: &Batch| {
+            let gate = &self.args.core.gate;
+            batch.runs().iter().map(|run| batch.device(run)).any(|name| match gate.find(name) {
+                Some(index) => {
+                    gate.device(index).device_type.is_some_and(|of| self.importances.is_critical_type(of as usize))
+                }
+                None => self.importances.is_critical(name),
+            })
+        };
+        self.importances.has_critical()
+            && !planted::is(Bug::NothingIsCritical)
+            && part.batches.iter().any(|inbound| is_critical(&inbound.batch))
+    }
+
+    fn events(&mut self, part: Part) -> Result<(), ActorProcessingErr> {
+        let Part { batches, dead_letters, source, received, ticket, traces } = part;
+        let mut counts = Counts { rejected: dead_letters.len() as u64, ..Counts::default() };
+        self.gather.bytes += dead_letters.iter().map(|letter| letter.payload.len()).sum::<usize>();
+        self.args.metrics.rejected(&dead_letters);
+        self.gather.dead_letters.extend(dead_letters);
+        self.args.core.gate.set_dates(self.args.ages.dates());
+        for inbound in batches {
+            let Inbound { mut batch, block } = inbound;
+            let core = &mut self.args.core;
+            let mut admitted = Admitted::default();
+            if catch_unwind(AssertUnwindSafe(|| {
+                core.admit(source.sender.as_ref(), received, &mut batch, &mut admitted)
+            }))
+            .is_err()
+            {
+                self.set_aside(batch, block, &source, received);
+                return Err("the gate panicked on a batch".into());
+            }
+            counts.accepted += u64::from(admitted.accepted);
+            counts.duplicates += u64::from(admitted.duplicates);
+            counts.rejected += u64::from(admitted.rejected);
+            self.args.metrics.admitted(&admitted);
+            counts.skipped += self.take(Arc::new(batch), block, admitted, &source, received);
+        }
+        if counts.accepted > 0 {
+            self.gather.traces.extend(traces);
+        }
+        self.gather.tickets.push((ticket, counts));
+        Ok(())
+    }
+
+    /// Adds the rows of a checked batch to the current unit. Returns the number of values that sampling skipped.
+    fn take(
+        &mut self,
+        batch: Arc<Batch>,
+        block: Option<Bytes>,
+        admitted: Admitted,
+        source: &Source,
+        received: Timestamp,
+    ) -> u64 {
+        let is_sampled = self.sampler.applies_to(&admitted);
+        if admitted.rows.is_none() && !is_sampled {
+            match block.filter(|_| !admitted.altered) {
+                Some(block) => {
+                    self.gather.bytes += block.len();
+                    let devices = admitted.devices.clone();
+                    self.gather.pieces.push(Piece { batch: batch.clone(), devices, block });
+                }
+                None => {
+                    self.gather.bytes += batch.weight();
+                    self.gather.loose.push(batch.clone());
+                }
+            }
+            self.gather.admissions.push((batch, admitted));
+            return 0;
+        }
+        let (accepted, skipped) = if is_sampled {
+            let sampled = self.sampler.sample(&batch, &admitted, &|key| self.args.alerted.has(key));
+            self.args.metrics.skipped.inc_by(sampled.skipped_values);
+            (sampled.batch, sampled.skipped_values)
+        } else {
+            let mut accepted = Batch::empty(batch.shape.clone());
+            for run in batch.runs() {
+                for row in run.rows().filter(|row| admitted.is_accepted(*row)) {
+                    accepted.push_row_of(&batch, batch.device(run), row);
+                }
+            }
+            (accepted, 0)
+        };
+        if accepted.rows() > 0 {
+            self.gather.bytes += accepted.weight();
+            self.gather.loose.push(Arc::new(accepted));
+        }
+        let rejected = admitted.rows.as_ref().map(|rows| dead_letters::of_rejected(&batch, rows, source, received));
+        let rejected = rejected.unwrap_or_default();
+        self.gather.bytes += rejected.iter().map(|letter| letter.payload.len()).sum::<usize>();
+        self.args.metrics.rejected(&rejected);
+        self.gather.dead_letters.extend(rejected);
+        self.gather.admissions.push((batch, admitted));
+        skipped
+    }
+
+    /// Sends the current unit to the journal.
+    fn flush(&mut self) {
+        if self.gather.is_empty() {
+            return;
+        }
+        let loose = self.gather.join();
+        let mut gather = std::mem::take(&mut self.gather);
+        for batch in loose {
+            gather.pieces.extend(self.encode(batch));
+        }
+        let records: Vec<Append> = gather.pieces.iter().map(append_of).collect();
+        let letters = gather.dead_letters.iter().map(|letter| Bytes::from(record::encode(letter))).collect();
+        let work = Work { records, dead_letters: letters, traces: gather.traces, ..Work::default() };
+        if planted::is(Bug::AckBeforeCommit) {
+            gather.tickets.drain(..).for_each(|(ticket, counts)| ticket.stored(counts));
+        }
+        let mut unit = Unit::new(Party::Shard(self.args.index), self.next_no, self.args.generation, Class::Raw, work);
+        unit.is_urgent = gather.is_urgent;
+        self.in_flight.push_back(InFlight {
+            no: self.next_no,
+            pieces: gather.pieces,
+            admissions: gather.admissions,
+            tickets: gather.tickets,
+        });
+        self.next_no += 1;
+        let _ = self.args.journal.cast(JournalMsg::Append(unit));
+    }
+
+    /// Encodes loose rows into pieces of a suitable size for the journal.
+    fn encode(&self, batch: Batch) -> Vec<Piece> {
+        let mut blocks = block::encode_split(&batch, limits::BLOCK_BYTES_TARGET);
+        let core = &self.args.core;
+        if blocks.len() == 1
+            && let Some(block) = blocks.pop()
+        {
+            let devices = core.refs(&batch);
+            return vec![Piece { devices, batch: Arc::new(batch), block: block.into() }];
+        }
+        let mut decoder = block::Decoder::new();
+        let piece = |block: Vec<u8>| {
+            let batch =
+                decoder.decode(&block).unwrap_or_else(|error| panic!("a block just encoded is unreadable: {error}"));
+            Piece { devices: core.refs(&batch), batch: Arc::new(batch), block: block.into() }
+        };
+        blocks.into_iter().map(piece).collect()
+    }
+
+    async fn verdict(&mut self, verdict: Verdict) {
+        if !verdict.stored {
+            return self.refused(&verdict);
+        }
+        let mut units = Vec::new();
+        for no in verdict.units {
+            let Some(unit) = self.in_flight.pop_front() else { continue };
+            assert_eq!(unit.no, no, "verdicts come in the order of the units");
+            let tainted = unit.no <= self.refused_through;
+            let credits: Vec<_> = unit.tickets.iter().map(|(ticket, _)| ticket.credit()).collect();
+            for (ticket, counts) in unit.tickets {
+                if tainted && counts.relies_on_others() {
+                    ticket.refused(self.refused_for);
+                }
+                self.args.site.stored(verdict.through, ticket, counts);
+            }
+            units.push((unit.pieces, credits));
+        }
+        let mut out = self.args.core.outputs();
+        let mut waits = true;
+        // Events count against the limit as long as they are in memory.
+        for (pieces, _credits) in units {
+            for piece in pieces {
+                self.args.core.apply(&piece.batch, &piece.devices, verdict.at, &mut out);
+                if self.args.tap.wanted() {
+                    self.args.tap.publish(piece.batch);
+                }
+                if out
+                    .deltas
+                    .iter()
+                    .any(|changes| changes.iter().map(Change::devices).sum::<usize>() >= DEVICES_AT_ONCE)
+                {
+                    self.tell_windows(&mut out, &mut waits).await;
+                }
+            }
+        }
+        self.tell_windows(&mut out, &mut waits).await;
+        self.send(out);
+    }
+
+    /// Sends the changes to the windows as soon as there is capacity for the results.
+    async fn tell_windows(&self, out: &mut Outputs, waits: &mut bool) {
+        for (window, deltas) in out.deltas.iter_mut().enumerate().filter(|(_, deltas)| !deltas.is_empty()) {
+            let deltas = std::mem::take(deltas);
+            let bytes = deltas.iter().map(Change::weight).sum();
+            // When the disk accepts no panes, the shard must still be able to refuse events.
+            let patience = if *waits { WINDOWS_WAIT } else { Span::ZERO };
+            let credit = self.args.env.timeout(patience, self.args.credits.take(bytes)).await;
+            *waits &= credit.is_ok();
+            self.tell_window(window, deltas, credit.ok().flatten());
+        }
+    }
+
+    fn refused(&mut self, verdict: &Verdict) {
+        self.refused_through = self.next_no;
+        self.refused_for = if verdict.disk_fails { Refusal::DiskFailed } else { Refusal::Full };
+        let why = self.refused_for;
+        self.sampler.forget();
+        self.gather.tickets.retain(|(ticket, counts)| {
+            if counts.relies_on_others() {
+                ticket.refused(why);
+            }
+            true
+        });
+        let (refused, kept): (VecDeque<InFlight>, VecDeque<InFlight>) =
+            std::mem::take(&mut self.in_flight).into_iter().partition(|unit| verdict.units.contains(&unit.no));
+        self.in_flight = kept;
+        for unit in refused.into_iter().rev() {
+            for (batch, admitted) in unit.admissions.iter().rev() {
+                self.args.core.gate.undo(batch, admitted);
+            }
+            unit.tickets.iter().for_each(|(ticket, _)| ticket.refused(why));
+        }
+    }
+
+    /// Saves the state as of the last verdict, without pending and collected units.
+    fn barrier(&mut self, id: u64) {
+        let gate = self.settled_gate();
+        let gate = gate.as_ref().unwrap_or(&self.args.core.gate);
+        let saved = self.args.core.save(gate, &self.args.settings.windows);
+        let part = JournalMsg::Part { checkpoint: id, name: shard_part(self.args.index), state: saved.into() };
+        let _ = self.args.journal.cast(part);
+        for window in &self.args.windows {
+            let _ = window.cast(WindowMsg::Barrier { shard: self.args.index, id });
+        }
+        let _ = self.args.alerts.cast(AlertMsg::Barrier { sender: self.args.index, id });
+    }
+
+    /// The gate without pending and collected units; `None` when there are none.
+    fn settled_gate(&self) -> Option<Gate> {
+        let in_flight = self.in_flight.iter().flat_map(|unit| &unit.admissions);
+        let ahead: Vec<&(Arc<Batch>, Admitted)> = in_flight.chain(&self.gather.admissions).collect();
+        let mut gate = (!ahead.is_empty()).then(|| self.args.core.gate.clone())?;
+        ahead.iter().rev().for_each(|(batch, admitted)| gate.undo(batch, admitted));
+        Some(gate)
+    }
+
+    fn ask_known(&mut self, devices: Vec<String>, reply: oneshot::Sender<Vec<Known>>) {
+        self.flush();
+        self.questions.push((self.next_no - 1, devices, reply));
+        self.answer_known();
+    }
+
+    /// An event whose commit may still fail must not be reported as known: its device would never resend it.
+    fn answer_known(&mut self) {
+        if self.questions.is_empty() {
+            return;
+        }
+        let settled = self.in_flight.front().map_or(u64::MAX, |unit| unit.no - 1);
+        let gate = self.settled_gate();
+        let gate = gate.as_ref().unwrap_or(&self.args.core.gate);
+        for (_, devices, reply) in self.questions.extract_if(.., |(no, ..)| *no <= settled) {
+            let _ = reply.send(devices.iter().filter_map(|device| gate.known(device)).collect());
+        }
+    }
+
+    fn send(&self, out: Outputs) {
+        for (window, deltas) in out.deltas.into_iter().enumerate().filter(|(_, deltas)| !deltas.is_empty()) {
+            self.tell_window(window, deltas, None);
+        }
+        if !out.signals.is_empty() {
+            let _ = self.args.alerts.cast(AlertMsg::Signals { sender: self.args.index, signals: out.signals });
+        }
+    }
+
+    fn tell_window(&self, window: usize, deltas: Vec<Change>, credit: Option<Credit>) {
+        let _ = self.args.windows[window].cast(WindowMsg::Deltas { shard: self.args.index, deltas, credit });
+    }
+
+    /// Stores a batch that made the gate panic as a dead letter, and quarantines the devices whose data caused it, or
+    /// all of them when no single device does.
+    fn set_aside(&mut self, batch: Batch, block: Option<Bytes>, source: &Source, received: Timestamp) {
+        let payload = block.map(|block| block.to_vec()).or_else(|| {
+            catch_unwind(AssertUnwindSafe(|| {
+                let mut block = Vec::new();
+                block::encode(&batch, &mut block);
+                block
+            }))
+            .ok()
+        });
+        let trips = Trips::of(self.args.env.trace.as_ref());
+        let mut devices = recovery::culprits(&self.args.settings, &trips, &batch, |core, alone| {
+            core.admit(source.sender.as_ref(), received, alone, &mut Admitted::default());
+        });
+        if devices.is_empty() {
+            devices = batch.runs().iter().map(|run| batch.device(run).to_owned()).collect();
+        }
+        tracing::error!(
+            ?devices,
+            "a batch made its shard fail; storing it as a dead letter and quarantining its devices (MP0113)"
+        );
+        let letter = DeadLetter {
+            received,
+            reason: Reason::Poison,
+            detail: "the batch made its shard fail".into(),
+            device: devices.first().cloned().unwrap_or_default(),
+            login: source.login.to_string(),
+            door: source.door.into(),
+            format: PayloadFormat::Block,
+            payload: payload.unwrap_or_default(),
+        };
+        let work = Work {
+            dead_letters: vec![record::encode(&letter).into()],
+            puts: devices.iter().map(|device| quarantine_put(device, "its data made a shard fail")).collect(),
+            ..Work::default()
+        };
+        let unit = Unit::other(Class::State, work);
+        let _ = self.args.journal.cast(JournalMsg::Append(unit));
+    }
+}
+
+fn append_of(piece: &Piece) -> Append {
+    let summary = block::peek(&piece.block);
+    let (min_time, max_time) = summary.map_or_else(|_| piece.batch.time_range(), |of| (of.min_time, of.max_time));
+    let hash = |run| device_hash(piece.batch.device(run));
+    Append {
+        kind: RecordKind::Events,
+        hlc: Hlc::default(),
+        rows: piece.batch.rows() as u32,
+        min_time,
+        max_time,
+        devices: piece.batch.runs().iter().map(hash).collect(),
+        payload: piece.block.clone(),
+    }
+}

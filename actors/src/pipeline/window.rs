@@ -1,0 +1,308 @@
+//! The actor of one window definition. It combines the deltas of all shards into panes and has fired panes journaled.
+//! Once they are on disk, it publishes them and evaluates the rules on them. Merged panes of other sites are handled in
+//! the same way.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use millpond_api as api;
+use millpond_core::{
+    record::{self, Blob, Class, Hlc, RecordKind},
+    rule::{PaneRules, Signal},
+    time::{Span, Timestamp},
+    window::{Change, Emit, LateEvent, Packer, Pane, Panes, WindowEffect, decode_panes},
+};
+use millpond_env::Env;
+use millpond_gateway::broker::Broker;
+use millpond_store::Append;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::oneshot;
+
+use super::{Alignment, Party, Pipeline, alert::AlertMsg, firing::Firing, shard::ShardMsg, window_part};
+use crate::{
+    ingest::credits::{Credit, Credits},
+    journal::{JournalMsg, Unit, Verdict, Work},
+    monitoring::metrics::WindowMetrics,
+    settings::Settings,
+};
+
+const TICK: Span = Span::from_millis(250);
+
+pub enum WindowMsg {
+    Deltas {
+        shard: usize,
+        deltas: Vec<Change>,
+        /// Held until the resulting panes are on disk, if there are any.
+        credit: Option<Credit>,
+    },
+    Barrier {
+        shard: usize,
+        id: u64,
+    },
+    Verdict(Verdict),
+    /// Merged panes of other sites for this window. `stored` gets whether they are on disk; it is dropped when this
+    /// actor stops before that.
+    Merged {
+        panes: Vec<Pane>,
+        stored: oneshot::Sender<bool>,
+    },
+    /// The data plane that this window belongs to is complete.
+    Pipeline(Arc<Pipeline>),
+    Tick,
+}
+
+pub struct Window;
+
+/// The state and decisions of a window, without its actor.
+pub struct WindowCore {
+    pub panes: Panes,
+    pub rules: PaneRules,
+}
+
+impl WindowCore {
+    /// # Errors
+    /// The problems of the definition or of the rules on it.
+    pub fn new(settings: &Settings, index: usize) -> Result<WindowCore, Vec<millpond_core::problem::SpecProblem>> {
+        let spec = &settings.windows[index];
+        Ok(WindowCore {
+            panes: Panes::new(Arc::new(spec.clone()), settings.shards)
+                .with_shares(settings.membership.is_some() && millpond_core::window::of_site(spec)),
+            rules: PaneRules::new(&spec.name, &settings.rules)?,
+        })
+    }
+
+    pub fn save(&self) -> Vec<u8> {
+        Blob(self.panes.save()).encode_with(&Blob(self.rules.save()))
+    }
+
+    /// # Errors
+    /// When the bytes do not come from [`save`](Self::save).
+    pub fn load(&mut self, saved: &[u8]) -> Result<(), String> {
+        let (Blob(panes), Blob(rules)): (Blob, Blob) = record::decode(saved).map_err(|error| error.to_string())?;
+        self.panes.load(&panes).map_err(|error| error.to_string())?;
+        self.rules.load(&rules).map_err(|error| error.to_string())
+    }
+}
+
+pub struct Arguments {
+    pub env: Env,
+    pub settings: Arc<Settings>,
+    pub index: usize,
+    pub generation: u64,
+    pub core: WindowCore,
+    /// Effects of the recovery that must be carried out first.
+    pub backlog: Vec<WindowEffect>,
+    pub journal: ActorRef<JournalMsg>,
+    pub alerts: ActorRef<AlertMsg>,
+    pub broker: Arc<Broker>,
+    pub metrics: WindowMetrics,
+}
+
+pub struct State {
+    args: Arguments,
+    plane: Option<Arc<Pipeline>>,
+    alignment: Alignment<(usize, Vec<Change>, Option<Credit>)>,
+    in_flight: VecDeque<InFlight>,
+    next_no: u64,
+    packer: Packer,
+}
+
+/// Panes that are being written to disk.
+struct InFlight {
+    no: u64,
+    /// The records that contain them.
+    panes: Vec<Bytes>,
+    /// Gets the result, if a caller waits for it.
+    stored: Option<oneshot::Sender<bool>>,
+    _credit: Option<Credit>,
+}
+
+#[async_trait]
+impl Actor for Window {
+    type Msg = WindowMsg;
+    type State = State;
+    type Arguments = Arguments;
+
+    async fn pre_start(&self, me: ActorRef<WindowMsg>, mut args: Arguments) -> Result<State, ActorProcessingErr> {
+        crate::every(&args.env, TICK, me, || WindowMsg::Tick);
+        let backlog = std::mem::take(&mut args.backlog);
+        let alignment = Alignment::new(args.settings.shards);
+        let (in_flight, packer) = (VecDeque::new(), Packer::default());
+        let mut state = State { args, plane: None, alignment, in_flight, next_no: 1, packer };
+        state.carry_out(backlog, None);
+        Ok(state)
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<WindowMsg>,
+        msg: WindowMsg,
+        state: &mut State,
+    ) -> Result<(), ActorProcessingErr> {
+        state.args.env.schedule_point().await;
+        match msg {
+            WindowMsg::Deltas { shard, deltas, credit } => {
+                if let Some(held) = state.alignment.admit(shard, (shard, deltas, credit)) {
+                    state.deltas(held);
+                }
+            }
+            WindowMsg::Barrier { shard, id } => {
+                if let Some(held) = state.alignment.barrier(shard, id) {
+                    state.save(id);
+                    held.into_iter().for_each(|deltas| state.deltas(deltas));
+                }
+            }
+            WindowMsg::Verdict(verdict) => state.verdict(verdict),
+            WindowMsg::Merged { panes, stored } => {
+                let mut firing = state.firing();
+                panes.iter().for_each(|pane| firing.pane(pane));
+                state.append(firing, &[], Some(stored), None);
+            }
+            WindowMsg::Pipeline(plane) => state.plane = Some(plane),
+            WindowMsg::Tick => {
+                let mut effects = Vec::new();
+                // A window closes by the clock only when it has certainly ended.
+                let error = state.args.env.clock.synchronization().and_then(|clock| clock.uncertainty());
+                let passed = state.args.env.wall().saturating_sub(error.unwrap_or_default());
+                state.args.core.panes.tick(passed, &mut effects);
+                state.carry_out(effects, None);
+                let standing = state.args.core.rules.standing().collect();
+                state.signal(standing);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    fn deltas(&mut self, (shard, deltas, credit): (usize, Vec<Change>, Option<Credit>)) {
+        let mut effects = Vec::new();
+        self.args.core.panes.apply(shard, deltas, &mut effects);
+        self.carry_out(effects, credit);
+    }
+
+    fn save(&self, checkpoint: u64) {
+        let name = window_part(&self.args.settings.windows[self.args.index].name);
+        let part = JournalMsg::Part { checkpoint, name, state: self.args.core.save().into() };
+        let _ = self.args.journal.cast(part);
+        let sender = self.args.settings.shards + self.args.index;
+        let _ = self.args.alerts.cast(AlertMsg::Barrier { sender, id: checkpoint });
+    }
+
+    fn firing(&mut self) -> Firing {
+        Firing::new(self.args.core.panes.spec().clone(), std::mem::take(&mut self.packer))
+    }
+
+    fn carry_out(&mut self, effects: Vec<WindowEffect>, credit: Option<Credit>) {
+        let (mut firing, mut late) = (self.firing(), Vec::new());
+        for effect in effects {
+            match effect {
+                // Open panes are published but not stored, unless other nodes need them.
+                WindowEffect::Fire(pane) if pane.open && !self.keeps_open() => self.show(&pane),
+                WindowEffect::Fire(pane) => firing.pane(&pane),
+                WindowEffect::Complete { windows, shares } => firing.complete(&windows, shares),
+                WindowEffect::Late(event) => late.push(event),
+                WindowEffect::Watermark { key, at } => self.share_watermark(&key, at),
+            }
+        }
+        self.append(firing, &late, None, credit);
+    }
+
+    fn append(
+        &mut self,
+        firing: Firing,
+        late: &[LateEvent],
+        stored: Option<oneshot::Sender<bool>>,
+        mut credit: Option<Credit>,
+    ) {
+        let (mut records, packer) = firing.finish();
+        self.packer = packer;
+        if records.is_empty() && late.is_empty() && stored.is_none() {
+            return;
+        }
+        self.args.metrics.fired.inc_by(records.iter().map(|record| u64::from(record.rows)).sum());
+        self.args.metrics.late.inc_by(late.len() as u64);
+        let panes = records.iter().map(|record| record.payload.clone()).collect();
+        records.extend(Append::split(late, late_record));
+        if let Some(credit) = &mut credit {
+            Credits::keep(credit, records.iter().map(|record| record.payload.len()).sum());
+        }
+        let work = Work { records, ..Work::default() };
+        let unit = Unit::new(Party::Window(self.args.index), self.next_no, self.args.generation, Class::Pane, work);
+        self.in_flight.push_back(InFlight { no: self.next_no, panes, stored, _credit: credit });
+        self.next_no += 1;
+        let _ = self.args.journal.cast(JournalMsg::Append(unit));
+    }
+
+    fn verdict(&mut self, verdict: Verdict) {
+        let mut signals: Vec<Signal> = Vec::new();
+        let topic = format!("windows/{}", self.args.core.panes.spec().name);
+        let are_wanted = !self.args.core.rules.is_empty() || self.args.broker.wanted_below(&topic);
+        for no in verdict.units {
+            let flying = self.in_flight.pop_front().filter(|flying| flying.no == no);
+            let Some(InFlight { panes, stored, .. }) = flying else { continue };
+            if let Some(stored) = stored {
+                let _ = stored.send(verdict.stored);
+            }
+            if !verdict.stored {
+                // Panes are refused only when the disk fails completely; recovery computes them again.
+                tracing::error!(records = panes.len(), "cannot store panes");
+                continue;
+            }
+            for pane in panes.iter().filter(|_| are_wanted).flat_map(|record| decode_panes(record).unwrap_or_default())
+            {
+                if !pane.open {
+                    self.args.core.rules.apply(&pane, &mut signals);
+                }
+                self.show(&pane);
+            }
+        }
+        self.signal(signals);
+    }
+
+    fn signal(&self, signals: Vec<Signal>) {
+        if !signals.is_empty() {
+            let sender = self.args.settings.shards + self.args.index;
+            let _ = self.args.alerts.cast(AlertMsg::Signals { sender, signals });
+        }
+    }
+
+    /// Whether open panes are journaled. If a device moves to another node of the site during a window, its pane here
+    /// is never closed, so other nodes need the open pane. Only idle devices have open panes, so these are few; with
+    /// `emit = "update"` there would be too many.
+    fn keeps_open(&self) -> bool {
+        let settings = &self.args.settings;
+        let spec = &settings.windows[self.args.index];
+        settings.membership.is_some() && millpond_core::window::of_site(spec) && spec.emit != Emit::Update
+    }
+
+    fn show(&self, pane: &Pane) {
+        let topic = format!("windows/{}/{}", pane.window, pane.key);
+        if self.args.broker.wanted(&topic)
+            && let Ok(json) = serde_json::to_vec(&api::windows::Pane::from(pane))
+        {
+            self.args.broker.publish(&topic, Bytes::from(json), 0, false);
+        }
+    }
+
+    fn share_watermark(&self, key: &str, at: Timestamp) {
+        let Some(plane) = &self.plane else { return };
+        for shard in &plane.shards {
+            let learn = ShardMsg::Learn { window: self.args.index, key: key.into(), watermark: at };
+            let _ = shard.cast(learn);
+        }
+    }
+}
+
+fn late_record(late: &[LateEvent]) -> Append {
+    Append {
+        kind: RecordKind::Late,
+        hlc: Hlc::default(),
+        rows: late.len() as u32,
+        min_time: late.iter().map(|event| event.time).min().unwrap_or_default(),
+        max_time: late.iter().map(|event| event.time).max().unwrap_or_default(),
+        devices: Vec::new(),
+        payload: record::encode(&late).into(),
+    }
+}

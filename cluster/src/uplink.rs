@@ -1,0 +1,530 @@
+//! Delivers this site's records to a cloud. There is one task for each trust file with an uplink.
+//!
+//! ```text
+//!   own journal ──► feed ────────────────┬─ results ─┐
+//!   replicas ─────► feed of a journal    ├─ live     ├─► connection ──► cloud
+//!                   that no node         └─ backlog ─┘ acknowledgements ──┘
+//!                   delivers
+//! ```
+//!
+//! [`takeover`] decides which journals a node delivers.
+
+pub(crate) mod bandwidth;
+mod choice;
+pub(crate) mod cloud_definitions;
+mod progress;
+mod read;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bytes::Bytes;
+use millpond_core::{
+    ids::Seq,
+    planted::{self, Bug},
+    record::{Class, Track},
+    time::Span,
+};
+use millpond_env::Mono;
+use millpond_proto::{
+    RangeSet,
+    replication::JournalId,
+    sites::{
+        Answer, Question, VERSION, WINDOWS_MAX,
+        policy::{ByDevice, Filter},
+    },
+    uplink::{
+        Brought, Delivery, Head, Lane, Receipt, Sent,
+        feed::Feed,
+        offline_time::{Endurance, Stock},
+        pace::Pace,
+        reports::Reports,
+        takeover::{self, Finished, TAKEN_OVER_MAX},
+    },
+    wire,
+};
+use millpond_store::Reader;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use self::bandwidth::Meter;
+use crate::{
+    delivery_spans::DeliverySpans,
+    identity::Trusted,
+    lineage,
+    mesh::{MeshMsg, record_reader::Source},
+    sites::{Inner, Own},
+    transport::{Replies, ReplyFrames, SiteLink},
+};
+
+/// Timeout for the cloud's responses, after which the node reconnects.
+const PATIENCE: Span = Span::from_secs(20);
+/// How often the node queries which records of the site the cloud has.
+const LOOK_EVERY: Span = Span::from_secs(2);
+/// The pause after such a query is at least this many times as long as the response took.
+const LOOK_SHARE: i64 = 20;
+/// How often the remaining time without the cloud is estimated.
+const WATCH_EVERY: Span = Span::from_secs(10);
+const BACK_OFF: Span = Span::from_millis(500);
+const BACK_OFF_MAX: Span = Span::from_secs(30);
+/// How long a lane with nothing to send waits if nothing wakes it.
+const IDLE: Span = Span::from_secs(1);
+/// Maximum pause between live deliveries when the bandwidth is limited. Each delivery then has more events.
+const LIVE_PAUSE_MAX: Span = Span::from_secs(5);
+/// How often the head of the journal is sent while nothing changes.
+const HEAD_EVERY: Span = Span::from_secs(5);
+
+pub(crate) async fn deliver(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: CancellationToken) {
+    let mut back_off = BACK_OFF;
+    let mut uplink = 0;
+    loop {
+        let begun = sites.env.now();
+        let session = CancellationToken::new();
+        let outcome = tokio::select! {
+            biased;
+            () = ended.cancelled() => Ok(()),
+            outcome = deliver_to(&sites, &trusted, uplink, &session) => outcome,
+            () = choice::earlier_is_up(&sites, &trusted, uplink) => Ok(()),
+        };
+        session.cancel();
+        let next = if outcome.is_ok() { 0 } else { (uplink + 1) % trusted.uplink.len().max(1) };
+        sites.show_upward(&trusted.site, |upward| upward.connected = None);
+        sites.show_unreached(&trusted.site);
+        if ended.is_cancelled() {
+            return;
+        }
+        if let Err(why) = outcome {
+            let address = trusted.uplink.get(uplink).map(String::as_str).unwrap_or_default();
+            tracing::debug!(cloud = trusted.site, address, why, "the cloud cannot be reached; retrying");
+            sites.show_upward(&trusted.site, |upward| upward.why = why);
+        }
+        uplink = next;
+        if sites.env.now().since(begun) > BACK_OFF_MAX {
+            back_off = BACK_OFF;
+        }
+        tokio::select! {
+            biased;
+            () = ended.cancelled() => return,
+            () = sites.env.sleep(back_off) => {}
+        }
+        back_off = Span(back_off.0 * 2).min(bandwidth::unhurried(&trusted, BACK_OFF_MAX));
+    }
+}
+
+/// Estimates how long the node can work without the cloud.
+pub(crate) async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: CancellationToken) {
+    let mut endurance = Endurance::default();
+    sites.restore_budget(&trusted).await;
+    loop {
+        tokio::select! {
+            biased;
+            () = ended.cancelled() => return,
+            () = sites.env.sleep(WATCH_EVERY) => {}
+        }
+        sites.save_budget(&trusted).await;
+        let Some(own) = sites.own.get() else { continue };
+        let reader = own.reader.clone();
+        let Some(Ok(usage)) = sites.env.unblock(move || reader.stats()).await else { continue };
+        sites.show_unreached(&trusted.site);
+        let head = own.site.head().0;
+        let left = sites.state().upward.get(&trusted.site).filter(|up| up.known).map(|up| up.progress.left_at(head));
+        let retention = &sites.settings.now().retention;
+        let stock = |class: Class| {
+            let (held, rule) = (usage.class(class), retention.of(class));
+            let deleted = held.dropped.iter().map(|dropped| dropped.records).sum();
+            Stock {
+                records: held.records,
+                bytes: held.bytes,
+                deleted,
+                max_bytes: rule.max_bytes,
+                max_age: rule.max_age,
+            }
+        };
+        let hours = endurance.look(sites.env.now(), Class::ALL.map(stock), head, left);
+        for class in Class::ALL {
+            let labels = [trusted.site.as_str(), class.name()];
+            sites.measures.endurance.with_label_values(&labels).set(hours[class as usize]);
+        }
+    }
+}
+
+/// Delivers over one connection until it closes.
+async fn deliver_to(
+    sites: &Arc<Inner>,
+    trusted: &Arc<Trusted>,
+    uplink: usize,
+    session: &CancellationToken,
+) -> Result<(), String> {
+    let address = trusted.uplink.get(uplink).ok_or("the trust file has no uplink address")?;
+    let link = Arc::new(choice::connect(sites, trusted, address).await?);
+    sites.show_upward(&trusted.site, |upward| upward.link = Arc::downgrade(&link));
+    let meter = Arc::new(Meter::new(sites.clone(), trusted.clone(), link.clone()));
+    let own = sites.own.get().ok_or("the node is starting")?;
+    let broken: Arc<Mutex<Option<String>>> = Arc::default();
+    // The cloud's last response about the records that it has.
+    let mut known: Option<Vec<Brought>> = None;
+    let mut feeding: BTreeMap<JournalId, Arc<Feeding>> = BTreeMap::new();
+    sites.env.spawn(cloud_definitions::obey(sites.clone(), trusted.clone(), link.clone(), session.child_token()));
+    let mut dry: BTreeMap<JournalId, Finished> = BTreeMap::new();
+    let least = bandwidth::unhurried(trusted, LOOK_EVERY);
+    loop {
+        let (begun, heard) = (sites.env.now(), link.received());
+        let asked = ask(sites, &link).await;
+        let took = sites.env.now().since(begun);
+        meter.count();
+        // When the bandwidth is low, acknowledgements can arrive before the response. They also show that the cloud is
+        // up.
+        let is_alive = link.received() > heard;
+        let brought = asked.or_else(|why| known.clone().filter(|_| is_alive).ok_or(why))?;
+        if known.is_none() {
+            compare(sites, &link, own, &brought).await?;
+        }
+        known = Some(brought.clone());
+        note_delivered(own, trusted, &brought);
+        sites.show_upward(&trusted.site, |upward| (upward.connected, upward.known) = (Some(address.clone()), true));
+        let on_offer = sites.on_offer().await.ok_or("the node is stopping")?;
+        sites.show_journals(&trusted.site, &on_offer, &brought);
+        feeding.retain(|_, feed| !feed.ended.is_cancelled());
+        let by = |journal_id: JournalId| brought.iter().find(|brought| brought.journal_id() == journal_id);
+        let by_another = |brought: &Brought| brought.by.is_some_and(|by| by != own.journal_id.origin);
+        for feed in feeding.values() {
+            match by(feed.journal_id) {
+                // The cloud has chosen another node to deliver this journal.
+                Some(brought) if feed.journal_id != own.journal_id && by_another(brought) => feed.ended.cancel(),
+                Some(brought) => Track::ALL.into_iter().for_each(|track| {
+                    feed.book().has(track, &brought.held(track));
+                }),
+                None => {}
+            }
+        }
+        for offer in on_offer {
+            if let Some(feed) = feeding.get(&offer.journal_id) {
+                *feed.here.lock().unwrap_or_else(PoisonError::into_inner) = offer.ranges.clone();
+                continue;
+            }
+            if feeding.len() > TAKEN_OVER_MAX && offer.journal_id != own.journal_id {
+                continue;
+            }
+            let brought = by(offer.journal_id);
+            if offer.journal_id != own.journal_id && !takeover::is_orphan(&offer.ranges, brought, offer.is_abandoned) {
+                continue;
+            }
+            let held = |track| brought.map(|brought| brought.held(track)).unwrap_or_default();
+            let head = if offer.journal_id == own.journal_id { own.site.head() } else { Seq(u64::MAX - 2) };
+            let feed = Arc::new(Feeding {
+                sites: sites.clone(),
+                trusted: trusted.clone(),
+                link: link.clone(),
+                meter: meter.clone(),
+                journal_id: offer.journal_id,
+                name: offer.name.clone(),
+                reader: offer.reader.clone(),
+                paces: Mutex::default(),
+                book: Mutex::new(Feed::new([held(Track::Results), held(Track::Raw)], head)),
+                here: Mutex::new(offer.ranges.clone()),
+                ended: session.child_token(),
+                broken: broken.clone(),
+            });
+            for lane in Lane::ALL {
+                if lane != Lane::Live || offer.journal_id == own.journal_id {
+                    sites.env.spawn(feed.clone().run(lane));
+                }
+            }
+            feeding.insert(offer.journal_id, feed);
+        }
+        dry.retain(|journal_id, _| feeding.contains_key(journal_id));
+        for (journal_id, feed) in feeding.iter().filter(|(journal_id, _)| **journal_id != own.journal_id) {
+            if dry.entry(*journal_id).or_default().is_over(sites.env.now(), feed.left()) {
+                feed.ended.cancel();
+            }
+        }
+        sites.show_progress(&trusted.site, &feeding);
+        tokio::select! {
+            biased;
+            closed = link.closed() => return Err(closed),
+            // The pause keeps the queries a small part of the traffic.
+            () = sites.env.sleep(Span(took.0 * LOOK_SHARE).clamp(LOOK_EVERY, PATIENCE).max(least)) => {}
+        }
+        if let Some(why) = broken.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            return Err(why);
+        }
+    }
+}
+
+/// Reports to retention which records exist in the cloud.
+fn note_delivered(own: &Own, trusted: &Trusted, brought: &[Brought]) {
+    let Some(brought) = brought.iter().find(|brought| brought.journal_id() == own.journal_id) else { return };
+    let terms = &trusted.terms;
+    for class in [Class::Raw, Class::Pane] {
+        if terms.has(class) && terms.has_all_devices() && terms.masks.is_empty() {
+            own.site.set_delivered(class.track(), Seq(brought.held(class.track()).prefix_end()));
+        }
+    }
+}
+
+/// Checks that the cloud's replica of this node's journal does not differ from the journal. See
+/// [`crate::mesh::restored`].
+async fn compare(sites: &Inner, link: &SiteLink, own: &Own, brought: &[Brought]) -> Result<(), String> {
+    let of_me = brought.iter().filter(|brought| brought.origin == own.journal_id.origin);
+    let Some(newest) = of_me.map(|brought| brought.incarnation).max() else { return Ok(()) };
+    let ask = async |at: Vec<Seq>| {
+        let (JournalId { origin, incarnation }, count) = (own.journal_id, at.len());
+        let question = wire::encode(&Question::Stamps { origin, incarnation, at });
+        let answered = async { link.ask(question).await.ok()?.next().await.ok()? };
+        let frame = sites.env.timeout(PATIENCE, answered).await.ok().flatten()?;
+        match wire::decode::<Answer>(&frame).ok()? {
+            Answer::Stamps(stamps) => Some(stamps),
+            // The cloud's version does not support this request.
+            Answer::Unknown => Some(vec![None; count]),
+            _ => None,
+        }
+    };
+    let common = lineage::compare(&sites.env, &own.reader, own.site.head(), ask).await;
+    let common = common.ok_or("the cloud's replica of this node's journal could not be compared with the journal")?;
+    if common.is_none() && newest <= own.journal_id.incarnation || planted::is(Bug::NumbersAgainAfterRestore) {
+        return Ok(());
+    }
+    let common = common.unwrap_or(own.site.head());
+    if let Some(mesh) = sites.mesh.get() {
+        let _ = mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.succeed(common, newest))));
+    }
+    Err("this node was restored from an earlier state of its disk".to_owned())
+}
+
+async fn ask(sites: &Inner, link: &SiteLink) -> Result<Vec<Brought>, String> {
+    let question = wire::encode(&Question::Ledger { version: VERSION });
+    let asked = sites.env.timeout(PATIENCE, async {
+        let mut answers = link.ask(question).await.map_err(|error| error.to_string())?;
+        answers.next().await.map_err(|error| error.to_string())
+    });
+    let frame =
+        asked.await.map_err(|_| "no response in time".to_owned())??.ok_or("the stream ended without a response")?;
+    match wire::decode::<Answer>(&frame).map_err(|error| error.to_string())? {
+        Answer::Ledger(brought) => Ok(brought),
+        Answer::Busy { .. } => Err("the cloud is busy".to_owned()),
+        _ => Err("the node is not a cloud node, or does not accept records of this site".to_owned()),
+    }
+}
+
+/// The delivery of one journal over one connection.
+pub(crate) struct Feeding {
+    sites: Arc<Inner>,
+    trusted: Arc<Trusted>,
+    link: Arc<SiteLink>,
+    meter: Arc<Meter>,
+    journal_id: JournalId,
+    name: String,
+    reader: Reader,
+    book: Mutex<Feed>,
+    /// By lane.
+    paces: Mutex<[Pace; 3]>,
+    /// The records on this node, by track. For the own journal, its head is used instead.
+    here: Mutex<[RangeSet; 2]>,
+    ended: CancellationToken,
+    /// Set when a lane finds that the connection must be closed, with the reason.
+    broken: Arc<Mutex<Option<String>>>,
+}
+
+impl Feeding {
+    fn book(&self) -> MutexGuard<'_, Feed> {
+        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pace<T>(&self, lane: Lane, of: impl FnOnce(&mut Pace) -> T) -> T {
+        let mut paces = self.paces.lock().unwrap_or_else(PoisonError::into_inner);
+        of(&mut paces[lane as usize])
+    }
+
+    fn now(&self) -> Mono {
+        self.sites.env.now()
+    }
+
+    fn here(&self) -> [RangeSet; 2] {
+        if let Some(own) = self.sites.own.get().filter(|own| own.journal_id == self.journal_id) {
+            let all: RangeSet = [(1, own.site.head().0)].into_iter().filter(|(_, head)| *head > 0).collect();
+            return [all.clone(), all];
+        }
+        self.here.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The number of records on this node that the cloud lacks.
+    pub fn left(&self) -> [u64; 2] {
+        self.book().progress(&self.here()).left
+    }
+
+    async fn run(self: Arc<Self>, lane: Lane) {
+        let outcome = tokio::select! {
+            biased;
+            () = self.ended.cancelled() => Ok(()),
+            outcome = self.lane(lane) => outcome,
+        };
+        if let Err(why) = outcome {
+            tracing::debug!(cloud = self.trusted.site, lane = lane.name(), why, "delivery lane closed");
+            self.broken.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(why);
+        }
+        self.ended.cancel();
+    }
+
+    async fn lane(self: &Arc<Self>, lane: Lane) -> Result<(), String> {
+        // There may be a backlog of results, too. When the bandwidth is low, live events take turns with them, and the
+        // backlog of events waits for both.
+        let class = match lane {
+            Lane::Results | Lane::Live => Class::Alert,
+            Lane::Backlog => Class::Raw,
+        };
+        let settings = self.sites.settings.now();
+        let terms = &self.trusted.terms;
+        let windows = settings.windows.iter().filter(|spec| lane == Lane::Results && terms.has_window(spec));
+        let question = Question::Deliver {
+            origin: self.journal_id.origin,
+            incarnation: self.journal_id.incarnation,
+            lane,
+            name: self.name.clone(),
+            windows: windows.take(WINDOWS_MAX).cloned().collect(),
+        };
+        let opened = self.sites.env.timeout(PATIENCE, self.link.open(class, wire::encode(&question))).await;
+        let (out, receipts) = opened.map_err(|_| "no response in time")?.map_err(|error| error.to_string())?;
+        let confirmed = Arc::new(Notify::new());
+        let own = self.sites.own.get().filter(|own| own.journal_id == self.journal_id);
+        let spans = DeliverySpans::new(own.and_then(|own| own.site.tracer().cloned()), &self.trusted.site, lane);
+        tokio::select! {
+            biased;
+            ended = self.take_receipts(lane, receipts, &confirmed, &spans) => ended,
+            ended = self.send_all(lane, out, &confirmed, &spans) => ended,
+        }
+    }
+
+    async fn take_receipts(
+        &self,
+        lane: Lane,
+        mut receipts: ReplyFrames,
+        confirmed: &Notify,
+        spans: &DeliverySpans,
+    ) -> Result<(), String> {
+        loop {
+            let frame = receipts.next().await.map_err(|error| error.to_string())?;
+            let frame = frame.ok_or("the cloud has closed the stream")?;
+            let receipt = wire::decode::<Receipt>(&frame).map_err(|error| error.to_string())?;
+            spans.end(&receipt);
+            match receipt {
+                Receipt::Stored(stored) => {
+                    let journal_id = JournalId { origin: stored.origin, incarnation: stored.incarnation };
+                    if journal_id != self.journal_id || stored.track != lane.track() {
+                        return Err("the cloud acknowledged records that were not sent".to_owned());
+                    }
+                    self.book().stored(lane, (stored.first, stored.last));
+                    let now = self.now();
+                    self.pace(lane, |pace| pace.stored(now, stored.first));
+                    confirmed.notify_one();
+                }
+                // Another node delivers this journal.
+                Receipt::Taken { .. } => return Ok(()),
+                Receipt::Refused { why } => return Err(why),
+            }
+        }
+    }
+
+    async fn send_all(
+        &self,
+        lane: Lane,
+        mut out: Replies,
+        confirmed: &Notify,
+        spans: &DeliverySpans,
+    ) -> Result<(), String> {
+        let own = self.sites.own.get().filter(|own| own.journal_id == self.journal_id);
+        let moved = own.map(|own| own.site.listen()).unwrap_or_default();
+        let every = |least| bandwidth::unhurried(&self.trusted, least);
+        let mut reports = Reports::new(every(HEAD_EVERY), every(IDLE), self.trusted.budget.is_some());
+        let live_pause = bandwidth::unhurried(&self.trusted, Span::ZERO).min(LIVE_PAUSE_MAX);
+        loop {
+            if lane == Lane::Results {
+                let head = self.head();
+                if reports.sends_head(self.now(), head) {
+                    send(&mut out, &Delivery::Head(head)).await?;
+                }
+            }
+            let here = self.here();
+            let (bytes_max, window) = self.pace(lane, |pace| (pace.bytes(), pace.window()));
+            let bytes_max = bytes_max.min(bandwidth::at_once(&self.trusted));
+            // When the bandwidth is low, only one delivery of backlog is in flight, because live events have to wait
+            // behind it.
+            let window = if lane == Lane::Live { window } else { (window + 1).saturating_sub(bytes_max).max(1) };
+            let next = self.book().next_within(lane, &here[lane.track() as usize], window);
+            let Some((first, last)) = next else {
+                tokio::select! {
+                    biased;
+                    () = moved.notified() => {}
+                    () = confirmed.notified() => {}
+                    () = self.sites.env.sleep(IDLE) => {}
+                }
+                continue;
+            };
+            let mut sent = match self.read(lane.track(), first, last, bytes_max).await {
+                Ok(sent) => sent,
+                Err(why) => {
+                    self.book().unsent(lane, (first, last));
+                    return Err(why);
+                }
+            };
+            if lane == Lane::Results
+                && let Some(waits) = reports.delay(self.now(), sent.run.records.is_empty())
+            {
+                self.book().unsent(lane, (first, last));
+                tokio::select! {
+                    biased;
+                    () = moved.notified() => {}
+                    () = self.sites.env.sleep(waits) => {}
+                }
+                continue;
+            }
+            let (through, bytes) = (sent.run.last, sent.bytes() + 64);
+            self.book().sent(lane, (first, through), last, bytes);
+            let counts_as = bandwidth::lane_of(lane, &sent);
+            spans.send(&mut sent);
+            let frame = wire::encode(&sent.into_delivery());
+            self.meter.count();
+            self.sites.afford(&self.trusted, counts_as, frame.len()).await;
+            self.sites.delivered(&self.trusted.site, lane, frame.len());
+            let now = self.now();
+            self.pace(lane, |pace| pace.sent(now, first));
+            out.send(frame).await.map_err(|error| error.to_string())?;
+            if lane == Lane::Live && live_pause > Span::ZERO {
+                // A pause, because each delivery also costs headers and an acknowledgement.
+                self.sites.env.sleep(live_pause).await;
+            }
+        }
+    }
+
+    fn head(&self) -> Head {
+        let wall_ms = self.sites.env.wall().as_millis();
+        match self.sites.own.get().filter(|own| own.journal_id == self.journal_id) {
+            Some(own) => {
+                // The order matters: events excluded from the final records are recorded before the head.
+                let settled = own.site.settled();
+                let head = own.site.head();
+                Head { head, settled: settled.min(head), wall_ms }
+            }
+            None => {
+                let head = self.here().iter().map(RangeSet::last).max().unwrap_or(0);
+                Head { head: Seq(head), settled: Seq(0), wall_ms }
+            }
+        }
+    }
+
+    /// Reads one run from `first` on, filtered by the sharing policy.
+    async fn read(&self, track: Track, first: Seq, last: Seq, bytes_max: usize) -> Result<Sent, String> {
+        let source = Source { journal_id: self.journal_id, track, version: wire::VERSION };
+        let settings = self.sites.settings.now();
+        let filter = Filter::new(&self.trusted.terms, &Class::ALL, ByDevice::of(&settings.windows, &settings.rules));
+        let reader = self.reader.clone();
+        let read = self.sites.env.unblock(move || read::next(&reader, source, (first, last), bytes_max, filter));
+        read.await.ok_or("the node is stopping")?.map_err(|error| error.to_string())
+    }
+}
+
+async fn send(out: &mut Replies, delivery: &Delivery) -> Result<(), String> {
+    let frame: Bytes = wire::encode(delivery);
+    out.send(frame).await.map_err(|error| error.to_string())
+}

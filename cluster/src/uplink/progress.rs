@@ -1,0 +1,62 @@
+//! Shows the progress of deliveries in metrics and at `/v1/uplinks`.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use millpond_core::{ids::Origin, record::Track};
+use millpond_proto::{
+    replication::JournalId,
+    uplink::{Brought, Lane},
+};
+
+use super::Feeding;
+use crate::{
+    mesh::OnOffer,
+    sites::{Inner, Upward},
+};
+
+impl Inner {
+    pub(crate) fn show_upward(&self, cloud: &str, change: impl FnOnce(&mut Upward)) {
+        let mut state = self.state();
+        change(state.upward.entry(cloud.to_owned()).or_default());
+        let connected = state.upward.get(cloud).is_some_and(|upward| upward.connected.is_some());
+        self.measures.connected.with_label_values(&[cloud]).set(i64::from(connected));
+    }
+
+    pub(crate) fn show_progress(&self, cloud: &str, feeding: &BTreeMap<JournalId, Arc<Feeding>>) {
+        let Some(own) = self.own.get() else { return };
+        let own_left = feeding.get(&own.journal_id).map_or([0, 0], |feed| feed.left());
+        let all = feeding.values().map(|feed| feed.left()).fold([0, 0], |a, b| [a[0] + b[0], a[1] + b[1]]);
+        self.show_undelivered(cloud, all);
+        self.show_upward(cloud, |upward| upward.progress.measured(self.env.now(), own.site.head().0, own_left, all));
+    }
+
+    /// While the cloud cannot be reached, records since the last contact also count as undelivered.
+    pub(crate) fn show_unreached(&self, cloud: &str) {
+        let head = self.own.get().map_or(0, |own| own.site.head().0);
+        if let Some(upward) = self.state().upward.get(cloud).filter(|upward| upward.connected.is_none()) {
+            self.show_undelivered(cloud, upward.progress.undelivered_at(head));
+        }
+    }
+
+    fn show_undelivered(&self, cloud: &str, records: [u64; 2]) {
+        for track in Track::ALL {
+            self.measures.undelivered.with_label_values(&[cloud, track.name()]).set(records[track as usize] as i64);
+        }
+    }
+
+    /// Notes which records the cloud has of the journals that are known here.
+    pub(crate) fn show_journals(&self, cloud: &str, on_offer: &[OnOffer], brought: &[Brought]) {
+        let name =
+            |origin: Origin| on_offer.iter().find(|offer| offer.journal_id.origin == origin).map(|o| o.name.clone());
+        let row = |brought: &Brought| {
+            let offer = on_offer.iter().find(|offer| offer.journal_id == brought.journal_id());
+            let left = offer.map_or([0, 0], |offer| brought.lacks(&offer.ranges));
+            (brought.journal_id(), name(brought.origin).unwrap_or_else(|| brought.origin.short()), brought.by, left)
+        };
+        self.show_upward(cloud, |upward| upward.journals = brought.iter().map(row).collect());
+    }
+
+    pub(super) fn delivered(&self, cloud: &str, lane: Lane, bytes: usize) {
+        self.measures.delivered_bytes.with_label_values(&[cloud, lane.name()]).inc_by(bytes as u64);
+    }
+}
