@@ -1,6 +1,6 @@
 //! The commands: one module each, with `Args` (what clap reads) and `async fn run(args) -> anyhow::Result<ExitCode>`.
 //!
-//! Data goes to stdout, words to stderr. An error is a [`Told`](crate::exit::Told), which carries cause, hint, code and exit code.
+//! Data goes to stdout, words to stderr. An error is a [`UserError`](crate::exit::UserError), which carries cause, hint, code and exit code.
 
 pub mod alerts;
 pub mod apply;

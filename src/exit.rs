@@ -52,7 +52,7 @@ impl fmt::Display for Failure {
 
 /// An error for the user: cause, what to do about it, page in `docs/errors/`, and the exit code. What led to it is its source.
 #[derive(Debug)]
-pub struct Told {
+pub struct UserError {
     message: String,
     hints: Vec<String>,
     code: Option<&'static str>,
@@ -60,40 +60,40 @@ pub struct Told {
     source: Option<anyhow::Error>,
 }
 
-impl Told {
-    pub fn new(message: impl Into<String>) -> Told {
-        Told { message: message.into(), hints: Vec::new(), code: None, failure: None, source: None }
+impl UserError {
+    pub fn new(message: impl Into<String>) -> UserError {
+        UserError { message: message.into(), hints: Vec::new(), code: None, failure: None, source: None }
     }
 
     /// A command to run or a thing to change.
-    pub fn hint(mut self, hint: impl Into<String>) -> Told {
+    pub fn hint(mut self, hint: impl Into<String>) -> UserError {
         self.hints.push(hint.into());
         self
     }
 
-    pub fn code(mut self, code: &'static str) -> Told {
+    pub fn code(mut self, code: &'static str) -> UserError {
         self.code = Some(code);
         self
     }
 
-    pub fn failure(mut self, failure: Failure) -> Told {
+    pub fn failure(mut self, failure: Failure) -> UserError {
         self.failure = Some(failure);
         self
     }
 
-    pub fn because(mut self, source: impl Into<anyhow::Error>) -> Told {
+    pub fn because(mut self, source: impl Into<anyhow::Error>) -> UserError {
         self.source = Some(source.into());
         self
     }
 }
 
-impl fmt::Display for Told {
+impl fmt::Display for UserError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl std::error::Error for Told {
+impl std::error::Error for UserError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         self.source.as_ref().map(|source| source.as_ref())
     }
@@ -106,13 +106,13 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
         return OK;
     }
     complain(Priority::Error, &render(error));
-    let failure = error.chain().find_map(|cause| cause.downcast_ref::<Told>().and_then(|told| told.failure));
+    let failure = error.chain().find_map(|cause| cause.downcast_ref::<UserError>().and_then(|told| told.failure));
     failure.map_or(FAILED, |failure| ExitCode::from(failure as u8))
 }
 
 fn render(error: &anyhow::Error) -> String {
     use fmt::Write;
-    let told = || error.chain().filter_map(|cause| cause.downcast_ref::<Told>());
+    let told = || error.chain().filter_map(|cause| cause.downcast_ref::<UserError>());
     let mut text = String::from("error");
     if let Some(code) = told().find_map(|told| told.code) {
         let _ = write!(text, "[{code}]");
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn an_error_shows_its_causes_then_its_hints() {
         let error = anyhow::Error::from(
-            Told::new("cannot open the journal")
+            UserError::new("cannot open the journal")
                 .hint("stop the other node")
                 .code("MP0403")
                 .failure(Failure::InUse)

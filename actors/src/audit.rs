@@ -27,13 +27,13 @@ mod write;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use async_trait::async_trait;
-use millpond_api::audit::{AuditApi, AuditAsked, AuditOutcome, AuditPage, AuditRecord, Begun, Recorded};
+use millpond_api::audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded};
 use millpond_core::{
     planted::{self, Bug},
     time::Span,
 };
 use millpond_env::{Env, Mono, catalog::Register};
-use millpond_query::{AskError, warnings::Warnings};
+use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 use tokio::sync::Notify;
@@ -76,7 +76,7 @@ struct Inner {
     reader: Reader,
     writer: JournalWriter,
     ages: Arc<Ages>,
-    measures: Measures,
+    metrics: Metrics,
     peers: OnceLock<Weak<dyn Peers>>,
     state: Mutex<State>,
     /// Held from reading heads until the commit that changes them has ended.
@@ -98,15 +98,15 @@ struct State {
     lost_at: Option<Mono>,
 }
 
-pub(crate) struct Measures {
+pub(crate) struct Metrics {
     records: IntCounterVec,
     lost: IntCounter,
     deleted: IntCounterVec,
     bytes: IntGauge,
 }
 
-impl Measures {
-    pub fn new(registry: &dyn Register) -> prometheus::Result<Measures> {
+impl Metrics {
+    pub fn new(registry: &dyn Register) -> prometheus::Result<Metrics> {
         use crate::monitoring::metrics::add;
         let counters = |name, help, label, values: &[&str]| {
             let counters = add(registry, IntCounterVec::new(Opts::new(name, help), &[label])?)?;
@@ -114,7 +114,7 @@ impl Measures {
             Ok::<_, prometheus::Error>(counters)
         };
         let lost = "Records that the node could not store in the audit trail.";
-        Ok(Measures {
+        Ok(Metrics {
             records: counters(
                 "millpond_audit_operations_total",
                 "Operations that this node has passed to the audit trail: changes, attempts or logins.",
@@ -135,10 +135,10 @@ impl Measures {
 
 impl Trail {
     /// Reads the heads, and records the changes that the node had begun when it crashed.
-    pub(crate) fn open(env: &Env, config: &Config, running: &DataPlane) -> Result<Trail, AskError> {
-        let measures = Measures::new(&running.registry).map_err(|error| AskError::Failed(error.to_string()))?;
-        let (streams, begun) = rows::load(&running.reader).map_err(backend::unreadable)?;
-        measures.bytes.set(streams.bytes() as i64);
+    pub(crate) fn open(env: &Env, config: &Config, running: &DataPlane) -> Result<Trail, ApiError> {
+        let metrics = Metrics::new(&running.registry).map_err(|error| ApiError::Failed(error.to_string()))?;
+        let (streams, begun) = rows::load(&running.reader).map_err(unreadable)?;
+        metrics.bytes.set(streams.bytes() as i64);
         let mut pending = Pending::new(env.rng("audit"));
         pending.recover(begun);
         let trail = Trail(Arc::new(Inner {
@@ -150,7 +150,7 @@ impl Trail {
             reader: running.reader.clone(),
             writer: running.writer.clone(),
             ages: running.ages.clone(),
-            measures,
+            metrics,
             peers: OnceLock::new(),
             state: Mutex::new(State { pending, streams, version: 1, waiting_since: None, lost_at: None }),
             writing: tokio::sync::Mutex::new(()),
@@ -186,7 +186,7 @@ impl Trail {
     ///
     /// # Errors
     /// When the store cannot be read.
-    pub async fn read(&self, run: Run, bytes: usize) -> Result<Run, AskError> {
+    pub async fn read(&self, run: Run, bytes: usize) -> Result<Run, ApiError> {
         let reader = self.0.reader.clone();
         read(&self.0.env, move || rows::run(&reader, run.clone(), bytes).map_err(unreadable)).await
     }
@@ -196,7 +196,7 @@ impl Trail {
         const LOSS_IS_SHOWN: Span = Span::from_secs(3600);
         let (state, now) = (self.state(), self.0.env.now());
         if state.lost_at.is_some_and(|at| now.since(at) < LOSS_IS_SHOWN) {
-            return Some(format!("the audit trail has lost {} records", self.0.measures.lost.get()));
+            return Some(format!("the audit trail has lost {} records", self.0.metrics.lost.get()));
         }
         let is_stuck = state.waiting_since.is_some_and(|since| now.since(since) >= STORE_TIMEOUT);
         is_stuck.then(|| "the audit trail cannot store its records: they wait in memory".to_owned())
@@ -257,7 +257,7 @@ impl AuditApi for Trail {
     fn record(&self, record: AuditRecord, begun: Option<Begun>) -> Recorded {
         let (record, now) = (record.masked(), self.0.env.now());
         let is_change = record.outcome == AuditOutcome::Done;
-        self.0.measures.records.with_label_values(&[Share::of(&record).name()]).inc();
+        self.0.metrics.records.with_label_values(&[Share::of(&record).name()]).inc();
         let mut state = self.state();
         let work = (state.pending.added(), state.pending.period_ends());
         let lost = state.pending.add(now, self.0.env.wall(), record, begun.map(|Begun(number)| number));
@@ -271,7 +271,7 @@ impl AuditApi for Trail {
         state.lost_at = is_lost.then_some(now).or(state.lost_at);
         drop(state);
         if let Some(AuditRecord { author, operation, object, outcome, .. }) = lost {
-            self.0.measures.lost.inc();
+            self.0.metrics.lost.inc();
             let (login, address) = (author.login, author.address);
             tracing::error!(login, address, operation, object, ?outcome, "the audit trail cannot store a record");
         }
@@ -289,7 +289,7 @@ impl AuditApi for Trail {
         })
     }
 
-    async fn records(&self, asked: AuditAsked) -> Result<AuditPage, AskError> {
+    async fn records(&self, asked: AuditQuery) -> Result<AuditPage, ApiError> {
         self.page(asked).await
     }
 }

@@ -19,20 +19,20 @@ use std::{
 use async_trait::async_trait;
 use millpond_api::{
     self as api, SiteApi,
-    alerts::{AlertAction, AlertsAsked},
+    alerts::{AlertAction, AlertQuery},
     audit::{AuditApi, Author},
     backend::Backend,
     backup::BackupApi,
     cloud::CloudApi,
     configuration::Reloaded,
-    dead_letters::{DeadLettersAsked, MaySend, Replay, Replayed},
+    dead_letters::{DeadLetterQuery, MaySend, Replay, Replayed},
     definitions::DefinitionApi,
-    devices::{Deleted, Device, DevicesAsked},
+    devices::{Deleted, Device, DeviceQuery},
     firmware::FirmwareApi,
     ingest::{Claimant, Submission},
     overview::{Activity, Health},
     rules::Preview,
-    windows::PanesAsked,
+    windows::PaneQuery,
 };
 use millpond_core::{
     age::EARLIEST,
@@ -45,7 +45,7 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_payload::Conventions;
 use millpond_query::{
-    self as query, AskError, Found, Journal, MetricUnits, Query, QueryAnswer, newest,
+    self as query, ApiError, Found, Journal, MetricUnits, Query, QueryAnswer, newest,
     warnings::{Listed, Warnings},
 };
 use millpond_store::{Opened, Reader};
@@ -72,14 +72,14 @@ use crate::{
         read::{read, search},
     },
     local_definitions::LocalDefinitions,
-    monitoring::{health::Pulse, metrics::Metrics},
+    monitoring::{health::HealthState, metrics::Metrics},
     panes::site_windows,
     pipeline::{
         alert::AlertMsg,
         shard::{ShardMsg, core::ShardCore},
     },
     settings::Current,
-    site::{ClusterPort, Copy, Site},
+    site::{ClusterPort, Replica, Site},
 };
 
 const ASK_TIMEOUT: Span = Span::from_secs(10);
@@ -88,13 +88,13 @@ pub struct Api {
     pub env: Env,
     pub settings: Current,
     pub reader: Reader,
-    pub front: Arc<Ingress>,
+    pub ingress: Arc<Ingress>,
     pub site: Arc<Site>,
     /// Set on a node of a site.
     pub handover: Option<Arc<Handover>>,
     pub refs: Refs,
     pub metrics: Arc<Metrics>,
-    pub pulse: Arc<Pulse>,
+    pub health: Arc<HealthState>,
     pub registry: Registry,
     pub opened: Opened,
     /// The definitions of a node without a site.
@@ -106,7 +106,7 @@ pub struct Api {
     pub firmware: OnceLock<std::sync::Weak<dyn FirmwareApi>>,
 }
 
-pub type Reloading = Pin<Box<dyn Future<Output = Result<Reloaded, AskError>> + Send>>;
+pub type Reloading = Pin<Box<dyn Future<Output = Result<Reloaded, ApiError>> + Send>>;
 
 #[async_trait]
 impl Backend for Api {
@@ -115,12 +115,12 @@ impl Backend for Api {
     }
 
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        self.front.listeners().take(bytes).await
+        self.ingress.listeners().take(bytes).await
     }
 
     async fn credit_for(&self, claimant: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let is_critical = || self.is_critical(claimant.device.unwrap_or(claimant.client));
-        self.front.listeners().take_for(self.env.now(), claimant, is_critical, bytes).await
+        self.ingress.listeners().take_for(self.env.now(), claimant, is_critical, bytes).await
     }
 
     fn is_critical(&self, device: &str) -> bool {
@@ -132,8 +132,8 @@ impl Backend for Api {
             tracer.receive(&mut submission);
         }
         match &self.handover {
-            Some(handover) => handover.submit(&self.env, &self.site, &self.front, submission),
-            None => self.front.submit(submission),
+            Some(handover) => handover.submit(&self.env, &self.site, &self.ingress, submission),
+            None => self.ingress.submit(submission),
         }
     }
 
@@ -141,25 +141,25 @@ impl Backend for Api {
         let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Presence { connected }));
     }
 
-    async fn reload(&self, by: Author) -> Result<Reloaded, AskError> {
+    async fn reload(&self, by: Author) -> Result<Reloaded, ApiError> {
         match self.reload.get() {
             Some(reload) => reload(by).await,
-            None => Err(AskError::Invalid("the node has no configuration file".into())),
+            None => Err(ApiError::Invalid("the node has no configuration file".into())),
         }
     }
 
-    async fn delete_device(&self, device: &str) -> Result<Deleted, AskError> {
+    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
         let deleted = match self.site.others() {
             Some(others) => others.delete_device(device).await,
             None => self.delete_here(device).await,
         };
         match deleted {
-            Err(AskError::NotFound(_)) => Err(self.unknown_device(device).await),
+            Err(ApiError::NotFound(_)) => Err(self.unknown_device(device).await),
             deleted => deleted,
         }
     }
 
-    fn definitions(&self) -> Result<Arc<dyn DefinitionApi>, AskError> {
+    fn definitions(&self) -> Result<Arc<dyn DefinitionApi>, ApiError> {
         match (self.site.others(), self.definitions.get()) {
             (Some(others), _) => Ok(others.clone()),
             (None, Some(local)) => Ok(local.clone()),
@@ -171,20 +171,20 @@ impl Backend for Api {
         Some(Arc::new(self.audit.get()?.clone()))
     }
 
-    fn backups(&self) -> Result<Arc<dyn BackupApi>, AskError> {
-        let backups = self.backups.get().ok_or(AskError::Unavailable)?;
+    fn backups(&self) -> Result<Arc<dyn BackupApi>, ApiError> {
+        let backups = self.backups.get().ok_or(ApiError::Unavailable)?;
         Ok(Arc::new(backup::schedule_api(backups)))
     }
 
-    fn firmware(&self) -> Result<Arc<dyn FirmwareApi>, AskError> {
-        self.firmware.get().and_then(|firmware| firmware.upgrade()).ok_or(AskError::Unavailable)
+    fn firmware(&self) -> Result<Arc<dyn FirmwareApi>, ApiError> {
+        self.firmware.get().and_then(|firmware| firmware.upgrade()).ok_or(ApiError::Unavailable)
     }
 
-    async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, AskError> {
+    async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {
         self.preview(rule, start, end).await
     }
 
-    fn site(&self) -> Result<Arc<dyn SiteApi>, AskError> {
+    fn site(&self) -> Result<Arc<dyn SiteApi>, ApiError> {
         self.site.others().map(|others| others.clone() as Arc<dyn SiteApi>).ok_or_else(|| self.no_site())
     }
 
@@ -192,7 +192,7 @@ impl Backend for Api {
         problems_of_definition(kind, name, text)
     }
 
-    fn cloud(&self) -> Result<Arc<dyn CloudApi>, AskError> {
+    fn cloud(&self) -> Result<Arc<dyn CloudApi>, ApiError> {
         self.site.others().ok_or_else(|| self.no_site())?.cloud()
     }
 
@@ -202,7 +202,7 @@ impl Backend for Api {
         }
     }
 
-    async fn query(&self, question: Query) -> Result<QueryAnswer, AskError> {
+    async fn query(&self, question: Query) -> Result<QueryAnswer, ApiError> {
         let (mut found, warnings) = self.search(&question).await?;
         if let Some(others) = self.site.others()
             && let Some(more) = others.find(&question).await
@@ -212,7 +212,7 @@ impl Backend for Api {
         Ok(QueryAnswer { warnings, ..query::answer(&question, found) })
     }
 
-    async fn devices(&self, asked: DevicesAsked) -> Result<Listed<Device>, AskError> {
+    async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
         let here = match is_of_another(asked.tenant.as_deref()) {
             true => Vec::new(),
             false => self.devices_here(asked.clone()).await?,
@@ -223,9 +223,9 @@ impl Backend for Api {
         Ok(Listed { items: items.into_iter().filter_map(of_json).collect(), warnings })
     }
 
-    async fn device(&self, device: &str) -> Result<Device, AskError> {
+    async fn device(&self, device: &str) -> Result<Device, ApiError> {
         let here = match self.device_here(device).await {
-            Err(AskError::NotFound(_)) => None,
+            Err(ApiError::NotFound(_)) => None,
             here => Some(here?),
         };
         let found = match self.others()? {
@@ -234,13 +234,13 @@ impl Backend for Api {
         };
         match found {
             Ok(Some(found)) => Ok(found),
-            Ok(None) | Err(AskError::NotFound(_)) => Err(self.unknown_device(device).await),
+            Ok(None) | Err(ApiError::NotFound(_)) => Err(self.unknown_device(device).await),
             Err(error) => Err(error),
         }
     }
 
     /// Names from the schemas, from the newest records, and from the sites of a cloud.
-    async fn metric_names(&self, tenant: Option<&str>) -> Result<Vec<String>, AskError> {
+    async fn metric_names(&self, tenant: Option<&str>) -> Result<Vec<String>, ApiError> {
         let mut names: BTreeSet<String> = self.metric_units(tenant).await?.into_keys().collect();
         if let Some(others) = self.site.others() {
             names.extend(others.metric_names(tenant).await?);
@@ -248,7 +248,7 @@ impl Backend for Api {
         Ok(names.into_iter().collect())
     }
 
-    async fn metric_units(&self, tenant: Option<&str>) -> Result<MetricUnits, AskError> {
+    async fn metric_units(&self, tenant: Option<&str>) -> Result<MetricUnits, ApiError> {
         if is_of_another(tenant) {
             return Ok(MetricUnits::new());
         }
@@ -262,8 +262,8 @@ impl Backend for Api {
         Ok(units)
     }
 
-    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, AskError> {
-        let shards = self.front.plane().ok_or(AskError::Unavailable)?.shards.len();
+    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
         let name = device.to_string();
         if !self.ask_shard(shard_of(device, shards), move |core| core.gate.quarantine(&name, on)).await? {
             return Err(self.unknown_device(device).await);
@@ -273,15 +273,15 @@ impl Backend for Api {
         self.device_here(device).await
     }
 
-    async fn window(&self, asked: PanesAsked) -> Result<Listed<api::windows::Pane>, AskError> {
+    async fn window(&self, asked: PaneQuery) -> Result<Listed<api::windows::Pane>, ApiError> {
         let spec = self.known_window(&asked.window)?;
         let meter = asked.meter.clone();
-        let asked = PanesAsked { meter: meter.part(), ..asked };
+        let asked = PaneQuery { meter: meter.part(), ..asked };
         let Listed { items, warnings } = match self.others()? {
             Some(others) => others.panes(spec, asked).await?,
             None => {
                 let Opened { origin, incarnation, .. } = self.opened;
-                let own = Copy { origin, incarnation, reader: self.reader.clone(), left_out: self.site.left_out() };
+                let own = Replica { origin, incarnation, reader: self.reader.clone(), left_out: self.site.left_out() };
                 Listed::complete(site_windows::list(&self.env, spec, asked, own, Vec::new()).await?.panes)
             }
         };
@@ -289,7 +289,7 @@ impl Backend for Api {
         Ok(Listed { items: items.into_iter().map(|pane| api::windows::Pane::from(&pane)).collect(), warnings })
     }
 
-    async fn late(&self, name: &str, limit: usize) -> Result<Vec<api::windows::LateEvent>, AskError> {
+    async fn late(&self, name: &str, limit: usize) -> Result<Vec<api::windows::LateEvent>, ApiError> {
         self.known_window(name)?;
         let name = name.to_string();
         self.read(move |reader| {
@@ -309,12 +309,12 @@ impl Backend for Api {
         .await
     }
 
-    async fn alerts(&self, asked: AlertsAsked) -> Result<Vec<api::alerts::Alert>, AskError> {
-        let AlertsAsked { state, rule, key, id, tenant, limit } = asked;
+    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<api::alerts::Alert>, ApiError> {
+        let AlertQuery { state, rule, key, id, tenant, limit } = asked;
         let state = match &state {
             Some(name) => Some(
                 AlertState::from_name(name)
-                    .ok_or_else(|| AskError::Invalid("`state` must be pending, firing or resolved".into()))?,
+                    .ok_or_else(|| ApiError::Invalid("`state` must be pending, firing or resolved".into()))?,
             ),
             None => None,
         };
@@ -335,21 +335,21 @@ impl Backend for Api {
         Ok(found.iter().take(limit).map(Into::into).collect())
     }
 
-    async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<api::alerts::Alert, AskError> {
+    async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<api::alerts::Alert, ApiError> {
         let (id, by) = (id.to_string(), by.to_string());
         let done = self.ask_alerts(move |alerts, now, effects| {
             match action {
                 AlertAction::Acknowledge => alerts.acknowledge(now, &id, &by, effects),
                 AlertAction::Resolve => alerts.resolve(now, &id, &by, effects),
             }
-            .map_err(|error| AskError::NotFound(error.to_string()))?;
-            alerts.get(&id).map(Into::into).ok_or(AskError::Unavailable)
+            .map_err(|error| ApiError::NotFound(error.to_string()))?;
+            alerts.get(&id).map(Into::into).ok_or(ApiError::Unavailable)
         });
         done.await?
     }
 
-    async fn dead_letters(&self, asked: DeadLettersAsked) -> Result<Vec<api::dead_letters::DeadLetter>, AskError> {
-        let DeadLettersAsked { reason, device, after, limit, meter } = asked;
+    async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<api::dead_letters::DeadLetter>, ApiError> {
+        let DeadLetterQuery { reason, device, after, limit, meter } = asked;
         self.read(move |reader| {
             let (mut found, mut charged) = (Vec::new(), Ok(()));
             each_dead_letter(reader, after.map_or(0, |after| after.saturating_add(1)), |id, letter| {
@@ -367,7 +367,7 @@ impl Backend for Api {
         .await
     }
 
-    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, AskError> {
+    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, ApiError> {
         let Replay { ids, reason } = wanted;
         let wanted = self.read(move |reader| {
             let mut found = Vec::new();
@@ -395,7 +395,7 @@ impl Backend for Api {
         self.settings.now().name.clone()
     }
 
-    async fn activity(&self) -> Result<Activity, AskError> {
+    async fn activity(&self) -> Result<Activity, ApiError> {
         let retention = &self.settings.now().retention;
         Ok(Activity {
             events: self.metrics.shards.accepted.get(),
@@ -406,7 +406,7 @@ impl Backend for Api {
     }
 
     async fn health(&self) -> Health {
-        let (mut health, wall) = (self.pulse.health(self.env.now()), self.env.wall());
+        let (mut health, wall) = (self.health.health(self.env.now()), self.env.wall());
         if wall < EARLIEST {
             health.reasons.push(format!("the clock shows {wall}: events without a time get this one"));
         }
@@ -425,9 +425,9 @@ impl Backend for Api {
     }
 
     fn metrics(&self) -> String {
-        self.metrics.in_flight_bytes.set(self.front.in_flight_bytes() as i64);
-        self.metrics.windows_in_flight_bytes.set(self.front.windows().used() as i64);
-        self.metrics.windows_in_flight_limit_bytes.set(self.front.windows().limit() as i64);
+        self.metrics.in_flight_bytes.set(self.ingress.in_flight_bytes() as i64);
+        self.metrics.windows_in_flight_bytes.set(self.ingress.windows().used() as i64);
+        self.metrics.windows_in_flight_limit_bytes.set(self.ingress.windows().limit() as i64);
         self.env.clock.synchronization().inspect(|clock| self.metrics.clock.show(clock));
         if let Ok(usage) = self.reader.stats() {
             self.metrics.store_bytes.set(usage.file_bytes as i64);
@@ -438,24 +438,24 @@ impl Backend for Api {
 
 impl Api {
     /// The error without a mesh: on a node of a site, it is not running yet.
-    fn no_site(&self) -> AskError {
+    fn no_site(&self) -> ApiError {
         match self.settings.now().membership {
-            Some(_) => AskError::Unavailable,
-            None => AskError::NoSite,
+            Some(_) => ApiError::Unavailable,
+            None => ApiError::NoSite,
         }
     }
 
     /// The mesh; `None` on a node without a site. While a node of a site starts, it cannot tell what a response lacks.
-    fn others(&self) -> Result<Option<&Arc<dyn ClusterPort>>, AskError> {
+    fn others(&self) -> Result<Option<&Arc<dyn ClusterPort>>, ApiError> {
         match self.site.others() {
-            _ if self.site.is_starting() => Err(AskError::Unavailable),
-            None if self.settings.now().membership.is_some() => Err(AskError::Unavailable),
+            _ if self.site.is_starting() => Err(ApiError::Unavailable),
+            None if self.settings.now().membership.is_some() => Err(ApiError::Unavailable),
             others => Ok(others),
         }
     }
 
     /// Searches the events of this node and its site. They belong to the default tenant only.
-    async fn search(&self, question: &Query) -> Result<(Found, Warnings), AskError> {
+    async fn search(&self, question: &Query) -> Result<(Found, Warnings), ApiError> {
         let found = match self.others()? {
             _ if is_of_another(question.tenant.as_deref()) => query::find(&[], question)?,
             Some(others) => return others.search(question).await,
@@ -466,8 +466,8 @@ impl Api {
 
     async fn read<T: Send + 'static>(
         &self,
-        f: impl Fn(&Reader) -> Result<T, AskError> + Send + Sync + 'static,
-    ) -> Result<T, AskError> {
+        f: impl Fn(&Reader) -> Result<T, ApiError> + Send + Sync + 'static,
+    ) -> Result<T, ApiError> {
         let reader = self.reader.clone();
         read(&self.env, move || f(&reader)).await
     }
@@ -482,30 +482,30 @@ impl Api {
         &self,
         shard: usize,
         question: impl FnOnce(&mut ShardCore) -> T + Send + 'static,
-    ) -> Result<T, AskError> {
-        let plane = self.front.plane().ok_or(AskError::Unavailable)?;
+    ) -> Result<T, ApiError> {
+        let plane = self.ingress.plane().ok_or(ApiError::Unavailable)?;
         let (tx, rx) = oneshot::channel();
         let ask = ShardMsg::Ask(Box::new(move |core| {
             let _ = tx.send(question(core));
         }));
-        plane.shards[shard].cast(ask).map_err(|_| AskError::Unavailable)?;
-        self.env.timeout(ASK_TIMEOUT, rx).await.ok().and_then(Result::ok).ok_or(AskError::Unavailable)
+        plane.shards[shard].cast(ask).map_err(|_| ApiError::Unavailable)?;
+        self.env.timeout(ASK_TIMEOUT, rx).await.ok().and_then(Result::ok).ok_or(ApiError::Unavailable)
     }
 
     async fn ask_alerts<T: Send + 'static>(
         &self,
         question: impl FnOnce(&mut Alerts, Timestamp, &mut Vec<AlertEffect>) -> T + Send + 'static,
-    ) -> Result<T, AskError> {
-        let plane = self.front.plane().ok_or(AskError::Unavailable)?;
+    ) -> Result<T, ApiError> {
+        let plane = self.ingress.plane().ok_or(ApiError::Unavailable)?;
         let (tx, rx) = oneshot::channel();
         let ask = AlertMsg::Ask(Box::new(move |alerts, now, effects| {
             let _ = tx.send(question(alerts, now, effects));
         }));
-        plane.alerts.cast(ask).map_err(|_| AskError::Unavailable)?;
-        self.env.timeout(ASK_TIMEOUT, rx).await.ok().and_then(Result::ok).ok_or(AskError::Unavailable)
+        plane.alerts.cast(ask).map_err(|_| ApiError::Unavailable)?;
+        self.env.timeout(ASK_TIMEOUT, rx).await.ok().and_then(Result::ok).ok_or(ApiError::Unavailable)
     }
 
-    fn known_window(&self, name: &str) -> Result<WindowSpec, AskError> {
+    fn known_window(&self, name: &str) -> Result<WindowSpec, ApiError> {
         let settings = self.settings.now();
         let known = settings.windows.iter().find(|spec| spec.name == name).cloned();
         known.ok_or_else(|| {
@@ -514,7 +514,7 @@ impl Api {
                 true => "none is defined".to_owned(),
                 false => format!("the windows are {}", names.join(", ")),
             });
-            AskError::NotFound(format!("there is no window `{name}`: {hint}"))
+            ApiError::NotFound(format!("there is no window `{name}`: {hint}"))
         })
     }
 }

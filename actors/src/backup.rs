@@ -31,7 +31,7 @@ use millpond_store::{ReadError, Reader};
 pub use self::{
     manifest::{Manifest, manifests},
     restore::{RestoreError, Restored, restore},
-    schedule::{Backups, LAST_FILE, Last, Measures, last_of},
+    schedule::{Backups, LAST_FILE, Last, Metrics, last_of},
     verify::{Checked, verify},
     write::{Source, Written, save_last, write},
 };

@@ -27,7 +27,7 @@ use millpond_env::{Disk, Env};
 use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
 use millpond_query::{
-    AskError,
+    ApiError,
     feed::{Feed, Ready},
 };
 use millpond_store::{
@@ -54,7 +54,7 @@ use crate::{
         writer::JournalWriter,
     },
     local_definitions::LocalDefinitions,
-    monitoring::{health::Pulse, metrics::Metrics},
+    monitoring::{health::HealthState, metrics::Metrics},
     pipeline::{shard::ShardMsg, window::WindowMsg},
     settings::{Ack, Current, Settings},
     site::Site,
@@ -88,20 +88,20 @@ pub struct DataPlane {
     /// The journal's actor keeps it open.
     store: Weak<Mutex<Store>>,
     handover: Option<Arc<Handover>>,
-    front: Arc<Ingress>,
+    ingress: Arc<Ingress>,
     root: ActorRef<RootMsg>,
     ended: oneshot::Receiver<String>,
 }
 
 /// A request of the mesh for devices that this node knows.
 #[derive(Clone, Debug, PartialEq)]
-pub enum DevicesAsked {
-    List(backend::DevicesAsked),
+pub enum DeviceQuery {
+    List(millpond_api::devices::DeviceQuery),
     One(String),
 }
 
 /// The requested devices.
-pub type Found = Pin<Box<dyn Future<Output = Result<Vec<Device>, AskError>> + Send>>;
+pub type Found = Pin<Box<dyn Future<Output = Result<Vec<Device>, ApiError>> + Send>>;
 
 /// Replaces a damaged value of a journal by these records.
 pub type Fill = Arc<dyn Fn(Hole, &[(Seq, Append)]) -> Result<(), CommitError> + Send + Sync>;
@@ -143,11 +143,11 @@ impl DataPlane {
         let settings = Arc::new(settings);
         let current = Current::new(settings.clone());
         let metrics = Metrics::new(&registry)?;
-        let front = Arc::new(Ingress::new(settings.in_flight_bytes));
+        let ingress = Arc::new(Ingress::new(settings.in_flight_bytes));
         let ages = Ages::resume(env.clone(), &reader, metrics.clock.clone());
         let ages = Arc::new(ages.map_err(|error| StartError::Tree(error.to_string()))?);
-        let pulse = Arc::new(Pulse::new(env.now()));
-        pulse.set_schema_problems(&problems);
+        let health = Arc::new(HealthState::new(env.now()));
+        health.set_schema_problems(&problems);
         let ack = settings.membership.map_or(Ack::Local, |membership| membership.ack);
         let settled = match settings.membership {
             Some(_) => Saved::read(&reader).map_err(|error| StartError::Tree(error.to_string()))?.settled(),
@@ -165,11 +165,11 @@ impl DataPlane {
             store,
             reader: reader.clone(),
             next_seq: opened.next_seq,
-            front: front.clone(),
+            ingress: ingress.clone(),
             broker: broker.clone(),
             tap: tap.clone(),
             metrics: metrics.clone(),
-            pulse: pulse.clone(),
+            health: health.clone(),
             site: site.clone(),
             ages: ages.clone(),
         };
@@ -189,7 +189,7 @@ impl DataPlane {
                 reader: reader.clone(),
                 writer: writer.clone(),
                 ages: ages.clone(),
-                front: front.clone(),
+                ingress: ingress.clone(),
                 metrics: metrics.summaries.clone(),
             };
             env.spawn(summarizer.run());
@@ -199,12 +199,12 @@ impl DataPlane {
             env,
             settings: current.clone(),
             reader: reader.clone(),
-            front: front.clone(),
+            ingress: ingress.clone(),
             site: site.clone(),
             handover: handover.clone(),
             refs,
             metrics,
-            pulse,
+            health,
             registry: registry.clone(),
             opened,
             definitions: OnceLock::new(),
@@ -230,7 +230,7 @@ impl DataPlane {
             journals,
             store: weak_store,
             handover,
-            front,
+            ingress,
             root,
             ended,
         })
@@ -238,17 +238,17 @@ impl DataPlane {
 
     /// Returns the number of bytes between the sockets and the journal, without a request to an actor or the store.
     pub fn in_flight(&self) -> impl Fn() -> usize + Send + Sync + 'static {
-        let front = self.front.clone();
-        move || front.in_flight_bytes()
+        let ingress = self.ingress.clone();
+        move || ingress.in_flight_bytes()
     }
 
     /// Returns which events of the devices this node has. The result is complete once everything received before the
     /// call is on disk. There is no result while the data plane is being rebuilt.
     pub fn known(&self) -> impl Fn(Vec<String>) -> oneshot::Receiver<Vec<Known>> + Send + Sync + 'static {
-        let (env, front) = (self.api.env.clone(), self.front.clone());
+        let (env, ingress) = (self.api.env.clone(), self.ingress.clone());
         move |devices| {
             let (reply, answer) = oneshot::channel();
-            let Some(plane) = front.plane() else { return answer };
+            let Some(plane) = ingress.plane() else { return answer };
             let mut parts = Vec::new();
             for (index, shard) in plane.shards.iter().enumerate() {
                 let share = devices.iter().filter(|device| shard_of(device, plane.shards.len()) == index);
@@ -277,8 +277,8 @@ impl DataPlane {
     /// must arrive in order: wait for one call before the next. Panes of unknown windows are ignored. The same panes
     /// may be passed again: rules ignore a revision that they know.
     pub fn merge(&self) -> impl Fn(Vec<Pane>) -> Merging + Send + Sync + 'static {
-        let (env, front) = (self.api.env.clone(), self.front.clone());
-        move |panes| Box::pin(merge(env.clone(), front.clone(), panes))
+        let (env, ingress) = (self.api.env.clone(), self.ingress.clone());
+        move |panes| Box::pin(merge(env.clone(), ingress.clone(), panes))
     }
 
     /// Rebuilds the data plane from the last checkpoint and the journal, without events that were excluded since.
@@ -335,14 +335,14 @@ impl DataPlane {
 
     /// Requests what this node itself knows of its devices: of those whose names come after the given one, or of a
     /// single one.
-    pub fn devices(&self) -> impl Fn(DevicesAsked) -> Found + Send + Sync + 'static {
+    pub fn devices(&self) -> impl Fn(DeviceQuery) -> Found + Send + Sync + 'static {
         let api = self.api.clone();
         move |asked| {
             let api = api.clone();
             Box::pin(async move {
                 match asked {
-                    DevicesAsked::List(asked) => api.devices_here(asked).await,
-                    DevicesAsked::One(device) => api.device_here(&device).await.map(|device| vec![device]),
+                    DeviceQuery::List(asked) => api.devices_here(asked).await,
+                    DeviceQuery::One(device) => api.device_here(&device).await.map(|device| vec![device]),
                 }
             })
         }
@@ -360,8 +360,8 @@ impl DataPlane {
 
     /// Sets what health says of the site, and whether the site keeps this node from acknowledging.
     pub fn site_problems(&self) -> impl Fn(Vec<String>, bool) + Send + Sync + 'static {
-        let pulse = self.api.pulse.clone();
-        move |problems, is_held_up| pulse.set_site_problems(problems, is_held_up)
+        let health = self.api.health.clone();
+        move |problems, is_held_up| health.set_site_problems(problems, is_held_up)
     }
 
     /// Fills a hole of the node's own journal, between two commits. Blocks.
@@ -406,18 +406,18 @@ impl DataPlane {
     }
 }
 
-async fn merge(env: Env, front: Arc<Ingress>, panes: Vec<Pane>) -> bool {
+async fn merge(env: Env, ingress: Arc<Ingress>, panes: Vec<Pane>) -> bool {
     let mut windows: BTreeMap<String, Vec<Pane>> = BTreeMap::new();
     for pane in panes {
         windows.entry(pane.window.clone()).or_default().push(pane);
     }
     for (window, panes) in windows {
         loop {
-            if front.is_closed() {
+            if ingress.is_closed() {
                 return false;
             }
             // While the data plane is replaced there is no window actor, and one that is replaced drops the request.
-            if let Some(plane) = front.plane() {
+            if let Some(plane) = ingress.plane() {
                 let Some(index) = plane.window_names.iter().position(|name| *name == window) else { break };
                 let (stored, verdict) = oneshot::channel();
                 let _ = plane.windows[index].cast(WindowMsg::Merged { panes: panes.clone(), stored });

@@ -106,8 +106,8 @@ impl Edge {
         }
         let store = Arc::new(BrokerStore::of(&env, &running));
         running.broker.open(env.clone(), store, config.mqtt.stored_max()).await;
-        let (name, measures) = (config.node.name.clone(), backup::Measures::new(&running.registry)?);
-        let backups = Backups::open(env.clone(), name, config.backup.clone(), running.journals.clone(), measures).await;
+        let (name, metrics) = (config.node.name.clone(), backup::Metrics::new(&running.registry)?);
+        let backups = Backups::open(env.clone(), name, config.backup.clone(), running.journals.clone(), metrics).await;
         running.back_up(backups.clone());
         let audit = match Trail::open(&env, config, &running) {
             Ok(audit) => audit,

@@ -46,7 +46,7 @@ pub use unit::{Unit, Work};
 
 use self::ages::Ages;
 use crate::{
-    monitoring::{health::Pulse, metrics::JournalMetrics},
+    monitoring::{health::HealthState, metrics::JournalMetrics},
     pipeline::{Party, Pipeline},
     settings::Settings,
     site::Site,
@@ -131,7 +131,7 @@ pub struct Arguments {
     pub replayed: bool,
     pub next_seq: Seq,
     pub metrics: JournalMetrics,
-    pub pulse: Arc<Pulse>,
+    pub health: Arc<HealthState>,
     pub site: Arc<Site>,
     pub ages: Arc<Ages>,
 }
@@ -155,7 +155,7 @@ pub struct State {
     /// The last record at that time.
     retained_head: Seq,
     metrics: JournalMetrics,
-    pulse: Arc<Pulse>,
+    health: Arc<HealthState>,
     site: Arc<Site>,
     ages: Arc<Ages>,
 }
@@ -216,7 +216,7 @@ impl Actor for Journal {
             settings: args.settings,
             store: args.store,
             metrics: args.metrics,
-            pulse: args.pulse,
+            health: args.health,
             site: args.site,
             ages: args.ages,
         })
@@ -344,7 +344,7 @@ impl State {
         self.metrics.commit_seconds.observe(outcome.took.as_secs_f64());
         match outcome.result {
             Ok(committed) => {
-                self.pulse.beat(now);
+                self.health.beat(now);
                 self.committed = Seq((committed.first.0 + committed.records).saturating_sub(1)).max(self.committed);
                 self.metrics.committed(&committed);
                 outcome.clock_saved.into_iter().for_each(|saved| self.ages.saved(saved));
@@ -374,14 +374,14 @@ impl State {
                 self.metrics.full.inc();
                 let refused = self.group.failed_full(now, outcome.units, outcome.gave_way);
                 self.set_back(refused);
-                self.pulse.beat(now);
+                self.health.beat(now);
             }
             Err(error @ (CommitError::Io { .. } | CommitError::Unusable { .. })) => {
                 let cause = std::error::Error::source(&error).map(ToString::to_string);
                 tracing::error!(%error, cause, "commit failed; refusing events until a commit succeeds (MP0405)");
                 self.metrics.failed.inc();
-                self.pulse.beat(now);
-                self.pulse.fail(cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}")));
+                self.health.beat(now);
+                self.health.fail(cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}")));
                 let refused = self.group.failed_disk(now, outcome.units);
                 self.set_back(refused);
             }
@@ -389,7 +389,7 @@ impl State {
                 tracing::error!(%error, "commit failed; refusing its units (MP0402)");
                 self.metrics.failed.inc();
                 self.checkpoints.give_up();
-                self.pulse.fail(error.to_string());
+                self.health.fail(error.to_string());
                 self.group.committed(now);
                 self.tell(outcome.units, None);
             }
@@ -401,7 +401,7 @@ impl State {
     /// Updates health and metrics from the state of the queue.
     fn show_room(&self) {
         self.metrics.refusing.set(i64::from(matches!(self.group.room(), Room::Refusing { .. })));
-        self.pulse.set_room(self.group.room());
+        self.health.set_room(self.group.room());
     }
 
     /// Handles a commit that failed and wrote nothing: units that the sender can resend are refused, the others are
@@ -432,7 +432,7 @@ impl State {
             self.waking_at = None;
         }
         if self.group.is_idle() && !matches!(self.group.room(), Room::Failing { .. }) {
-            self.pulse.beat(now);
+            self.health.beat(now);
             if self.ages.to_save().is_some() {
                 // The clock state is written with any commit; here an empty unit causes one.
                 self.append(Unit::other(Class::State, Work::default()));

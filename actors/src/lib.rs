@@ -23,7 +23,7 @@ pub mod pipeline;
 
 pub use backend::Reloading;
 pub use data_plane::{
-    DataPlane, DevicesAsked, Fill, Found, LOG_FILE, Merging, STORE_FILE, StartError, device, stopped_journal,
+    DataPlane, DeviceQuery, Fill, Found, LOG_FILE, Merging, STORE_FILE, StartError, device, stopped_journal,
 };
 pub use journal::writer::JournalWriter;
 use millpond_core::{

@@ -18,7 +18,7 @@ use millpond_core::{
     problem::{SpecProblem, did_you_mean},
 };
 use millpond_env::{Disk, Env};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, oneshot};
 
@@ -96,26 +96,26 @@ impl LocalDefinitions {
         }
     }
 
-    async fn apply(&self, set: DefinitionSet) -> Result<(), AskError> {
-        let (current, reconfigure) = self.plane.get().ok_or(AskError::Unavailable)?;
+    async fn apply(&self, set: DefinitionSet) -> Result<(), ApiError> {
+        let (current, reconfigure) = self.plane.get().ok_or(ApiError::Unavailable)?;
         let DefinitionSet { schemas, device_types, windows, rules, .. } = set;
         let settings = Settings { schemas, device_types, windows, rules, ..(*current.now()).clone() };
         match reconfigure(settings).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(problems)) => Err(AskError::Invalid(
+            Ok(Err(problems)) => Err(ApiError::Invalid(
                 problems
                     .iter()
                     .map(|problem| format!("{}: {}", problem.place, problem.message))
                     .collect::<Vec<_>>()
                     .join("; "),
             )),
-            Err(_) => Err(AskError::Unavailable),
+            Err(_) => Err(ApiError::Unavailable),
         }
     }
 
     /// Stores the definitions before they take effect: otherwise their alerts could outlast a power loss that they do
     /// not.
-    async fn change(&self, defined: &mut Defined, wanted: Texts) -> Result<(), AskError> {
+    async fn change(&self, defined: &mut Defined, wanted: Texts) -> Result<(), ApiError> {
         self.write(&wanted).await?;
         let applied = self.replace(defined, Defined { texts: wanted, ..defined.clone() }).await;
         if applied.is_err() {
@@ -125,26 +125,26 @@ impl LocalDefinitions {
     }
 
     /// Applies the definitions of a changed configuration.
-    pub(crate) async fn reload(&self, config: &Config) -> Result<(), AskError> {
+    pub(crate) async fn reload(&self, config: &Config) -> Result<(), ApiError> {
         let mut defined = self.defined.lock().await;
         let wanted = Defined { configured: configured(config), ..defined.clone() };
         self.replace(&mut defined, wanted).await
     }
 
-    async fn replace(&self, defined: &mut Defined, wanted: Defined) -> Result<(), AskError> {
+    async fn replace(&self, defined: &mut Defined, wanted: Defined) -> Result<(), ApiError> {
         self.apply(wanted.combined()).await?;
         *defined = wanted;
         Ok(())
     }
 
-    async fn write(&self, texts: &Texts) -> Result<(), AskError> {
+    async fn write(&self, texts: &Texts) -> Result<(), ApiError> {
         let stored = |((kind, name), text): (&(DefinitionKind, String), &String)| Stored {
             kind: kind.name().to_owned(),
             name: name.clone(),
             text: text.clone(),
         };
         let all: Vec<Stored> = texts.iter().map(stored).collect();
-        let failed = |error: String| AskError::Failed(format!("cannot write {FILE}: {error}"));
+        let failed = |error: String| ApiError::Failed(format!("cannot write {FILE}: {error}"));
         let content = serde_json::to_vec_pretty(&all).map_err(|error| failed(error.to_string()))?;
         let disk = self.env.disk.clone();
         let written = self.env.unblock(move || disk.write(FILE, &content)).await;
@@ -154,7 +154,7 @@ impl LocalDefinitions {
 
 #[async_trait]
 impl DefinitionApi for LocalDefinitions {
-    async fn definitions(&self, kind: &str) -> Result<Definitions, AskError> {
+    async fn definitions(&self, kind: &str) -> Result<Definitions, ApiError> {
         let (kind, defined) = (kind_of(kind)?, self.defined.lock().await);
         let texts = &defined.texts;
         let of_kind = texts.iter().filter(|((of, _), _)| *of == kind);
@@ -169,39 +169,39 @@ impl DefinitionApi for LocalDefinitions {
         })
     }
 
-    async fn definition(&self, kind: &str, name: &str) -> Result<Definition, AskError> {
+    async fn definition(&self, kind: &str, name: &str) -> Result<Definition, ApiError> {
         let (kind, defined) = (kind_of(kind)?, self.defined.lock().await);
         let texts = &defined.texts;
         let text = texts.get(&(kind, name.to_owned())).cloned().ok_or_else(|| unknown(texts, kind, name))?;
         Ok(Definition { kind: kind.name().to_owned(), name: name.to_owned(), text, head: head(texts, kind) })
     }
 
-    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<Changed, AskError> {
+    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<Changed, ApiError> {
         let (kind, mut defined) = (kind_of(kind)?, self.defined.lock().await);
         let mut wanted = defined.texts.clone();
         wanted.remove(&(kind, name.to_owned()));
         let mut set = combined(&defined.configured, &wanted);
-        set.add(kind, name, text).map_err(AskError::Invalid)?;
+        set.add(kind, name, text).map_err(ApiError::Invalid)?;
         let problems = set.problems(kind, name);
         if !problems.is_empty() {
-            return Err(AskError::Invalid(problems.join("; ")));
+            return Err(ApiError::Invalid(problems.join("; ")));
         }
         wanted.insert((kind, name.to_owned()), text.to_owned());
         if wanted.len() > DEFINITIONS_MAX {
-            return Err(AskError::Invalid(format!("a node has at most {DEFINITIONS_MAX} definitions of its own")));
+            return Err(ApiError::Invalid(format!("a node has at most {DEFINITIONS_MAX} definitions of its own")));
         }
         self.change(&mut defined, wanted).await?;
         Ok(Changed { kind: kind.name().to_owned(), name: name.to_owned(), head: head(&defined.texts, kind) })
     }
 
-    async fn remove_definition(&self, kind: &str, name: &str) -> Result<Changed, AskError> {
+    async fn remove_definition(&self, kind: &str, name: &str) -> Result<Changed, ApiError> {
         let (kind, mut defined) = (kind_of(kind)?, self.defined.lock().await);
         let mut wanted = defined.texts.clone();
         if wanted.remove(&(kind, name.to_owned())).is_none() {
             if defined.configured.contains(kind, name) {
                 let message =
                     format!("`{name}` is in the configuration file: remove it there, and run `millpond reload`");
-                return Err(AskError::Invalid(message));
+                return Err(ApiError::Invalid(message));
             }
             return Err(unknown(&defined.texts, kind, name));
         }
@@ -209,24 +209,24 @@ impl DefinitionApi for LocalDefinitions {
         let named: Vec<_> = wanted.iter().map(|((kind, name), text)| (*kind, name.as_str(), text.as_str())).collect();
         let problems = std::mem::take(&mut set).together(&named);
         if !problems.is_empty() {
-            return Err(AskError::Invalid(format!("others need `{name}`: {}", problems.join("; "))));
+            return Err(ApiError::Invalid(format!("others need `{name}`: {}", problems.join("; "))));
         }
         self.change(&mut defined, wanted).await?;
         Ok(Changed { kind: kind.name().to_owned(), name: name.to_owned(), head: head(&defined.texts, kind) })
     }
 }
 
-fn kind_of(name: &str) -> Result<DefinitionKind, AskError> {
+fn kind_of(name: &str) -> Result<DefinitionKind, ApiError> {
     DefinitionKind::named(name).ok_or_else(|| {
         let kinds = DefinitionKind::ALL.map(DefinitionKind::name).join(", ");
-        AskError::NotFound(format!("there are no definitions of the kind `{name}`; the kinds are {kinds}"))
+        ApiError::NotFound(format!("there are no definitions of the kind `{name}`; the kinds are {kinds}"))
     })
 }
 
-fn unknown(texts: &Texts, kind: DefinitionKind, name: &str) -> AskError {
+fn unknown(texts: &Texts, kind: DefinitionKind, name: &str) -> ApiError {
     let names = texts.keys().filter(|(of, _)| *of == kind).map(|(_, name)| name.as_str());
     let meant = did_you_mean(name, names).map(|meant| format!(": {meant}")).unwrap_or_default();
-    AskError::NotFound(format!("{} has no definition `{name}`{meant}", kind.name()))
+    ApiError::NotFound(format!("{} has no definition `{name}`{meant}", kind.name()))
 }
 
 /// Identifies the definitions of a kind.
@@ -292,7 +292,7 @@ fn load(disk: &dyn Disk) -> Result<Texts, String> {
 mod tests {
     use std::sync::Arc;
 
-    use millpond_api::alerts::AlertsAsked;
+    use millpond_api::alerts::AlertQuery;
     use millpond_core::time::Span;
     use millpond_gateway::broker::Broker;
     use millpond_payload::tap::Tap;
@@ -322,7 +322,7 @@ mod tests {
     }
 
     async fn alerts(node: &DataPlane) -> Vec<(String, String)> {
-        let asked = AlertsAsked { limit: 10, ..AlertsAsked::default() };
+        let asked = AlertQuery { limit: 10, ..AlertQuery::default() };
         let alerts = node.node.alerts(asked).await.expect("alerts");
         alerts.into_iter().map(|alert| (alert.rule, alert.key)).collect()
     }
@@ -369,10 +369,10 @@ mod tests {
             ("windows", "ten", "kind = \"tumbling\""),
         ] {
             let refused = definitions.put_definition(kind, name, text).await;
-            assert!(matches!(refused, Err(AskError::Invalid(_))), "{text}: {refused:?}");
+            assert!(matches!(refused, Err(ApiError::Invalid(_))), "{text}: {refused:?}");
         }
-        assert!(matches!(definitions.put_definition("rulse", "a", HIGH).await, Err(AskError::NotFound(_))));
-        assert!(matches!(definitions.remove_definition("rules", "own").await, Err(AskError::Invalid(_))));
+        assert!(matches!(definitions.put_definition("rulse", "a", HIGH).await, Err(ApiError::NotFound(_))));
+        assert!(matches!(definitions.remove_definition("rules", "own").await, Err(ApiError::Invalid(_))));
         let rules = definitions.definitions("rules").await.expect("rules");
         assert_eq!((rules.texts.len(), &*rules.configured[0].name), (0, "own"));
         let again = DefinitionSet::default().together(&[(DefinitionKind::Rules, "own", &rules.configured[0].text)]);
@@ -387,7 +387,7 @@ mod tests {
         let rule = "when = { type = \"window\", window = \"ten\", metric = \"v\", aggregate = \"max\", op = \">\", value = 1.0 }";
         definitions.put_definition("windows", "ten", "kind = \"tumbling\"\nsize = \"10s\"").await.expect("a window");
         definitions.put_definition("rules", "hot", rule).await.expect("a rule");
-        assert!(matches!(definitions.remove_definition("windows", "ten").await, Err(AskError::Invalid(_))));
+        assert!(matches!(definitions.remove_definition("windows", "ten").await, Err(ApiError::Invalid(_))));
         definitions.remove_definition("rules", "hot").await.expect("first the rule");
         definitions.remove_definition("windows", "ten").await.expect("then the window");
         node.stop().await;

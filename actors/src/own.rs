@@ -52,7 +52,7 @@ pub async fn report(
         node.submit(Submission {
             batches,
             dead_letters: Vec::new(),
-            source: Source { login: "node".into(), door: "node", sender: None },
+            source: Source { login: "node".into(), listener: "node", sender: None },
             received,
             credit: None,
             receipt,

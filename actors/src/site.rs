@@ -11,7 +11,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_api::{SiteApi, cloud::CloudApi, devices::DevicesAsked, windows::PanesAsked};
+use millpond_api::{SiteApi, cloud::CloudApi, devices::DeviceQuery, windows::PaneQuery};
 use millpond_core::{
     admission::Known,
     ids::{Incarnation, Origin, Seq},
@@ -21,7 +21,7 @@ use millpond_core::{
     window::{Pane, WindowSpec},
 };
 use millpond_query::{
-    AskError, Found, Json, MetricUnits, Query,
+    ApiError, Found, Json, MetricUnits, Query,
     warnings::{Listed, Warnings},
 };
 use millpond_store::Reader;
@@ -31,7 +31,7 @@ use crate::{ingest::ingress::Ticket, monitoring::traces::Tracer, pipeline::shard
 
 /// A replica of another node's journal.
 #[derive(Clone, Debug)]
-pub struct Copy {
+pub struct Replica {
     pub origin: Origin,
     pub incarnation: Incarnation,
     pub reader: Reader,
@@ -53,25 +53,25 @@ pub struct Arrived {
 #[async_trait]
 pub trait ClusterPort: SiteApi + 'static {
     /// The replicas on this node.
-    fn copies(&self) -> Vec<Copy>;
+    fn copies(&self) -> Vec<Replica>;
 
     /// Searches the events of the site, including those of this node.
-    async fn search(&self, query: &Query) -> Result<(Found, Warnings), AskError>;
+    async fn search(&self, query: &Query) -> Result<(Found, Warnings), ApiError>;
 
     /// Whether the site may have events outside of this node's journal.
-    async fn has_other_journals(&self) -> Result<bool, AskError>;
+    async fn has_other_journals(&self) -> Result<bool, ApiError>;
 
     /// The panes of the site, the newest ends first.
-    async fn panes(&self, spec: WindowSpec, asked: PanesAsked) -> Result<Listed<Pane>, AskError>;
+    async fn panes(&self, spec: WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError>;
 
     /// What this node's journal and its replicas lack of the site's records of a track, from `start` on.
-    async fn not_replicated(&self, track: Track, start: Timestamp) -> Result<Warnings, AskError>;
+    async fn not_replicated(&self, track: Track, start: Timestamp) -> Result<Warnings, ApiError>;
 
     /// The metrics in the newest records of the replicas, and of the peers that respond.
-    async fn metric_units(&self) -> Result<MetricUnits, AskError>;
+    async fn metric_units(&self) -> Result<MetricUnits, ApiError>;
 
     /// Finds the values of a series, if the mesh knows of more than the journals of the site.
-    async fn find(&self, _query: &Query) -> Option<Result<Found, AskError>> {
+    async fn find(&self, _query: &Query) -> Option<Result<Found, ApiError>> {
         None
     }
 
@@ -80,17 +80,17 @@ pub trait ClusterPort: SiteApi + 'static {
     async fn arrive(&self, devices: &[String], patience: Span) -> Arrived;
 
     /// The operations of a cloud node.
-    fn cloud(&self) -> Result<Arc<dyn CloudApi>, AskError>;
+    fn cloud(&self) -> Result<Arc<dyn CloudApi>, ApiError>;
 
     /// Adds the devices of the registry and of other nodes to `here`, the devices that this node has received events
     /// from.
-    async fn merge_devices(&self, asked: DevicesAsked, here: Vec<Json>) -> Result<Listed<Json>, AskError>;
+    async fn merge_devices(&self, asked: DeviceQuery, here: Vec<Json>) -> Result<Listed<Json>, ApiError>;
 
     /// The same for one device, with a field `warnings` if nodes did not respond.
-    async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, AskError>;
+    async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, ApiError>;
 
     /// Names of metrics at the sites of a tenant. Empty on a node that is not part of a cloud.
-    async fn metric_names(&self, tenant: Option<&str>) -> Result<BTreeSet<String>, AskError>;
+    async fn metric_names(&self, tenant: Option<&str>) -> Result<BTreeSet<String>, ApiError>;
 
     /// A client of this device subscribed to, or unsubscribed from, the messages for the device.
     fn listens(&self, device: &str, on: bool);

@@ -59,7 +59,7 @@ use tokio::sync::oneshot;
 
 pub use self::site::{ACCOUNT, account_of};
 use self::{
-    archive::Archive, cross_site_windows::Windows, devices::Devices, metrics::Measures, rollouts::Control,
+    archive::Archive, cross_site_windows::Windows, devices::Devices, metrics::Metrics, rollouts::Control,
     root::RootMsg, site::SiteMsg,
 };
 use crate::{
@@ -72,8 +72,8 @@ use crate::{
 /// # Errors
 /// When a name is registered twice.
 pub fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error> {
-    Measures::new(catalog)?;
-    archive::Measures::new(catalog)?;
+    Metrics::new(catalog)?;
+    archive::Metrics::new(catalog)?;
     Ok(())
 }
 
@@ -102,8 +102,8 @@ pub(crate) struct Inner {
     ages: Arc<Ages>,
     tracer: Option<Arc<Tracer>>,
     settings: CloudSettings,
-    shelf: Arc<SiteReplicas>,
-    measures: Measures,
+    replicas: Arc<SiteReplicas>,
+    metrics: Metrics,
     consumers: Vec<Arc<dyn Consumer>>,
     archive: Option<Arc<Archive>>,
     /// How long replicas keep archived events.
@@ -172,17 +172,17 @@ impl Cloud {
     pub(crate) async fn start(
         env: Env,
         settings: CloudSettings,
-        shelf: Arc<SiteReplicas>,
+        replicas: Arc<SiteReplicas>,
         running: &DataPlane,
         parts: Parts,
     ) -> Result<Cloud, CloudError> {
         let registry = &running.registry;
-        let (measures, root) = (Measures::new(registry)?, std::sync::OnceLock::new());
+        let (metrics, root) = (Metrics::new(registry)?, std::sync::OnceLock::new());
         let Parts { store, mut consumers } = parts;
-        let windows = Arc::new(Windows::open(&env, &settings, running, &shelf)?);
+        let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
         windows.say().await;
         consumers.push(windows);
-        let devices = Arc::new(Devices::open(&shelf)?);
+        let devices = Arc::new(Devices::open(&replicas)?);
         consumers.push(devices.clone());
         let mut archive = None;
         if let Some(store) = store {
@@ -194,15 +194,15 @@ impl Cloud {
         }
         let mut retention = Retention::default();
         retention.rules[Class::Raw as usize].max_age_ms = settings.hot.as_millis();
-        let control = Control::start(env.clone(), settings.clone(), measures.clone()).await;
+        let control = Control::start(env.clone(), settings.clone(), metrics.clone()).await;
         let control = control.map_err(CloudError::Control)?;
         let inner = Arc::new(Inner {
             env,
             ages: running.ages.clone(),
             tracer: running.site.tracer().cloned(),
             settings,
-            shelf,
-            measures,
+            replicas,
+            metrics,
             consumers,
             archive,
             retention,
@@ -219,7 +219,7 @@ impl Cloud {
         let _ = inner.root.set(root);
         let cloud = Cloud(inner);
         // Results that were delivered before the restart are applied.
-        for (site, _) in cloud.0.shelf.all() {
+        for (site, _) in cloud.0.replicas.all() {
             cloud.site(&site).await;
         }
         if let Some(archive) = &cloud.0.archive {
@@ -258,7 +258,7 @@ impl Cloud {
 
     /// The ledger of a site, one line per journal. `None` when the cloud has nothing of the site.
     pub async fn lines(&self, site: &str) -> Option<Vec<JournalLine>> {
-        if !self.0.shelf.all().iter().any(|(known, _)| known == site) {
+        if !self.0.replicas.all().iter().any(|(known, _)| known == site) {
             return None;
         }
         let (reply, answer) = oneshot::channel();
@@ -282,7 +282,7 @@ impl Cloud {
 impl Feed for Cloud {
     async fn journals(&self) -> Vec<Ready> {
         let mut journals = Vec::new();
-        for (site, _) in self.0.shelf.all() {
+        for (site, _) in self.0.replicas.all() {
             let (reply, answer) = oneshot::channel();
             if self.site(&site).await.is_some_and(|actor| actor.cast(SiteMsg::Ready(reply)).is_ok()) {
                 journals.extend(answer.await.unwrap_or_default());

@@ -147,11 +147,11 @@ impl MeshHandle {
             .unblock(move || Ok((replicas::Replicas::found(&listing)?, SiteReplicas::open(listing, ages, retention)?)))
             .await;
         let found = found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into()));
-        let (found, shelf) = found.map_err(MeshError::Replicas)?;
+        let (found, replicas) = found.map_err(MeshError::Replicas)?;
         let (copies, own_origin) = (SharedReplicas::default(), identity.origin);
         let settings = running.settings.clone();
-        let sites = Sites::new(env.clone(), transport.clone(), settings, shelf, &running.registry)?;
-        let replicas = sites.shelf();
+        let sites = Sites::new(env.clone(), transport.clone(), settings, replicas, &running.registry)?;
+        let replicas = sites.replicas();
         running.journals.add(move || replicas.journals());
         let arguments = Arguments {
             env: env.clone(),
@@ -208,7 +208,7 @@ impl MeshHandle {
         parts: Parts,
     ) -> Result<Cloud, CloudError> {
         running.site.set_starting(true);
-        let cloud = Cloud::start(self.env.clone(), settings, self.sites.shelf(), running, parts).await?;
+        let cloud = Cloud::start(self.env.clone(), settings, self.sites.replicas(), running, parts).await?;
         self.sites.receive(cloud.clone());
         running.site.set_starting(false);
         Ok(cloud)

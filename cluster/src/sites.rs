@@ -45,7 +45,7 @@ use millpond_proto::{
     uplink::{cloud_definitions::Outcome, progress::Progress},
     wire,
 };
-use millpond_query::{AskError, Json};
+use millpond_query::{ApiError, Json};
 use millpond_store::Reader;
 use prometheus::Registry;
 use ractor::ActorRef;
@@ -54,7 +54,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     answer::{self as other_sites, Question},
-    metrics::Measures,
+    metrics::Metrics,
 };
 pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE, replica_store::SiteReplicas};
 pub use self::{
@@ -71,7 +71,7 @@ use crate::{
 
 /// Registers the metrics, for the reference page.
 pub(crate) fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error> {
-    Measures::new(catalog).map(drop)
+    Metrics::new(catalog).map(drop)
 }
 
 /// Maximum number of requests of one site that are served concurrently. Further ones get `Busy` and must retry later.
@@ -92,13 +92,13 @@ impl WeakSites {
 }
 
 pub(crate) struct Inner {
-    env: Env,
-    transport: Transport,
-    mesh: OnceLock<ActorRef<MeshMsg>>,
-    settings: Current,
-    shelf: Arc<SiteReplicas>,
-    measures: Measures,
-    own: OnceLock<Own>,
+    pub env: Env,
+    pub transport: Transport,
+    pub mesh: OnceLock<ActorRef<MeshMsg>>,
+    pub settings: Current,
+    pub replicas: Arc<SiteReplicas>,
+    pub metrics: Metrics,
+    pub own: OnceLock<Own>,
     /// Accepts deliveries of other sites, if this node belongs to a cloud.
     cloud: OnceLock<Cloud>,
     firmware: OnceLock<Weak<dyn Responder>>,
@@ -179,10 +179,10 @@ impl Sites {
         env: Env,
         transport: Transport,
         settings: Current,
-        shelf: SiteReplicas,
+        replicas: SiteReplicas,
         registry: &Registry,
     ) -> Result<Sites, prometheus::Error> {
-        let (measures, state, shelf) = (Measures::new(registry)?, Mutex::default(), Arc::new(shelf));
+        let (metrics, state, replicas) = (Metrics::new(registry)?, Mutex::default(), Arc::new(replicas));
         let (mesh, own, cloud, lines) = (OnceLock::new(), OnceLock::new(), OnceLock::new(), Mutex::default());
         let firmware = OnceLock::new();
         Ok(Sites(Arc::new(Inner {
@@ -192,8 +192,8 @@ impl Sites {
             transport,
             mesh,
             settings,
-            shelf,
-            measures,
+            replicas,
+            metrics,
             own,
             cloud,
             lines,
@@ -212,8 +212,8 @@ impl Sites {
     }
 
     /// The replicas of other sites' records.
-    pub fn shelf(&self) -> Arc<SiteReplicas> {
-        self.0.shelf.clone()
+    pub fn replicas(&self) -> Arc<SiteReplicas> {
+        self.0.replicas.clone()
     }
 
     /// From now on, other sites can deliver to this node.
@@ -272,13 +272,13 @@ impl Sites {
             let before: Vec<String> = state.trusted.keys().cloned().collect();
             let begun = state.replace(trusted);
             for site in before.iter().filter(|site| !state.trusted.contains_key(*site)) {
-                self.0.measures.forget(site);
+                self.0.metrics.forget(site);
             }
             begun
         };
         self.0.believe();
         for (trusted, ended) in begun {
-            self.0.measures.begin_at_zero(&trusted);
+            self.0.metrics.begin_at_zero(&trusted);
             tracing::info!(site = trusted.site, classes = ?trusted.terms.classes, devices = ?trusted.terms.devices, take = !trusted.addresses.is_empty(), "trusting site");
             if !trusted.addresses.is_empty() {
                 self.0.env.spawn(pull::take(self.0.clone(), trusted.clone(), ended.clone()));
@@ -306,10 +306,10 @@ impl Sites {
     }
 
     /// Runs a query from the replicas on this node. `None` if it has none of the site.
-    pub async fn answer(&self, site: &str, question: Question) -> Option<Result<Json, AskError>> {
-        let (copies, windows) = self.0.shelf.copies(site)?;
+    pub async fn answer(&self, site: &str, question: Question) -> Option<Result<Json, ApiError>> {
+        let (copies, windows) = self.0.replicas.copies(site)?;
         let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question)).await;
-        Some(answer.unwrap_or(Err(AskError::Unavailable)))
+        Some(answer.unwrap_or(Err(ApiError::Unavailable)))
     }
 
     /// One row for each track of each journal of other sites.

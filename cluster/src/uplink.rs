@@ -60,7 +60,7 @@ use crate::{
 };
 
 /// Timeout for the cloud's responses, after which the node reconnects.
-const PATIENCE: Span = Span::from_secs(20);
+const TIMEOUT: Span = Span::from_secs(20);
 /// How often the node queries which records of the site the cloud has.
 const LOOK_EVERY: Span = Span::from_secs(2);
 /// The pause after such a query is at least this many times as long as the response took.
@@ -145,7 +145,7 @@ pub(crate) async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: Cance
         let hours = endurance.look(sites.env.now(), Class::ALL.map(stock), head, left);
         for class in Class::ALL {
             let labels = [trusted.site.as_str(), class.name()];
-            sites.measures.endurance.with_label_values(&labels).set(hours[class as usize]);
+            sites.metrics.endurance.with_label_values(&labels).set(hours[class as usize]);
         }
     }
 }
@@ -245,7 +245,7 @@ async fn deliver_to(
             biased;
             closed = link.closed() => return Err(closed),
             // The pause keeps the queries a small part of the traffic.
-            () = sites.env.sleep(Span(took.0 * LOOK_SHARE).clamp(LOOK_EVERY, PATIENCE).max(least)) => {}
+            () = sites.env.sleep(Span(took.0 * LOOK_SHARE).clamp(LOOK_EVERY, TIMEOUT).max(least)) => {}
         }
         if let Some(why) = broken.lock().unwrap_or_else(PoisonError::into_inner).take() {
             return Err(why);
@@ -273,7 +273,7 @@ async fn compare(sites: &Inner, link: &SiteLink, own: &Own, brought: &[Brought])
         let (JournalId { origin, incarnation }, count) = (own.journal_id, at.len());
         let question = wire::encode(&Question::Stamps { origin, incarnation, at });
         let answered = async { link.ask(question).await.ok()?.next().await.ok()? };
-        let frame = sites.env.timeout(PATIENCE, answered).await.ok().flatten()?;
+        let frame = sites.env.timeout(TIMEOUT, answered).await.ok().flatten()?;
         match wire::decode::<Answer>(&frame).ok()? {
             Answer::Stamps(stamps) => Some(stamps),
             // The cloud's version does not support this request.
@@ -295,7 +295,7 @@ async fn compare(sites: &Inner, link: &SiteLink, own: &Own, brought: &[Brought])
 
 async fn ask(sites: &Inner, link: &SiteLink) -> Result<Vec<Brought>, String> {
     let question = wire::encode(&Question::Ledger { version: VERSION });
-    let asked = sites.env.timeout(PATIENCE, async {
+    let asked = sites.env.timeout(TIMEOUT, async {
         let mut answers = link.ask(question).await.map_err(|error| error.to_string())?;
         answers.next().await.map_err(|error| error.to_string())
     });
@@ -384,7 +384,7 @@ impl Feeding {
             name: self.name.clone(),
             windows: windows.take(WINDOWS_MAX).cloned().collect(),
         };
-        let opened = self.sites.env.timeout(PATIENCE, self.link.open(class, wire::encode(&question))).await;
+        let opened = self.sites.env.timeout(TIMEOUT, self.link.open(class, wire::encode(&question))).await;
         let (out, receipts) = opened.map_err(|_| "no response in time")?.map_err(|error| error.to_string())?;
         let confirmed = Arc::new(Notify::new());
         let own = self.sites.own.get().filter(|own| own.journal_id == self.journal_id);

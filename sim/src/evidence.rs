@@ -7,7 +7,7 @@ use millpond_cluster::rehearsal::Dialect;
 use millpond_core::ids::{Incarnation, Origin};
 use millpond_lake::{Lake, Source};
 use millpond_proto::RangeSet;
-use millpond_store::{Reader, Replica, Store};
+use millpond_store::{Reader, ReplicaStore, Store};
 
 use crate::{
     rehearsal::authority,
@@ -74,7 +74,7 @@ pub struct Destroyed<'a> {
 pub struct CopyEvidence {
     pub journal_id: JournalId,
     /// `Err`: why it could not be opened at the end.
-    pub replica: Result<Replica, String>,
+    pub replica: Result<ReplicaStore, String>,
 }
 
 /// A copy of records of another site.
@@ -82,7 +82,7 @@ pub struct OtherCopy {
     pub site: String,
     pub journal_id: JournalId,
     /// `Err`: why it could not be opened at the end.
-    pub replica: Result<Replica, String>,
+    pub replica: Result<ReplicaStore, String>,
 }
 
 /// What a node of a cloud has archived, as it is in the object store.

@@ -19,7 +19,7 @@ use millpond_core::{ids::Origin, time::Span};
 use millpond_env::Env;
 use millpond_lake::{Lake, Options as LakeOptions};
 use millpond_proto::sites::policy::SharingPolicy;
-use millpond_store::{OpenDevice, Options as StoreOptions, Replica, Store, with_log};
+use millpond_store::{OpenDevice, Options as StoreOptions, ReplicaStore, Store, with_log};
 
 use self::agenda::{Agenda, Todo};
 use crate::{
@@ -40,7 +40,7 @@ use crate::{
 };
 
 /// How long nodes may take to stop in good order.
-const STOP_PATIENCE_NS: u64 = 60_000_000_000;
+const STOP_TIMEOUT_NS: u64 = 60_000_000_000;
 /// Where nodes of a site listen for each other, unless their configuration says otherwise.
 const SITE_PORT: u16 = 7800;
 /// What the floor logs in with.
@@ -251,7 +251,7 @@ impl Rehearsal {
     /// Time, and when the run will be over at the latest.
     pub fn progress(&self) -> (Instant, Instant) {
         let settle = self.plan.scenario.settle.0.max(0) as u64;
-        (self.world.now(), self.measured_until.after(settle + STOP_PATIENCE_NS))
+        (self.world.now(), self.measured_until.after(settle + STOP_TIMEOUT_NS))
     }
 
     /// Lets the next thing happen; `false` when the run is over.
@@ -334,7 +334,7 @@ impl Rehearsal {
                         }
                     }
                 }
-                self.agenda.add(now.after(STOP_PATIENCE_NS), Todo::GiveUp);
+                self.agenda.add(now.after(STOP_TIMEOUT_NS), Todo::GiveUp);
                 self.done = self.nodes.iter().all(|node| !self.world.is_up(node.host));
             }
             Todo::GiveUp => {
@@ -455,7 +455,7 @@ fn open_copies(world: &World, host: HostId) -> Vec<CopyEvidence> {
         let whose = mesh::journal_of(&name)?;
         let (disk, path) = (disk.clone(), format!("{}/{name}", mesh::FOLDER));
         let open = move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into());
-        let opened = Replica::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
+        let opened = ReplicaStore::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
         let replica = opened.map(|(replica, _)| replica).map_err(|error| with_cause(&error));
         Some(CopyEvidence { journal_id: (whose.origin, whose.incarnation), replica })
     };
@@ -473,7 +473,7 @@ fn open_others(world: &World, host: HostId) -> Vec<OtherCopy> {
             let Some(whose) = mesh::journal_of(&name) else { continue };
             let (disk, path) = (disk.clone(), format!("{folder}/{site}/{name}"));
             let open = move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into());
-            let opened = Replica::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
+            let opened = ReplicaStore::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
             let replica = opened.map(|(replica, _)| replica).map_err(|error| with_cause(&error));
             all.push(OtherCopy { site: site.clone(), journal_id: (whose.origin, whose.incarnation), replica });
         }

@@ -29,7 +29,7 @@ const LOOK_EVERY: Span = Span::from_millis(5);
 const BETWEEN: Span = Span::from_secs(1);
 const LATER: Span = Span::from_millis(37);
 /// Nothing that is waited for may take longer.
-const PATIENCE: Span = Span::from_secs(120);
+const TIMEOUT: Span = Span::from_secs(120);
 /// Boxes whose addresses the others are told; they hear of the rest from these.
 const SEEDS: usize = 3;
 
@@ -45,9 +45,9 @@ pub struct Spread {
 /// The wait did not end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stuck {
-    #[error("{linked} of {boxes} boxes were linked with all others within {PATIENCE}")]
+    #[error("{linked} of {boxes} boxes were linked with all others within {TIMEOUT}")]
     Apart { linked: usize, boxes: usize },
-    #[error("change {number} had reached {reached} of {boxes} boxes within {PATIENCE}")]
+    #[error("change {number} had reached {reached} of {boxes} boxes within {TIMEOUT}")]
     Change { number: u32, reached: usize, boxes: usize },
 }
 
@@ -112,7 +112,7 @@ impl Town {
             if linked == boxes {
                 return Ok(now);
             }
-            if now >= PATIENCE {
+            if now >= TIMEOUT {
                 return Err(Stuck::Apart { linked, boxes });
             }
             self.run(Span::from_millis(500));
@@ -139,7 +139,7 @@ impl Town {
                 let (reader, path, env, seen) = (client(node), path.clone(), self.env.clone(), seen.clone());
                 self.env.spawn(async move {
                     while !reader.get(&path).await.is_ok_and(|device| device["place"] == number) {
-                        if env.now().since(begun) >= PATIENCE {
+                        if env.now().since(begun) >= TIMEOUT {
                             return;
                         }
                         env.sleep(LOOK_EVERY).await;
@@ -148,7 +148,7 @@ impl Town {
                 });
             }
         });
-        let until = self.world.now().after(PATIENCE.0 as u64);
+        let until = self.world.now().after(TIMEOUT.0 as u64);
         loop {
             let reached = seen.lock().expect("nobody panics here").len();
             if reached == boxes {

@@ -29,7 +29,7 @@ use crate::world::World;
 
 /// Pause between two looks at something that is waited for.
 const LOOK_EVERY: Span = Span::from_millis(1);
-const PATIENCE: Span = Span::from_secs(300);
+const TIMEOUT: Span = Span::from_secs(300);
 
 /// A part of the measurement that can be had by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -194,13 +194,13 @@ async fn edge(
 /// Looks until it is so; returns how long it took.
 async fn until(env: &Env, what: &str, so: impl AsyncFn() -> anyhow::Result<bool>) -> anyhow::Result<Span> {
     let begun = env.now();
-    while env.now().since(begun) < PATIENCE {
+    while env.now().since(begun) < TIMEOUT {
         if so().await? {
             return Ok(env.now().since(begun));
         }
         env.sleep(LOOK_EVERY).await;
     }
-    bail!("{what}: not within {PATIENCE}")
+    bail!("{what}: not within {TIMEOUT}")
 }
 
 /// Records of a site that the cloud has, and those that it knows to be at the site.

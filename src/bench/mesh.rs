@@ -30,7 +30,7 @@ use crate::world::World;
 const NAMES: [&str; 3] = ["north", "south", "west"];
 /// Pause between two looks at something that is waited for.
 const LOOK_EVERY: Span = Span::from_millis(1);
-const PATIENCE: Span = Span::from_secs(120);
+const TIMEOUT: Span = Span::from_secs(120);
 const WINDOW: &str = r#"
 [[windows]]
 name = "minute"
@@ -121,13 +121,13 @@ impl Site {
     /// Looks until it is so.
     async fn until(&self, what: &str, so: impl AsyncFn(&Site) -> anyhow::Result<bool>) -> anyhow::Result<Span> {
         let begun = self.env.now();
-        while self.env.now().since(begun) < PATIENCE {
+        while self.env.now().since(begun) < TIMEOUT {
             if so(self).await? {
                 return Ok(self.env.now().since(begun));
             }
             self.env.sleep(LOOK_EVERY).await;
         }
-        bail!("{what}: not within {PATIENCE}")
+        bail!("{what}: not within {TIMEOUT}")
     }
 
     /// Publishes one reading; answered when it is acknowledged.
@@ -303,7 +303,7 @@ async fn catch_up(env: &Env, bytes: u64) -> anyhow::Result<(u64, f64, Quantiles)
         if known > 0 && missing < 64 {
             break;
         }
-        if env.now().since(begun) > PATIENCE {
+        if env.now().since(begun) > TIMEOUT {
             bail!("the node did not catch up: {missing} records are missing");
         }
         env.sleep(Span::from_millis(20)).await;

@@ -3,14 +3,15 @@
 use anyhow::Context;
 
 use super::node::DataDir;
-use crate::{commands::edge::Role, config::Config, exit::Told, roles::edge::Edge};
+use crate::{commands::edge::Role, config::Config, exit::UserError, roles::edge::Edge};
 
 /// Returns events per second.
 pub async fn run(config: &Config, name: &str, events: u32) -> anyhow::Result<f64> {
     let sinks = || config.sinks.iter().chain(&config.cloud.sinks);
     let sink = sinks().find(|sink| sink.name == name).ok_or_else(|| {
         let names: Vec<&str> = sinks().map(|sink| sink.name.as_str()).collect();
-        Told::new(format!("the configuration has no sink `{name}`")).hint(format!("its sinks: [{}]", names.join(", ")))
+        UserError::new(format!("the configuration has no sink `{name}`"))
+            .hint(format!("its sinks: [{}]", names.join(", ")))
     })?;
     // A node with its own name, ports and data leaves a running one undisturbed.
     let (data, mut idle) = (DataDir::new(None)?, Config::default());

@@ -17,7 +17,7 @@ use crate::{
         remote::Remote,
         table::{self, Column},
     },
-    exit::{self, Told},
+    exit::{self, UserError},
     world::World,
 };
 
@@ -103,7 +103,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
 async fn declare_normal(remote: &Remote, id: &str) -> anyhow::Result<()> {
     let alert = remote.get(&format!("/v1/alerts/{}", escape(id))).await?;
     let rules = remote.get("/v1/site/definitions/rules").await?;
-    let text = rule_with_normal(&rules, &alert, World::client().wall()).map_err(Told::new)?;
+    let text = rule_with_normal(&rules, &alert, World::client().wall()).map_err(UserError::new)?;
     let path = format!("/v1/site/definitions/rules/{}", escape(alert["rule"].as_str().unwrap_or_default()));
     let answer = remote.ask("PUT", &path, Some(text)).await?;
     out(format!("{answer}\n"))

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::{
     commands::{out, remote::Remote, styled},
     config,
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::World,
 };
 
@@ -123,7 +123,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         return Ok(exit::OK);
     }
     if !args.yes && !agreed()? {
-        return Err(Told::new("nothing was rolled out").hint("confirm with `y`, or add --yes").into());
+        return Err(UserError::new("nothing was rolled out").hint("confirm with `y`, or add --yes").into());
     }
     wanted["dry_run"] = false.into();
     let answer = ask(&args.remote, &wanted).await?;

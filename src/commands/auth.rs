@@ -10,7 +10,7 @@ use millpond_gateway::{
 use crate::{
     commands::{out, styled},
     config,
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::World,
 };
 
@@ -65,13 +65,13 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     }
     let auth = Auth::new(&env, &settings, Vec::new()).map_err(|problems| {
         let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
-        Told::new(problems.join("; "))
+        UserError::new(problems.join("; "))
     })?;
     let Some(login) = auth.user(&user) else {
         let names: Vec<&str> = settings.users.iter().map(|user| user.name.as_str()).collect();
         let known =
             if names.is_empty() { "it has no users".to_owned() } else { format!("it has {}", names.join(", ")) };
-        return Err(Told::new(format!("the configuration has no user `{user}`: {known}"))
+        return Err(UserError::new(format!("the configuration has no user `{user}`: {known}"))
             .hint("pass the file with --config, or the user's role with --role")
             .into());
     };
@@ -99,7 +99,7 @@ fn topic(login: &Login, topic: &str) -> anyhow::Result<bool> {
 
 fn route(login: &Login, method: &str, path: &str) -> anyhow::Result<bool> {
     let Some((pattern, least)) = http::least_role(method, path) else {
-        return Err(Told::new(format!("the route `{method} {path}` does not exist"))
+        return Err(UserError::new(format!("the route `{method} {path}` does not exist"))
             .hint("docs/reference/http.md lists all routes")
             .into());
     };

@@ -19,7 +19,7 @@ use millpond_env::{Disk, Env};
 
 use crate::{
     commands::{out, places::Places, remote::Remote, sim::words},
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::{World, os},
 };
 
@@ -84,7 +84,7 @@ async fn back_up(remote: &Remote, target: &Path, config: &[PathBuf], keep: Optio
     let mut files = Vec::new();
     for path in config {
         let content = os::read(path).map_err(|error| {
-            Told::new(format!("cannot read {}", path.display())).failure(Failure::NoInput).because(error)
+            UserError::new(format!("cannot read {}", path.display())).failure(Failure::NoInput).because(error)
         })?;
         files.push((path.file_name().unwrap_or_default().to_string_lossy().into_owned(), content));
     }
@@ -118,7 +118,7 @@ pub fn data_of(data: &Path) -> Option<PathBuf> {
 async fn ask(remote: &Remote, target: &Path, files: Vec<(String, Vec<u8>)>, keep: Option<u32>) -> anyhow::Result<Last> {
     let text = |(name, content): (String, Vec<u8>)| {
         let text = String::from_utf8(content)
-            .map_err(|_| Told::new(format!("{name} is not UTF-8")).failure(Failure::BadInput));
+            .map_err(|_| UserError::new(format!("{name} is not UTF-8")).failure(Failure::BadInput));
         text.map(|text| (name, text))
     };
     let files = files.into_iter().map(text).collect::<Result<_, _>>()?;
@@ -136,7 +136,7 @@ async fn ask(remote: &Remote, target: &Path, files: Vec<(String, Vec<u8>)>, keep
     match (state.error, state.last) {
         (None, Some(last)) => Ok(last),
         (error, _) => {
-            let told = Told::new(format!("the node could not back up to {}", target.display()));
+            let told = UserError::new(format!("the node could not back up to {}", target.display()));
             let told = told.because(anyhow::Error::msg(error.unwrap_or_else(|| "it was interrupted".to_owned())));
             Err(told.hint("the node's user must be able to write there; see docs/operations/backup.md").into())
         }
@@ -173,7 +173,7 @@ pub async fn with_bar<T: Send + 'static>(
         bar.set_position(of_work.done());
     };
     bar.finish_and_clear();
-    finished.ok_or_else(|| Told::new("this is a bug in millpond: the operation panicked").into())
+    finished.ok_or_else(|| UserError::new("this is a bug in millpond: the operation panicked").into())
 }
 
 /// A directory with backups.
@@ -200,7 +200,7 @@ async fn verify(target: &Path) -> anyhow::Result<ExitCode> {
     if checked.damaged.is_empty() {
         return Ok(exit::OK);
     }
-    let told = Told::new("the backups are damaged").failure(Failure::BadInput);
+    let told = UserError::new("the backups are damaged").failure(Failure::BadInput);
     Err(told
         .hint("delete the damaged files and make a new backup; it contains everything that the node still has")
         .into())
@@ -227,17 +227,17 @@ fn list(target: &Path) -> anyhow::Result<ExitCode> {
 }
 
 pub fn none(target: &Path) -> anyhow::Error {
-    let told = Told::new(format!("there is no backup in {}", target.display())).failure(Failure::NoInput);
+    let told = UserError::new(format!("there is no backup in {}", target.display())).failure(Failure::NoInput);
     told.hint("make one with `millpond backup TARGET`").into()
 }
 
 fn unusable(target: &Path, error: std::io::Error) -> anyhow::Error {
-    let told = Told::new(format!("cannot use the backup directory {}", target.display()));
+    let told = UserError::new(format!("cannot use the backup directory {}", target.display()));
     told.failure(Failure::NoInput).because(error).into()
 }
 
 pub fn backup_told(target: &Path, error: BackupError) -> anyhow::Error {
-    let told = Told::new(format!("the backup in {} failed", target.display()));
+    let told = UserError::new(format!("the backup in {} failed", target.display()));
     let told = match &error {
         BackupError::InUse => told.failure(Failure::InUse).hint("wait until the other backup is complete"),
         BackupError::Full { .. } => told.code("MP0401").hint("free some space, or keep fewer backups with --keep"),
@@ -258,7 +258,7 @@ pub fn restore_told(source: &Path, data: &Path, error: RestoreError) -> anyhow::
     if let RestoreError::Backup(error) = error {
         return backup_told(source, error);
     }
-    let told = Told::new(format!("nothing was restored to {}", data.display()));
+    let told = UserError::new(format!("nothing was restored to {}", data.display()));
     let told = match &error {
         RestoreError::NotEmpty { .. } => {
             told.failure(Failure::BadInput).hint("name a new directory with --data, or move the old one away")

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     commands::table,
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::{World, os},
 };
 
@@ -80,8 +80,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let found = Browse { url, login, below, security, data, unit_id, serial, table, addresses, wait }
         .run(&World::client())
         .await;
-    let Offer { section, columns, rows } =
-        found.map_err(|error| Told::new("the source cannot be read").failure(Failure::Unavailable).because(error))?;
+    let Offer { section, columns, rows } = found
+        .map_err(|error| UserError::new("the source cannot be read").failure(Failure::Unavailable).because(error))?;
     if json {
         table::print_json(&Vec::from_iter(
             rows.into_iter().map(|row| columns.iter().copied().zip(row).collect::<Value>()),

@@ -18,7 +18,7 @@ use crate::{
         out,
         remote::{Remote, warn},
     },
-    exit::{self, Told},
+    exit::{self, UserError},
     world::{World, os},
 };
 
@@ -89,7 +89,7 @@ pub async fn revoke(remote: &Remote, name: &str, keep: &Keep) -> anyhow::Result<
     for file in &keep.files {
         let pem = os::read(file).with_context(|| format!("cannot read {}", file.display()))?;
         let certificate = ClientCertificate::read_pem(&pem).filter(|certificate| *certificate.name == *name);
-        let other = || Told::new(format!("{} is not a certificate of `{name}` in PEM format", file.display()));
+        let other = || UserError::new(format!("{} is not a certificate of `{name}` in PEM format", file.display()));
         fingerprints.push(certificate.ok_or_else(other)?.fingerprint);
     }
     let path = format!("/v1/certificates/{}/revoke", escape(name));
@@ -134,7 +134,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
                 || name == "authority"
                 || name == "server"
             {
-                return Err(Told::new(format!("{name:?} cannot be the name of a device or user")).into());
+                return Err(UserError::new(format!("{name:?} cannot be the name of a device or user")).into());
             }
             let [certificate, key] = folder.issue(&name, Holder::Client(&name), now, days)?;
             eprintln!("Copy these files to {name}, and {}:", folder.file("authority.pem")?.display());
@@ -160,10 +160,10 @@ impl Folder {
         let authority = self.authority(now)?;
         let issued = tls::issue(&authority, holder, now, Span(DAY.0 * i64::from(days)));
         let issued = issued.map_err(|error| match error {
-            IssueError::BadName(_) => Told::new(error.to_string()).hint("for example plant-1.local or 10.0.0.5"),
-            IssueError::BadAuthority => Told::new(format!("{}: {error}", self.path.display()))
+            IssueError::BadName(_) => UserError::new(error.to_string()).hint("for example plant-1.local or 10.0.0.5"),
+            IssueError::BadAuthority => UserError::new(format!("{}: {error}", self.path.display()))
                 .hint("choose another folder with --folder to create a new authority"),
-            IssueError::Failed(_) => Told::new(error.to_string()),
+            IssueError::Failed(_) => UserError::new(error.to_string()),
         })?;
         self.write(name, &issued)
     }
@@ -186,7 +186,7 @@ impl Folder {
                 eprintln!("Created an authority in {}. Back it up.", self.path.display());
                 Ok(authority)
             }
-            _ => Err(Told::new(format!("{} has only one file of the authority", self.path.display()))
+            _ => Err(UserError::new(format!("{} has only one file of the authority", self.path.display()))
                 .hint("authority.pem and authority.key belong together: restore the missing one from the backup")
                 .into()),
         }

@@ -11,7 +11,7 @@ use crate::{
         remote::Remote,
         table::{self, Column},
     },
-    exit::{self, Told},
+    exit::{self, UserError},
 };
 
 /// Show rejected input, and resubmit it once the cause is fixed
@@ -114,7 +114,7 @@ async fn submit_again(args: Replay) -> anyhow::Result<ExitCode> {
         (true, Some(reason)) => json!({ "reason": reason }),
         (true, None) if args.all => json!({}),
         (true, None) => {
-            let told = Told::new("no dead letters are selected");
+            let told = UserError::new("no dead letters are selected");
             return Err(told.hint("select them by ID, with --reason REASON, or with --all").into());
         }
     };

@@ -16,7 +16,7 @@ use crate::{
         out,
         remote::{Remote, warn},
     },
-    exit::{self, Told},
+    exit::{self, UserError},
 };
 
 /// List, show, change, command or delete devices of the site
@@ -251,7 +251,9 @@ pub fn assignments(all: &[String]) -> anyhow::Result<Value> {
     for assignment in all {
         let Some((key, value)) = assignment.split_once('=').filter(|(key, _)| !key.split('.').any(str::is_empty))
         else {
-            return Err(Told::new(format!("`{assignment}` is not KEY=VALUE")).hint("for example net.rate=5").into());
+            return Err(UserError::new(format!("`{assignment}` is not KEY=VALUE"))
+                .hint("for example net.rate=5")
+                .into());
         };
         let value = if value.is_empty() { Value::Null } else { serde_json::from_str(value).unwrap_or(value.into()) };
         let mut at = &mut patch;

@@ -9,12 +9,12 @@ use millpond_api::{
     configuration::Reloaded,
 };
 use millpond_cluster::node::must_restart;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use crate::{
     commands::{out, styled},
     config::{self, Loaded},
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     priority::{Priority, complain},
     roles::{
         edge::Edge,
@@ -66,14 +66,14 @@ pub struct Source {
 
 impl Source {
     /// Reads the configuration again, and applies what does not need a restart.
-    async fn reload(self, node: Arc<Reload>, by: Author) -> Result<Reloaded, AskError> {
+    async fn reload(self, node: Arc<Reload>, by: Author) -> Result<Reloaded, ApiError> {
         match config::load(&World::client(), self.file.as_deref(), &self.sets) {
             Ok(loaded) => node.apply(loaded.config, by).await,
             Err(problems) => {
                 complain(Priority::Error, &format!("{}\n", problems.render(styled())));
                 let file = self.file.unwrap_or_default();
                 let errors = problems.errors();
-                Err(AskError::Invalid(format!(
+                Err(ApiError::Invalid(format!(
                     "{} has {errors} errors, and the node continues without it: run `millpond validate`",
                     file.display()
                 )))
@@ -99,11 +99,13 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
     }
     let config = loaded.config;
     if let Some(at) = config.auth.users.iter().position(|user| role == Role::Edge && user.tenant.is_some()) {
-        let told = Told::new(format!("`auth.users[{at}].tenant`: only cloud nodes support tenants"));
+        let told = UserError::new(format!("`auth.users[{at}].tenant`: only cloud nodes support tenants"));
         return Err(told.code("MP0306").hint("remove the key, or start the node with `millpond cloud`").into());
     }
     log::start(&config.log).map_err(|error| {
-        Told::new("MILLPOND_LOG is invalid").hint("for example MILLPOND_LOG=info,millpond_gateway=debug").because(error)
+        UserError::new("MILLPOND_LOG is invalid")
+            .hint("for example MILLPOND_LOG=info,millpond_gateway=debug")
+            .because(error)
     })?;
     let mut signals = Signals::new()?;
     let was_restarted = continues(&config.node.data);
@@ -165,7 +167,7 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
             tracing::warn!(why, "restarting the node");
             Err(os::start_again(&addresses)).context("the program cannot restart itself")
         }
-        Some(why) => Err(Told::new(format!("the node stopped unexpectedly: {why}")).code("MP0502").into()),
+        Some(why) => Err(UserError::new(format!("the node stopped unexpectedly: {why}")).code("MP0502").into()),
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use millpond_core::problem::did_you_mean;
 
-use crate::{commands::out, exit, exit::Told};
+use crate::{commands::out, exit, exit::UserError};
 
 /// Explain an error code such as MP0103: what happened, what is safe, and what to do
 #[derive(Debug, clap::Args)]
@@ -33,7 +33,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Some((_, page)) => out(page)?,
         None => {
             let meant = did_you_mean(&code, pages::PAGES.iter().map(|(known, _)| *known)).unwrap_or_default();
-            let told = Told::new(format!("there is no code {code}"));
+            let told = UserError::new(format!("there is no code {code}"));
             return Err(told.hint(format!("{meant} `millpond explain --list` shows all").trim()).into());
         }
     }

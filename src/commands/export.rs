@@ -15,7 +15,7 @@ use crate::{
         table,
         table_file::count,
     },
-    exit::{self, Told},
+    exit::{self, UserError},
     world::World,
 };
 
@@ -76,7 +76,7 @@ fn condition(text: &str) -> Result<(&'static str, Pattern), &'static str> {
 pub async fn run(mut args: Args) -> anyhow::Result<ExitCode> {
     let out = Box::new(std::io::stdout());
     if out.is_terminal() {
-        return Err(Told::new("the output is not text").hint("redirect it to a file: > values.parquet").into());
+        return Err(UserError::new("the output is not text").hint("redirect it to a file: > values.parquet").into());
     }
     args.end.get_or_insert_with(|| World::client().wall().to_string());
     let mut warnings = Warnings::default();

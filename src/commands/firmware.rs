@@ -26,7 +26,7 @@ use super::{
     table_file::input,
 };
 use crate::{
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::os,
 };
 
@@ -231,7 +231,7 @@ pub async fn run(args: Args) -> Result<ExitCode> {
 impl Image {
     fn read(&self) -> Result<(Signed, Bytes)> {
         if os::size_of(&self.file) > Some(FILE_BYTES_MAX) {
-            return Err(Told::new(format!("{} has more than 2 GiB", self.file.display()))
+            return Err(UserError::new(format!("{} has more than 2 GiB", self.file.display()))
                 .failure(Failure::BadInput)
                 .into());
         }
@@ -250,7 +250,7 @@ async fn add(remote: &Remote, unsigned: Signed, signature: &str, content: Bytes)
     let (public_key, signature) = signature.trim().split_once(':').unwrap_or_default();
     let signed = Signed { signature: signature.into(), ..unsigned };
     if !signature::is_valid(&signed, public_key) {
-        return Err(Told::new("the signature is not for this file, type and version")
+        return Err(UserError::new("the signature is not for this file, type and version")
             .failure(Failure::BadInput)
             .into());
     }

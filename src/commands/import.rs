@@ -31,7 +31,7 @@ use crate::{
         remote::Remote,
         table_file::{self, FileForm, count},
     },
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::World,
 };
 
@@ -138,7 +138,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         true => format!("{} cannot be read", count(lost, "place")),
         false => format!("{} of the input could not be stored", count(lost, "place")),
     };
-    let told = Told::new(message).failure(Failure::BadInput);
+    let told = UserError::new(message).failure(Failure::BadInput);
     Err(told
         .hint("correct the places listed above and import the file again; the node does not store values twice")
         .into())
@@ -165,7 +165,7 @@ impl Source {
         std::io::stdin().lock().take(STDIN_BYTES_MAX + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > STDIN_BYTES_MAX {
             let told =
-                Told::new(format!("stdin has more than {} MiB", STDIN_BYTES_MAX >> 20)).failure(Failure::BadInput);
+                UserError::new(format!("stdin has more than {} MiB", STDIN_BYTES_MAX >> 20)).failure(Failure::BadInput);
             return Err(told.hint("save it to a file, which is read in pieces").into());
         }
         Ok(Source::Stdin(bytes.into()))

@@ -15,8 +15,8 @@ use millpond_store::{RepairError, inspect, verify};
 
 use crate::{
     commands::out,
-    exit::{self, Failure, Told},
-    roles::edge::store_told,
+    exit::{self, Failure, UserError},
+    roles::edge::store_error,
     world::World,
 };
 
@@ -63,7 +63,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
 /// The world around the data directory, which must hold a journal: nothing is created by looking.
 fn world_of(data: &std::path::Path) -> anyhow::Result<Env> {
     if !data.join(STORE_FILE).is_file() {
-        let told = Told::new(format!("there is no journal in {}", data.display())).failure(Failure::NoInput);
+        let told = UserError::new(format!("there is no journal in {}", data.display())).failure(Failure::NoInput);
         return Err(told.hint(format!("name the data directory of a node, which contains {STORE_FILE}")).into());
     }
     Ok(World::new(data)?)
@@ -82,11 +82,11 @@ async fn spin<T: Send + 'static>(
     bar.enable_steady_tick(std::time::Duration::from_millis(120));
     let done = env.unblock(work).await;
     bar.finish_and_clear();
-    done.ok_or_else(|| Told::new("this is a bug in millpond: the operation panicked").into())
+    done.ok_or_else(|| UserError::new("this is a bug in millpond: the operation panicked").into())
 }
 
 fn unreadable(error: std::io::Error) -> anyhow::Error {
-    store_told("cannot read the journal", millpond_store::OpenError::Device(error))
+    store_error("cannot read the journal", millpond_store::OpenError::Device(error))
 }
 
 async fn run_verify(place: Place) -> anyhow::Result<ExitCode> {
@@ -114,7 +114,7 @@ async fn run_verify(place: Place) -> anyhow::Result<ExitCode> {
     if report.is_sound() {
         return Ok(exit::OK);
     }
-    let told = Told::new("the journal is damaged").code("MP0402").failure(Failure::BadInput);
+    let told = UserError::new("the journal is damaged").code("MP0402").failure(Failure::BadInput);
     Err(told.hint(format!("copy the directory, then run `millpond journal repair {}`", place.data.display())).into())
 }
 
@@ -122,7 +122,7 @@ async fn run_inspect(place: Place) -> anyhow::Result<ExitCode> {
     let env = world_of(&place.data)?;
     let open = stopped_journal(&env.disk);
     let found = spin(&env, "opening the journal", move || inspect(&open)).await?;
-    out(found.map_err(|error| store_told("cannot inspect the journal", error))?.to_string())?;
+    out(found.map_err(|error| store_error("cannot inspect the journal", error))?.to_string())?;
     Ok(exit::OK)
 }
 
@@ -159,7 +159,7 @@ async fn run_repair(place: Place) -> anyhow::Result<ExitCode> {
 }
 
 fn repair_told(error: RepairError) -> anyhow::Error {
-    let told = Told::new("the journal could not be repaired; it is unchanged");
+    let told = UserError::new("the journal could not be repaired; it is unchanged");
     match &error {
         RepairError::Source(cause) if cause.kind() == std::io::ErrorKind::ResourceBusy => {
             told.code("MP0403").failure(Failure::InUse).hint("stop the node first")

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::table_file::input;
 use crate::{
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::{World, os},
 };
 
@@ -26,7 +26,7 @@ pub fn read(path: &Path, purpose: &str) -> Result<[u8; 32]> {
     let text = String::from_utf8_lossy(&content);
     let key = text.split_once(&format!("millpond-private-{purpose} ")).and_then(|(_, digits)| bytes_of(digits).ok());
     Ok(key.ok_or_else(|| {
-        Told::new(format!("{} is not a private key for {purpose}", path.display())).failure(Failure::BadInput)
+        UserError::new(format!("{} is not a private key for {purpose}", path.display())).failure(Failure::BadInput)
     })?)
 }
 

@@ -21,8 +21,8 @@ use rand::RngExt;
 
 use crate::{
     commands::out,
-    exit::{self, Failure, Told},
-    roles::edge::store_told,
+    exit::{self, Failure, UserError},
+    roles::edge::store_error,
     world::World,
 };
 
@@ -110,7 +110,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
 fn invite(data: &Path, mut addresses: Vec<SocketAddr>, expires: Span) -> anyhow::Result<()> {
     let (env, me) = member(data)?;
     if !me.founder {
-        let told = Told::new(format!("this node is not the founder of site {}", me.site)).failure(Failure::NoInput);
+        let told =
+            UserError::new(format!("this node is not the founder of site {}", me.site)).failure(Failure::NoInput);
         return Err(told
             .code("MP0602")
             .hint("run this command on the founder, which has identity/authority.key")
@@ -121,13 +122,14 @@ fn invite(data: &Path, mut addresses: Vec<SocketAddr>, expires: Span) -> anyhow:
         addresses.extend(running.filter(|addr| !addr.ip().is_unspecified()));
     }
     if addresses.is_empty() {
-        let told = Told::new("the address at which other nodes reach this one is unknown").failure(Failure::BadInput);
+        let told =
+            UserError::new("the address at which other nodes reach this one is unknown").failure(Failure::BadInput);
         return Err(told
             .hint("give it with --address IP:PORT, or as `advertise` in the section [site] of the configuration")
             .into());
     }
     if addresses.len() > identity::ADDRESSES_MAX || addresses.iter().any(|addr| addr.ip().is_unspecified()) {
-        let told = Told::new("an invitation needs 1 to 16 addresses at which other nodes reach this one");
+        let told = UserError::new("an invitation needs 1 to 16 addresses at which other nodes reach this one");
         return Err(told.hint("for example --address 10.0.0.5:7800, not 0.0.0.0").into());
     }
     let until = env.wall().saturating_add(expires);
@@ -139,7 +141,7 @@ fn invite(data: &Path, mut addresses: Vec<SocketAddr>, expires: Span) -> anyhow:
 
 pub async fn join(data: &Path, token: &str, name: String) -> anyhow::Result<()> {
     let token: Token = token.parse().map_err(|error: BadToken| {
-        let told = Told::new("the invitation is malformed").code("MP0603").failure(Failure::BadInput);
+        let told = UserError::new("the invitation is malformed").code("MP0603").failure(Failure::BadInput);
         told.hint("copy the whole line that `millpond node invite` printed").because(error)
     })?;
     let env = World::new(data)?;
@@ -158,7 +160,8 @@ pub async fn join(data: &Path, token: &str, name: String) -> anyhow::Result<()> 
 fn leave(data: &Path) -> anyhow::Result<()> {
     let (env, me) = member(data)?;
     if me.founder {
-        let told = Told::new(format!("this node is the founder of site {}, and has the key of its authority", me.site));
+        let told =
+            UserError::new(format!("this node is the founder of site {}, and has the key of its authority", me.site));
         return Err(told.hint("to abandon the whole site, remove the directory `identity` yourself").into());
     }
     // A running node would go on with what it has read at its start.
@@ -175,12 +178,12 @@ fn leave(data: &Path) -> anyhow::Result<()> {
 fn revoke(data: &Path, origin: Origin) -> anyhow::Result<()> {
     let (env, me) = member(data)?;
     if origin == me.origin {
-        return Err(Told::new("a node cannot revoke itself").hint("millpond node leave").into());
+        return Err(UserError::new("a node cannot revoke itself").hint("millpond node leave").into());
     }
     let disk = env.disk.as_ref();
     let all = files::all_revoked(disk).map_err(identity_told)?;
     if me.founder && all.len() >= REVOKED_MAX && !all.contains(&origin) {
-        return Err(Told::new(format!("{REVOKED_MAX} nodes are revoked, the maximum of a site"))
+        return Err(UserError::new(format!("{REVOKED_MAX} nodes are revoked, the maximum of a site"))
             .hint("found the site again with `millpond site init`, and let its nodes join the new one")
             .into());
     }
@@ -222,7 +225,7 @@ fn show(data: &Path, json: bool) -> anyhow::Result<()> {
 /// The identity in a data directory; nothing is created by looking.
 fn member(data: &Path) -> anyhow::Result<(Env, NodeIdentity)> {
     let none = || {
-        let told = Told::new(format!("the node in {} does not belong to a site", data.display()));
+        let told = UserError::new(format!("the node in {} does not belong to a site", data.display()));
         told.code("MP0602")
             .failure(Failure::NoInput)
             .hint("create one with `millpond site init NAME --node NAME`, or join one with `millpond node join TOKEN --name NAME`")
@@ -238,7 +241,7 @@ fn member(data: &Path) -> anyhow::Result<(Env, NodeIdentity)> {
 /// The node that is about to become a member: that of the store, if there is one. A store in use belongs to a node that runs.
 pub fn newcomer_of(env: &Env, data: &Path, node: String) -> anyhow::Result<Newcomer> {
     if !is_name(&node) {
-        let told = Told::new(format!("{node:?} is not a valid name for a node"));
+        let told = UserError::new(format!("{node:?} is not a valid name for a node"));
         return Err(told.hint("1 to 64 bytes without control characters, for example press-hall").into());
     }
     if !data.join(STORE_FILE).is_file() {
@@ -247,14 +250,14 @@ pub fn newcomer_of(env: &Env, data: &Path, node: String) -> anyhow::Result<Newco
     }
     let open = stopped_journal(&env.disk);
     let found =
-        inspect(&open).map_err(|error| store_told("cannot read the identity of the node from its journal", error))?;
+        inspect(&open).map_err(|error| store_error("cannot read the identity of the node from its journal", error))?;
     Ok(Newcomer { origin: found.origin, incarnation: Incarnation(found.incarnation.founding().into()), node })
 }
 
 pub fn identity_told(error: IdentityError) -> anyhow::Error {
-    let told = Told::new("the identity of the node cannot be used");
+    let told = UserError::new("the identity of the node cannot be used");
     let told = match &error {
-        IdentityError::Exists { .. } => Told::new("this node already belongs to a site")
+        IdentityError::Exists { .. } => UserError::new("this node already belongs to a site")
             .code("MP0604")
             .hint("`millpond node show` shows the site; `millpond node leave` leaves it"),
         IdentityError::Disk { error, .. } if error.kind() == io::ErrorKind::StorageFull => told.code("MP0401"),
@@ -266,7 +269,7 @@ pub fn identity_told(error: IdentityError) -> anyhow::Error {
 fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
     let addresses: Vec<String> = token.addrs.iter().map(SocketAddr::to_string).collect();
     let refused = |hint: &str| {
-        let told = Told::new("the invitation was refused").code("MP0603");
+        let told = UserError::new("the invitation was refused").code("MP0603");
         told.failure(Failure::Refused).hint(hint)
     };
     let told = match error {
@@ -278,11 +281,11 @@ fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
             refused("was the data directory copied from another node? Each node needs its own")
         }
         EnrolError::Refused(_) => refused("the log of the inviting node has the details"),
-        EnrolError::Answer(_) => Told::new("the response to the invitation is invalid")
+        EnrolError::Answer(_) => UserError::new("the response to the invitation is invalid")
             .code("MP0603")
             .failure(Failure::Refused)
             .hint(format!("check the clocks of both nodes; this one shows {}", now_hint())),
-        EnrolError::Reach(_) => Told::new("cannot reach the inviting node")
+        EnrolError::Reach(_) => UserError::new("cannot reach the inviting node")
             .code("MP0605")
             .failure(Failure::Unavailable)
             .hint(format!("is it running, and is UDP to {} open from here?", addresses.join(" or "))),

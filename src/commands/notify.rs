@@ -14,7 +14,7 @@ use crate::{
         table::{self, Column},
     },
     config,
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::World,
 };
 
@@ -82,7 +82,7 @@ async fn list(remote: &Remote) -> anyhow::Result<ExitCode> {
 async fn test_here(name: &str, file: &std::path::Path) -> anyhow::Result<Vec<Value>> {
     let env = World::client();
     let loaded = config::load(&env, Some(file), &[]).map_err(|problems| {
-        Told::new(problems.render(styled())).failure(Failure::BadConfig).hint("correct the file and try again")
+        UserError::new(problems.render(styled())).failure(Failure::BadConfig).hint("correct the file and try again")
     })?;
     let settings = Current::new(loaded.config.settings(1).into());
     let tests = settings::test_receiver(&Sender { env, settings, node: None }, name).await;
@@ -93,7 +93,7 @@ async fn test_here(name: &str, file: &std::path::Path) -> anyhow::Result<Vec<Val
         } else {
             format!("use one of {names}")
         };
-        return Err(Told::new(format!("no webhook or mail is named `{name}`")).hint(hint).into());
+        return Err(UserError::new(format!("no webhook or mail is named `{name}`")).hint(hint).into());
     }
     Ok(tests.iter().map(|test| serde_json::to_value(test).unwrap_or_default()).collect())
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::{
     commands::places::Places,
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::{World, os},
 };
 
@@ -77,13 +77,13 @@ impl Remote {
                 }
                 _ => "for example --url http://127.0.0.1:8080",
             };
-            Told::new(error.to_string()).hint(hint).into()
+            UserError::new(error.to_string()).hint(hint).into()
         })
     }
 
     /// Turns what went wrong into words and an exit code.
     pub fn told(&self, error: HttpError) -> anyhow::Error {
-        let told = Told::new(format!("the request to {} failed", self.url));
+        let told = UserError::new(format!("the request to {} failed", self.url));
         let told = match &error {
             HttpError::Connect { .. } | HttpError::TimedOut { .. } | HttpError::Broken(_) => told
                 .failure(Failure::Unavailable)

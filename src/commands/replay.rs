@@ -12,7 +12,7 @@ use millpond_core::{replay::Replay, time::Span};
 
 use crate::{
     commands::table_file::{self, FileForm},
-    exit::{self, Told},
+    exit::{self, UserError},
 };
 use rows::{Columns, Row, Rows};
 
@@ -66,8 +66,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let columns = Columns::parse(&args.columns)?;
     let replay = Replay::new(args.size, args.slide, args.bound, args.lateness).map_err(|problems| {
         let all: Vec<String> = problems.iter().map(|p| format!("--{}: {}", p.place, p.message)).collect();
-        let told = Told::new(all.join("; "));
-        problems.into_iter().filter_map(|problem| problem.hint).fold(told, Told::hint)
+        let told = UserError::new(all.join("; "));
+        problems.into_iter().filter_map(|problem| problem.hint).fold(told, UserError::hint)
     })?;
     let (name, form) = (args.file.display().to_string(), args.form.form());
     let table = table_file::open(&name, table_file::input(&args.file)?, &form, columns.needed())?;

@@ -11,7 +11,7 @@ use crate::{
         remote::Remote,
         table::{self, Column},
     },
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
 };
 
 /// Show the rollouts of definitions to the sites of a cloud, or undo one
@@ -55,7 +55,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             let answer = remote.get("/v1/cloud/rollouts").await?;
             let wanted = |one: &&Value| rollout.is_none_or(|number| one["rollout"] == number);
             let Some(one) = table::items(&answer).iter().find(wanted) else {
-                let told = Told::new("the rollout does not exist").failure(Failure::BadInput);
+                let told = UserError::new("the rollout does not exist").failure(Failure::BadInput);
                 return Err(told.hint("`millpond rollout list` shows all").into());
             };
             show(&remote, one)?;

@@ -12,7 +12,7 @@ use crate::{
         remote::Remote,
         table::{self, Column},
     },
-    exit::{self, Told},
+    exit::{self, UserError},
     world::os,
 };
 
@@ -59,10 +59,10 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         What::List { remote } => list(&remote).await?,
         What::Apply { file, remote } => {
             let bytes =
-                os::read(&file).map_err(|error| Told::new(format!("cannot read {}: {error}", file.display())))?;
-            let text = tables::utf8(bytes).map_err(|error| Told::new(format!("{}: {error}", file.display())))?;
+                os::read(&file).map_err(|error| UserError::new(format!("cannot read {}: {error}", file.display())))?;
+            let text = tables::utf8(bytes).map_err(|error| UserError::new(format!("{}: {error}", file.display())))?;
             let rules = rules_in(&text).map_err(|error| {
-                Told::new(format!("{}: {error}", file.display()))
+                UserError::new(format!("{}: {error}", file.display()))
                     .hint("`millpond validate` shows the problems of a file")
             })?;
             let mut head = Value::Null;

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{key_file, out, table_file::input};
 use crate::{
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::World,
 };
 
@@ -88,7 +88,7 @@ pub fn open(args: &Open) -> Result<ExitCode> {
         Ok(())
     })?;
     if failures > 0 {
-        return Err(Told::new(format!("values that stay sealed: {failures}; the last one {example}"))
+        return Err(UserError::new(format!("values that stay sealed: {failures}; the last one {example}"))
             .failure(Failure::BadInput)
             .into());
     }
@@ -121,7 +121,7 @@ fn each_line(file: &Path, mut change: impl FnMut(&mut Value) -> Result<(), Strin
             let document = serde_json::from_slice(json)
                 .map_err(|_| "it is not one JSON document in UTF-8 of up to 256 MiB".to_owned());
             let changed = document.and_then(|mut document| change(&mut document).map(|()| format!("{document}\n")));
-            out(changed.map_err(|why| Told::new(format!("line {number}: {why}")).failure(Failure::BadInput))?)?;
+            out(changed.map_err(|why| UserError::new(format!("line {number}: {why}")).failure(Failure::BadInput))?)?;
         }
     }
     Ok(exit::OK)

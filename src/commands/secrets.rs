@@ -8,7 +8,7 @@ use std::{
 use millpond_gateway::auth;
 use rand::Rng;
 
-use crate::{commands::out, exit, exit::Told, world::World};
+use crate::{commands::out, exit, exit::UserError, world::World};
 
 /// The minimum of NIST SP 800-63B-4 for a password without a second factor.
 const PASSWORD_CHARS_ADVISED: usize = 15;
@@ -60,7 +60,7 @@ pub async fn hash_password(_: HashPassword) -> anyhow::Result<ExitCode> {
     let mut salt = [0; 16];
     World::client().rng("salt of a password").fill_bytes(&mut salt);
     let hash = auth::hash_password(password.as_bytes(), salt).map_err(|error| {
-        Told::new(error.to_string()).hint("pass the password on stdin: millpond hash-password < FILE")
+        UserError::new(error.to_string()).hint("pass the password on stdin: millpond hash-password < FILE")
     })?;
     let length = password.chars().count();
     if length < PASSWORD_CHARS_ADVISED {
@@ -75,7 +75,7 @@ pub async fn hash_password(_: HashPassword) -> anyhow::Result<ExitCode> {
 pub async fn token(args: Token) -> anyhow::Result<ExitCode> {
     let TokenCommand::New { name, role, tenant } = args.what;
     if !auth::Role::ALL.into_iter().any(|known| known.name() == role) {
-        return Err(Told::new(format!("the role `{role}` does not exist"))
+        return Err(UserError::new(format!("the role `{role}` does not exist"))
             .hint("use device, viewer, operator or admin; for a role of your own, change it in the printed lines")
             .into());
     }

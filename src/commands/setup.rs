@@ -15,7 +15,7 @@ use rand::{Rng, RngExt};
 
 use crate::{
     commands::{node, out, places::Places},
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::{World, os},
 };
 use answers::Answers;
@@ -80,7 +80,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     };
     let mut salt = [0; 16];
     env.rng("salt of a password").fill_bytes(&mut salt);
-    let password_hash = auth::hash_password(password.as_bytes(), salt).map_err(|error| Told::new(error.to_string()))?;
+    let password_hash =
+        auth::hash_password(password.as_bytes(), salt).map_err(|error| UserError::new(error.to_string()))?;
 
     os::create_private_dir_in(&places.data).map_err(|error| cannot_write(&places.data, error))?;
     if let Some(invitation) = &answers.invitation {
@@ -106,7 +107,7 @@ fn places(args: &Args) -> anyhow::Result<Places> {
     let own = match (&args.config, &args.data) {
         (Some(config), Some(data)) => Places { config: config.clone(), data: data.clone() },
         _ => Places::of_user().ok_or_else(|| {
-            Told::new("the home directory is unknown").hint("give both paths: --config FILE --data DIR")
+            UserError::new("the home directory is unknown").hint("give both paths: --config FILE --data DIR")
         })?,
     };
     let (config, data) = (args.config.clone().unwrap_or(own.config), args.data.clone().unwrap_or(own.data));
@@ -114,7 +115,7 @@ fn places(args: &Args) -> anyhow::Result<Places> {
 }
 
 fn cannot_write(path: &Path, error: std::io::Error) -> anyhow::Error {
-    let told = Told::new(format!("cannot write {}", path.display())).failure(Failure::NoInput);
+    let told = UserError::new(format!("cannot write {}", path.display())).failure(Failure::NoInput);
     told.hint("choose other places with --config FILE --data DIR").because(error).into()
 }
 

@@ -9,7 +9,7 @@ use millpond_cluster::identity::{self, Newcomer, is_file_name};
 use super::node::{identity_told, newcomer_of};
 use crate::{
     commands::out,
-    exit::{self, Told},
+    exit::{self, UserError},
     world::World,
 };
 
@@ -60,7 +60,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
         What::Init { site, node, data } => {
             if !is_file_name(&site) {
-                let told = Told::new(format!("{site:?} is not a valid name for a site"));
+                let told = UserError::new(format!("{site:?} is not a valid name for a site"));
                 return Err(told.hint("up to 64 letters, digits, `-`, `_` and `.`, for example plant-7").into());
             }
             let env = World::new(&data)?;

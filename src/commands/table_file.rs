@@ -5,7 +5,7 @@ use std::path::Path;
 use millpond_payload::tables::{DateOrder, Decimal, Form, Input, Problem, Separator, Table, Zone};
 
 use crate::{
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::os,
 };
 
@@ -55,7 +55,7 @@ pub fn input(path: &Path) -> anyhow::Result<Input> {
     if path.as_os_str() == "-" {
         return Ok(Box::new(std::io::stdin()));
     }
-    let told = || Told::new(format!("cannot open {}", path.display())).failure(Failure::NoInput);
+    let told = || UserError::new(format!("cannot open {}", path.display())).failure(Failure::NoInput);
     if path.is_dir() {
         return Err(told().hint("this is a directory; name the files in it").into());
     }
@@ -74,9 +74,9 @@ pub fn note_on(name: &str, note: &str) {
     eprintln!("note: {name}: {note}");
 }
 
-pub fn told(name: &str, problem: Problem) -> Told {
+pub fn told(name: &str, problem: Problem) -> UserError {
     let place = problem.line.map_or(String::new(), |line| format!(":{line}"));
-    Told::new(format!("{name}{place}: {}", problem.message)).failure(Failure::BadInput).hint(problem.hint)
+    UserError::new(format!("{name}{place}: {}", problem.message)).failure(Failure::BadInput).hint(problem.hint)
 }
 
 /// `1 row`, `2 rows`.

@@ -12,7 +12,7 @@ use crate::{
         remote::Remote,
         table::{self, Column},
     },
-    exit::{self, Told},
+    exit::{self, UserError},
 };
 
 /// Show and set the desired state of a device, and resolve conflicts
@@ -91,7 +91,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             let chosen = found.and_then(|conflict| conflict["versions"].get(version));
             let Some(chosen) = chosen else {
                 let told =
-                    Told::new(format!("there is no conflict about {kind} {name} {path} with a version {version}"));
+                    UserError::new(format!("there is no conflict about {kind} {name} {path} with a version {version}"));
                 return Err(told.hint("`millpond twin conflicts` shows all conflicts").into());
             };
             let decision =

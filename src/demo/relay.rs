@@ -170,12 +170,11 @@ mod tests {
     use super::*;
     use crate::world::World;
 
-    const PATIENCE: Span = Span::from_secs(10);
+    const TIMEOUT: Span = Span::from_secs(10);
 
     async fn arrives(env: &Env, at: &Arc<dyn Datagrams>) -> (String, SocketAddr) {
         let mut bytes = [0; 64];
-        let (length, from) =
-            env.timeout(PATIENCE, receive(at, &mut bytes)).await.expect("in time").expect("a datagram");
+        let (length, from) = env.timeout(TIMEOUT, receive(at, &mut bytes)).await.expect("in time").expect("a datagram");
         (String::from_utf8_lossy(&bytes[..length]).into_owned(), from)
     }
 
@@ -200,7 +199,7 @@ mod tests {
                 env.sleep(Span::from_millis(1)).await;
             }
         };
-        env.timeout(PATIENCE, both_are_lost).await.expect("in time");
+        env.timeout(TIMEOUT, both_are_lost).await.expect("in time");
         line.cut(false);
         send(&node, line.addr(), b"three").await;
         assert_eq!(arrives(&env, &cloud).await.0, "three");

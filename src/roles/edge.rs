@@ -21,7 +21,7 @@ use crate::{
     commands::edge::Role,
     config::Config,
     console,
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::{World, os},
 };
 
@@ -41,13 +41,13 @@ impl Edge {
     /// Recovers the node and opens its listeners. Must be called inside the program's runtime.
     ///
     /// # Errors
-    /// A [`Told`] with code and hint; nothing runs then any more.
+    /// A [`UserError`] with code and hint; nothing runs then any more.
     pub async fn open(config: &Config, role: Role) -> anyhow::Result<Edge> {
         let mut config = config.clone();
         config.http.pages = &console::PAGES;
         let (config, data) = (&config, config.node.data.clone());
         let env = World::new(&data).map_err(|error| {
-            Told::new(format!("cannot use the data directory {}", data.display()))
+            UserError::new(format!("cannot use the data directory {}", data.display()))
                 .code("MP0405")
                 .hint("check its path and permissions, or choose another with --set node.data=DIR")
                 .because(error)
@@ -62,18 +62,18 @@ impl Edge {
         };
         let node = node.map_err(|error| match error {
             node::OpenError::Edge(error) => told(error, config),
-            node::OpenError::Identity(error) => Told::new("the node's identity cannot be used")
+            node::OpenError::Identity(error) => UserError::new("the node's identity cannot be used")
                 .code("MP0601")
                 .hint("restore the directory `identity` from a backup; `millpond explain MP0601` shows how to join again without one")
                 .because(error)
                 .into(),
             node::OpenError::Mesh(error) => not_in_the_mesh(error, config),
-            node::OpenError::Succession(error) => Told::new("the journal could not continue with a new incarnation")
+            node::OpenError::Succession(error) => UserError::new("the journal could not continue with a new incarnation")
                 .code("MP0405")
                 .hint("check the disk and its free space; the next start retries")
                 .because(error)
                 .into(),
-            other => Told::new("the node cannot start as a cloud node").code("MP0502").because(other).into(),
+            other => UserError::new("the node cannot start as a cloud node").code("MP0502").because(other).into(),
         })?;
         let site = node.site.as_ref().unwrap_or(&config.node.name);
         let _audit = node.mesh.as_ref().map(|mesh| mesh.exchange_audit(site.clone(), node.edge.audit.clone()));
@@ -91,7 +91,7 @@ impl Edge {
             }
             Err(error) => {
                 node.close().await;
-                Err(Told::new("the node could not be started").code("MP0502").because(error).into())
+                Err(UserError::new("the node could not be started").code("MP0502").because(error).into())
             }
         }
     }
@@ -159,23 +159,24 @@ fn lake_of(config: &Config) -> anyhow::Result<Arc<dyn ObjectStore>> {
     #[cfg(feature = "s3")]
     if lake.starts_with("s3://") {
         let told = |error: io::Error| {
-            Told::new(format!("cannot archive to {lake}")).failure(Failure::BadConfig).because(error)
+            UserError::new(format!("cannot archive to {lake}")).failure(Failure::BadConfig).because(error)
         };
         return Ok(millpond_cluster::cloud::bucket(lake).map_err(told)?);
     }
     if lake.contains("://") {
-        let told = Told::new(format!("`cloud.lake` is {lake}, but this program can only archive to directories"));
+        let told = UserError::new(format!("`cloud.lake` is {lake}, but this program can only archive to directories"));
         return Err(told.code("MP0304").failure(Failure::BadConfig).hint("build millpond with --features s3").into());
     }
     let path = config.node.data.join(lake);
-    let told =
-        |error: io::Error| Told::new(format!("cannot archive to {}", path.display())).code("MP0405").because(error);
+    let told = |error: io::Error| {
+        UserError::new(format!("cannot archive to {}", path.display())).code("MP0405").because(error)
+    };
     os::create_private_dir(&path).map_err(told)?;
     Ok(folder(&path).map_err(told)?)
 }
 
 fn not_in_the_mesh(error: MeshError, config: &Config) -> anyhow::Error {
-    let told = Told::new("the node cannot connect to its site");
+    let told = UserError::new("the node cannot connect to its site");
     let told = match &error {
         MeshError::Transport(transport::OpenError::Listen(..)) => {
             told.code("MP0501").failure(Failure::Unavailable).hint(format!(
@@ -195,41 +196,41 @@ fn told(error: edge::OpenError, config: &Config) -> anyhow::Error {
     match error {
         edge::OpenError::AdminToken(cause) => {
             let file = config.node.data.join(edge::admin::TOKEN_FILE);
-            Told::new(format!("cannot save the administrator's token in {}", file.display()))
+            UserError::new(format!("cannot save the administrator's token in {}", file.display()))
                 .code("MP0405")
                 .because(cause)
                 .into()
         }
         // The users of the file were checked with the configuration.
-        edge::OpenError::Users(_) => Told::new(text).code("MP0306").failure(Failure::BadConfig).into(),
-        edge::OpenError::Listen { protocol, source, .. } => Told::new(text)
+        edge::OpenError::Users(_) => UserError::new(text).code("MP0306").failure(Failure::BadConfig).into(),
+        edge::OpenError::Listen { protocol, source, .. } => UserError::new(text)
             .code("MP0501")
             .failure(Failure::Unavailable)
             .hint(format!("choose another address: --set {protocol}.listen=127.0.0.1:0 uses any free port"))
             .because(source)
             .into(),
-        edge::OpenError::Certificate { source, .. } => Told::new(text)
+        edge::OpenError::Certificate { source, .. } => UserError::new(text)
             .code("MP0311")
             .failure(Failure::BadConfig)
             .hint("both files must be in PEM format and readable for the node")
             .because(source)
             .into(),
-        edge::OpenError::Metrics(cause) => Told::new(text).code("MP0502").because(cause).into(),
+        edge::OpenError::Metrics(cause) => UserError::new(text).code("MP0502").because(cause).into(),
         edge::OpenError::Start(cause) => not_started(cause),
     }
 }
 
 fn not_started(error: StartError) -> anyhow::Error {
-    let told = Told::new("the node could not be started");
+    let told = UserError::new("the node could not be started");
     match error {
-        StartError::Store(cause) => store_told("the node could not open its journal", cause),
+        StartError::Store(cause) => store_error("the node could not open its journal", cause),
         other => told.code("MP0502").because(other).into(),
     }
 }
 
 /// What a store that does not open means to whoever runs a command.
-pub fn store_told(what: &str, error: OpenError) -> anyhow::Error {
-    let told = Told::new(what);
+pub fn store_error(what: &str, error: OpenError) -> anyhow::Error {
+    let told = UserError::new(what);
     let told = match &error {
         OpenError::Device(cause) if cause.kind() == std::io::ErrorKind::ResourceBusy => told
             .code("MP0403")

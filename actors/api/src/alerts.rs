@@ -126,7 +126,7 @@ impl From<&alert::Notification> for Notification {
 
 /// Selects alerts. Unset fields do not restrict the result.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct AlertsAsked {
+pub struct AlertQuery {
     /// `pending`, `firing` or `resolved`.
     pub state: Option<String>,
     pub rule: Option<String>,

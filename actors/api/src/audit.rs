@@ -6,8 +6,7 @@ use std::pin::Pin;
 
 use async_trait::async_trait;
 use millpond_core::{schema::Pattern, time::Timestamp};
-use millpond_gateway::http::limit;
-use millpond_query::{AskError, warnings::Warnings};
+use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -33,7 +32,7 @@ pub trait AuditApi: Send + Sync {
     /// Adds a record, whether or not the result is awaited.
     fn record(&self, record: AuditRecord, begun: Option<Begun>) -> Recorded;
 
-    async fn records(&self, asked: AuditAsked) -> Result<AuditPage, AskError>;
+    async fn records(&self, asked: AuditQuery) -> Result<AuditPage, ApiError>;
 }
 
 /// A change that has no record yet.
@@ -126,7 +125,7 @@ pub struct AuditPage {
 
 /// Selects records. Unset fields do not restrict the result.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct AuditAsked {
+pub struct AuditQuery {
     pub start: Option<Timestamp>,
     pub end: Option<Timestamp>,
     pub login: Option<Pattern>,
@@ -160,7 +159,7 @@ impl AuditRecord {
     }
 }
 
-impl AuditAsked {
+impl AuditQuery {
     /// Without regard to time and site, which select whole ranges of records.
     pub fn matches(&self, record: &AuditRecord) -> bool {
         let fits = |pattern: &Option<Pattern>, text| pattern.as_ref().is_none_or(|pattern| pattern.matches(text));

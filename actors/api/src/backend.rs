@@ -6,19 +6,19 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use millpond_core::time::Timestamp;
 use millpond_payload::Conventions;
-use millpond_query::{AskError, MetricUnits, Query, QueryAnswer, warnings::Listed};
+use millpond_query::{ApiError, MetricUnits, Query, QueryAnswer, warnings::Listed};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
     SiteApi,
-    alerts::{Alert, AlertAction, AlertsAsked},
+    alerts::{Alert, AlertAction, AlertQuery},
     audit::{AuditApi, Author},
     backup::BackupApi,
     cloud::CloudApi,
     configuration::Reloaded,
-    dead_letters::{DeadLetter, DeadLettersAsked, MaySend, Replay, Replayed},
+    dead_letters::{DeadLetter, DeadLetterQuery, MaySend, Replay, Replayed},
     definitions::DefinitionApi,
-    devices::{Deleted, Device, DevicesAsked},
+    devices::{Deleted, Device, DeviceQuery},
     firmware::FirmwareApi,
     ingest::{Claimant, Submission},
     journal::JournalApi,
@@ -26,7 +26,7 @@ use crate::{
     overview::{Activity, Health},
     rules::Preview,
     series::SeriesApi,
-    windows::{LateEvent, Pane, PanesAsked},
+    windows::{LateEvent, Pane, PaneQuery},
 };
 
 /// The node as its listeners see it. All responses reflect committed state only.
@@ -56,37 +56,37 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
     /// A connection of a device began, or its last one ended.
     fn presence(&self, device: &str, connected: bool);
 
-    async fn query(&self, query: Query) -> Result<QueryAnswer, AskError>;
+    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError>;
     /// All devices, by name.
-    async fn devices(&self, asked: DevicesAsked) -> Result<Listed<Device>, AskError>;
-    async fn device(&self, device: &str) -> Result<Device, AskError>;
+    async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError>;
+    async fn device(&self, device: &str) -> Result<Device, ApiError>;
     /// Names of the metrics that devices (of a tenant) send, as far as they are known without reading all events.
-    async fn metric_names(&self, _tenant: Option<&str>) -> Result<Vec<String>, AskError> {
+    async fn metric_names(&self, _tenant: Option<&str>) -> Result<Vec<String>, ApiError> {
         Ok(Vec::new())
     }
     /// Units of these metrics, as far as they are known.
-    async fn metric_units(&self, _tenant: Option<&str>) -> Result<MetricUnits, AskError> {
+    async fn metric_units(&self, _tenant: Option<&str>) -> Result<MetricUnits, ApiError> {
         Ok(BTreeMap::new())
     }
     /// Deletes a device: on a node of a site from the registry, otherwise until it sends again.
-    async fn delete_device(&self, device: &str) -> Result<Deleted, AskError> {
+    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
         self.site()?.delete_device(device).await
     }
     /// Puts a device into quarantine (its events become dead letters), or releases it.
-    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, AskError>;
+    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError>;
     /// Newest revision of each pane of a window, newest first.
-    async fn window(&self, asked: PanesAsked) -> Result<Listed<Pane>, AskError>;
+    async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError>;
     /// Late events of a window, newest first.
-    async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, AskError>;
+    async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, ApiError>;
     /// Alerts, newest first.
-    async fn alerts(&self, asked: AlertsAsked) -> Result<Vec<Alert>, AskError>;
-    async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, AskError>;
+    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError>;
+    async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, ApiError>;
     /// Rejected input, oldest first.
-    async fn dead_letters(&self, asked: DeadLettersAsked) -> Result<Vec<DeadLetter>, AskError>;
+    async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError>;
     /// Resubmits dead letters. Those that are accepted are deleted from the store, the others get their new reason.
-    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, AskError>;
+    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, ApiError>;
     /// The definitions of the site, or of a node without one.
-    fn definitions(&self) -> Result<Arc<dyn DefinitionApi>, AskError> {
+    fn definitions(&self) -> Result<Arc<dyn DefinitionApi>, ApiError> {
         Ok(self.site()?)
     }
     /// The audit trail. Every node with listeners has one.
@@ -94,31 +94,31 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
         None
     }
     /// The backups of a node that runs by itself.
-    fn backups(&self) -> Result<Arc<dyn BackupApi>, AskError> {
-        Err(AskError::Unavailable)
+    fn backups(&self) -> Result<Arc<dyn BackupApi>, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    fn firmware(&self) -> Result<Arc<dyn FirmwareApi>, AskError> {
-        Err(AskError::Unavailable)
+    fn firmware(&self) -> Result<Arc<dyn FirmwareApi>, ApiError> {
+        Err(ApiError::Unavailable)
     }
     /// The alerts that a rule would have raised.
-    async fn preview_rule(&self, _rule: &str, _start: Timestamp, _end: Timestamp) -> Result<Preview, AskError> {
-        Err(AskError::Unavailable)
+    async fn preview_rule(&self, _rule: &str, _start: Timestamp, _end: Timestamp) -> Result<Preview, ApiError> {
+        Err(ApiError::Unavailable)
     }
     /// Reads the configuration file again.
-    async fn reload(&self, _by: Author) -> Result<Reloaded, AskError> {
-        Err(AskError::Invalid("the node has no configuration file".into()))
+    async fn reload(&self, _by: Author) -> Result<Reloaded, ApiError> {
+        Err(ApiError::Invalid("the node has no configuration file".into()))
     }
     /// The site that the node belongs to.
-    fn site(&self) -> Result<Arc<dyn SiteApi>, AskError> {
-        Err(AskError::NoSite)
+    fn site(&self) -> Result<Arc<dyn SiteApi>, ApiError> {
+        Err(ApiError::NoSite)
     }
     /// Everything that keeps a text from being a definition of this kind and name.
     fn definition_problems(&self, _kind: &str, _name: &str, _text: &str) -> Vec<String> {
         Vec::new()
     }
     /// The operations of a cloud node.
-    fn cloud(&self) -> Result<Arc<dyn CloudApi>, AskError> {
-        Err(AskError::NoSite)
+    fn cloud(&self) -> Result<Arc<dyn CloudApi>, ApiError> {
+        Err(ApiError::NoSite)
     }
     /// A client subscribed to, or unsubscribed from, the topics on which the node sends messages to this device.
     fn listens(&self, _device: &str, _on: bool) {}
@@ -127,7 +127,7 @@ pub trait Backend: JournalApi + NotificationApi + SeriesApi {
     fn name(&self) -> String {
         String::new()
     }
-    async fn activity(&self) -> Result<Activity, AskError> {
+    async fn activity(&self) -> Result<Activity, ApiError> {
         Ok(Activity::default())
     }
     /// The Prometheus text format.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -54,5 +54,5 @@ pub struct NewBackup {
 pub trait BackupApi: Send + Sync {
     fn state(&self) -> BackupState;
     /// Starts a backup, unless one is running.
-    async fn begin(&self, wanted: NewBackup) -> Result<BackupState, AskError>;
+    async fn begin(&self, wanted: NewBackup) -> Result<BackupState, ApiError>;
 }

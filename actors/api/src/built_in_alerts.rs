@@ -2,10 +2,10 @@
 //! ends them.
 
 use millpond_core::{limits::LIST_LINES_MAX, rule::Severity};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use crate::{
-    alerts::{Alert, AlertAction, AlertsAsked},
+    alerts::{Alert, AlertAction, AlertQuery},
     backend::Backend,
     notifications::NewAlert,
 };
@@ -18,7 +18,7 @@ const MESSAGE_CHARS_MAX: usize = 1000;
 ///
 /// # Errors
 /// When the alerts cannot be changed now.
-pub async fn raise(node: &dyn Backend, rule: &str, key: &str, message: &str) -> Result<(), AskError> {
+pub async fn raise(node: &dyn Backend, rule: &str, key: &str, message: &str) -> Result<(), ApiError> {
     let message = message.chars().take(MESSAGE_CHARS_MAX).collect();
     let alert = NewAlert { device_id: key.to_owned(), rule: rule.to_owned(), message, severity: Severity::Warning };
     node.report_alert(alert, BY).await.map(drop)
@@ -28,20 +28,20 @@ pub async fn raise(node: &dyn Backend, rule: &str, key: &str, message: &str) -> 
 ///
 /// # Errors
 /// When the alerts cannot be read now.
-pub async fn firing(node: &dyn Backend, rule: &str) -> Result<Vec<Alert>, AskError> {
+pub async fn firing(node: &dyn Backend, rule: &str) -> Result<Vec<Alert>, ApiError> {
     let (state, rule) = (Some("firing".to_owned()), Some(rule.to_owned()));
-    node.alerts(AlertsAsked { state, rule, limit: LIST_LINES_MAX, ..AlertsAsked::default() }).await
+    node.alerts(AlertQuery { state, rule, limit: LIST_LINES_MAX, ..AlertQuery::default() }).await
 }
 
 /// Ends the alerts of a rule with the chosen keys.
 ///
 /// # Errors
 /// When the alerts cannot be changed now.
-pub async fn end(node: &dyn Backend, rule: &str, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), AskError> {
+pub async fn end(node: &dyn Backend, rule: &str, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), ApiError> {
     for alert in firing(node, rule).await?.iter().filter(|alert| chosen(&alert.key)) {
         match node.alert_action(&alert.id, AlertAction::Resolve, BY).await {
             // The list also has the alerts of peers.
-            Ok(_) | Err(AskError::NotFound(_) | AskError::Invalid(_)) => {}
+            Ok(_) | Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => {}
             Err(error) => return Err(error),
         }
     }

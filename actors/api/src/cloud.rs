@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_query::{AskError, budget::Meter};
+use millpond_query::{ApiError, budget::Meter};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -13,19 +13,19 @@ use crate::rollouts::RolloutApi;
 /// With a `tenant`, only the sites of that tenant are visible.
 #[async_trait]
 pub trait CloudApi: RolloutApi + Send + Sync {
-    async fn sites(&self, tenant: Option<&str>) -> Result<Sites, AskError>;
+    async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError>;
 
-    async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, AskError>;
+    async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, ApiError>;
 
-    async fn archive(&self, tenant: Option<&str>) -> Result<Archive, AskError>;
+    async fn archive(&self, tenant: Option<&str>) -> Result<Archive, ApiError>;
 
     /// Archives all events for which deduplication is final, and merges and deletes files that are due.
-    async fn archive_now(&self) -> Result<Archive, AskError>;
+    async fn archive_now(&self) -> Result<Archive, ApiError>;
 
     /// Deletes the events of a device.
-    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, AskError>;
+    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError>;
 
-    async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, AskError>;
+    async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, ApiError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

@@ -1,7 +1,7 @@
 //! Commands to devices. They are stored on disk until the device has responded or the deadline has passed.
 
 use async_trait::async_trait;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -9,22 +9,22 @@ use serde_json::Value;
 #[async_trait]
 pub trait CommandApi: Send + Sync {
     /// Returns when the command is on disk.
-    async fn send_command(&self, _device: &str, _command: NewCommand) -> Result<CommandStatus, AskError> {
-        Err(AskError::NoSite)
+    async fn send_command(&self, _device: &str, _command: NewCommand) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::NoSite)
     }
 
     /// The unfinished commands of a device, in order.
-    async fn commands(&self, _device: &str, _limit: usize) -> Result<Commands, AskError> {
-        Err(AskError::NoSite)
+    async fn commands(&self, _device: &str, _limit: usize) -> Result<Commands, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn command_status(&self, _device: &str, _id: &str) -> Result<CommandStatus, AskError> {
-        Err(AskError::NoSite)
+    async fn command_status(&self, _device: &str, _id: &str) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::NoSite)
     }
 
     /// Stores the response of a device to a command. An object with the key `error` means that the command failed.
-    async fn answer_command(&self, _device: &str, _id: &str, _answer: Value) -> Result<CommandStatus, AskError> {
-        Err(AskError::NoSite)
+    async fn answer_command(&self, _device: &str, _id: &str, _answer: Value) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::NoSite)
     }
 }
 

@@ -27,7 +27,8 @@ pub struct DeadLetter {
     /// Empty when the payload names no device.
     pub device_id: String,
     /// The listener that received it: `mqtt`, `http`.
-    pub door: String,
+    #[serde(rename = "door")]
+    pub listener: String,
     /// How the payload is stored. Events that were rejected after decoding are a block.
     pub format: PayloadFormat,
     pub id: u64,
@@ -87,7 +88,7 @@ impl DeadLetter {
             decoded,
             detail: letter.detail.clone(),
             device_id: letter.device.clone(),
-            door: letter.door.clone(),
+            listener: letter.listener.clone(),
             format: letter.format,
             id,
             login: letter.login.clone(),
@@ -106,7 +107,7 @@ pub fn reason<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Reaso
 
 /// Selects dead letters. Unset fields do not restrict the result.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct DeadLettersAsked {
+pub struct DeadLetterQuery {
     pub reason: Option<Reason>,
     pub device: Option<String>,
     /// Only those with a higher identifier.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,28 +11,28 @@ use serde_json::Value;
 /// Changes return when they are on disk.
 #[async_trait]
 pub trait DefinitionApi: Send + Sync {
-    async fn definitions(&self, _kind: &str) -> Result<Definitions, AskError> {
-        Err(AskError::NoSite)
+    async fn definitions(&self, _kind: &str) -> Result<Definitions, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn definition(&self, _kind: &str, _name: &str) -> Result<Definition, AskError> {
-        Err(AskError::NoSite)
+    async fn definition(&self, _kind: &str, _name: &str) -> Result<Definition, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn put_definition(&self, _kind: &str, _name: &str, _text: &str) -> Result<Changed, AskError> {
-        Err(AskError::NoSite)
+    async fn put_definition(&self, _kind: &str, _name: &str, _text: &str) -> Result<Changed, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn remove_definition(&self, _kind: &str, _name: &str) -> Result<Changed, AskError> {
-        Err(AskError::NoSite)
+    async fn remove_definition(&self, _kind: &str, _name: &str) -> Result<Changed, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn conflicts(&self) -> Result<Conflicts, AskError> {
-        Err(AskError::NoSite)
+    async fn conflicts(&self) -> Result<Conflicts, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn resolve_conflict(&self, _choice: Choice) -> Result<Resolved, AskError> {
-        Err(AskError::NoSite)
+    async fn resolve_conflict(&self, _choice: Choice) -> Result<Resolved, ApiError> {
+        Err(ApiError::NoSite)
     }
 }
 

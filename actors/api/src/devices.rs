@@ -2,8 +2,7 @@
 
 use async_trait::async_trait;
 use millpond_core::time::Timestamp;
-use millpond_gateway::http::{limit, only};
-use millpond_query::{AskError, Json, warnings::Warnings};
+use millpond_query::{ApiError, Json, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -12,36 +11,36 @@ use serde_json::{Map, Value};
 #[async_trait]
 pub trait DeviceApi: Send + Sync {
     /// Replaces the registry entry of a device.
-    async fn register_device(&self, _device: &str, _fields: Fields) -> Result<Device, AskError> {
-        Err(AskError::NoSite)
+    async fn register_device(&self, _device: &str, _fields: Fields) -> Result<Device, ApiError> {
+        Err(ApiError::NoSite)
     }
 
     /// With the device's [`LOGIN`]. Empty when the device is not registered.
-    async fn registry_entry(&self, _device: &str) -> Result<Fields, AskError> {
-        Err(AskError::NoSite)
+    async fn registry_entry(&self, _device: &str) -> Result<Fields, ApiError> {
+        Err(ApiError::NoSite)
     }
 
     /// Fails when the login is not the `expected` one.
-    async fn set_login(&self, _device: &str, _expected: Option<Value>, _login: Value) -> Result<Device, AskError> {
-        Err(AskError::NoSite)
+    async fn set_login(&self, _device: &str, _expected: Option<Value>, _login: Value) -> Result<Device, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn delete_device(&self, _device: &str) -> Result<Deleted, AskError> {
-        Err(AskError::NoSite)
+    async fn delete_device(&self, _device: &str) -> Result<Deleted, ApiError> {
+        Err(ApiError::NoSite)
     }
 
     /// Replaces what is revoked of a name. It outlasts the registry entry.
-    async fn revoke_certificates(&self, _name: &str, _revocation: Revocation) -> Result<(), AskError> {
-        Err(AskError::NoSite)
+    async fn revoke_certificates(&self, _name: &str, _revocation: Revocation) -> Result<(), ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn revoked_certificates(&self, _name: &str) -> Result<Option<Revocation>, AskError> {
-        Err(AskError::NoSite)
+    async fn revoked_certificates(&self, _name: &str) -> Result<Option<Revocation>, ApiError> {
+        Err(ApiError::NoSite)
     }
 
     /// Changes whenever a login in the registry or a revocation may have changed.
-    async fn logins_version(&self) -> Result<u64, AskError> {
-        Err(AskError::NoSite)
+    async fn logins_version(&self) -> Result<u64, ApiError> {
+        Err(ApiError::NoSite)
     }
 }
 
@@ -200,7 +199,7 @@ pub struct Revocation {
 
 /// Selects devices. Unset fields do not restrict the result.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct DevicesAsked {
+pub struct DeviceQuery {
     /// Only names after this one.
     pub after: Option<String>,
     /// On a cloud node: the tenant of the devices' sites.

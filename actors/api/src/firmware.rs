@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::time::Span;
-use millpond_query::{AskError, DEFAULT_TENANT};
+use millpond_query::{ApiError, DEFAULT_TENANT};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,19 +17,19 @@ use crate::devices::Fields;
 #[async_trait]
 pub trait FirmwareApi: Send + Sync {
     fn overview(&self) -> Firmware;
-    async fn add_piece(&self, content: Bytes) -> Result<Piece, AskError>;
-    async fn add_image(&self, image: NewImage) -> Result<FirmwareImage, AskError>;
-    async fn remove_image(&self, device_type: &str, version: &str) -> Result<FirmwareImage, AskError>;
-    async fn roll_out(&self, rollout: NewFirmwareRollout) -> Result<FirmwareRollout, AskError>;
-    async fn roll_back(&self, id: &str, by: &str) -> Result<FirmwareRollout, AskError>;
+    async fn add_piece(&self, content: Bytes) -> Result<Piece, ApiError>;
+    async fn add_image(&self, image: NewImage) -> Result<FirmwareImage, ApiError>;
+    async fn remove_image(&self, device_type: &str, version: &str) -> Result<FirmwareImage, ApiError>;
+    async fn roll_out(&self, rollout: NewFirmwareRollout) -> Result<FirmwareRollout, ApiError>;
+    async fn roll_back(&self, id: &str, by: &str) -> Result<FirmwareRollout, ApiError>;
     /// Waits up to `wait` for an offer.
-    async fn report(&self, device: &str, report: FirmwareReport, wait: Span) -> Result<Offered, AskError>;
+    async fn report(&self, device: &str, report: FirmwareReport, wait: Span) -> Result<Offered, ApiError>;
     /// The same for MQTT: this and later offers are published on the device's topic.
-    async fn subscribe(&self, device: &str, report: FirmwareReport) -> Result<(), AskError>;
+    async fn subscribe(&self, device: &str, report: FirmwareReport) -> Result<(), ApiError>;
     /// Rollouts no longer wait for the device. Returns whether it was known.
-    async fn forget(&self, device: &str) -> Result<bool, AskError>;
+    async fn forget(&self, device: &str) -> Result<bool, ApiError>;
     /// The size of a file, and its bytes from `from` to the end of that piece.
-    async fn read(&self, file: &str, from: u64) -> Result<(u64, Bytes), AskError>;
+    async fn read(&self, file: &str, from: u64) -> Result<(u64, Bytes), ApiError>;
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]

@@ -61,7 +61,7 @@ impl Line {
 pub struct Source {
     pub login: Arc<str>,
     /// `mqtt`, `http`, …
-    pub door: &'static str,
+    pub listener: &'static str,
     /// The connection; `None` when any of the input may have been stored before.
     pub sender: Option<Sender>,
 }

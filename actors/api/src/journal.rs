@@ -6,22 +6,22 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use millpond_core::record::{self, Class, DropReason};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 #[async_trait]
 pub trait JournalApi: Send + Sync {
-    async fn journal(&self) -> Result<Journal, AskError> {
-        Err(AskError::Unavailable)
+    async fn journal(&self) -> Result<Journal, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
-    async fn drop_ranges(&self, _limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
-        Err(AskError::Unavailable)
+    async fn drop_ranges(&self, _limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
-    async fn budget(&self, _change: BudgetChange) -> Result<Budget, AskError> {
-        Err(AskError::Unavailable)
+    async fn budget(&self, _change: BudgetChange) -> Result<Budget, ApiError> {
+        Err(ApiError::Unavailable)
     }
 }
 

@@ -2,18 +2,18 @@
 
 use async_trait::async_trait;
 use millpond_core::ids::Origin;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 #[async_trait]
 pub trait MemberApi: Send + Sync {
-    async fn members(&self) -> Result<Members, AskError> {
-        Err(AskError::NoSite)
+    async fn members(&self) -> Result<Members, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn ledger(&self) -> Result<Ledger, AskError> {
-        Err(AskError::NoSite)
+    async fn ledger(&self) -> Result<Ledger, ApiError> {
+        Err(ApiError::NoSite)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use millpond_core::{rule::Severity, time::Span};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,30 +12,30 @@ use crate::alerts::Alert;
 #[async_trait]
 pub trait NotificationApi: Send + Sync {
     /// The receivers of notifications.
-    async fn receivers(&self) -> Result<Vec<Receiver>, AskError> {
-        Err(AskError::Unavailable)
+    async fn receivers(&self) -> Result<Vec<Receiver>, ApiError> {
+        Err(ApiError::Unavailable)
     }
     /// Sends an example to every address of a receiver.
-    async fn test_receiver(&self, _name: &str) -> Result<Vec<Test>, AskError> {
-        Err(AskError::Unavailable)
+    async fn test_receiver(&self, _name: &str) -> Result<Vec<Test>, ApiError> {
+        Err(ApiError::Unavailable)
     }
     /// Mutes that have not ended.
-    async fn mutes(&self) -> Result<Vec<Mute>, AskError> {
-        Err(AskError::Unavailable)
+    async fn mutes(&self) -> Result<Vec<Mute>, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn mute(&self, _wanted: NewMute, _by: &str) -> Result<Mute, AskError> {
-        Err(AskError::Unavailable)
+    async fn mute(&self, _wanted: NewMute, _by: &str) -> Result<Mute, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn unmute(&self, _id: &str, _by: &str) -> Result<Mute, AskError> {
-        Err(AskError::Unavailable)
+    async fn unmute(&self, _id: &str, _by: &str) -> Result<Mute, ApiError> {
+        Err(ApiError::Unavailable)
     }
     /// Adds a note to a firing alert, and acknowledges it.
-    async fn note_alert(&self, _id: &str, _note: &str, _by: &str) -> Result<(), AskError> {
-        Err(AskError::Unavailable)
+    async fn note_alert(&self, _id: &str, _note: &str, _by: &str) -> Result<(), ApiError> {
+        Err(ApiError::Unavailable)
     }
     /// Raises an alert on behalf of another system.
-    async fn report_alert(&self, _alert: NewAlert, _by: &str) -> Result<Alert, AskError> {
-        Err(AskError::Unavailable)
+    async fn report_alert(&self, _alert: NewAlert, _by: &str) -> Result<Alert, ApiError> {
+        Err(ApiError::Unavailable)
     }
 }
 

@@ -4,19 +4,19 @@ use std::borrow::Cow;
 
 use async_trait::async_trait;
 use millpond_core::time::Timestamp;
-use millpond_query::{AskError, Json, Query};
+use millpond_query::{ApiError, Json, Query};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 #[async_trait]
 pub trait OtherSiteApi: Send + Sync {
-    async fn uplinks(&self) -> Result<Uplinks, AskError> {
-        Err(AskError::NoSite)
+    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
+        Err(ApiError::NoSite)
     }
 
     /// Runs a query on this node's records of another site. The response has the same form as that of the other site.
-    async fn query_other_site(&self, _site: &str, _question: Question) -> Result<Json, AskError> {
-        Err(AskError::NoSite)
+    async fn query_other_site(&self, _site: &str, _question: Question) -> Result<Json, ApiError> {
+        Err(ApiError::NoSite)
     }
 }
 

@@ -2,21 +2,21 @@
 
 use async_trait::async_trait;
 use millpond_core::time::Span;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// With a `tenant`, only the rollouts of that tenant are visible.
 #[async_trait]
 pub trait RolloutApi: Send + Sync {
-    async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, AskError>;
+    async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError>;
 
     /// Returns when the rollout is on disk.
-    async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, AskError>;
+    async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, ApiError>;
 
-    async fn rollouts(&self, tenant: Option<&str>) -> Result<Rollouts, AskError>;
+    async fn rollouts(&self, tenant: Option<&str>) -> Result<Rollouts, ApiError>;
 
-    async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<Rollout, AskError>;
+    async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<Rollout, ApiError>;
 }
 
 /// A definition in the form that `rules apply` reads.

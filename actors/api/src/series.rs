@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use millpond_query::{
-    AskError,
+    ApiError,
     series::{Series, SeriesQuery, TypePatterns},
     totals::{Totals, TotalsQuery},
     warnings::Listed,
@@ -12,12 +12,12 @@ use millpond_query::{
 #[async_trait]
 pub trait SeriesApi: Send + Sync {
     /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
-    async fn series(&self, _query: SeriesQuery) -> Result<Listed<Series>, AskError> {
-        Err(AskError::Unavailable)
+    async fn series(&self, _query: SeriesQuery) -> Result<Listed<Series>, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
     /// Combines devices. `None` when other nodes may have values of the same devices: combine their [series](Self::series).
-    async fn totals(&self, _query: TotalsQuery) -> Result<Option<Vec<Totals>>, AskError> {
+    async fn totals(&self, _query: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError> {
         Ok(None)
     }
 

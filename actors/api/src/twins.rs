@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -14,16 +14,16 @@ use crate::definitions::Conflict;
 /// of the state that it has changed.
 #[async_trait]
 pub trait TwinApi: Send + Sync {
-    async fn twin(&self, _device: &str) -> Result<Twin, AskError> {
-        Err(AskError::NoSite)
+    async fn twin(&self, _device: &str) -> Result<Twin, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn set_desired(&self, _login: &Arc<str>, _device: &str, _patch: Value) -> Result<Twin, AskError> {
-        Err(AskError::NoSite)
+    async fn set_desired(&self, _login: &Arc<str>, _device: &str, _patch: Value) -> Result<Twin, ApiError> {
+        Err(ApiError::NoSite)
     }
 
-    async fn report_state(&self, _login: &Arc<str>, _device: &str, _patch: Value) -> Result<Reported, AskError> {
-        Err(AskError::NoSite)
+    async fn report_state(&self, _login: &Arc<str>, _device: &str, _patch: Value) -> Result<Reported, ApiError> {
+        Err(ApiError::NoSite)
     }
 }
 

@@ -150,7 +150,7 @@ impl From<&window::LateEvent> for LateEvent {
 
 /// Selects panes of a window. Unset fields do not restrict the result.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct PanesAsked {
+pub struct PaneQuery {
     pub window: String,
     pub key: Option<String>,
     /// On a cloud node: the tenant of the panes' sites.

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::{http::WebhookError, tls::Trust};
 
 /// Time limit for opening a connection, and for a response. After it the node counts as unreachable.
-const PATIENCE: Span = Span::from_secs(30);
+const TIMEOUT: Span = Span::from_secs(30);
 /// Maximum size of a response. The API splits longer ones into pages.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 const JSON: &str = "application/json";
@@ -43,7 +43,7 @@ pub enum HttpError {
     BadAuthority(WebhookError),
     #[error("the TLS handshake with {host}:{port} failed")]
     Handshake { host: String, port: u16, source: std::io::Error },
-    #[error("{host}:{port} did not respond within {PATIENCE}")]
+    #[error("{host}:{port} did not respond within {TIMEOUT}")]
     TimedOut { host: String, port: u16 },
     #[error("the connection was lost")]
     Broken(#[from] hyper::Error),
@@ -132,12 +132,12 @@ impl HttpClient {
     ) -> Result<Response<Incoming>, HttpError> {
         let timed_out = |_| HttpError::TimedOut { host: self.host.clone(), port: self.port };
         let response =
-            self.env.timeout(PATIENCE, self.exchange(method, path, content_type, body)).await.map_err(timed_out)??;
+            self.env.timeout(TIMEOUT, self.exchange(method, path, content_type, body)).await.map_err(timed_out)??;
         if response.status().is_success() {
             return Ok(response);
         }
         let status = response.status();
-        let text = self.env.timeout(PATIENCE, read_all(response)).await.map_err(timed_out)??;
+        let text = self.env.timeout(TIMEOUT, read_all(response)).await.map_err(timed_out)??;
         let problem = serde_json::from_slice(&text).unwrap_or_else(|_| String::from_utf8_lossy(&text).into());
         Err(HttpError::Refused { status, problem })
     }

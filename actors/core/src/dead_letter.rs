@@ -117,7 +117,8 @@ pub struct DeadLetter {
     pub device: String,
     /// The login, and the listener that received the input (`mqtt`, `http`).
     pub login: String,
-    pub door: String,
+    #[serde(rename = "door")]
+    pub listener: String,
     pub format: PayloadFormat,
     #[serde(with = "crate::dead_letter::as_bytes")]
     pub payload: Vec<u8>,

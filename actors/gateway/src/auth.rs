@@ -50,7 +50,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 pub use password::{HashError, hash_password, hash_token, new_token};
 use password::{Remembered, Verifier};
 use refusal::Failures;
@@ -378,15 +378,15 @@ impl Auth {
         right
     }
 
-    fn site(&self) -> Result<Arc<dyn SiteApi>, AskError> {
-        self.node.get().ok_or(AskError::NoSite)?.upgrade().ok_or(AskError::Unavailable)?.site()
+    fn site(&self) -> Result<Arc<dyn SiteApi>, ApiError> {
+        self.node.get().ok_or(ApiError::NoSite)?.upgrade().ok_or(ApiError::Unavailable)?.site()
     }
 
     /// `None` on a node without a site.
-    async fn ask_site<T>(&self, request: impl Future<Output = Result<T, AskError>>) -> Result<Option<T>, Reason> {
-        match self.env.timeout(SITE_WAIT, request).await.unwrap_or(Err(AskError::Unavailable)) {
+    async fn ask_site<T>(&self, request: impl Future<Output = Result<T, ApiError>>) -> Result<Option<T>, Reason> {
+        match self.env.timeout(SITE_WAIT, request).await.unwrap_or(Err(ApiError::Unavailable)) {
             Ok(response) => Ok(Some(response)),
-            Err(AskError::NoSite) => Ok(None),
+            Err(ApiError::NoSite) => Ok(None),
             Err(_) => Err(Reason::Unavailable),
         }
     }

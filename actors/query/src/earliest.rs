@@ -5,7 +5,7 @@ use std::cell::Cell;
 use millpond_core::time::Timestamp;
 
 use crate::{
-    AskError, Found, Json, Query,
+    ApiError, Found, Json, Query,
     budget::{Gauge, bytes_of},
 };
 
@@ -40,7 +40,7 @@ impl<'a> Earliest<'a> {
 
     /// # Errors
     /// When the query exceeds its budget.
-    pub fn add(&mut self, time: Timestamp, value: impl FnOnce() -> Json) -> Result<(), AskError> {
+    pub fn add(&mut self, time: Timestamp, value: impl FnOnce() -> Json) -> Result<(), ApiError> {
         if time >= self.end.get() {
             return Ok(());
         }

@@ -4,7 +4,7 @@ use crate::budget::Exceeded;
 
 /// Why the node could not answer a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AskError {
+pub enum ApiError {
     #[error("{0}")]
     NotFound(String),
     #[error("{0}")]
@@ -24,11 +24,11 @@ pub enum AskError {
     Failed(String),
 }
 
-impl From<Exceeded> for AskError {
-    fn from(exceeded: Exceeded) -> AskError {
+impl From<Exceeded> for ApiError {
+    fn from(exceeded: Exceeded) -> ApiError {
         match exceeded {
-            Exceeded::Share { .. } => AskError::Busy(exceeded.to_string()),
-            Exceeded::Size { .. } => AskError::TooLarge(exceeded.to_string()),
+            Exceeded::Share { .. } => ApiError::Busy(exceeded.to_string()),
+            Exceeded::Size { .. } => ApiError::TooLarge(exceeded.to_string()),
         }
     }
 }

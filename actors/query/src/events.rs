@@ -12,7 +12,7 @@ use millpond_core::{
 };
 use serde_json::json;
 
-use crate::{AskError, Journal, Json, Query, exclusions, json_of};
+use crate::{ApiError, Journal, Json, Query, exclusions, json_of};
 
 /// Selects events from `start` (inclusive) to `end` (exclusive), of one device or of all.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ pub fn each_event(
     journal: &Journal,
     wanted: &Wanted,
     see: impl FnMut(&Event<'_>) -> ControlFlow<()>,
-) -> Result<(), AskError> {
+) -> Result<(), ApiError> {
     each_event_until(journal, wanted, &Cell::new(wanted.end), see)
 }
 
@@ -77,13 +77,13 @@ pub(super) fn each_event_of(
     journal: &Journal,
     query: &Query,
     (start, end): (Timestamp, &Cell<Timestamp>),
-    mut see: impl FnMut(&Event<'_>) -> Result<(), AskError>,
-) -> Result<(), AskError> {
+    mut see: impl FnMut(&Event<'_>) -> Result<(), ApiError>,
+) -> Result<(), ApiError> {
     let wanted = Wanted { device: Some(query.device_id.clone()), start, end: query.end };
     let (mut decoded, mut seen) = (query.meter.part().gauge(), Ok(()));
     each_event_until(journal, &wanted, end, |event| {
         let bytes = event.batch.rows() * (event.batch.columns.len() + 2) * size_of::<f64>();
-        seen = decoded.reach(bytes).map_err(AskError::from).and_then(|()| see(event));
+        seen = decoded.reach(bytes).map_err(ApiError::from).and_then(|()| see(event));
         if seen.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     seen
@@ -95,7 +95,7 @@ fn each_event_until(
     wanted: &Wanted,
     end: &Cell<Timestamp>,
     mut see: impl FnMut(&Event<'_>) -> ControlFlow<()>,
-) -> Result<(), AskError> {
+) -> Result<(), ApiError> {
     let device = wanted.device.as_deref();
     let is_wanted = |name: &str| device.is_none_or(|device| device == name);
     let exclusions = exclusions(&journal.reader)?;
@@ -108,7 +108,7 @@ fn each_event_until(
         let batch = match decoder.decode(record.payload) {
             Ok(batch) => batch,
             Err(error) => {
-                damaged = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", record.seq.0)));
+                damaged = Some(ApiError::Failed(format!("record {} is damaged (MP0402): {error}", record.seq.0)));
                 return ControlFlow::Break(());
             }
         };

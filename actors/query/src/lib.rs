@@ -145,7 +145,7 @@ impl Journal {
     ///
     /// # Errors
     /// When the journal cannot be read.
-    pub fn snapshot(&self) -> Result<Journal, AskError> {
+    pub fn snapshot(&self) -> Result<Journal, ApiError> {
         Ok(Journal { reader: self.reader.snapshot().map_err(self::unreadable)?, without: self.without.clone() })
     }
 }
@@ -173,7 +173,7 @@ impl Step {
 ///
 /// # Errors
 /// When the query contradicts itself or a journal cannot be read.
-pub fn find(journals: &[&Reader], query: &Query) -> Result<Found, AskError> {
+pub fn find(journals: &[&Reader], query: &Query) -> Result<Found, ApiError> {
     find_in(&journals.iter().map(|reader| Journal::whole((*reader).clone())).collect::<Vec<_>>(), query)
 }
 
@@ -190,18 +190,18 @@ pub fn halves(query: &Query) -> [Query; 2] {
 ///
 /// # Errors
 /// When the query contradicts itself or a journal cannot be read.
-pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, AskError> {
+pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, ApiError> {
     if query.end < query.start {
-        return Err(AskError::Invalid("`end` is before `start`".into()));
+        return Err(ApiError::Invalid("`end` is before `start`".into()));
     }
     if query.metric == WHOLE_EVENTS && query.aggregate.is_some() {
-        return Err(AskError::Invalid("`metric=*` returns whole events, which have no aggregate".into()));
+        return Err(ApiError::Invalid("`metric=*` returns whole events, which have no aggregate".into()));
     }
     if let Some(sought) = series::sought(query) {
         return series::find(journals, query, &sought);
     }
     if query.aggregate.is_none() && query.step.is_some() {
-        return Err(AskError::Invalid("`step` needs an `aggregate`".into()));
+        return Err(ApiError::Invalid("`step` needs an `aggregate`".into()));
     }
     if query.metric == NEWEST_VALUES && query.aggregate.is_none() {
         let newest = journals.iter().map(|journal| newest::values(&journal.snapshot()?, query));
@@ -294,7 +294,7 @@ fn in_order(journals: Points) -> Vec<(f64, Json)> {
 }
 
 /// The first points or whole events in order of time, one more than the response may have.
-fn points(journal: &Journal, summaries: &Summaries<'_>, query: &Query) -> Result<Found, AskError> {
+fn points(journal: &Journal, summaries: &Summaries<'_>, query: &Query) -> Result<Found, ApiError> {
     let end = Cell::new(query.end);
     let mut earliest = Earliest::new(query, &end);
     if query.metric == WHOLE_EVENTS {
@@ -313,7 +313,7 @@ fn add_steps(
     query: &Query,
     steps: &mut BTreeMap<i64, Step>,
     gauge: &mut Gauge,
-) -> Result<(), AskError> {
+) -> Result<(), ApiError> {
     let (length, count, end) = (step_length(query), steps_max(query), Cell::new(query.end));
     let mut add = |time: Timestamp, step: Step| {
         // Without steps, the whole range has the number of the step in which it begins.
@@ -338,8 +338,8 @@ fn each_summarized(
     summaries: &Summaries<'_>,
     query: &Query,
     end: &Cell<Timestamp>,
-    mut f: impl FnMut(Timestamp, Step) -> Result<(), AskError>,
-) -> Result<(), AskError> {
+    mut f: impl FnMut(Timestamp, Step) -> Result<(), ApiError>,
+) -> Result<(), ApiError> {
     let mut seen = Ok(());
     summaries.each_until(query, end, &mut |device, time, step| {
         if seen.is_ok() && device == query.device_id {
@@ -380,8 +380,8 @@ fn each(
     journal: &Journal,
     query: &Query,
     end: &Cell<Timestamp>,
-    mut f: impl FnMut(Timestamp, Value<'_>) -> Result<(), AskError>,
-) -> Result<(), AskError> {
+    mut f: impl FnMut(Timestamp, Value<'_>) -> Result<(), ApiError>,
+) -> Result<(), ApiError> {
     let left_out = exclusions(&journal.reader)?;
     let mut failed = None;
     let scanned = journal.reader.scan_events_until(query.start, end, Some(device_hash(&query.device_id)), |row| {
@@ -399,7 +399,7 @@ fn each(
             true => read_without((row.seq, row.payload), query, &left_out, &mut point),
         };
         if let Err(error) = read {
-            failed = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
+            failed = Some(ApiError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
         }
         if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
@@ -414,7 +414,7 @@ const NAMING_RECORDS_MAX: usize = 64;
 ///
 /// # Errors
 /// When the journal cannot be read.
-pub fn metric_names(reader: &Reader) -> Result<BTreeSet<String>, AskError> {
+pub fn metric_names(reader: &Reader) -> Result<BTreeSet<String>, ApiError> {
     Ok(metric_units(reader)?.into_keys().collect())
 }
 
@@ -422,7 +422,7 @@ pub fn metric_names(reader: &Reader) -> Result<BTreeSet<String>, AskError> {
 ///
 /// # Errors
 /// When the journal cannot be read.
-pub fn metric_units(reader: &Reader) -> Result<MetricUnits, AskError> {
+pub fn metric_units(reader: &Reader) -> Result<MetricUnits, ApiError> {
     let (mut found, mut read, mut decoder) = (MetricUnits::new(), 0, block::Decoder::new());
     self::newest(reader, Class::Raw, |row| {
         if let Ok(batch) = decoder.decode(row.payload) {
@@ -442,7 +442,7 @@ pub fn metric_units(reader: &Reader) -> Result<MetricUnits, AskError> {
 ///
 /// # Errors
 /// When the journal cannot be read.
-pub fn unit_of(reader: &Reader, device: &str, metric: &str) -> Result<String, AskError> {
+pub fn unit_of(reader: &Reader, device: &str, metric: &str) -> Result<String, ApiError> {
     let (mut own, mut of_all, mut read, mut decoder) = (None, BTreeSet::new(), 0, block::Decoder::new());
     self::newest(reader, Class::Raw, |row| {
         if let Ok(batch) = decoder.decode(row.payload)
@@ -494,7 +494,7 @@ fn read_without(
 }
 
 /// The events of a journal that count in another one.
-fn exclusions(reader: &Reader) -> Result<Exclusions, AskError> {
+fn exclusions(reader: &Reader) -> Result<Exclusions, ApiError> {
     reader.exclusions(Seq(0)).map_err(self::unreadable)
 }
 
@@ -506,15 +506,15 @@ fn epoch_ms(time: Timestamp) -> f64 {
 /// Maximum number of records that are read for one list.
 const RECORDS_READ_MAX: usize = 100_000;
 
-pub fn unreadable(error: ReadError) -> AskError {
+pub fn unreadable(error: ReadError) -> ApiError {
     match error {
-        ReadError::Closed => AskError::Unavailable,
-        other => AskError::Failed(other.to_string()),
+        ReadError::Closed => ApiError::Unavailable,
+        other => ApiError::Failed(other.to_string()),
     }
 }
 
 /// Calls `f` for the records of a class, newest first, until it returns `false`.
-pub fn newest(reader: &Reader, class: Class, mut f: impl FnMut(RecordRef<'_>) -> bool) -> Result<(), AskError> {
+pub fn newest(reader: &Reader, class: Class, mut f: impl FnMut(RecordRef<'_>) -> bool) -> Result<(), ApiError> {
     let mut read = 0;
     let scanned = reader.scan_newest(class, Seq(u64::MAX), |row| {
         read += 1;

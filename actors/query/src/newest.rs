@@ -6,7 +6,7 @@ use millpond_core::time::{Span, Timestamp};
 use serde_json::json;
 
 use crate::{
-    AskError, Journal, Json, NEWEST_WITHIN, Query, budget::bytes_of, events::each_event_of, json_of, unreadable,
+    ApiError, Journal, Json, NEWEST_WITHIN, Query, budget::bytes_of, events::each_event_of, json_of, unreadable,
 };
 
 /// The searched range grows by this factor while it has no event of the device.
@@ -19,7 +19,7 @@ const METRIC_BYTES: usize = 2400;
 type Newest = BTreeMap<String, (Timestamp, Json, String)>;
 
 /// The result of a query for [`NEWEST_VALUES`](crate::NEWEST_VALUES) in one journal.
-pub(super) fn values(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, AskError> {
+pub(super) fn values(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, ApiError> {
     let groups = journal.reader.earliest_times(query.start, query.end).map_err(unreadable)?;
     let Some(top) = groups.into_iter().map(|(_, time)| time).max() else { return Ok(Vec::new()) };
     let mut start = top.saturating_sub(NEWEST_WITHIN).max(query.start);
@@ -36,7 +36,7 @@ pub(super) fn values(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)
     }
 }
 
-fn since(journal: &Journal, query: &Query, start: Timestamp) -> Result<Newest, AskError> {
+fn since(journal: &Journal, query: &Query, start: Timestamp) -> Result<Newest, ApiError> {
     let (mut newest, mut bytes, mut gauge) = (Newest::new(), 0, query.meter.gauge());
     each_event_of(journal, query, (start, &Cell::new(query.end)), |event| {
         for (metric, value) in event.cells() {

@@ -21,7 +21,7 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{AskError, Found, Journal, Query, QueryAggregate, Step, Summaries, budget::Gauge, exclusions, step_length};
+use crate::{ApiError, Found, Journal, Query, QueryAggregate, Step, Summaries, budget::Gauge, exclusions, step_length};
 
 /// What a peer needs to know of a query over many devices, in addition to [`Query`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,8 +69,8 @@ pub fn sought(query: &Query) -> Option<Sought> {
 ///
 /// # Errors
 /// When the query has no aggregate, when it finds more than its limits allow, or when a journal cannot be read.
-pub fn find(journals: &[Journal], query: &Query, sought: &Sought) -> Result<Found, AskError> {
-    let aggregate = query.aggregate.ok_or_else(|| AskError::Invalid("several devices need an `aggregate`".into()))?;
+pub fn find(journals: &[Journal], query: &Query, sought: &Sought) -> Result<Found, ApiError> {
+    let aggregate = query.aggregate.ok_or_else(|| ApiError::Invalid("several devices need an `aggregate`".into()))?;
     let mut scan = Scan::new(query, sought, aggregate);
     for journal in journals {
         scan.read(&journal.snapshot()?)?;
@@ -217,7 +217,7 @@ impl Rows {
     ///
     /// # Errors
     /// When there are more series than the limit.
-    pub fn answer(mut self, query: &Query, series_max: usize) -> Result<Vec<Series>, AskError> {
+    pub fn answer(mut self, query: &Query, series_max: usize) -> Result<Vec<Series>, ApiError> {
         if self.rows.len() > series_max {
             return Err(too_many(series_max));
         }
@@ -233,8 +233,8 @@ impl Rows {
     }
 }
 
-fn too_many(series_max: usize) -> AskError {
-    AskError::Invalid(format!(
+fn too_many(series_max: usize) -> ApiError {
+    ApiError::Invalid(format!(
         "more than {series_max} series match: combine devices with by=type or by=none, or select fewer with `device_id` or `type`"
     ))
 }
@@ -312,8 +312,8 @@ impl Numbers {
     pub fn of(
         &mut self,
         readings: &Readings,
-        mut meet: impl FnMut(&str) -> Result<u32, AskError>,
-    ) -> Result<&[u32], AskError> {
+        mut meet: impl FnMut(&str) -> Result<u32, ApiError>,
+    ) -> Result<&[u32], ApiError> {
         let (generation, table) = readings.table();
         if std::mem::replace(&mut self.generation, generation) != generation {
             self.forget_tables();
@@ -351,8 +351,8 @@ pub fn each_block(
     metric: &str,
     are_named: bool,
     (start, end): (Timestamp, Timestamp),
-    mut see: impl FnMut(Seq, Option<&Readings>, &ExcludedRows) -> Result<ControlFlow<()>, AskError>,
-) -> Result<(), AskError> {
+    mut see: impl FnMut(Seq, Option<&Readings>, &ExcludedRows) -> Result<ControlFlow<()>, ApiError>,
+) -> Result<(), ApiError> {
     let exclusions = exclusions(&journal.reader)?;
     let (mut reader, mut failed) = (MetricReader::default(), None);
     let scanned = journal.reader.scan_events(start, end, None, |record| {
@@ -364,7 +364,7 @@ pub fn each_block(
                 let excluded = readings.map(|readings| exclusions.rows_of_metric(record.seq.0, readings));
                 see(record.seq, readings, &excluded.unwrap_or_default())
             }
-            Err(error) => Err(AskError::Failed(format!("record {} is damaged (MP0402): {error}", record.seq.0))),
+            Err(error) => Err(ApiError::Failed(format!("record {} is damaged (MP0402): {error}", record.seq.0))),
         };
         seen.unwrap_or_else(|error| {
             failed = Some(error);
@@ -413,7 +413,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    fn read(&mut self, journal: &Journal) -> Result<(), AskError> {
+    fn read(&mut self, journal: &Journal) -> Result<(), ApiError> {
         let summaries = Summaries::of(&journal.reader, self.query.start, self.query.end)?;
         self.rows_of_devices.forget_tables();
         let (metric, are_named) = (self.query.metric.clone(), !self.classes.is_all());
@@ -423,7 +423,7 @@ impl<'a> Scan<'a> {
         self.add_summaries(&summaries)
     }
 
-    fn add_summaries(&mut self, summaries: &Summaries<'_>) -> Result<(), AskError> {
+    fn add_summaries(&mut self, summaries: &Summaries<'_>) -> Result<(), ApiError> {
         let (query, mut last) = (self.query, (String::new(), Ok(NO_ROW)));
         summaries.each(query, &mut |device, time, step| {
             if last.0 != device && last.1.is_ok() {
@@ -440,7 +440,7 @@ impl<'a> Scan<'a> {
         last.1.map(drop)
     }
 
-    fn add_readings(&mut self, readings: &Readings, left_out: &ExcludedRows) -> Result<(), AskError> {
+    fn add_readings(&mut self, readings: &Readings, left_out: &ExcludedRows) -> Result<(), ApiError> {
         match &readings.column.values {
             ColumnValues::F64(values) => self.add(readings, left_out, |row| values[row]),
             ColumnValues::I64(values) => self.add(readings, left_out, |row| values[row] as f64),
@@ -454,7 +454,7 @@ impl<'a> Scan<'a> {
         readings: &Readings,
         left_out: &ExcludedRows,
         number: impl Fn(usize) -> f64,
-    ) -> Result<(), AskError> {
+    ) -> Result<(), ApiError> {
         // Most blocks have only good readings, and a value in each row.
         let is_plain = readings.is_plain() && left_out.is_empty();
         if self.classes.is_all() && is_plain {
@@ -480,9 +480,9 @@ impl<'a> Scan<'a> {
         self.check_size()
     }
 
-    fn check_size(&mut self) -> Result<(), AskError> {
+    fn check_size(&mut self) -> Result<(), ApiError> {
         if self.values > self.values_max {
-            return Err(AskError::Invalid(
+            return Err(ApiError::Invalid(
                 "the query would return too many values: use a longer step, a shorter range or fewer devices".into(),
             ));
         }
@@ -541,19 +541,19 @@ impl<'a> Scan<'a> {
     }
 
     /// The only row of a query over all devices.
-    fn all(&mut self) -> Result<u32, AskError> {
+    fn all(&mut self) -> Result<u32, ApiError> {
         if self.rows.is_empty() { self.row_of("") } else { Ok(0) }
     }
 
     /// The row of a device that has not been seen before.
-    fn row(&mut self, device: &str) -> Result<u32, AskError> {
+    fn row(&mut self, device: &str) -> Result<u32, ApiError> {
         match self.classes.of(device).map(str::to_owned) {
             Some(series) => self.row_of(&series),
             None => Ok(NO_ROW),
         }
     }
 
-    fn row_of(&mut self, series: &str) -> Result<u32, AskError> {
+    fn row_of(&mut self, series: &str) -> Result<u32, ApiError> {
         if let Some(row) = self.row_of_series.get(series) {
             return Ok(*row);
         }

@@ -9,7 +9,7 @@ use millpond_core::{
 };
 use millpond_store::Reader;
 
-use crate::{AskError, Query, QueryAggregate, Step, unreadable};
+use crate::{ApiError, Query, QueryAggregate, Step, unreadable};
 
 /// For each resolution, the earliest and the latest time at which a result has no finer one.
 pub type Coarse = BTreeMap<Resolution, (Timestamp, Timestamp)>;
@@ -26,7 +26,7 @@ impl<'a> Summaries<'a> {
     ///
     /// # Errors
     /// When the journal cannot be read.
-    pub fn of(reader: &'a Reader, start: Timestamp, end: Timestamp) -> Result<Summaries<'a>, AskError> {
+    pub fn of(reader: &'a Reader, start: Timestamp, end: Timestamp) -> Result<Summaries<'a>, ApiError> {
         let mut heads = reader.replacing().map_err(unreadable)?;
         heads.retain(|(head, numbers)| {
             let (min, max) = head.times_of(*numbers);
@@ -43,7 +43,7 @@ impl<'a> Summaries<'a> {
     ///
     /// # Errors
     /// When the journal cannot be read.
-    pub fn describe(&self, query: &Query, coarse: &mut Coarse) -> Result<(), AskError> {
+    pub fn describe(&self, query: &Query, coarse: &mut Coarse) -> Result<(), ApiError> {
         for (head, numbers) in &self.heads {
             let (min, max) = head.times_of(*numbers);
             for (importance, part) in head.parts().filter(|_| min < query.end) {
@@ -65,7 +65,7 @@ impl<'a> Summaries<'a> {
     ///
     /// # Errors
     /// When the journal cannot be read.
-    pub fn each(&self, query: &Query, see: &mut dyn FnMut(&str, Timestamp, Step)) -> Result<(), AskError> {
+    pub fn each(&self, query: &Query, see: &mut dyn FnMut(&str, Timestamp, Step)) -> Result<(), ApiError> {
         self.each_until(query, &Cell::new(query.end), see)
     }
 
@@ -78,7 +78,7 @@ impl<'a> Summaries<'a> {
         query: &Query,
         end: &Cell<Timestamp>,
         see: &mut dyn FnMut(&str, Timestamp, Step),
-    ) -> Result<(), AskError> {
+    ) -> Result<(), ApiError> {
         let are_extremes = matches!(query.aggregate, Some(QueryAggregate::Min | QueryAggregate::Max));
         let [by_minute, by_second] =
             if are_extremes { [Layer::Extremes, Layer::SecondExtremes] } else { [Layer::Totals, Layer::SecondTotals] };
@@ -112,10 +112,10 @@ impl<'a> Summaries<'a> {
         (importance, layer): (Importance, Layer),
         query: &Query,
         see: &mut dyn FnMut(&str, Timestamp, f64, f64),
-    ) -> Result<(), AskError> {
+    ) -> Result<(), ApiError> {
         let pairs = self.reader.layer(head, importance, layer).map_err(unreadable)?;
         let damaged = |error| format!("the summary up to record {} is damaged (MP0402): {error}", head.last());
-        pairs.read(&query.metric, see).map_err(|error| AskError::Failed(damaged(error)))
+        pairs.read(&query.metric, see).map_err(|error| ApiError::Failed(damaged(error)))
     }
 }
 

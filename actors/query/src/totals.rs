@@ -13,7 +13,7 @@ use millpond_core::{
 };
 
 use crate::{
-    AskError, Journal, QueryAggregate, Summaries,
+    ApiError, Journal, QueryAggregate, Summaries,
     budget::Meter,
     series::{Classes, Numbers, Selection, Sought, TypePatterns, counts, each_block},
 };
@@ -30,7 +30,7 @@ const NO_ROW: u32 = u32::MAX;
 ///
 /// # Errors
 /// When the journal cannot be read.
-pub fn find(journal: &Journal, query: &TotalsQuery, types: Vec<TypePatterns>) -> Result<Option<Vec<Totals>>, AskError> {
+pub fn find(journal: &Journal, query: &TotalsQuery, types: Vec<TypePatterns>) -> Result<Option<Vec<Totals>>, ApiError> {
     let ((start, end), journal) = (span(query), &journal.snapshot()?);
     if !Summaries::of(&journal.reader, start, end)?.is_empty() {
         return Ok(None);
@@ -123,7 +123,7 @@ impl<'a> Sweep<'a> {
         self.waiting.len() > WAITING_MAX
     }
 
-    fn add_readings(&mut self, readings: &Readings, left_out: &ExcludedRows) -> Result<(), AskError> {
+    fn add_readings(&mut self, readings: &Readings, left_out: &ExcludedRows) -> Result<(), ApiError> {
         match &readings.column.values {
             ColumnValues::F64(values) => self.add_rows(readings, left_out, |row| values[row]),
             ColumnValues::I64(values) => self.add_rows(readings, left_out, |row| values[row] as f64),
@@ -137,7 +137,7 @@ impl<'a> Sweep<'a> {
         readings: &Readings,
         left_out: &ExcludedRows,
         number: impl Fn(usize) -> f64,
-    ) -> Result<(), AskError> {
+    ) -> Result<(), ApiError> {
         let is_plain = readings.is_plain() && left_out.is_empty();
         let mut numbers = std::mem::take(&mut self.numbers);
         let devices = numbers.of(readings, |name| Ok(self.add_device(name)))?;

@@ -2,10 +2,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use millpond_api::audit::{AuditAsked, AuditPage, AuditRecord};
+use millpond_api::audit::{AuditPage, AuditQuery, AuditRecord};
 use millpond_core::time::Timestamp;
 use millpond_query::{
-    AskError,
+    ApiError, unreadable,
     warnings::{Missing, Warning, Warnings},
 };
 use millpond_store::Reader;
@@ -35,7 +35,7 @@ impl Trail {
         self.stored().await
     }
 
-    pub(super) async fn page(&self, asked: AuditAsked) -> Result<AuditPage, AskError> {
+    pub(super) async fn page(&self, asked: AuditQuery) -> Result<AuditPage, ApiError> {
         let before = asked.before.as_deref().map(place_of).transpose()?.unwrap_or((i64::MAX, 0));
         let before = before.min((asked.end.map_or(i64::MAX, |end| end.0), 0));
         let (peers, mut warnings) = (self.peers(), Warnings::default());
@@ -45,7 +45,7 @@ impl Trail {
         }
         match &peers {
             Some(peers) => warnings.add(peers.collect().await),
-            None if self.0.is_of_site => return Err(AskError::Unavailable),
+            None if self.0.is_of_site => return Err(ApiError::Unavailable),
             None => {}
         }
         let searched = self.searched(&asked, peers.as_ref().map(|peers| peers.site()));
@@ -64,7 +64,7 @@ impl Trail {
     }
 
     /// The streams that can have what is asked for, those with the newest records first.
-    fn searched(&self, asked: &AuditAsked, own_site: Option<&str>) -> Vec<Searched> {
+    fn searched(&self, asked: &AuditQuery, own_site: Option<&str>) -> Vec<Searched> {
         let of = |(stream, head): (&StreamId, &Head)| {
             let delivered = Some(stream.site.as_str()).filter(|site| !site.is_empty());
             let (site, tenant) = (delivered.or(own_site), delivered.map(|site| self.0.cloud.site(site).tenant));
@@ -87,9 +87,9 @@ impl Trail {
 fn find(
     reader: &Reader,
     searched: &[Searched],
-    asked: &AuditAsked,
+    asked: &AuditQuery,
     before: Place,
-) -> Result<(Vec<AuditRecord>, Option<String>), AskError> {
+) -> Result<(Vec<AuditRecord>, Option<String>), ApiError> {
     let start = asked.start.map_or(0, |start| start.0);
     let (mut found, mut bytes, mut is_readable) = (BTreeMap::<Place, (AuditRecord, u64)>::new(), 0, true);
     // The newest record that did not fit.
@@ -124,14 +124,14 @@ fn find(
         read.map_err(unreadable)?;
     }
     if !is_readable {
-        return Err(AskError::Failed("a record of the audit trail cannot be read".into()));
+        return Err(ApiError::Failed("a record of the audit trail cannot be read".into()));
     }
     let records: Vec<AuditRecord> = found.into_values().rev().map(|(record, _)| record).collect();
     let next = omitted.and(records.last()).map(|last| last.id.clone());
     Ok((records, next))
 }
 
-fn place_of(id: &str) -> Result<Place, AskError> {
+fn place_of(id: &str) -> Result<Place, ApiError> {
     let place = id.split_once('-').and_then(|(at, number)| at.parse().ok().zip(u64::from_str_radix(number, 16).ok()));
-    place.ok_or_else(|| AskError::Invalid(format!("`before` is {id:?}, which is not the id of a record")))
+    place.ok_or_else(|| ApiError::Invalid(format!("`before` is {id:?}, which is not the id of a record")))
 }

@@ -51,8 +51,8 @@ fn run(site: &str, share: Share, after: i64, positions: impl IntoIterator<Item =
     Run { stream: StreamId { site: site.into(), share, number }, node: "north".into(), after, records }
 }
 
-async fn objects(trail: &Trail, asked: AuditAsked) -> Vec<String> {
-    let page = trail.records(AuditAsked { limit: 1000, ..asked }).await.unwrap();
+async fn objects(trail: &Trail, asked: AuditQuery) -> Vec<String> {
+    let page = trail.records(AuditQuery { limit: 1000, ..asked }).await.unwrap();
     page.records.into_iter().map(|record| record.object).collect()
 }
 
@@ -107,7 +107,7 @@ async fn a_change_during_which_the_node_crashed_has_a_record() {
     assert!(trail.record(change("ended"), Some(ended)).await);
     for _ in 0..2 {
         let (_node, trail) = start(&memory).await;
-        let found = trail.records(AuditAsked { limit: 10, ..AuditAsked::default() }).await.unwrap().records;
+        let found = trail.records(AuditQuery { limit: 10, ..AuditQuery::default() }).await.unwrap().records;
         let mut found: Vec<_> = found.iter().map(|record| (record.object.as_str(), record.outcome)).collect();
         found.sort();
         assert_eq!(found, [("begun", AuditOutcome::Unknown), ("ended", AuditOutcome::Done)]);
@@ -133,7 +133,7 @@ async fn runs_are_stored_once_and_without_gaps() {
     let malformed =
         Run { records: vec![(5, json!(change("a"))), (6, json!("text"))], ..run("mill", Share::Changes, 4, []) };
     assert!(accept(malformed).await.is_err());
-    assert_eq!(objects(&trail, AuditAsked::default()).await, ["mill/4", "mill/2", "mill/1"]);
+    assert_eq!(objects(&trail, AuditQuery::default()).await, ["mill/4", "mill/2", "mill/1"]);
 }
 
 #[tokio::test]
@@ -141,16 +141,16 @@ async fn pages_have_each_record_once_in_the_order_of_time() {
     let (_node, trail) = start(&Memory::default()).await;
     let other = run("b", Share::Changes, 0, [2, 3, 5]);
     trail.accept(vec![run("a", Share::Changes, 0, [1, 3, 4]), other]).await.unwrap();
-    let (mut asked, mut pages) = (AuditAsked { limit: 3, ..AuditAsked::default() }, Vec::new());
+    let (mut asked, mut pages) = (AuditQuery { limit: 3, ..AuditQuery::default() }, Vec::new());
     while pages.is_empty() || asked.before.is_some() {
         let page = trail.records(asked.clone()).await.unwrap();
         pages.push(page.records.into_iter().map(|record| record.object).collect::<Vec<_>>());
         asked.before = page.next;
     }
     assert_eq!(pages, [["b/5", "a/4", "b/3"], ["a/3", "b/2", "a/1"]]);
-    let range = AuditAsked { start: Some(Timestamp(2)), end: Some(Timestamp(4)), ..AuditAsked::default() };
+    let range = AuditQuery { start: Some(Timestamp(2)), end: Some(Timestamp(4)), ..AuditQuery::default() };
     assert_eq!(objects(&trail, range.clone()).await, ["b/3", "a/3", "b/2"]);
-    assert_eq!(objects(&trail, AuditAsked { object: Some(Pattern::new("a/*")), ..range }).await, ["a/3"]);
+    assert_eq!(objects(&trail, AuditQuery { object: Some(Pattern::new("a/*")), ..range }).await, ["a/3"]);
 }
 
 #[tokio::test]
@@ -162,11 +162,11 @@ async fn a_full_share_deletes_only_its_own_oldest_records() {
     assert!(trail.state().streams.bytes() < 57 << 10);
     // Deleted records are not accepted again.
     trail.accept(floods.into()).await.unwrap();
-    let left = objects(&trail, AuditAsked::default()).await;
+    let left = objects(&trail, AuditQuery::default()).await;
     let has = |object: &str| left.iter().any(|left| left == object);
     assert!(has("mill/1") && has("mill/999") && has("forge/999") && !has("mill/10") && !has("forge/10"));
     for (site, is_cut) in [("forge", true), ("mill", false)] {
-        let page = trail.records(AuditAsked { site: Some(site.into()), limit: 1000, ..AuditAsked::default() }).await;
+        let page = trail.records(AuditQuery { site: Some(site.into()), limit: 1000, ..AuditQuery::default() }).await;
         assert_eq!(!page.unwrap().warnings.is_empty(), is_cut);
     }
 }
@@ -188,11 +188,11 @@ async fn runs_with_any_values_are_refused_or_can_be_listed() {
         run.records[0].1[field] = values.choose(&mut rng).unwrap().clone();
         match trail.accept(vec![run]).await {
             Ok(_) => accepted += 1,
-            Err(AskError::Invalid(_)) => refused += 1,
+            Err(ApiError::Invalid(_)) => refused += 1,
             Err(error) => panic!("{error}"),
         }
         trail.delete_excess().await.unwrap();
-        objects(&trail, AuditAsked::default()).await;
+        objects(&trail, AuditQuery::default()).await;
     }
     assert!(accepted > 20 && refused > 20, "{accepted} and {refused}");
     trail.close().await;

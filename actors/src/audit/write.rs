@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millpond_api::audit::AuditRecord;
 use millpond_core::time::{Span, Timestamp};
-use millpond_query::AskError;
+use millpond_query::{ApiError, unreadable};
 use millpond_store::Put;
 use serde::Deserialize;
 
@@ -38,10 +38,10 @@ impl Trail {
     ///
     /// # Errors
     /// When a run is malformed, or the disk fails. Nothing is stored then.
-    pub async fn accept(&self, runs: Vec<Run>) -> Result<Vec<i64>, AskError> {
+    pub async fn accept(&self, runs: Vec<Run>) -> Result<Vec<i64>, ApiError> {
         let _writing = self.0.writing.lock().await;
         let (mut edit, mut positions) = (Edit::default(), Vec::new());
-        let malformed = || AskError::Invalid("the records of the audit trail are malformed".into());
+        let malformed = || ApiError::Invalid("the records of the audit trail are malformed".into());
         for Run { stream, node, after, records } in runs {
             if stream.site.len().max(node.len()) > NAME_BYTES_MAX || stream.site.contains('\0') {
                 return Err(malformed());
@@ -102,7 +102,7 @@ impl Trail {
         }
     }
 
-    async fn store_pending(&self) -> Result<(), AskError> {
+    async fn store_pending(&self) -> Result<(), ApiError> {
         let _writing = self.0.writing.lock().await;
         let (waiting, mut edit) = (self.state().pending.waiting(), Edit::default());
         let count = waiting.len();
@@ -125,7 +125,7 @@ impl Trail {
     }
 
     /// Whether there was something to delete.
-    pub(super) async fn delete_excess(&self) -> Result<bool, AskError> {
+    pub(super) async fn delete_excess(&self) -> Result<bool, ApiError> {
         let _writing = self.0.writing.lock().await;
         if self.state().streams.iter().next().is_none() {
             return Ok(false);
@@ -165,7 +165,7 @@ impl Trail {
         head.bytes = oldest.map_or(0, |_| head.bytes);
         edit.heads.insert(stream, (excess != Excess::Head).then_some(head));
         self.commit(edit).await?;
-        self.0.measures.deleted.with_label_values(&[if is_quota { "quota" } else { "age" }]).inc_by(count);
+        self.0.metrics.deleted.with_label_values(&[if is_quota { "quota" } else { "age" }]).inc_by(count);
         Ok(true)
     }
 
@@ -184,15 +184,15 @@ impl Trail {
         edit.has_records = true;
     }
 
-    async fn commit(&self, Edit { mut puts, heads, has_records }: Edit) -> Result<(), AskError> {
+    async fn commit(&self, Edit { mut puts, heads, has_records }: Edit) -> Result<(), ApiError> {
         puts.extend(heads.iter().map(|(stream, head)| rows::head(stream, head.as_ref())));
         if !self.0.writer.write_now(puts).await {
-            return Err(AskError::Failed("the node could not write to its disk".into()));
+            return Err(ApiError::Failed("the node could not write to its disk".into()));
         }
         let mut state = self.state();
         heads.into_iter().for_each(|(stream, head)| state.streams.set(stream, head));
         state.version += u64::from(has_records);
-        self.0.measures.bytes.set(state.streams.bytes() as i64);
+        self.0.metrics.bytes.set(state.streams.bytes() as i64);
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use millpond_api::{
 };
 use millpond_core::{dead_letter::DeadLetter, record};
 use millpond_payload::{Delivery, PayloadDecoder};
-use millpond_query::{AskError, unreadable};
+use millpond_query::{ApiError, unreadable};
 use millpond_store::{Reader, Table};
 use tokio::sync::oneshot;
 
@@ -20,7 +20,7 @@ use crate::journal::Work;
 impl Api {
     /// Resubmits a dead letter. It is deleted when everything in it was accepted. Events that are still rejected go
     /// into a new dead letter with the new reason.
-    pub(super) async fn replay(&self, id: u64, may_send: MaySend<'_>) -> Result<Option<u64>, AskError> {
+    pub(super) async fn replay(&self, id: u64, may_send: MaySend<'_>) -> Result<Option<u64>, ApiError> {
         let letter = self.read(move |reader| {
             let mut wanted = None;
             each_dead_letter(reader, id, |found, letter| {
@@ -60,12 +60,12 @@ impl Api {
         });
         let dead_letters = rejected.collect();
         let (receipt, answer) = oneshot::channel();
-        self.front.submit(Submission {
+        self.ingress.submit(Submission {
             batches,
             dead_letters,
-            source: Source { login: letter.login.into(), door: "replay", sender: None },
+            source: Source { login: letter.login.into(), listener: "replay", sender: None },
             received,
-            credit: self.front.listeners().take(letter.payload.len()).await,
+            credit: self.ingress.listeners().take(letter.payload.len()).await,
             receipt,
             keeper: None,
             traces: Vec::new(),
@@ -77,7 +77,7 @@ impl Api {
                 self.commit_work(work).await;
                 Ok((rejected == 0 && accepted + duplicates > 0).then_some(accepted))
             }
-            Ok(Receipt::Refused(_)) | Err(_) => Err(AskError::Unavailable),
+            Ok(Receipt::Refused(_)) | Err(_) => Err(ApiError::Unavailable),
         }
     }
 }
@@ -87,7 +87,7 @@ pub(super) fn each_dead_letter(
     reader: &Reader,
     from: u64,
     mut f: impl FnMut(u64, DeadLetter) -> bool,
-) -> Result<(), AskError> {
+) -> Result<(), ApiError> {
     let scanned = reader.range(Table::DeadLetters, &from.to_be_bytes(), |key, value| {
         let id = key.try_into().map(u64::from_be_bytes).unwrap_or(u64::MAX);
         let Ok(letter) = record::decode::<DeadLetter>(&value) else { return ControlFlow::Continue(()) };

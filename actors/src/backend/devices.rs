@@ -2,10 +2,10 @@
 
 use millpond_api::{
     backend::Backend,
-    devices::{Deleted, Device, DevicesAsked, Seen, Session},
+    devices::{Deleted, Device, DeviceQuery, Seen, Session},
 };
 use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean, time::Timestamp};
-use millpond_query::{AskError, Json};
+use millpond_query::{ApiError, Json};
 use tokio::sync::oneshot;
 
 use super::{ASK_TIMEOUT, Api};
@@ -18,8 +18,8 @@ use crate::{
 
 impl Api {
     /// Devices that this node itself knows, by name.
-    pub async fn devices_here(&self, asked: DevicesAsked) -> Result<Vec<Device>, AskError> {
-        let shards = self.front.plane().ok_or(AskError::Unavailable)?.shards.len();
+    pub async fn devices_here(&self, asked: DeviceQuery) -> Result<Vec<Device>, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
         let mut found: Vec<(String, Seen)> = Vec::new();
         for shard in 0..shards {
             let (asked, settings) = (asked.clone(), self.settings.now());
@@ -41,8 +41,8 @@ impl Api {
     }
 
     /// Number of devices that this node itself knows.
-    pub(super) async fn count_devices(&self) -> Result<u64, AskError> {
-        let shards = self.front.plane().ok_or(AskError::Unavailable)?.shards.len();
+    pub(super) async fn count_devices(&self) -> Result<u64, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
         let mut all = 0;
         for shard in 0..shards {
             all += self.ask_shard(shard, |core| core.gate.devices().filter(|device| !device.deleted).count()).await?;
@@ -50,8 +50,8 @@ impl Api {
         Ok(all as u64)
     }
 
-    pub async fn device_here(&self, device: &str) -> Result<Device, AskError> {
-        let shards = self.front.plane().ok_or(AskError::Unavailable)?.shards.len();
+    pub async fn device_here(&self, device: &str) -> Result<Device, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
         let (name, settings) = (device.to_string(), self.settings.now());
         let found = self.ask_shard(shard_of(device, shards), move |core| {
             let index = core.gate.find(&name).filter(|index| !core.gate.device(*index).deleted)?;
@@ -71,18 +71,18 @@ impl Api {
     }
 
     /// The error for a device that does not exist, with the name that was probably meant.
-    pub(super) async fn unknown_device(&self, device: &str) -> AskError {
-        let asked = DevicesAsked { limit: LIST_LINES_MAX, ..DevicesAsked::default() };
+    pub(super) async fn unknown_device(&self, device: &str) -> ApiError {
+        let asked = DeviceQuery { limit: LIST_LINES_MAX, ..DeviceQuery::default() };
         let known = self.devices(asked).await.map(|known| known.items).unwrap_or_default();
         match did_you_mean(device, known.iter().map(Device::name)) {
-            Some(meant) => AskError::NotFound(format!("there is no device `{device}`: {meant}")),
+            Some(meant) => ApiError::NotFound(format!("there is no device `{device}`: {meant}")),
             None => not_found(device),
         }
     }
 
     /// Deletes a device until it sends again.
-    pub(super) async fn delete_here(&self, device: &str) -> Result<Deleted, AskError> {
-        let shards = self.front.plane().ok_or(AskError::Unavailable)?.shards.len();
+    pub(super) async fn delete_here(&self, device: &str) -> Result<Deleted, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
         let name = device.to_owned();
         let deleted = self.ask_shard(shard_of(device, shards), move |core| core.gate.delete(&name)).await?;
         let accepted = deleted.ok_or_else(|| not_found(device))?;
@@ -90,13 +90,13 @@ impl Api {
         let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Delete(accepted, reply)));
         match saved.await {
             Ok(true) => Ok(Deleted { device_id: device.to_owned(), deleted: true }),
-            _ => Err(AskError::Unavailable),
+            _ => Err(ApiError::Unavailable),
         }
     }
 }
 
-fn not_found(device: &str) -> AskError {
-    AskError::NotFound(format!("there is no device `{device}`"))
+fn not_found(device: &str) -> ApiError {
+    ApiError::NotFound(format!("there is no device `{device}`"))
 }
 
 /// A device that other nodes have merged with what they know.
@@ -124,8 +124,8 @@ fn seen(core: &ShardCore, settings: &Settings, index: u32) -> Seen {
     }
 }
 
-fn list_devices(core: &ShardCore, settings: &Settings, asked: &DevicesAsked) -> Vec<(String, Seen)> {
-    let DevicesAsked { after, only, limit, .. } = asked;
+fn list_devices(core: &ShardCore, settings: &Settings, asked: &DeviceQuery) -> Vec<(String, Seen)> {
+    let DeviceQuery { after, only, limit, .. } = asked;
     let known = core.gate.devices().filter(|device| !device.deleted);
     let wanted = known.filter(|device| {
         after.as_deref().is_none_or(|after| device.name > after)

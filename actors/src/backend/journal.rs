@@ -7,7 +7,7 @@ use millpond_core::{
     schema::Importance,
     summary::{Head, Limits, Resolution, forecast},
 };
-use millpond_query::{AskError, newest, unreadable};
+use millpond_query::{ApiError, newest, unreadable};
 use millpond_store::{Dropped, Usage};
 
 use super::Api;
@@ -19,7 +19,7 @@ const SAMPLE: usize = 32;
 
 #[async_trait]
 impl JournalApi for Api {
-    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
+    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
         self.read(move |reader| {
             let mut found = Vec::new();
             newest(reader, Class::State, |row| {
@@ -35,12 +35,12 @@ impl JournalApi for Api {
         .await
     }
 
-    async fn budget(&self, change: BudgetChange) -> Result<Budget, AskError> {
+    async fn budget(&self, change: BudgetChange) -> Result<Budget, ApiError> {
         let (_, heads, usage) = self.read(crate::journal::summarizer::load).await?;
         Ok(estimate(&self.settings.now().retention, change, &usage, &heads))
     }
 
-    async fn journal(&self) -> Result<Journal, AskError> {
+    async fn journal(&self) -> Result<Journal, ApiError> {
         let usage = self.read(|reader| reader.stats().map_err(unreadable)).await?;
         let class = |class: &Class| {
             let of = usage.class(*class);
@@ -61,7 +61,7 @@ impl JournalApi for Api {
             dead_letters: usage.dead_letters.count,
             dead_letters_dropped: usage.dead_letters.dropped,
             file_bytes: usage.file_bytes,
-            in_flight_bytes: self.front.in_flight_bytes(),
+            in_flight_bytes: self.ingress.in_flight_bytes(),
             incarnation: self.opened.incarnation.0,
             origin: self.opened.origin.to_string(),
         })

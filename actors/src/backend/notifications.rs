@@ -8,7 +8,7 @@ use millpond_api::{
     notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
 };
 use millpond_core::{alert::Reported, problem::did_you_mean, time::Timestamp};
-use millpond_query::{AskError, unreadable};
+use millpond_query::{ApiError, unreadable};
 use millpond_store::{Reader, Table};
 use rand::RngExt;
 
@@ -23,12 +23,12 @@ const MUTES_MAX: usize = 1000;
 
 #[async_trait]
 impl NotificationApi for Api {
-    async fn receivers(&self) -> Result<Vec<Receiver>, AskError> {
+    async fn receivers(&self) -> Result<Vec<Receiver>, ApiError> {
         let settings = self.settings.now();
         self.read(move |reader| settings.webhooks.iter().map(|receiver| describe(reader, receiver)).collect()).await
     }
 
-    async fn test_receiver(&self, name: &str) -> Result<Vec<Test>, AskError> {
+    async fn test_receiver(&self, name: &str) -> Result<Vec<Test>, ApiError> {
         let node = Some((self.reader.clone(), self.site.clone()));
         let sender = receiver::Sender { env: self.env.clone(), settings: self.settings.clone(), node };
         let tests = trial::test(&sender, name).await;
@@ -38,21 +38,21 @@ impl NotificationApi for Api {
         let settings = self.settings.now();
         let names = settings.webhooks.iter().map(|receiver| receiver.name.as_str());
         let hint = did_you_mean(name, names).map(|hint| format!(": {hint}")).unwrap_or_default();
-        Err(AskError::NotFound(format!("no webhook or mail is named `{name}`{hint}")))
+        Err(ApiError::NotFound(format!("no webhook or mail is named `{name}`{hint}")))
     }
 
-    async fn mutes(&self) -> Result<Vec<Mute>, AskError> {
+    async fn mutes(&self) -> Result<Vec<Mute>, ApiError> {
         let now = self.env.wall();
         let mutes = self.read(|reader| mutes::read(reader).map_err(unreadable)).await?;
         Ok(mutes.iter().filter(|mute| mute.until > now).map(Mute::from).collect())
     }
 
-    async fn mute(&self, wanted: NewMute, by: &str) -> Result<Mute, AskError> {
+    async fn mute(&self, wanted: NewMute, by: &str) -> Result<Mute, ApiError> {
         let now = self.env.wall();
         let known = self.read(|reader| mutes::read(reader).map_err(unreadable)).await?;
         let (ended, known): (Vec<_>, Vec<_>) = known.into_iter().partition(|mute| mute.until <= now);
         if known.len() >= MUTES_MAX {
-            return Err(AskError::Invalid(format!("there are already {MUTES_MAX} mutes")));
+            return Err(ApiError::Invalid(format!("there are already {MUTES_MAX} mutes")));
         }
         let NewMute { rule, device, lasts, note } = wanted;
         let id = format!("{:08x}", self.env.rng("mute").random::<u32>());
@@ -64,41 +64,41 @@ impl NotificationApi for Api {
         Ok(Mute::from(&mute))
     }
 
-    async fn unmute(&self, id: &str, by: &str) -> Result<Mute, AskError> {
+    async fn unmute(&self, id: &str, by: &str) -> Result<Mute, ApiError> {
         let known = self.mutes().await?;
         let mute = known.into_iter().find(|mute| mute.id == id);
-        let mute = mute.ok_or_else(|| AskError::NotFound(format!("there is no mute `{id}`")))?;
+        let mute = mute.ok_or_else(|| ApiError::NotFound(format!("there is no mute `{id}`")))?;
         self.commit_all(vec![mutes::removal(id)]).await?;
         tracing::info!(by, id, "a mute of notifications was ended");
         Ok(mute)
     }
 
-    async fn note_alert(&self, id: &str, note: &str, by: &str) -> Result<(), AskError> {
+    async fn note_alert(&self, id: &str, note: &str, by: &str) -> Result<(), ApiError> {
         let (id, note, by) = (id.to_owned(), note.to_owned(), by.to_owned());
         let noted = self.ask_alerts(move |alerts, now, effects| alerts.note(now, &id, &by, &note, effects));
-        noted.await?.map_err(|error| AskError::NotFound(error.to_string()))
+        noted.await?.map_err(|error| ApiError::NotFound(error.to_string()))
     }
 
-    async fn report_alert(&self, alert: NewAlert, by: &str) -> Result<Alert, AskError> {
+    async fn report_alert(&self, alert: NewAlert, by: &str) -> Result<Alert, ApiError> {
         let NewAlert { device_id, rule, message, severity } = alert;
         tracing::info!(by, rule, device = device_id, "an alert was reported");
         let reported = Reported { rule: rule.into(), key: device_id.into(), severity, message };
         let raised = self.ask_alerts(move |alerts, now, effects| {
-            let id = alerts.report(now, reported, effects).map_err(|error| AskError::Invalid(error.to_string()))?;
-            alerts.get(&id).map(Into::into).ok_or(AskError::Unavailable)
+            let id = alerts.report(now, reported, effects).map_err(|error| ApiError::Invalid(error.to_string()))?;
+            alerts.get(&id).map(Into::into).ok_or(ApiError::Unavailable)
         });
         raised.await?
     }
 }
 
 impl Api {
-    async fn commit_all(&self, puts: Vec<millpond_store::Put>) -> Result<(), AskError> {
+    async fn commit_all(&self, puts: Vec<millpond_store::Put>) -> Result<(), ApiError> {
         let is_stored = self.commit_work(Work { puts, ..Work::default() }).await;
-        if is_stored { Ok(()) } else { Err(AskError::Unavailable) }
+        if is_stored { Ok(()) } else { Err(ApiError::Unavailable) }
     }
 }
 
-fn describe(reader: &Reader, receiver: &receiver::Receiver) -> Result<Receiver, AskError> {
+fn describe(reader: &Reader, receiver: &receiver::Receiver) -> Result<Receiver, ApiError> {
     let (prefix, mut waiting) = (format!("{}/", receiver.queue), 0);
     let counted = reader.range(Table::Outbox, prefix.as_bytes(), |key, _| {
         let is_own = key.starts_with(prefix.as_bytes());

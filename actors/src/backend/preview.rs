@@ -11,7 +11,7 @@ use millpond_core::{
     time::Timestamp,
     window::decode_panes,
 };
-use millpond_query::{AskError, unreadable, warnings::Warnings};
+use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
 
 use super::Api;
@@ -22,7 +22,7 @@ const EVENTS_MAX: u64 = 50_000_000;
 const UNNAMED: &str = "preview";
 
 impl Api {
-    pub(super) async fn preview(&self, text: &str, start: Timestamp, end: Timestamp) -> Result<Preview, AskError> {
+    pub(super) async fn preview(&self, text: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {
         let rule = self.rule_of(text)?;
         let track = if matches!(rule.when, Condition::Window { .. }) { Track::Results } else { Track::Raw };
         let (warnings, journals) = match self.others()? {
@@ -42,7 +42,7 @@ impl Api {
             for journal in [reader].into_iter().chain(journals.iter().map(|copy| &copy.reader)) {
                 // A device's events are in order within a journal, and rules need that order.
                 let mut trial = Trial::new(rule.clone(), types.clone()).map_err(|problems| {
-                    AskError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+                    ApiError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
                 })?;
                 let read = match &rule.when {
                     Condition::Window { window, .. } => panes(journal, window, (start, end), &mut trial),
@@ -65,7 +65,7 @@ impl Api {
     }
 
     /// Reads a rule and checks it with the definitions of this node.
-    fn rule_of(&self, text: &str) -> Result<RuleSpec, AskError> {
+    fn rule_of(&self, text: &str) -> Result<RuleSpec, ApiError> {
         let settings = self.settings.now();
         let mut set = DefinitionSet {
             device_types: settings.device_types.clone(),
@@ -75,17 +75,17 @@ impl Api {
         let name =
             toml::from_str::<toml::Table>(text).ok().and_then(|rule| Some(rule.get("name")?.as_str()?.to_owned()));
         let name = name.as_deref().unwrap_or(UNNAMED);
-        set.add(DefinitionKind::Rules, name, text).map_err(AskError::Invalid)?;
+        set.add(DefinitionKind::Rules, name, text).map_err(ApiError::Invalid)?;
         let problems = set.problems(DefinitionKind::Rules, name);
         if !problems.is_empty() {
-            return Err(AskError::Invalid(problems.join("; ")));
+            return Err(ApiError::Invalid(problems.join("; ")));
         }
-        set.rules.pop().ok_or(AskError::Unavailable)
+        set.rules.pop().ok_or(ApiError::Unavailable)
     }
 }
 
 /// Returns the number of events.
-fn events(journal: &Reader, (start, end): (Timestamp, Timestamp), trial: &mut Trial) -> Result<u64, AskError> {
+fn events(journal: &Reader, (start, end): (Timestamp, Timestamp), trial: &mut Trial) -> Result<u64, ApiError> {
     let (mut decoder, mut read) = (Decoder::new(), 0);
     let scanned = journal.scan_events(start, end, None, |record| {
         if record.kind == RecordKind::Events
@@ -106,7 +106,7 @@ fn panes(
     window: &str,
     (start, end): (Timestamp, Timestamp),
     trial: &mut Trial,
-) -> Result<u64, AskError> {
+) -> Result<u64, ApiError> {
     let mut read = 0;
     let scanned = journal.scan(Class::Pane, millpond_core::ids::Seq(0), |record| {
         let is_in = record.kind == RecordKind::Panes && record.max_time >= start && record.min_time < end;

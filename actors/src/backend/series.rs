@@ -1,10 +1,10 @@
 //! Queries over many devices.
 
 use async_trait::async_trait;
-use millpond_api::{backend::Backend, devices::DevicesAsked, series::SeriesApi};
+use millpond_api::{backend::Backend, devices::DeviceQuery, series::SeriesApi};
 use millpond_core::{limits::LIST_LINES_MAX, time::Timestamp};
 use millpond_query::{
-    self as query, AskError, Found, Journal, Query,
+    self as query, ApiError, Found, Journal, Query,
     series::{Rows, Series, SeriesQuery, Sought, TypePatterns},
     totals::{Totals, TotalsQuery},
     warnings::{Listed, Warnings},
@@ -18,11 +18,11 @@ const CLOUD_QUERIES: usize = 8;
 
 #[async_trait]
 impl SeriesApi for Api {
-    async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, AskError> {
+    async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let question = query::series::question(&asked, self.device_types());
-        let sought = query::series::sought(&question).ok_or(AskError::Unavailable)?;
+        let sought = query::series::sought(&question).ok_or(ApiError::Unavailable)?;
         let (Found::Rows(mut rows), mut warnings) = self.search(&question).await? else {
-            return Err(AskError::Unavailable);
+            return Err(ApiError::Unavailable);
         };
         if self.site.others().is_some_and(|others| others.cloud().is_ok()) {
             self.add_rows_of_cloud(&asked.query, &sought, &mut rows, &mut warnings).await?;
@@ -30,7 +30,7 @@ impl SeriesApi for Api {
         Ok(Listed { items: rows.answer(&question, asked.series_max)?, warnings })
     }
 
-    async fn totals(&self, asked: TotalsQuery) -> Result<Option<Vec<Totals>>, AskError> {
+    async fn totals(&self, asked: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError> {
         if is_of_another(asked.tenant.as_deref()) || asked.count == 0 || self.has_other_journals().await? {
             return Ok(None);
         }
@@ -60,7 +60,7 @@ impl SeriesApi for Api {
 
 impl Api {
     /// Whether other nodes, or replicas on this one, may have events of this node's devices.
-    async fn has_other_journals(&self) -> Result<bool, AskError> {
+    async fn has_other_journals(&self) -> Result<bool, ApiError> {
         let Some(others) = self.others()? else { return Ok(false) };
         Ok(others.cloud().is_ok() || others.has_other_journals().await?)
     }
@@ -72,15 +72,15 @@ impl Api {
         sought: &Sought,
         rows: &mut Rows,
         warnings: &mut Warnings,
-    ) -> Result<(), AskError> {
+    ) -> Result<(), ApiError> {
         let Some(others) = self.site.others() else { return Ok(()) };
         let (mut after, mut gauge) = (None, query.meter.gauge());
         loop {
-            let asked = DevicesAsked {
+            let asked = DeviceQuery {
                 after: after.take(),
                 tenant: query.tenant.clone(),
                 limit: LIST_LINES_MAX,
-                ..DevicesAsked::default()
+                ..DeviceQuery::default()
             };
             let listed = self.devices(asked).await?;
             warnings.add(listed.warnings.of_names());
@@ -101,7 +101,7 @@ impl Api {
                     (series, found)
                 });
                 for (series, found) in found.collect::<Vec<_>>() {
-                    let found = found.await.unwrap_or(Some(Err(AskError::Unavailable)));
+                    let found = found.await.unwrap_or(Some(Err(ApiError::Unavailable)));
                     if let Some((Found::Steps(steps), _)) = found.transpose()?.map(Found::split) {
                         rows.add_steps(series, &steps);
                     }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millpond_api::{
-    alerts::{AlertAction, AlertsAsked},
-    dead_letters::{DeadLettersAsked, Replay},
-    devices::{DeviceFilter, DevicesAsked},
+    alerts::{AlertAction, AlertQuery},
+    dead_letters::{DeadLetterQuery, Replay},
+    devices::{DeviceFilter, DeviceQuery},
     ingest::{Source, Submission},
-    windows::PanesAsked,
+    windows::PaneQuery,
 };
 use millpond_core::{
     record::{Class, DropRange, DropReason, Hlc, RecordKind},
@@ -16,7 +16,7 @@ use millpond_core::{
 };
 use millpond_gateway::broker::Broker;
 use millpond_payload::{Conventions, Delivery, PayloadDecoder, tap::Tap};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use millpond_store::Append;
 use prometheus::Registry;
 use serde::Serialize;
@@ -91,7 +91,7 @@ async fn send(node: &DataPlane, payload: &'static str) {
     node.node.submit(Submission {
         batches: decoder.finish(),
         dead_letters: Vec::new(),
-        source: Source { login: "ada".into(), door: "test", sender: None },
+        source: Source { login: "ada".into(), listener: "test", sender: None },
         received,
         credit: None,
         receipt,
@@ -136,7 +136,7 @@ async fn answers_have_the_form_that_programs_know() {
     let backend = &node.node;
     let check = |what: &str, found: String, expected: &str| assert_eq!(found, expected, "{what}");
 
-    let devices = backend.devices(DevicesAsked { limit: 10, ..DevicesAsked::default() }).await;
+    let devices = backend.devices(DeviceQuery { limit: 10, ..DeviceQuery::default() }).await;
     check(
         "devices",
         text(&devices.expect("devices").items),
@@ -155,7 +155,7 @@ async fn answers_have_the_form_that_programs_know() {
 
     let found = async |search: &str, device_type: Option<&str>| {
         let only = DeviceFilter::new(Some(search), device_type.map(str::to_owned), None);
-        let asked = DevicesAsked { only, limit: 10, ..DevicesAsked::default() };
+        let asked = DeviceQuery { only, limit: 10, ..DeviceQuery::default() };
         let devices = backend.devices(asked).await.expect("devices").items;
         devices.iter().map(|device| device.name().to_owned()).collect::<Vec<_>>()
     };
@@ -164,11 +164,11 @@ async fn answers_have_the_form_that_programs_know() {
     assert_eq!(found("oven", Some("press")).await, [""; 0]);
     let silent = async |since: i64| {
         let only = DeviceFilter::new(None, None, Some(Timestamp::from_millis(since)));
-        backend.devices(DevicesAsked { only, limit: 10, ..DevicesAsked::default() }).await.expect("devices").items.len()
+        backend.devices(DeviceQuery { only, limit: 10, ..DeviceQuery::default() }).await.expect("devices").items.len()
     };
     assert_eq!((silent(0).await, silent(i64::MAX / 1_000_000).await), (0, 2));
 
-    let asked = || PanesAsked { window: "each".into(), key: Some("press-1".into()), limit: 1, ..PanesAsked::default() };
+    let asked = || PaneQuery { window: "each".into(), key: Some("press-1".into()), limit: 1, ..PaneQuery::default() };
     until("a pane", async || !backend.window(asked()).await.expect("panes").items.is_empty()).await;
     check(
         "window",
@@ -182,7 +182,7 @@ async fn answers_have_the_form_that_programs_know() {
         r#"[{"device":"press-1","key":"press-1","metrics":{"v":3.0},"ts":1750000000000,"window":"each"}]"#,
     );
 
-    let asked = || AlertsAsked { rule: Some("hot".into()), limit: 1, ..AlertsAsked::default() };
+    let asked = || AlertQuery { rule: Some("hot".into()), limit: 1, ..AlertQuery::default() };
     until("an alert", async || !backend.alerts(asked()).await.expect("alerts").is_empty()).await;
     let alerts = backend.alerts(asked()).await.expect("alerts");
     check(
@@ -192,11 +192,11 @@ async fn answers_have_the_form_that_programs_know() {
     );
     let alert = serde_json::to_value(&alerts[0]).expect("JSON");
     let id = alert["id"].as_str().expect("an id");
-    let of = async |asked: AlertsAsked| backend.alerts(AlertsAsked { limit: 9, ..asked }).await.expect("alerts");
-    assert_eq!(of(AlertsAsked { id: Some(id.into()), ..AlertsAsked::default() }).await, alerts);
-    assert_eq!(of(AlertsAsked { id: Some("other".into()), ..AlertsAsked::default() }).await, []);
+    let of = async |asked: AlertQuery| backend.alerts(AlertQuery { limit: 9, ..asked }).await.expect("alerts");
+    assert_eq!(of(AlertQuery { id: Some(id.into()), ..AlertQuery::default() }).await, alerts);
+    assert_eq!(of(AlertQuery { id: Some("other".into()), ..AlertQuery::default() }).await, []);
     for key in ["press-1", "oven"] {
-        let found = of(AlertsAsked { key: Some(key.into()), ..AlertsAsked::default() }).await;
+        let found = of(AlertQuery { key: Some(key.into()), ..AlertQuery::default() }).await;
         assert!(!found.is_empty() && found.iter().all(|alert| alert.key == key), "{found:?}");
     }
     let acknowledged = backend.alert_action(id, AlertAction::Acknowledge, "ada").await.expect("an alert");
@@ -210,7 +210,7 @@ async fn answers_have_the_form_that_programs_know() {
         "dead letters",
         text(
             &backend
-                .dead_letters(DeadLettersAsked { limit: 10, ..DeadLettersAsked::default() })
+                .dead_letters(DeadLetterQuery { limit: 10, ..DeadLetterQuery::default() })
                 .await
                 .expect("dead letters"),
         ),
@@ -251,7 +251,7 @@ async fn an_unknown_name_is_reported_with_the_one_that_was_meant() {
     let node = start().await;
     publish(&node, &["press-1", "oven"], 0..1).await;
     let backend = &node.node;
-    let check = |error: AskError, expected: &str| assert_eq!(error, AskError::NotFound(expected.into()));
+    let check = |error: ApiError, expected: &str| assert_eq!(error, ApiError::NotFound(expected.into()));
     check(backend.device("prss-1").await.expect_err("unknown"), "there is no device `prss-1`: did you mean `press-1`?");
     check(
         backend.quarantine("ofen", true).await.expect_err("unknown"),

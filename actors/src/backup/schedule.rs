@@ -10,7 +10,7 @@ pub use millpond_api::backup::LastBackup as Last;
 use millpond_api::backup::{BackupApi, BackupState, NewBackup};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Env, catalog::Register};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use millpond_store::ReadError;
 use prometheus::{IntCounter, IntGauge};
 use tokio_util::sync::CancellationToken;
@@ -28,17 +28,17 @@ const ATTEMPTS: usize = 5;
 
 /// The metrics of backups.
 #[derive(Clone, Debug)]
-pub struct Measures {
+pub struct Metrics {
     last: IntGauge,
     new_bytes: IntCounter,
     failures: IntCounter,
 }
 
-impl Measures {
+impl Metrics {
     /// # Errors
     /// When a name is already registered.
-    pub fn new(registry: &dyn Register) -> prometheus::Result<Measures> {
-        let measures = Measures {
+    pub fn new(registry: &dyn Register) -> prometheus::Result<Metrics> {
+        let metrics = Metrics {
             last: IntGauge::new(
                 "millpond_backup_last_success_timestamp_seconds",
                 "Time of the last complete backup, in seconds since 1970; 0 when there is none.",
@@ -46,10 +46,10 @@ impl Measures {
             new_bytes: IntCounter::new("millpond_backup_written_bytes_total", "Bytes written to backup folders.")?,
             failures: IntCounter::new("millpond_backup_failures_total", "Backups that failed.")?,
         };
-        registry.register(Box::new(measures.last.clone()))?;
-        registry.register(Box::new(measures.new_bytes.clone()))?;
-        registry.register(Box::new(measures.failures.clone()))?;
-        Ok(measures)
+        registry.register(Box::new(metrics.last.clone()))?;
+        registry.register(Box::new(metrics.new_bytes.clone()))?;
+        registry.register(Box::new(metrics.failures.clone()))?;
+        Ok(metrics)
     }
 }
 
@@ -59,7 +59,7 @@ pub struct Backups {
     node: String,
     settings: BackupSettings,
     journals: Journals,
-    measures: Measures,
+    metrics: Metrics,
     started: Timestamp,
     state: Mutex<State>,
 }
@@ -85,15 +85,15 @@ impl Backups {
         node: String,
         settings: BackupSettings,
         journals: Journals,
-        measures: Measures,
+        metrics: Metrics,
     ) -> Arc<Backups> {
         let disk = env.disk.clone();
         let read = env.unblock(move || disk.read(LAST_FILE)).await.and_then(Result::ok).flatten();
         let last: Option<Last> = read.and_then(|content| serde_json::from_slice(&content).ok());
-        measures.last.set(last.as_ref().map_or(0, |last| last.at / 1000));
+        metrics.last.set(last.as_ref().map_or(0, |last| last.at / 1000));
         let state = Mutex::new(State { last, ..State::default() });
         let started = env.wall();
-        Arc::new(Backups { env, node, settings, journals, measures, started, state })
+        Arc::new(Backups { env, node, settings, journals, metrics, started, state })
     }
 
     /// Makes the regular backups until `stop`.
@@ -157,10 +157,10 @@ impl Backups {
     }
 
     /// Marks that a backup is running, unless there is one.
-    fn claim(&self) -> Result<(), AskError> {
+    fn claim(&self) -> Result<(), ApiError> {
         let mut state = self.state();
         if state.running.is_some() {
-            return Err(AskError::Invalid("a backup is already running; `GET /v1/backup` shows its progress".into()));
+            return Err(ApiError::Invalid("a backup is already running; `GET /v1/backup` shows its progress".into()));
         }
         state.running = Some(Arc::default());
         Ok(())
@@ -192,15 +192,15 @@ impl Backups {
         match done {
             Some(Ok(last)) => {
                 tracing::info!(target, events = last.events, new_bytes = last.new_bytes, "backup complete");
-                self.measures.last.set(last.at / 1000);
-                self.measures.new_bytes.inc_by(last.new_bytes);
+                self.metrics.last.set(last.at / 1000);
+                self.metrics.new_bytes.inc_by(last.new_bytes);
                 (state.last, state.error) = (Some(last), None);
                 true
             }
             failed => {
                 let error = failed.and_then(Result::err).map_or("it was interrupted".to_owned(), |error| chain(&error));
                 tracing::error!(target, error, "the backup failed");
-                self.measures.failures.inc();
+                self.metrics.failures.inc();
                 state.error = Some(error);
                 false
             }
@@ -252,16 +252,16 @@ impl BackupApi for Api {
         }
     }
 
-    async fn begin(&self, wanted: NewBackup) -> Result<BackupState, AskError> {
+    async fn begin(&self, wanted: NewBackup) -> Result<BackupState, ApiError> {
         if !Path::new(&wanted.target).is_absolute() {
-            return Err(AskError::Invalid("`target` must be an absolute path".into()));
+            return Err(ApiError::Invalid("`target` must be an absolute path".into()));
         }
         let is_name = |name: &String| {
             let mut parts = Path::new(name).components();
             matches!((parts.next(), parts.next()), (Some(Component::Normal(_)), None))
         };
         if wanted.files.len() > FILES_MAX || !wanted.files.keys().all(is_name) {
-            return Err(AskError::Invalid(format!("`files` must have at most {FILES_MAX} names, without folders")));
+            return Err(ApiError::Invalid(format!("`files` must have at most {FILES_MAX} names, without folders")));
         }
         self.0.claim()?;
         let backups = self.0.clone();

@@ -22,7 +22,7 @@ use crate::{
     device::{self, Directory, DirectoryMsg, quarantine_put},
     ingest::ingress::Ingress,
     journal::{self, Journal, JournalMsg, Unit, Work, ages::Ages},
-    monitoring::{health::Pulse, metrics::Metrics},
+    monitoring::{health::HealthState, metrics::Metrics},
     notifier::{self, Notifier, NotifierMsg},
     pipeline::{
         Pipeline,
@@ -55,11 +55,11 @@ pub struct Arguments {
     pub store: Arc<Mutex<Store>>,
     pub reader: Reader,
     pub next_seq: Seq,
-    pub front: Arc<Ingress>,
+    pub ingress: Arc<Ingress>,
     pub broker: Arc<Broker>,
     pub tap: Arc<Tap>,
     pub metrics: Arc<Metrics>,
-    pub pulse: Arc<Pulse>,
+    pub health: Arc<HealthState>,
     pub site: Arc<Site>,
     pub ages: Arc<Ages>,
 }
@@ -246,8 +246,8 @@ impl State {
         me: &ActorRef<RootMsg>,
         before: Option<Arc<Settings>>,
     ) -> Result<(), ActorProcessingErr> {
-        self.args.front.hold();
-        self.args.pulse.rebuilding(self.args.env.now());
+        self.args.ingress.hold();
+        self.args.health.rebuilding(self.args.env.now());
         self.stop_plane().await;
         self.drain().await;
         let recovered = recover(&self.args, before, Some(&self.journal)).await?;
@@ -328,7 +328,7 @@ impl State {
                 alerted: alerted.clone(),
                 tap: args.tap.clone(),
                 site: args.site.clone(),
-                credits: args.front.windows().clone(),
+                credits: args.ingress.windows().clone(),
                 ages: args.ages.clone(),
                 metrics: args.metrics.shards.clone(),
             };
@@ -342,8 +342,8 @@ impl State {
             let _ = window.cast(WindowMsg::Pipeline(plane.clone()));
         }
         let _ = self.journal.cast(JournalMsg::Pipeline { plane: plane.clone(), is_stale: recovered.is_stale });
-        args.front.open(plane.clone());
-        args.pulse.running();
+        args.ingress.open(plane.clone());
+        args.health.running();
         tracing::info!(generation, records, events, "the data plane is running");
         self.plane = Some(plane);
         Ok(())
@@ -366,7 +366,7 @@ impl State {
 
     /// Stops in order: no new events are accepted, pending units are committed, and the state is saved.
     async fn settle(&mut self) {
-        self.args.front.close();
+        self.args.ingress.close();
         self.drain().await;
         if !self.checkpoint(DRAIN_TIMEOUT).await {
             tracing::warn!("could not make a last checkpoint; the next start replays more of the journal");
@@ -376,8 +376,8 @@ impl State {
 
     fn end(&mut self, why: String) {
         tracing::error!(why, "the node stops");
-        self.args.pulse.ended(why.clone());
-        self.args.front.close();
+        self.args.health.ended(why.clone());
+        self.args.ingress.close();
         if let Some(ended) = self.ended.take() {
             let _ = ended.send(why);
         }
@@ -448,7 +448,7 @@ fn journal_arguments(args: &Arguments, recovered: &Recovered) -> journal::Argume
         replayed: recovered.events > 0,
         next_seq: args.next_seq,
         metrics: args.metrics.journal.clone(),
-        pulse: args.pulse.clone(),
+        health: args.health.clone(),
         site: args.site.clone(),
         ages: args.ages.clone(),
     }

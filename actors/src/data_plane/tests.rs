@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millpond_api::{
-    alerts::AlertsAsked,
-    dead_letters::{DeadLettersAsked, Replay},
+    alerts::AlertQuery,
+    dead_letters::{DeadLetterQuery, Replay},
     ingest::{Receipt, Refusal, Source, Submission},
-    windows::PanesAsked,
+    windows::PaneQuery,
 };
 use millpond_core::{
     batch::BatchBuilder,
@@ -82,7 +82,7 @@ pub(crate) async fn publish(node: &DataPlane, devices: &[&str], seconds: std::op
     node.node.submit(Submission {
         batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
         dead_letters: Vec::new(),
-        source: Source { login: "test".into(), door: "test", sender: None },
+        source: Source { login: "test".into(), listener: "test", sender: None },
         received: BASE.saturating_add(Span::from_secs(100_000)),
         credit: node.node.credit(1000).await,
         receipt,
@@ -118,7 +118,7 @@ async fn count(node: &DataPlane, device: &str) -> u64 {
 }
 
 async fn panes(node: &DataPlane, window: &str) -> Vec<Json> {
-    let asked = PanesAsked { window: window.to_owned(), limit: 100_000, ..PanesAsked::default() };
+    let asked = PaneQuery { window: window.to_owned(), limit: 100_000, ..PaneQuery::default() };
     let mut panes: Vec<Json> =
         node.node.window(asked).await.expect("panes").items.iter().map(|pane| json!(pane)).collect();
     for pane in &mut panes {
@@ -128,8 +128,8 @@ async fn panes(node: &DataPlane, window: &str) -> Vec<Json> {
     panes
 }
 
-fn dead_letters() -> DeadLettersAsked {
-    DeadLettersAsked { limit: 10, ..DeadLettersAsked::default() }
+fn dead_letters() -> DeadLetterQuery {
+    DeadLetterQuery { limit: 10, ..DeadLetterQuery::default() }
 }
 
 /// Waits until `f` returns true, without using a clock.
@@ -303,7 +303,7 @@ async fn dead_letters_are_replayed_when_they_pass() {
     node.node.submit(Submission {
         batches: decoder.finish(),
         dead_letters: Vec::new(),
-        source: Source { login: "test".into(), door: "test", sender: None },
+        source: Source { login: "test".into(), listener: "test", sender: None },
         received: BASE,
         credit: None,
         receipt,
@@ -311,7 +311,7 @@ async fn dead_letters_are_replayed_when_they_pass() {
         traces: Vec::new(),
     });
     assert_eq!(answer.await, Ok(Receipt::Stored { accepted: 0, duplicates: 0, rejected: 1 }));
-    let asked = DeadLettersAsked { reason: Some(Reason::FutureTime), ..dead_letters() };
+    let asked = DeadLetterQuery { reason: Some(Reason::FutureTime), ..dead_letters() };
     let letters = node.node.dead_letters(asked).await.expect("dead letters");
     assert_eq!(letters.len(), 1);
     assert_eq!(letters[0].decoded.as_deref(), Some(r#"{"device":"d","ts":"2200-01-01T00:00:00.000Z","v":1}"#));
@@ -383,7 +383,7 @@ async fn define(node: &DataPlane, rules: &[&str]) {
 
 /// The device of each firing alert, and the second since which it fires.
 async fn firing(node: &DataPlane) -> Vec<(String, i64)> {
-    let asked = AlertsAsked { state: Some("firing".into()), limit: 10, ..AlertsAsked::default() };
+    let asked = AlertQuery { state: Some("firing".into()), limit: 10, ..AlertQuery::default() };
     let alerts = node.node.alerts(asked).await.expect("alerts");
     alerts.into_iter().map(|alert| (alert.key, (alert.since - BASE.as_millis()) / 1000)).collect()
 }
@@ -476,7 +476,7 @@ async fn panes_of_other_sites_are_kept_and_judged_once_whatever_happens_to_the_n
     };
     let alerts = async |node: &DataPlane, wanted: &[&str]| {
         until("the alerts", async || {
-            let found = node.node.alerts(AlertsAsked { limit: 10, ..AlertsAsked::default() }).await.expect("alerts");
+            let found = node.node.alerts(AlertQuery { limit: 10, ..AlertQuery::default() }).await.expect("alerts");
             let mut states: Vec<&str> = found.iter().map(|alert| alert.state.name()).collect();
             states.sort_unstable();
             states == wanted

@@ -14,7 +14,7 @@ use millpond_gateway::{
     auth::{Auth, AuthSettings},
     broker::Broker,
 };
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 
@@ -46,7 +46,7 @@ impl Reload {
     ///
     /// # Errors
     /// When the users or the definitions have problems. Then they stay as they were.
-    pub async fn apply(&self, wanted: Config, by: Author) -> Result<Reloaded, AskError> {
+    pub async fn apply(&self, wanted: Config, by: Author) -> Result<Reloaded, ApiError> {
         let mut current = self.current.lock().await;
         let before = current.clone();
         let changed = self.change(&mut current, &wanted).await;
@@ -63,9 +63,9 @@ impl Reload {
         Ok(reloaded)
     }
 
-    async fn change(&self, current: &mut Config, wanted: &Config) -> Result<(), AskError> {
+    async fn change(&self, current: &mut Config, wanted: &Config) -> Result<(), ApiError> {
         self.auth.replace(&wanted.auth).await.map_err(|problems| {
-            AskError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+            ApiError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
         })?;
         if current.auth != wanted.auth {
             self.broker.follow_users(&self.auth);
@@ -79,7 +79,7 @@ impl Reload {
             next.rules.clone_from(&wanted.rules);
             let problems = incompatible(&current.schemas, &next.schemas);
             if !problems.is_empty() {
-                return Err(AskError::Invalid(format!("MP0310: {}", problems.join("; "))));
+                return Err(ApiError::Invalid(format!("MP0310: {}", problems.join("; "))));
             }
             if next != *current {
                 definitions.reload(&next).await?;

@@ -15,7 +15,7 @@
 //! 3. A device is not counted as this node's own after the mesh has released it, even during its arrival. Its next event
 //!    then records the move again, so a home that was recorded with too few moves does not last.
 //!
-//! If a node does not respond within [`PATIENCE`], the events are accepted and counted as unverified; resent events may
+//! If a node does not respond within [`TIMEOUT`], the events are accepted and counted as unverified; resent events may
 //! then be stored twice. To avoid this, a waiting submission is dropped when its sender has disconnected in the
 //! meantime and will resend it to another node: it was not acknowledged.
 
@@ -45,7 +45,7 @@ use crate::{
 };
 
 /// How long a device's events wait for the responses of other nodes.
-pub const PATIENCE: Span = Span::from_secs(5);
+pub const TIMEOUT: Span = Span::from_secs(5);
 /// Additional time for the mesh to return the responses that have arrived.
 const GRACE: Span = Span::from_secs(1);
 /// Assumed number of moves when no node responded: the device has moved at least once.
@@ -91,13 +91,13 @@ impl Handover {
     }
 
     /// Passes a submission on, immediately or later.
-    pub fn submit(self: &Arc<Self>, env: &Env, site: &Arc<Site>, front: &Arc<Ingress>, submission: Submission) {
+    pub fn submit(self: &Arc<Self>, env: &Env, site: &Arc<Site>, ingress: &Arc<Ingress>, submission: Submission) {
         match self.lock().admit(submission) {
-            Way::Open(submission) => front.submit(submission),
+            Way::Open(submission) => ingress.submit(submission),
             Way::Ask(devices) if devices.is_empty() => {}
             Way::Ask(devices) => {
-                let (this, env, site, front) = (self.clone(), env.clone(), site.clone(), front.clone());
-                env.clone().spawn(async move { this.ask(&env, &site, &front, devices).await });
+                let (this, env, site, ingress) = (self.clone(), env.clone(), site.clone(), ingress.clone());
+                env.clone().spawn(async move { this.ask(&env, &site, &ingress, devices).await });
             }
         }
     }
@@ -108,15 +108,15 @@ impl Handover {
         devices.for_each(|device| state.release(device));
     }
 
-    async fn ask(&self, env: &Env, site: &Site, front: &Ingress, devices: Vec<String>) {
+    async fn ask(&self, env: &Env, site: &Site, ingress: &Ingress, devices: Vec<String>) {
         // The listeners open before the mesh runs.
-        while site.others().is_none() && !front.is_closed() {
+        while site.others().is_none() && !ingress.is_closed() {
             env.sleep(POLL).await;
         }
         let Some(others) = site.others() else {
-            return self.lock().settle(&devices, |submission| front.submit(submission));
+            return self.lock().settle(&devices, |submission| ingress.submit(submission));
         };
-        let arrived = env.timeout(PATIENCE + GRACE, others.arrive(&devices, PATIENCE)).await;
+        let arrived = env.timeout(TIMEOUT + GRACE, others.arrive(&devices, TIMEOUT)).await;
         let Arrived { known, homes, unverified } = arrived.unwrap_or_else(|_| Arrived {
             homes: devices.iter().map(|device| Home { device: device.clone(), moves: UNKNOWN_MOVES }).collect(),
             unverified: devices.len(),
@@ -143,17 +143,17 @@ impl Handover {
         let _ = self.journal.cast(JournalMsg::Append(Unit::other(Class::State, work)));
         let received = env.wall();
         // While the data plane is being rebuilt it cannot receive them.
-        while front.plane().is_none() && !front.is_closed() && !known.is_empty() {
+        while ingress.plane().is_none() && !ingress.is_closed() && !known.is_empty() {
             env.sleep(POLL).await;
         }
-        if let Some(plane) = front.plane() {
+        if let Some(plane) = ingress.plane() {
             for known in known {
                 let shard = super::ingress::shard_of(&known.device, plane.shards.len());
                 let learn = ShardMsg::Ask(Box::new(move |core| core.gate.learn(&known, received)));
                 let _ = plane.shards[shard].cast(learn);
             }
         }
-        self.lock().settle(&devices, |submission| front.submit(submission));
+        self.lock().settle(&devices, |submission| ingress.submit(submission));
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -205,7 +205,7 @@ impl State {
         for submission in std::mem::take(&mut self.waiting) {
             if submission.comes_again() {
                 tracing::debug!(
-                    door = submission.source.door,
+                    listener = submission.source.listener,
                     "dropped events whose sender disconnected during the handover and will resend them"
                 );
                 continue;
@@ -283,7 +283,7 @@ mod tests {
         let submission = Submission {
             batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
             dead_letters: Vec::new(),
-            source: Source { login: device.into(), door: "test", sender: None },
+            source: Source { login: device.into(), listener: "test", sender: None },
             received: Timestamp::MIN,
             credit: None,
             receipt,

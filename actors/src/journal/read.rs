@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_query::{AskError, Found, Journal, Query, find_in, halves, join};
+use millpond_query::{ApiError, Found, Journal, Query, find_in, halves, join};
 
 const READ_TRIES: usize = 5;
 
@@ -14,24 +14,24 @@ const READ_AGAIN_AFTER: Span = Span::from_millis(20);
 /// repeated.
 pub(crate) async fn read<T: Send + 'static>(
     env: &Env,
-    f: impl Fn() -> Result<T, AskError> + Send + Sync + 'static,
-) -> Result<T, AskError> {
+    f: impl Fn() -> Result<T, ApiError> + Send + Sync + 'static,
+) -> Result<T, ApiError> {
     let f = Arc::new(f);
     for _ in 0..READ_TRIES {
         let f = f.clone();
-        match env.unblock(move || f()).await.unwrap_or_else(|| Err(AskError::Failed("the reader panicked".into()))) {
-            Err(AskError::Unavailable) => env.sleep(READ_AGAIN_AFTER).await,
+        match env.unblock(move || f()).await.unwrap_or_else(|| Err(ApiError::Failed("the reader panicked".into()))) {
+            Err(ApiError::Unavailable) => env.sleep(READ_AGAIN_AFTER).await,
             answer => return answer,
         }
     }
-    Err(AskError::Unavailable)
+    Err(ApiError::Unavailable)
 }
 
 /// [`find_in`] off the executor. For many devices, both halves of the range are read at the same time.
 ///
 /// # Errors
 /// When the query contradicts itself or a journal cannot be read.
-pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<Found, AskError> {
+pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<Found, ApiError> {
     let read = |query: Query| {
         let journals = journals.clone();
         crate::journal::read::read(env, move || find_in(&journals, &query))

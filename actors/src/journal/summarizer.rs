@@ -13,7 +13,7 @@ use millpond_core::{
     value::Quality,
 };
 use millpond_env::{Env, Mono};
-use millpond_query::{AskError, unreadable};
+use millpond_query::{ApiError, unreadable};
 use millpond_store::{Put, Reader, Usage, summaries};
 
 use super::ages::Ages;
@@ -40,7 +40,7 @@ pub(crate) struct Summarizer {
     pub reader: Reader,
     pub writer: JournalWriter,
     pub ages: Arc<Ages>,
-    pub front: Arc<Ingress>,
+    pub ingress: Arc<Ingress>,
     pub metrics: SummaryMetrics,
 }
 
@@ -49,7 +49,7 @@ impl Summarizer {
         self.metrics.limit_bytes.set(self.retention.summaries.max_bytes.try_into().unwrap_or(i64::MAX));
         loop {
             let Err(error) = self.summarize().await else { return };
-            if self.front.is_closed() {
+            if self.ingress.is_closed() {
                 return;
             }
             tracing::warn!(%error, "events could not be summarized; retrying");
@@ -58,11 +58,11 @@ impl Summarizer {
     }
 
     /// Continues with what is on disk, until the node stops.
-    async fn summarize(&self) -> Result<(), AskError> {
+    async fn summarize(&self) -> Result<(), ApiError> {
         let (mut cursor, mut heads, mut before) = self.read(load).await?;
         // It is not known how long events have waited before the start.
         let mut due = Mono(0);
-        while !self.front.is_closed() {
+        while !self.ingress.is_closed() {
             let usage = self.read(|reader| reader.stats().map_err(unreadable)).await?;
             self.shrink(&mut heads, self.limits(&before, &usage)).await?;
             before = usage;
@@ -107,7 +107,7 @@ impl Summarizer {
         (Limits { max_age, ..limits }, is_near_floor && shed(usage) > shed(before))
     }
 
-    async fn shrink(&self, heads: &mut Vec<Head>, (mut limits, is_tight): (Limits, bool)) -> Result<(), AskError> {
+    async fn shrink(&self, heads: &mut Vec<Head>, (mut limits, is_tight): (Limits, bool)) -> Result<(), ApiError> {
         if is_tight {
             let bytes: u64 = heads.iter().map(Head::kept_bytes).sum();
             limits.max_bytes = limits.max_bytes.min(bytes - bytes / 16);
@@ -129,20 +129,20 @@ impl Summarizer {
 
     async fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&Reader) -> Result<T, AskError> + Send + 'static,
-    ) -> Result<T, AskError> {
+        read: impl FnOnce(&Reader) -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
         let reader = self.reader.clone();
-        self.env.unblock(move || read(&reader)).await.unwrap_or(Err(AskError::Unavailable))
+        self.env.unblock(move || read(&reader)).await.unwrap_or(Err(ApiError::Unavailable))
     }
 
-    async fn write(&self, class: Class, puts: Vec<Put>) -> Result<(), AskError> {
+    async fn write(&self, class: Class, puts: Vec<Put>) -> Result<(), ApiError> {
         let is_stored = self.writer.write(class, Vec::new(), puts).await;
-        is_stored.then_some(()).ok_or_else(|| AskError::Failed("the disk is full or has failed".into()))
+        is_stored.then_some(()).ok_or_else(|| ApiError::Failed("the disk is full or has failed".into()))
     }
 }
 
 /// The last summarized record, the summaries, and the usage of the store.
-pub(crate) fn load(reader: &Reader) -> Result<(u64, Vec<Head>, Usage), AskError> {
+pub(crate) fn load(reader: &Reader) -> Result<(u64, Vec<Head>, Usage), ApiError> {
     let mut heads = Vec::new();
     let scanned = reader.summaries(0, |head| {
         heads.push(head);
@@ -159,7 +159,7 @@ fn waiting_bytes(usage: &Usage, cursor: u64) -> u64 {
 }
 
 /// Summarizes the records after `cursor`, without events that count in another journal.
-fn build(reader: &Reader, cursor: u64, bytes_max: u64, importances: &Importances) -> Result<Option<Summary>, AskError> {
+fn build(reader: &Reader, cursor: u64, bytes_max: u64, importances: &Importances) -> Result<Option<Summary>, ApiError> {
     let exclusions = reader.exclusions(Seq(cursor).next()).map_err(unreadable)?;
     let (mut builder, mut decoder) = (Builder::new(bytes_max), Decoder::new());
     let first = cursor + if planted::is(Bug::SummariesLeaveGaps) { 400 } else { 1 };

@@ -19,10 +19,10 @@ const BRIEF: Span = Span::from_secs(1);
 
 /// The node's progress. Its actors write it, and `/healthz` reads it.
 #[derive(Debug)]
-pub struct Pulse(Mutex<Beats>);
+pub struct HealthState(Mutex<State>);
 
 #[derive(Debug)]
-struct Beats {
+struct State {
     beat: Mono,
     room: Room,
     failure: Option<String>,
@@ -35,9 +35,9 @@ struct Beats {
     is_held_up: bool,
 }
 
-impl Pulse {
-    pub fn new(now: Mono) -> Pulse {
-        Pulse(Mutex::new(Beats {
+impl HealthState {
+    pub fn new(now: Mono) -> HealthState {
+        HealthState(Mutex::new(State {
             beat: now,
             room: Room::Enough,
             failure: None,
@@ -127,7 +127,7 @@ impl Pulse {
         })
     }
 
-    fn with<T>(&self, f: impl FnOnce(&mut Beats) -> T) -> T {
+    fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
         f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -138,20 +138,20 @@ mod tests {
 
     #[test]
     fn a_node_stays_ready_during_a_brief_rebuild() {
-        let pulse = Pulse::new(Mono(0));
-        assert!(!pulse.health(Mono(0)).ready);
-        pulse.running();
-        pulse.rebuilding(Mono(0));
-        assert!(pulse.health(Mono(1)).ready);
-        assert!(!pulse.health(Mono(0).after(BRIEF)).ready);
+        let health = HealthState::new(Mono(0));
+        assert!(!health.health(Mono(0)).ready);
+        health.running();
+        health.rebuilding(Mono(0));
+        assert!(health.health(Mono(1)).ready);
+        assert!(!health.health(Mono(0).after(BRIEF)).ready);
     }
 
     #[test]
     fn a_failing_disk_is_not_called_full() {
-        let pulse = Pulse::new(Mono(0));
-        pulse.running();
-        pulse.set_room(Room::Failing { probe_at: Mono(0) });
-        let health = pulse.health(Mono(0));
+        let health = HealthState::new(Mono(0));
+        health.running();
+        health.set_room(Room::Failing { probe_at: Mono(0) });
+        let health = health.health(Mono(0));
         assert_eq!((health.status, health.ready), ("failing", false));
         assert_eq!(health.reasons, ["the disk reports errors: new events are refused (MP0405)"]);
     }

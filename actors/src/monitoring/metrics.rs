@@ -274,8 +274,8 @@ impl Metrics {
 /// When a name is registered twice.
 pub fn describe(catalog: &dyn Register) -> prometheus::Result<()> {
     Metrics::new(catalog)?;
-    crate::backup::Measures::new(catalog)?;
-    crate::audit::Measures::new(catalog)?;
+    crate::backup::Metrics::new(catalog)?;
+    crate::audit::Metrics::new(catalog)?;
     super::traces::spans_counter(catalog)?;
     MqttMetrics::new(catalog)?;
     Broker::new().register(catalog)?;

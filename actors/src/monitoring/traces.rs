@@ -136,7 +136,7 @@ impl Tracer {
         let device = batches.flat_map(|batch| batch.runs().first().map(|run| batch.device(run))).next();
         let start = |parent| {
             self.span(Step::Receive, parent)
-                .text("network.protocol.name", submission.source.door)
+                .text("network.protocol.name", submission.source.listener)
                 .text("millpond.device", device.unwrap_or_default())
         };
         let spans: Vec<OpenSpan> = parents.into_iter().map(start).collect();

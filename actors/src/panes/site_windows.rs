@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use millpond_api::windows::PanesAsked;
+use millpond_api::windows::PaneQuery;
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{Class, RecordKind},
@@ -11,14 +11,14 @@ use millpond_core::{
     window::{self, Pane, WindowSpec, decode_panes},
 };
 use millpond_env::Env;
-use millpond_query::{AskError, budget::Meter, newest};
+use millpond_query::{ApiError, budget::Meter, newest};
 use millpond_store::Reader;
 
 use super::{
     cross_site_windows::tenant_of,
     partial_panes::{PaneShares, Said},
 };
-use crate::{journal::read::read, site::Copy};
+use crate::{journal::read::read, site::Replica};
 
 /// The panes that a request selects.
 pub struct Selected {
@@ -34,12 +34,12 @@ pub struct Selected {
 pub async fn list(
     env: &Env,
     spec: WindowSpec,
-    asked: PanesAsked,
-    own: Copy,
-    replicas: Vec<Copy>,
-) -> Result<Selected, AskError> {
+    asked: PaneQuery,
+    own: Replica,
+    replicas: Vec<Replica>,
+) -> Result<Selected, ApiError> {
     read(env, move || {
-        let PanesAsked { key, tenant, start, end, limit, .. } = &asked;
+        let PaneQuery { key, tenant, start, end, limit, .. } = &asked;
         let wanted = |pane: &Pane| {
             pane.window == spec.name
                 && key.as_ref().is_none_or(|key| pane.key == *key)
@@ -48,7 +48,7 @@ pub async fn list(
                 && end.is_none_or(|end| pane.end <= end)
         };
         let mut shares = Shares { meter: asked.meter.clone(), ..Shares::new(&spec) };
-        let mut add = |copy: &Copy| {
+        let mut add = |copy: &Replica| {
             shares.void((copy.origin, copy.incarnation), copy.left_out);
             shares.read(&copy.reader, (copy.origin, copy.incarnation), *limit, wanted)
         };
@@ -57,7 +57,7 @@ pub async fn list(
         for copy in &replicas {
             match add(copy) {
                 Ok(()) => {}
-                Err(error @ (AskError::Busy(_) | AskError::TooLarge(_))) => return Err(error),
+                Err(error @ (ApiError::Busy(_) | ApiError::TooLarge(_))) => return Err(error),
                 Err(error) => {
                     tracing::warn!(origin = %copy.origin, %error, "cannot read a replica");
                     unreadable.push(copy.origin);
@@ -73,7 +73,7 @@ pub async fn list(
 ///
 /// # Errors
 /// When a journal cannot be read.
-pub fn of_site(spec: &WindowSpec, journals: &[(&Reader, (Origin, Incarnation))]) -> Result<Vec<Pane>, AskError> {
+pub fn of_site(spec: &WindowSpec, journals: &[(&Reader, (Origin, Incarnation))]) -> Result<Vec<Pane>, ApiError> {
     let mut shares = Shares::new(spec);
     for (reader, journal_id) in journals {
         shares.read(reader, *journal_id, usize::MAX, |pane| pane.window == spec.name)?;
@@ -113,7 +113,7 @@ impl<'a> Shares<'a> {
         (origin, incarnation): (Origin, Incarnation),
         limit: usize,
         wanted: impl Fn(&Pane) -> bool,
-    ) -> Result<(), AskError> {
+    ) -> Result<(), ApiError> {
         let (mut found, mut failure) = (0, None);
         newest(reader, Class::Pane, |row| {
             if row.kind != RecordKind::Panes {
@@ -122,7 +122,7 @@ impl<'a> Shares<'a> {
             let panes = match decode_panes(row.payload) {
                 Ok(panes) => panes,
                 Err(error) => {
-                    failure = Some(AskError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
+                    failure = Some(ApiError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
                     return false;
                 }
             };
@@ -164,7 +164,7 @@ impl<'a> Shares<'a> {
 ///
 /// # Errors
 /// When the journal cannot be read.
-pub fn last_left_out(reader: &Reader) -> Result<Seq, AskError> {
+pub fn last_left_out(reader: &Reader) -> Result<Seq, ApiError> {
     let mut last = Seq(0);
     newest(reader, Class::State, |row| {
         if row.kind == RecordKind::LeftOut {

@@ -35,7 +35,7 @@ pub fn of_rejected(batch: &Batch, rows: &[RowVerdict], source: &Source, received
             detail,
             device,
             login: source.login.to_string(),
-            door: source.door.into(),
+            listener: source.listener.into(),
             format: PayloadFormat::Block,
             payload,
         }

@@ -552,7 +552,7 @@ impl State {
             detail: "the batch made its shard fail".into(),
             device: devices.first().cloned().unwrap_or_default(),
             login: source.login.to_string(),
-            door: source.door.into(),
+            listener: source.listener.into(),
             format: PayloadFormat::Block,
             payload: payload.unwrap_or_default(),
         };

@@ -4,7 +4,7 @@
 //! Everything is synchronous and deterministic. There is one writer ([`Store`]) and any number of readers ([`Reader`]),
 //! which see the last commit and never wait for the writer.
 //!
-//! A [`Replica`] is a copy of another node's journal, in a file of its own with the same tables, so everything that
+//! A [`ReplicaStore`] is a copy of another node's journal, in a file of its own with the same tables, so everything that
 //! reads a store can also read a replica. It assigns no sequence numbers, so the origin guarantees the invariants 2 to
 //! 4.
 //!
@@ -67,7 +67,7 @@ pub use log::{merge_log, with_log};
 pub use options::{DeadLetterLimits, Options};
 pub use reader::{ReadError, Reader};
 pub use repair::{RepairError, Repaired, Rescued, repair, rescue};
-pub use replica::{Replica, ReplicaCommit, ReplicaCommitted, ReplicaRun};
+pub use replica::{ReplicaCommit, ReplicaCommitted, ReplicaRun, ReplicaStore};
 pub use scrub::{Checked, Hole, Position};
 pub use store::{Opened, Store};
 pub use succession::{SuccessionError, retire, succeed};

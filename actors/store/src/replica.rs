@@ -25,7 +25,7 @@ mod write;
 
 /// The only writer of a replica. When the device fails, it behaves like a [`Store`](crate::Store).
 #[derive(Debug)]
-pub struct Replica {
+pub struct ReplicaStore {
     file: File,
 }
 
@@ -70,7 +70,7 @@ pub struct ReplicaCommitted {
     pub dropped: Vec<DropRange>,
 }
 
-impl Replica {
+impl ReplicaStore {
     /// Opens the replica of a journal, or creates an empty one in an empty file.
     ///
     /// # Errors
@@ -80,7 +80,7 @@ impl Replica {
         options: Options,
         origin: Origin,
         incarnation: Incarnation,
-    ) -> Result<(Replica, Opened), OpenError> {
+    ) -> Result<(ReplicaStore, Opened), OpenError> {
         let fresh = Found::fresh(origin, incarnation, Some(Held::default()));
         let accept = |found: &Found| {
             let theirs = found.identity;
@@ -93,7 +93,7 @@ impl Replica {
         };
         let (file, OpenedFile { created, repaired }) = File::open(open, None, options, fresh, accept)?;
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);
-        Ok((Replica { file }, Opened { origin, incarnation, next_seq, created, repaired, boots }))
+        Ok((ReplicaStore { file }, Opened { origin, incarnation, next_seq, created, repaired, boots }))
     }
 
     /// A reader of the replica. Clones are cheap.

@@ -8,11 +8,11 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::Value,
 };
-use millpond_query::{AskError, Json};
+use millpond_query::{ApiError, Json};
 
 use crate::{catalog::Rollout, require};
 
-pub fn check(policy: &FirmwarePolicy) -> Result<(), AskError> {
+pub fn check(policy: &FirmwarePolicy) -> Result<(), ApiError> {
     let waves = &policy.waves;
     let rise = waves.first() > Some(&0) && waves.is_sorted_by(|a, b| a < b) && waves.last() <= Some(&100);
     require(rise, "`waves` must be rising percentages, such as 5, 25, 100")?;
@@ -22,9 +22,9 @@ pub fn check(policy: &FirmwarePolicy) -> Result<(), AskError> {
         month.contains(&policy.healthy_for) && month.contains(&policy.patience),
         "`healthy_for` and `patience` are at most 30d",
     )?;
-    hours(policy, None).map_err(AskError::Invalid)?;
+    hours(policy, None).map_err(ApiError::Invalid)?;
     let when = policy.when.as_deref().map(Expr::compile).transpose();
-    when.map(drop).map_err(|error| AskError::Invalid(format!("`when` is invalid: {error}")))
+    when.map(drop).map_err(|error| ApiError::Invalid(format!("`when` is invalid: {error}")))
 }
 
 fn hours(policy: &FirmwarePolicy, zone: Option<&str>) -> Result<Option<Hours>, String> {

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use millpond_api::firmware::NewImage;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use ring::digest::{Context, SHA512};
 
 use crate::{
@@ -23,7 +23,7 @@ const DELTAS_MAX: usize = 3;
 const DELTA_BYTES_MAX: u64 = 64 << 20;
 
 impl Service {
-    pub async fn assemble(&self, NewImage { signed, public_key, pieces }: NewImage) -> Result<Image, AskError> {
+    pub async fn assemble(&self, NewImage { signed, public_key, pieces }: NewImage) -> Result<Image, ApiError> {
         let are_labels = is_label(&signed.device_type) && is_label(&signed.version);
         require(are_labels, "type and version must be up to 64 letters, digits, `.`, `_`, `+` and `-`")?;
         require(is_valid(&signed, &public_key), "the signature is not for this file, type and version")?;

@@ -33,7 +33,7 @@ use millpond_actors::config::Config;
 use millpond_api::firmware::signature;
 use millpond_cluster::node::Node;
 use millpond_env::Env;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use tokio_util::sync::DropGuard;
 
 use self::service::Service;
@@ -46,7 +46,7 @@ pub use self::{
 ///
 /// # Errors
 /// When the node's store or directory cannot be read.
-pub async fn start(env: &Env, config: &Config, node: &Node) -> Result<DropGuard, AskError> {
+pub async fn start(env: &Env, config: &Config, node: &Node) -> Result<DropGuard, ApiError> {
     let service = Arc::new(Service::open(env, config, node).await?);
     node.edge.running.serve_firmware(&(service.clone() as _));
     service.spawn(service.clone().run());
@@ -59,6 +59,6 @@ pub async fn start(env: &Env, config: &Config, node: &Node) -> Result<DropGuard,
     Ok(service.stop.clone().drop_guard())
 }
 
-fn require(holds: bool, problem: impl Into<String>) -> Result<(), AskError> {
-    if holds { Ok(()) } else { Err(AskError::Invalid(problem.into())) }
+fn require(holds: bool, problem: impl Into<String>) -> Result<(), ApiError> {
+    if holds { Ok(()) } else { Err(ApiError::Invalid(problem.into())) }
 }

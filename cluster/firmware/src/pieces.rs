@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use millpond_env::{Disk, Env};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 
 pub const PIECE_BYTES: usize = 256 << 10;
@@ -49,7 +49,7 @@ pub struct Pieces {
 }
 
 impl Pieces {
-    pub async fn open(env: &Env, min_free_bytes: u64) -> Result<Pieces, AskError> {
+    pub async fn open(env: &Env, min_free_bytes: u64) -> Result<Pieces, ApiError> {
         let pieces = Pieces { env: env.clone(), stored: Mutex::default(), writing: Default::default(), min_free_bytes };
         let names = pieces.on_disk(|disk| disk.list(FOLDER)).await?;
         pieces.stored().extend(names);
@@ -66,7 +66,7 @@ impl Pieces {
     }
 
     /// Returns the hash. Leaves twice the space below which the node would delete events.
-    pub async fn write(&self, content: Bytes) -> Result<String, AskError> {
+    pub async fn write(&self, content: Bytes) -> Result<String, ApiError> {
         let (hash, min_free_bytes, _writing) = (hash(&content), self.min_free_bytes, self.writing.lock().await);
         let path = format!("{FOLDER}/{hash}");
         self.on_disk(move |disk| match disk.space()? {
@@ -107,9 +107,9 @@ impl Pieces {
     async fn on_disk<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, AskError> {
+    ) -> Result<T, ApiError> {
         let disk = self.env.disk.clone();
-        let done = self.env.unblock(move || work(&*disk)).await.ok_or(AskError::Unavailable)?;
-        done.map_err(|error| AskError::Failed(format!("the node's folder `{FOLDER}` cannot be used: {error}")))
+        let done = self.env.unblock(move || work(&*disk)).await.ok_or(ApiError::Unavailable)?;
+        done.map_err(|error| ApiError::Failed(format!("the node's folder `{FOLDER}` cannot be used: {error}")))
     }
 }

@@ -2,7 +2,7 @@
 
 use millpond_api::firmware::{FirmwarePhase as Phase, FirmwareReport, FirmwareStep::*};
 use millpond_core::time::{Mono, Timestamp};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use crate::{
     catalog::{Catalog, Device, Entry, REASON_BYTES_MAX, Rollout},
@@ -28,7 +28,7 @@ impl Catalog {
         self.rollouts().into_iter().find(|rollout| rollout.includes(device))
     }
 
-    pub fn report(&mut self, time: Time, name: &str, report: &FirmwareReport) -> Result<(), AskError> {
+    pub fn report(&mut self, time: Time, name: &str, report: &FirmwareReport) -> Result<(), ApiError> {
         let (known, since) = self.device(name).map_or((Device::default(), time.now), |(of, since)| (of.clone(), since));
         let (device_type, version) = (report.device_type.clone(), report.version.clone());
         let mut device = Device { name: name.into(), salt: self.salt, device_type, version, ..known };

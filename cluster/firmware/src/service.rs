@@ -25,7 +25,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_gateway::broker::Broker;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use millpond_store::{Put, Table};
 use serde_json::json;
 use tokio::sync::Notify;
@@ -72,12 +72,12 @@ pub struct State {
 }
 
 impl Service {
-    pub async fn open(env: &Env, config: &Config, node: &Node) -> Result<Service, AskError> {
+    pub async fn open(env: &Env, config: &Config, node: &Node) -> Result<Service, ApiError> {
         let (running, site) = (&node.edge.running, node.site.as_deref().unwrap_or_default());
         let (reader, mut catalog) = (running.reader.clone(), Catalog::new(running.opened.origin, site));
         let rows =
-            env.unblock(move || reader.list(Table::Firmware, b"", usize::MAX)).await.ok_or(AskError::Unavailable)?;
-        for (_, row) in rows.map_err(|error| AskError::Failed(error.to_string()))? {
+            env.unblock(move || reader.list(Table::Firmware, b"", usize::MAX)).await.ok_or(ApiError::Unavailable)?;
+        for (_, row) in rows.map_err(|error| ApiError::Failed(error.to_string()))? {
             if !record::decode(&row).is_ok_and(|entry| catalog.merge(env.now(), entry)) {
                 tracing::warn!("skipping an unreadable entry about firmware");
             }
@@ -116,7 +116,7 @@ impl Service {
     }
 
     /// Returns when all changes so far are on disk.
-    pub async fn save(&self) -> Result<(), AskError> {
+    pub async fn save(&self) -> Result<(), ApiError> {
         let (head, written) = {
             let mut state = self.state();
             let head = state.catalog.head();
@@ -138,7 +138,7 @@ impl Service {
         let mut state = self.state();
         if !is_stored {
             (state.written, state.saved) = (0, 0);
-            return Err(AskError::Failed("the node could not write to its disk".into()));
+            return Err(ApiError::Failed("the node could not write to its disk".into()));
         }
         state.saved = state.saved.max(head.min(state.written));
         Ok(())
@@ -267,17 +267,17 @@ impl Service {
         }
     }
 
-    async fn put_image(&self, image: Image) -> Result<FirmwareImage, AskError> {
+    async fn put_image(&self, image: Image) -> Result<FirmwareImage, ApiError> {
         let shown = self.state().catalog.show_image(&image);
         self.state().catalog.merge(self.env.now(), Entry::Image(image.into()));
         self.save().await.map(|()| shown)
     }
 
-    async fn saved_rollout(&self, id: &str) -> Result<FirmwareRollout, AskError> {
+    async fn saved_rollout(&self, id: &str) -> Result<FirmwareRollout, ApiError> {
         self.save().await?;
         let catalog = &self.state().catalog;
         let (rollout, _) =
-            catalog.rollout(id).ok_or_else(|| AskError::NotFound(format!("there is no rollout {id}")))?;
+            catalog.rollout(id).ok_or_else(|| ApiError::NotFound(format!("there is no rollout {id}")))?;
         Ok(catalog.show_rollout(rollout))
     }
 }
@@ -292,37 +292,37 @@ impl FirmwareApi for Service {
         self.state().catalog.overview()
     }
 
-    async fn add_piece(&self, content: Bytes) -> Result<Piece, AskError> {
+    async fn add_piece(&self, content: Bytes) -> Result<Piece, ApiError> {
         require(content.len() <= PIECE_BYTES, "a piece has at most 256 KiB")?;
         Ok(Piece { hash: self.pieces.write(content).await? })
     }
 
-    async fn add_image(&self, image: NewImage) -> Result<FirmwareImage, AskError> {
+    async fn add_image(&self, image: NewImage) -> Result<FirmwareImage, ApiError> {
         self.put_image(self.assemble(image).await?).await
     }
 
-    async fn remove_image(&self, device_type: &str, version: &str) -> Result<FirmwareImage, AskError> {
+    async fn remove_image(&self, device_type: &str, version: &str) -> Result<FirmwareImage, ApiError> {
         let image = self.state().catalog.image(device_type, version).cloned();
         let image =
-            image.ok_or_else(|| AskError::NotFound(format!("there is no firmware {version} for {device_type}")))?;
+            image.ok_or_else(|| ApiError::NotFound(format!("there is no firmware {version} for {device_type}")))?;
         let needs =
             |of: &&Rollout| of.phase == Phase::Running && of.device_type == device_type && of.version == version;
         require(!self.state().catalog.rollouts().iter().any(needs), "a running rollout needs this firmware")?;
         self.put_image(Image { is_removed: true, ..image }).await
     }
 
-    async fn roll_out(&self, rollout: NewFirmwareRollout) -> Result<FirmwareRollout, AskError> {
+    async fn roll_out(&self, rollout: NewFirmwareRollout) -> Result<FirmwareRollout, ApiError> {
         let id = hex::encode(&self.env.entropy.seed("firmware rollout")[..5]);
         self.state().catalog.begin(self.time(), &id, rollout)?;
         self.saved_rollout(&id).await
     }
 
-    async fn roll_back(&self, id: &str, by: &str) -> Result<FirmwareRollout, AskError> {
+    async fn roll_back(&self, id: &str, by: &str) -> Result<FirmwareRollout, ApiError> {
         self.state().catalog.roll_back(self.time(), id, format!("{by} rolled it back"));
         self.saved_rollout(id).await
     }
 
-    async fn report(&self, device: &str, report: FirmwareReport, wait: Span) -> Result<Offered, AskError> {
+    async fn report(&self, device: &str, report: FirmwareReport, wait: Span) -> Result<Offered, ApiError> {
         require(json!(report.state).to_string().len() <= STATE_BYTES_MAX, "`state` has more than 1024 bytes")?;
         let is_plain = ![device, &report.device_type, &report.version].concat().contains(char::is_control);
         require(is_plain, "name, type or version has a control character")?;
@@ -339,26 +339,26 @@ impl FirmwareApi for Service {
         }
     }
 
-    async fn subscribe(&self, device: &str, report: FirmwareReport) -> Result<(), AskError> {
+    async fn subscribe(&self, device: &str, report: FirmwareReport) -> Result<(), ApiError> {
         let offer = self.report(device, report.clone(), Span::ZERO).await?;
         self.state().subscribers.insert(device.into(), (FirmwareReport { reason: String::new(), ..report }, None));
         self.publish(device, &offer);
         Ok(())
     }
 
-    async fn forget(&self, device: &str) -> Result<bool, AskError> {
+    async fn forget(&self, device: &str) -> Result<bool, ApiError> {
         self.state().subscribers.remove(device);
         let was_known = self.state().catalog.forget(self.time(), device);
         self.save().await.map(|()| was_known)
     }
 
-    async fn read(&self, name: &str, from: u64) -> Result<(u64, Bytes), AskError> {
+    async fn read(&self, name: &str, from: u64) -> Result<(u64, Bytes), ApiError> {
         let (size, hash) = {
             let State { catalog, site, .. } = &mut *self.state();
-            let file = catalog.file(name).ok_or_else(|| AskError::NotFound("there is no such file".into()))?;
+            let file = catalog.file(name).ok_or_else(|| ApiError::NotFound("there is no such file".into()))?;
             if (from == 0 || from >= file.size) && !self.pieces.has(file) {
                 site.wanted.insert(name.into());
-                return Err(AskError::Unavailable);
+                return Err(ApiError::Unavailable);
             }
             if from >= file.size {
                 return Ok((file.size, Bytes::new()));
@@ -366,7 +366,7 @@ impl FirmwareApi for Service {
             (file.size, file.pieces[from as usize / PIECE_BYTES].clone())
         };
         let start = from as usize % PIECE_BYTES;
-        let piece = self.pieces.read(&hash).await.filter(|piece| start < piece.len()).ok_or(AskError::Unavailable)?;
+        let piece = self.pieces.read(&hash).await.filter(|piece| start < piece.len()).ok_or(ApiError::Unavailable)?;
         Ok((size, piece.slice(start..)))
     }
 }

@@ -2,7 +2,7 @@
 
 use millpond_api::firmware::{FirmwarePhase as Phase, FirmwareStep as Step, NewFirmwareRollout};
 use millpond_core::schema::Pattern;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use crate::{
     catalog::{Catalog, Device, Entry, Rollout},
@@ -64,7 +64,7 @@ impl Catalog {
             .collect()
     }
 
-    pub fn begin(&mut self, time: Time, id: &str, new: NewFirmwareRollout) -> Result<(), AskError> {
+    pub fn begin(&mut self, time: Time, id: &str, new: NewFirmwareRollout) -> Result<(), ApiError> {
         let NewFirmwareRollout { firmware_version: version, device_type, policy } = new;
         conditions::check(&policy)?;
         let types = self.images().filter(|image| image.signed.version == version).map(|of| &*of.signed.device_type);

@@ -17,7 +17,7 @@
 //!    an older checkpoint is kept, so that windows can be rebuilt without them.
 //! 3. A round waits only briefly for a node that does not respond, if it has a majority without that node.
 //! 4. After a start, arriving devices wait until all peers have reported which devices have published to them, but at
-//!    most for [`PATIENCE`]. Otherwise a device could resend events that this node does not know to be stored.
+//!    most for [`TIMEOUT`]. Otherwise a device could resend events that this node does not know to be stored.
 //!
 //! Events are identified by their sequence numbers ([`events`]), or else by time and content ([`timed`]). The clock is
 //! monotonic.
@@ -51,7 +51,7 @@ use crate::{
 /// Minimum time between two rounds.
 const EVERY: Span = Span::from_secs(1);
 /// After a start, how long arriving devices wait for the device homes that peers report.
-const PATIENCE: Span = Span::from_secs(5);
+const TIMEOUT: Span = Span::from_secs(5);
 /// Maximum number of device homes in a response.
 const HOMES_MAX: usize = 10_000;
 
@@ -304,7 +304,7 @@ impl Dedup {
             })
         };
         let all = known.next().is_some_and(has_reported) && known.all(has_reported);
-        self.is_open = all || is_alone || now.since(self.begun) >= PATIENCE;
+        self.is_open = all || is_alone || now.since(self.begun) >= TIMEOUT;
         self.is_open
     }
 }

@@ -6,15 +6,15 @@ use millpond_api::cloud::{
 };
 use millpond_lake::{File, Manifest, Tier};
 use millpond_proto::uplink::account::Line;
-use millpond_query::{AskError, DEFAULT_TENANT, budget::Meter};
+use millpond_query::{ApiError, DEFAULT_TENANT, budget::Meter};
 
 use super::{Cloud, JournalLine, archive::Archive};
 
 #[async_trait]
 impl CloudApi for Cloud {
-    async fn sites(&self, tenant: Option<&str>) -> Result<Sites, AskError> {
+    async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         let mut names = self.0.control.sites();
-        names.extend(self.0.shelf.all().into_iter().map(|(site, _)| site));
+        names.extend(self.0.replicas.all().into_iter().map(|(site, _)| site));
         names.retain(|site| self.is_of(tenant, site));
         names.sort();
         names.dedup();
@@ -25,29 +25,29 @@ impl CloudApi for Cloud {
         Ok(Sites { sites })
     }
 
-    async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, AskError> {
+    async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, ApiError> {
         let lines = match self.lines(site).await.filter(|_| self.is_of(tenant, site)) {
             Some(lines) => lines,
             // The site is connected but has not delivered anything yet.
             None if self.is_of(tenant, site) && self.0.control.sites().iter().any(|known| known == site) => Vec::new(),
-            None => return Err(AskError::NotFound(format!("there are no records of a site `{site}` here"))),
+            None => return Err(ApiError::NotFound(format!("there are no records of a site `{site}` here"))),
         };
         Ok(SiteLedger { site: site.to_owned(), rows: lines.into_iter().map(row_of).collect() })
     }
 
-    async fn archive(&self, tenant: Option<&str>) -> Result<cloud::Archive, AskError> {
+    async fn archive(&self, tenant: Option<&str>) -> Result<cloud::Archive, ApiError> {
         let lake = self.opened_archive()?.lake();
-        if lake.is_read() { Ok(shown(&lake.manifest(), tenant)) } else { Err(AskError::Unavailable) }
+        if lake.is_read() { Ok(shown(&lake.manifest(), tenant)) } else { Err(ApiError::Unavailable) }
     }
 
-    async fn archive_now(&self) -> Result<cloud::Archive, AskError> {
-        let manifest = self.opened_archive()?.now().await.map_err(AskError::Failed)?;
+    async fn archive_now(&self) -> Result<cloud::Archive, ApiError> {
+        let manifest = self.opened_archive()?.now().await.map_err(ApiError::Failed)?;
         Ok(shown(&manifest, None))
     }
 
-    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, AskError> {
+    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError> {
         let tenant = tenant.unwrap_or(DEFAULT_TENANT);
-        let remains = self.opened_archive()?.forget(tenant, device).await.map_err(AskError::Failed)?;
+        let remains = self.opened_archive()?.forget(tenant, device).await.map_err(ApiError::Failed)?;
         Ok(Forgotten {
             device: device.to_owned(),
             tenant: tenant.to_owned(),
@@ -56,13 +56,13 @@ impl CloudApi for Cloud {
     }
 
     #[cfg(feature = "sql")]
-    async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, AskError> {
+    async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, ApiError> {
         self.answer_sql(query, &meter).await
     }
 
     #[cfg(not(feature = "sql"))]
-    async fn sql(&self, _: SqlQuery, _: Meter) -> Result<SqlAnswer, AskError> {
-        Err(AskError::Invalid("this program was built without SQL support: build it with `--features sql`".into()))
+    async fn sql(&self, _: SqlQuery, _: Meter) -> Result<SqlAnswer, ApiError> {
+        Err(ApiError::Invalid("this program was built without SQL support: build it with `--features sql`".into()))
     }
 }
 
@@ -71,8 +71,8 @@ impl Cloud {
         tenant.is_none_or(|tenant| self.0.settings.site(site).tenant == tenant)
     }
 
-    fn opened_archive(&self) -> Result<&Archive, AskError> {
-        self.0.archive.as_deref().ok_or_else(|| AskError::Invalid("this cloud has no archive".into()))
+    fn opened_archive(&self) -> Result<&Archive, ApiError> {
+        self.0.archive.as_deref().ok_or_else(|| ApiError::Invalid("this cloud has no archive".into()))
     }
 
     async fn site_row(&self, site: String) -> SiteOfCloud {

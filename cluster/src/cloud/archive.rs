@@ -59,13 +59,13 @@ pub struct Archive {
     lake: Lake,
     /// The cloud to which the archive belongs. Weak, because the cloud holds the archive.
     cloud: OnceLock<Weak<Inner>>,
-    measures: Measures,
+    metrics: Metrics,
     /// Only one change of the lake at a time.
     writing: Mutex<()>,
     ended: CancellationToken,
 }
 
-pub(super) struct Measures {
+pub(super) struct Metrics {
     events: IntCounter,
     unreadable: IntCounter,
     failures: IntCounter,
@@ -98,9 +98,9 @@ impl Archive {
         lake: Lake,
         registry: &Registry,
     ) -> Result<Archive, prometheus::Error> {
-        let measures = Measures::new(registry)?;
+        let metrics = Metrics::new(registry)?;
         let (cloud, writing, ended) = (OnceLock::new(), Mutex::new(()), CancellationToken::new());
-        Ok(Archive { env, ages, settings, lake, cloud, measures, writing, ended })
+        Ok(Archive { env, ages, settings, lake, cloud, metrics, writing, ended })
     }
 
     pub fn lake(&self) -> &Lake {
@@ -158,7 +158,7 @@ impl Archive {
     }
 
     fn failed(&self, what: &str, why: &str) {
-        self.measures.failures.inc();
+        self.metrics.failures.inc();
         tracing::warn!(why, "{what}; retrying");
     }
 
@@ -174,7 +174,7 @@ impl Archive {
         loop {
             let mut load = Load::default();
             let mut journal_ids: Vec<(String, JournalId)> = Vec::new();
-            for (site, _) in cloud.0.shelf.all() {
+            for (site, _) in cloud.0.replicas.all() {
                 let Some(archivable) = archivable(cloud, &site).await else { continue };
                 for journal_id in archivable {
                     if load.is_full() || self.ended.is_cancelled() {
@@ -195,8 +195,8 @@ impl Archive {
                 release(cloud, &load.taken).await;
             }
             manifest = self.lake.append(&load.pieces, &load.taken, now_ms).await.map_err(|error| error.to_string())?;
-            self.measures.events.inc_by(events);
-            self.measures.unreadable.inc_by(load.unreadable);
+            self.metrics.events.inc_by(events);
+            self.metrics.unreadable.inc_by(load.unreadable);
             self.tell_sites(cloud, &manifest, &journal_ids).await;
             if self.ended.is_cancelled() {
                 return Ok(());
@@ -272,7 +272,7 @@ impl Archive {
             self.failed("events could not be archived", &why);
             "the newest events could not be archived: see the log of the cloud"
         })?;
-        for (site, _) in cloud.0.shelf.all() {
+        for (site, _) in cloud.0.replicas.all() {
             if self.settings.site(&site).tenant != tenant {
                 continue;
             }
@@ -296,9 +296,9 @@ impl Archive {
     }
 
     fn show(&self, manifest: &Manifest) {
-        self.measures.rows.set(manifest.rows() as i64);
-        self.measures.bytes.set(manifest.bytes() as i64);
-        self.measures.files.set(manifest.files.len() as i64);
+        self.metrics.rows.set(manifest.rows() as i64);
+        self.metrics.bytes.set(manifest.bytes() as i64);
+        self.metrics.files.set(manifest.files.len() as i64);
     }
 }
 
@@ -440,8 +440,8 @@ fn read_life(
     Ok(())
 }
 
-impl Measures {
-    pub fn new(registry: &dyn Register) -> Result<Measures, prometheus::Error> {
+impl Metrics {
+    pub fn new(registry: &dyn Register) -> Result<Metrics, prometheus::Error> {
         let counter = |name: &str, help: &str| {
             let counter = IntCounter::new(name, help)?;
             registry.register(Box::new(counter.clone()))?;
@@ -452,7 +452,7 @@ impl Measures {
             registry.register(Box::new(gauge.clone()))?;
             Ok::<_, prometheus::Error>(gauge)
         };
-        Ok(Measures {
+        Ok(Metrics {
             events: counter("millpond_lake_events_total", "Events moved into the archive")?,
             unreadable: counter(
                 "millpond_lake_unreadable_records_total",

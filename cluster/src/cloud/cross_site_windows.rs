@@ -43,7 +43,7 @@ pub(super) struct Windows {
     env: Env,
     settings: CloudSettings,
     definitions: Current,
-    shelf: Arc<SiteReplicas>,
+    replicas: Arc<SiteReplicas>,
     reader: Reader,
     merged: Mutex<Defined>,
     /// Journals and publishes merged panes, and evaluates rules on them.
@@ -56,13 +56,14 @@ impl Windows {
         env: &Env,
         settings: &CloudSettings,
         running: &DataPlane,
-        shelf: &Arc<SiteReplicas>,
+        replicas: &Arc<SiteReplicas>,
     ) -> Result<Windows, ReadError> {
         let (definitions, reader) = (running.settings.clone(), running.reader.clone());
         let of = definitions.now();
-        let merged = begin(env, settings, &of, shelf, &reader)?;
-        let (env, settings, shelf, merge) = (env.clone(), settings.clone(), shelf.clone(), Box::new(running.merge()));
-        Ok(Windows { env, settings, definitions, shelf, reader, merged: Mutex::new(Defined { of, merged }), merge })
+        let merged = begin(env, settings, &of, replicas, &reader)?;
+        let (env, settings, replicas, merge) =
+            (env.clone(), settings.clone(), replicas.clone(), Box::new(running.merge()));
+        Ok(Windows { env, settings, definitions, replicas, reader, merged: Mutex::new(Defined { of, merged }), merge })
     }
 
     fn merged(&self) -> MutexGuard<'_, Defined> {
@@ -77,7 +78,7 @@ impl Windows {
             return;
         }
         if (&defined.of.windows, &defined.of.rules) != (&now.windows, &now.rules) {
-            match begin(&self.env, &self.settings, &now, &self.shelf, &self.reader) {
+            match begin(&self.env, &self.settings, &now, &self.replicas, &self.reader) {
                 Ok(merged) => defined.merged = merged,
                 Err(error) => {
                     return tracing::warn!(%error, "the replicas could not be read; keeping the earlier windows");
@@ -120,14 +121,14 @@ fn begin(
     env: &Env,
     settings: &CloudSettings,
     now: &Settings,
-    shelf: &SiteReplicas,
+    replicas: &SiteReplicas,
     reader: &Reader,
 ) -> Result<Merged, ReadError> {
     let mut merged = Merged::new(&now.windows, &now.rules, KEEP);
     merged.clock(env.wall());
     let since = env.wall().saturating_sub(KEEP);
     merged.seed(published(reader, since)?);
-    for (site, journal_ids) in shelf.all() {
+    for (site, journal_ids) in replicas.all() {
         let tenant = settings.site(&site).tenant;
         for (journal_id, open) in journal_ids {
             learn(&mut merged, &tenant, &site, journal_id, &open.reader)?;

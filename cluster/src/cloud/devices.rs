@@ -12,7 +12,7 @@ use millpond_core::{
     record::{self, Class, Home, RecordKind},
 };
 use millpond_proto::{replication::JournalId, wire::Record};
-use millpond_query::{self as query, AskError, Json};
+use millpond_query::{self as query, ApiError, Json};
 use millpond_store::ReadError;
 use serde_json::json;
 
@@ -25,9 +25,9 @@ pub(super) struct Devices(Mutex<BTreeMap<String, BTreeSet<String>>>);
 
 impl Devices {
     /// Reads the devices from the replicas. Blocks.
-    pub fn open(shelf: &SiteReplicas) -> Result<Devices, ReadError> {
+    pub fn open(replicas: &SiteReplicas) -> Result<Devices, ReadError> {
         let devices = Devices::default();
-        for (site, journal_ids) in shelf.all() {
+        for (site, journal_ids) in replicas.all() {
             for (_, open) in journal_ids {
                 open.reader.scan(Class::State, Seq(0), |row| {
                     devices.learn(&site, row.kind, row.payload);
@@ -74,10 +74,10 @@ impl Cloud {
     ///
     /// # Errors
     /// When a file of the archive cannot be read.
-    pub(crate) async fn devices(&self, tenant: Option<&str>) -> Result<Vec<Json>, AskError> {
+    pub(crate) async fn devices(&self, tenant: Option<&str>) -> Result<Vec<Json>, ApiError> {
         let tenants = match tenant {
             Some(tenant) => BTreeSet::from([tenant.to_owned()]),
-            None => self.0.shelf.all().into_iter().map(|(site, _)| self.0.settings.site(&site).tenant).collect(),
+            None => self.0.replicas.all().into_iter().map(|(site, _)| self.0.settings.site(&site).tenant).collect(),
         };
         let border = self.border()?;
         let mut rows = Vec::new();
@@ -89,7 +89,7 @@ impl Cloud {
                 }
                 let archived = lake.devices(manifest, &tenant).await;
                 let archived =
-                    archived.map_err(|error| AskError::Failed(format!("the archive cannot be read: {error}")))?;
+                    archived.map_err(|error| ApiError::Failed(format!("the archive cannot be read: {error}")))?;
                 for device in archived {
                     devices.entry((*device).to_owned()).or_default();
                 }
@@ -105,7 +105,7 @@ impl Cloud {
     ///
     /// # Errors
     /// When a replica cannot be read.
-    pub(crate) async fn metric_names(&self, tenant: &str) -> Result<BTreeSet<String>, AskError> {
+    pub(crate) async fn metric_names(&self, tenant: &str) -> Result<BTreeSet<String>, ApiError> {
         let Tiers { journals, archived } = self.tiers(tenant).await?;
         let read = move || {
             let mut names = journals.iter().map(|(_, journal)| query::metric_names(&journal.reader));
@@ -114,7 +114,7 @@ impl Cloud {
                 Ok(all)
             })
         };
-        let mut names = self.0.env.unblock(read).await.unwrap_or(Err(AskError::Unavailable))?;
+        let mut names = self.0.env.unblock(read).await.unwrap_or(Err(ApiError::Unavailable))?;
         if let Some((_, manifest)) = &archived {
             let files = manifest.files.iter().filter(|file| *file.tenant == *tenant);
             let columns = files.filter_map(|file| manifest.shapes.get(&file.shape)).flatten();

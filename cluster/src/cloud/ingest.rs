@@ -89,7 +89,7 @@ pub(super) async fn answer(
             let _ = actor.cast(SiteMsg::End(stream));
         }
         Question::Stamps { origin, incarnation, at } => {
-            let reader = cloud.0.shelf.reader(site, JournalId { origin, incarnation });
+            let reader = cloud.0.replicas.reader(site, JournalId { origin, incarnation });
             let found = cloud.0.env.unblock(move || match reader {
                 Some(reader) => lineage::stamps(&reader, &at).ok(),
                 None => Some(vec![None; at.len().min(PROBES_MAX)]),
@@ -126,7 +126,7 @@ async fn read(
             Ok(delivery) => delivery,
             Err(error) => {
                 tracing::debug!(site, %error, "malformed delivery");
-                cloud.0.measures.refused.with_label_values(&[site]).inc();
+                cloud.0.metrics.refused.with_label_values(&[site]).inc();
                 return;
             }
         };

@@ -7,7 +7,7 @@ use super::JournalLine;
 
 /// The metrics, each with a label for the site.
 #[derive(Clone, Debug)]
-pub(super) struct Measures {
+pub(super) struct Metrics {
     pub records: IntCounterVec,
     pub events: IntCounterVec,
     pub twice: IntCounterVec,
@@ -19,11 +19,11 @@ pub(super) struct Measures {
     pub head: IntGaugeVec,
 }
 
-impl Measures {
-    pub fn new(registry: &dyn Register) -> Result<Measures, prometheus::Error> {
+impl Metrics {
+    pub fn new(registry: &dyn Register) -> Result<Metrics, prometheus::Error> {
         let counter = |name: &str, help: &str| IntCounterVec::new(Opts::new(name, help), &["site"]);
         let gauge = |name: &str, help: &str| IntGaugeVec::new(Opts::new(name, help), &["site"]);
-        let measures = Measures {
+        let metrics = Metrics {
             records: counter("millpond_cloud_records_total", "Records of a site that were delivered and stored")?,
             events: counter("millpond_cloud_events_total", "Events in these records")?,
             twice: counter(
@@ -53,14 +53,14 @@ impl Measures {
                 "Restarts of a site's actor after a failure; it continues with what is on disk",
             )?,
         };
-        for gauge in [&measures.at_site, &measures.missing, &measures.delivering, &measures.head] {
+        for gauge in [&metrics.at_site, &metrics.missing, &metrics.delivering, &metrics.head] {
             registry.register(Box::new(gauge.clone()))?;
         }
-        let counters = [&measures.records, &measures.events, &measures.twice, &measures.refused, &measures.restarts];
+        let counters = [&metrics.records, &metrics.events, &metrics.twice, &metrics.refused, &metrics.restarts];
         for counter in counters {
             registry.register(Box::new(counter.clone()))?;
         }
-        Ok(measures)
+        Ok(metrics)
     }
 
     /// Creates the counters of a site as soon as it is known, because Prometheus misses the first increase of a counter

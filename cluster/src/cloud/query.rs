@@ -11,7 +11,7 @@ use millpond_core::{
 };
 use millpond_lake::{Lake, LakeError, Manifest, Partial, Series};
 use millpond_query::{
-    self as query, AskError, DEFAULT_TENANT, Found, Journal, NEWEST_VALUES, Query, Step, WHOLE_EVENTS, budget::Meter,
+    self as query, ApiError, DEFAULT_TENANT, Found, Journal, NEWEST_VALUES, Query, Step, WHOLE_EVENTS, budget::Meter,
 };
 
 use super::{Cloud, archive::source_of};
@@ -33,16 +33,16 @@ impl Cloud {
     /// # Errors
     /// When the query is contradictory or something cannot be read. As long as the manifest could not be read, every
     /// query fails.
-    pub(crate) async fn find(&self, asked: &Query) -> Result<Found, AskError> {
+    pub(crate) async fn find(&self, asked: &Query) -> Result<Found, ApiError> {
         if [WHOLE_EVENTS, NEWEST_VALUES].contains(&asked.metric.as_str()) {
-            return Err(AskError::Invalid("only nodes of the device's site support `metric=*`".into()));
+            return Err(ApiError::Invalid("only nodes of the device's site support `metric=*`".into()));
         }
         let tenant = asked.tenant.clone().unwrap_or_else(|| DEFAULT_TENANT.to_owned());
         let Tiers { journals, archived } = self.tiers(&tenant).await?;
         let journals: Vec<Journal> = journals.into_iter().map(|(_, journal)| journal).collect();
         let question = asked.clone();
         let hot = self.0.env.unblock(move || query::find_in(&journals, &question)).await;
-        let mut found = hot.unwrap_or(Err(AskError::Unavailable))?;
+        let mut found = hot.unwrap_or(Err(ApiError::Unavailable))?;
         if let Some((lake, manifest)) = archived {
             // The archive reports no sizes while it reads, so a page is reserved.
             let page = asked.meter.part();
@@ -56,17 +56,17 @@ impl Cloud {
     }
 
     /// The lake, and the manifest that says which records are archived.
-    pub(super) fn border(&self) -> Result<Option<(Lake, Arc<Manifest>)>, AskError> {
+    pub(super) fn border(&self) -> Result<Option<(Lake, Arc<Manifest>)>, ApiError> {
         let Some(archive) = &self.0.archive else { return Ok(None) };
         let lake = archive.lake();
-        if lake.is_read() { Ok(Some((lake.clone(), lake.manifest()))) } else { Err(AskError::Unavailable) }
+        if lake.is_read() { Ok(Some((lake.clone(), lake.manifest()))) } else { Err(ApiError::Unavailable) }
     }
 
     /// Takes the snapshots before the manifest. A replica deletes a record only when a manifest lists it, so this
     /// manifest lists all archived records that the snapshots lack.
-    pub(super) async fn tiers(&self, tenant: &str) -> Result<Tiers, AskError> {
+    pub(super) async fn tiers(&self, tenant: &str) -> Result<Tiers, ApiError> {
         let mut replicas = Vec::new();
-        for (site, journal_ids) in self.0.shelf.all() {
+        for (site, journal_ids) in self.0.replicas.all() {
             if self.0.settings.site(&site).tenant == tenant {
                 replicas.extend(
                     journal_ids.into_iter().map(|(id, open)| (site.clone(), id, Journal::whole(open.reader.clone()))),
@@ -77,7 +77,7 @@ impl Cloud {
             let snapshot = |(site, id, journal): (_, _, Journal)| Ok((site, id, journal.snapshot()?));
             replicas.into_iter().map(snapshot).collect::<Result<Vec<_>, _>>()
         });
-        let snapshots = snapshots.await.unwrap_or(Err(AskError::Unavailable))?;
+        let snapshots = snapshots.await.unwrap_or(Err(ApiError::Unavailable))?;
         let archived = self.border()?;
         let journals = snapshots.into_iter().map(|(site, id, journal)| {
             let listed = archived.as_ref().and_then(|(_, manifest)| manifest.ledger.of(&source_of(&site, id)));
@@ -110,7 +110,7 @@ impl Cloud {
         manifest: &Manifest,
         asked: &Query,
         tenant: String,
-    ) -> Result<Found, AskError> {
+    ) -> Result<Found, ApiError> {
         let cache = || self.0.cache.lock().unwrap_or_else(PoisonError::into_inner);
         {
             let mut cache = cache();
@@ -122,7 +122,7 @@ impl Cloud {
             }
         }
         let found = archived(lake, manifest, asked, tenant).await;
-        let found = found.map_err(|error| AskError::Failed(format!("the archive cannot be read: {error}")))?;
+        let found = found.map_err(|error| ApiError::Failed(format!("the archive cannot be read: {error}")))?;
         if matches!(&found, Found::Steps(steps) if steps.len() <= STEPS_MAX) {
             let mut cache = cache();
             if cache.manifest == manifest.number {

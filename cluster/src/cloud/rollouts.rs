@@ -29,7 +29,7 @@ use millpond_proto::uplink::{
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::metrics::Measures;
+use super::metrics::Metrics;
 
 const ROLLOUTS: &str = "control/rollouts.json";
 const FOLDER: &str = "control";
@@ -39,7 +39,7 @@ const RETRY: Span = Span::from_secs(1);
 pub(super) struct Control {
     env: Env,
     settings: CloudSettings,
-    measures: Measures,
+    metrics: Metrics,
     state: Mutex<State>,
     wake: Notify,
     ended: CancellationToken,
@@ -61,19 +61,19 @@ impl Control {
     ///
     /// # Errors
     /// When the state cannot be read.
-    pub async fn start(env: Env, settings: CloudSettings, measures: Measures) -> io::Result<Arc<Control>> {
+    pub async fn start(env: Env, settings: CloudSettings, metrics: Metrics) -> io::Result<Arc<Control>> {
         let disk = env.disk.clone();
         let loaded = env.unblock(move || load(disk.as_ref())).await;
         let (mut rollouts, heads) = loaded.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into()))?;
         rollouts.wake(env.wall().as_millis());
         for site in &settings.sites {
             rollouts.site(&site.site, &site.tenant);
-            measures.begin_at_zero(&site.site);
+            metrics.begin_at_zero(&site.site);
         }
         let control = Arc::new(Control {
             env,
             settings,
-            measures,
+            metrics,
             state: Mutex::new(State { rollouts, heads, changed: 0, kept: 0, listeners: Vec::new() }),
             wake: Notify::new(),
             ended: CancellationToken::new(),
@@ -217,7 +217,7 @@ impl Control {
         for (site, _) in state.rollouts.sites() {
             let is = state_of(&state.rollouts, site);
             for one in STATES {
-                self.measures.head.with_label_values(&[site, one]).set(i64::from(one == is));
+                self.metrics.head.with_label_values(&[site, one]).set(i64::from(one == is));
             }
         }
     }

@@ -39,7 +39,7 @@ impl Actor for Root {
             let _ = reply.send(Some(known.clone()));
             return Ok(());
         }
-        state.cloud.measures.begin_at_zero(&site);
+        state.cloud.metrics.begin_at_zero(&site);
         let arguments = (state.cloud.clone(), site.clone());
         let actor = match Actor::spawn_linked(None, Site, arguments, me.get_cell()).await {
             Ok((actor, _)) => Some(actor),
@@ -69,7 +69,7 @@ impl Actor for Root {
         let site = state.sites.iter().find(|(_, actor)| actor.get_id() == gone).map(|(site, _)| site.clone());
         if let Some(site) = site {
             tracing::error!(site, why, "the actor of a site has failed; restarting it from disk");
-            state.cloud.measures.restarts.with_label_values(&[&site]).inc();
+            state.cloud.metrics.restarts.with_label_values(&[&site]).inc();
             state.sites.remove(&site);
             let (reply, _) = oneshot::channel();
             let _ = me.cast(RootMsg::Site { site, reply });

@@ -128,7 +128,7 @@ impl Actor for Site {
         (cloud, site): (Arc<Inner>, String),
     ) -> Result<State, ActorProcessingErr> {
         let known: Vec<JournalId> = cloud
-            .shelf
+            .replicas
             .all()
             .into_iter()
             .filter(|(name, _)| *name == site)
@@ -177,9 +177,9 @@ impl State {
             return;
         }
         let worker = self.cloud.env.blocking.worker("site");
-        let (shelf, site, me) = (self.cloud.shelf.clone(), self.site.clone(), self.me.clone());
+        let (replicas, site, me) = (self.cloud.replicas.clone(), self.site.clone(), self.me.clone());
         worker.run(Box::new(move || {
-            let opened = shelf.copy(&site, journal_id).and_then(read_account);
+            let opened = replicas.copy(&site, journal_id).and_then(read_account);
             let _ = me.cast(SiteMsg::Opened(journal_id, Box::new(opened)));
         }));
         let intake = Intake::new(journal_id, self.cloud.env.now());
@@ -240,10 +240,10 @@ impl State {
     }
 
     fn keep_windows(&self, windows: Vec<WindowSpec>) {
-        let (env, shelf, site) = (self.cloud.env.clone(), self.cloud.shelf.clone(), self.site.clone());
+        let (env, replicas, site) = (self.cloud.env.clone(), self.cloud.replicas.clone(), self.site.clone());
         self.cloud.env.spawn(async move {
             let name = site.clone();
-            if let Some(Err(error)) = env.unblock(move || shelf.keep_windows(&name, windows)).await {
+            if let Some(Err(error)) = env.unblock(move || replicas.keep_windows(&name, windows)).await {
                 tracing::warn!(site, %error, "the window definitions of a site could not be saved");
             }
         });
@@ -260,7 +260,7 @@ impl State {
     fn arrived(&mut self, Arrived { journal_id, lane, delivery, sender }: Arrived) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return sender.refuse("the replica is not open") };
         if !entry.intake.accepts(lane, &delivery) {
-            self.cloud.measures.refused.with_label_values(&[&self.site]).inc();
+            self.cloud.metrics.refused.with_label_values(&[&self.site]).inc();
             return sender.refuse("the run is malformed or belongs to another lane");
         }
         if planted::is(Bug::ReceiptBeforeCommit)
@@ -315,11 +315,11 @@ impl State {
                 let waiting = entry.intake.committed(&committed.covered);
                 let events = |usage: &Usage| usage.class(Class::Raw).events;
                 let site = [&*self.site];
-                self.cloud.measures.records.with_label_values(&site).inc_by(committed.records);
+                self.cloud.metrics.records.with_label_values(&site).inc_by(committed.records);
                 let more = events(&usage).saturating_sub(events(&entry.usage));
-                self.cloud.measures.events.with_label_values(&site).inc_by(more);
+                self.cloud.metrics.events.with_label_values(&site).inc_by(more);
                 if committed.covered.is_empty() && waiting.iter().any(|(stored, _)| stored.is_some()) {
-                    self.cloud.measures.twice.with_label_values(&site).inc();
+                    self.cloud.metrics.twice.with_label_values(&site).inc();
                 }
                 entry.usage = usage;
                 acknowledge(waiting);
@@ -443,7 +443,7 @@ impl State {
 
     fn measure(&mut self) {
         self.measured_at = self.cloud.env.now();
-        self.cloud.measures.show(&self.site, &self.lines());
+        self.cloud.metrics.show(&self.site, &self.lines());
     }
 }
 

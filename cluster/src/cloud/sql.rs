@@ -31,7 +31,7 @@ use futures_util::StreamExt;
 use millpond_api::cloud::{SqlAnswer, SqlColumn, SqlQuery};
 use millpond_core::time::Span;
 use millpond_query::{
-    AskError, DEFAULT_TENANT, Json,
+    ApiError, DEFAULT_TENANT, Json,
     budget::{Meter, bytes_of},
 };
 
@@ -51,11 +51,11 @@ impl Cloud {
     ///
     /// # Errors
     /// When the query is invalid or exceeds a limit, or something cannot be read.
-    pub(super) async fn answer_sql(&self, query: SqlQuery, meter: &Meter) -> Result<SqlAnswer, AskError> {
+    pub(super) async fn answer_sql(&self, query: SqlQuery, meter: &Meter) -> Result<SqlAnswer, ApiError> {
         let SqlQuery { sql, limit, tenant } = query;
         let limit = limit.map_or(ROWS_DEFAULT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         if !(1..=ROWS_MAX).contains(&limit) {
-            return Err(AskError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
+            return Err(ApiError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
         }
         let tenant = tenant.as_deref().unwrap_or(DEFAULT_TENANT);
         let answer = self.0.env.timeout(LONGEST, async {
@@ -65,7 +65,7 @@ impl Cloud {
             answer(readings, &sql, limit, meter).await.map_err(|error| told(&error))
         });
         answer.await.unwrap_or_else(|_| {
-            Err(AskError::Invalid(format!(
+            Err(ApiError::Invalid(format!(
                 "the query takes longer than {LONGEST}: select a shorter time range or fewer devices"
             )))
         })
@@ -111,7 +111,7 @@ fn add_rows(batch: &RecordBatch, rows: &mut Vec<Vec<Json>>, meter: &Meter) -> Re
         let cells: Vec<Json> = columns.iter().map(|(column, text)| cell(*column, text, row)).collect();
         // The text of the response takes about as much again.
         let bytes = 2 * cells.iter().map(|cell| size_of::<Json>() + bytes_of(cell)).sum::<usize>();
-        meter.add(bytes).map_err(|exceeded| DataFusionError::External(Box::new(AskError::from(exceeded))))?;
+        meter.add(bytes).map_err(|exceeded| DataFusionError::External(Box::new(ApiError::from(exceeded))))?;
         rows.push(cells);
     }
     Ok(())
@@ -141,17 +141,17 @@ fn cell(column: &dyn Array, text: &ArrayFormatter<'_>, row: usize) -> Json {
 }
 
 /// Converts an error into a message for the user.
-fn told(error: &DataFusionError) -> AskError {
+fn told(error: &DataFusionError) -> ApiError {
     match error.find_root() {
-        DataFusionError::External(inner) => match inner.downcast_ref::<AskError>() {
+        DataFusionError::External(inner) => match inner.downcast_ref::<ApiError>() {
             Some(error) => error.clone(),
-            None => AskError::Failed(inner.to_string()),
+            None => ApiError::Failed(inner.to_string()),
         },
-        DataFusionError::ResourcesExhausted(_) => AskError::Invalid(format!(
+        DataFusionError::ResourcesExhausted(_) => ApiError::Invalid(format!(
             "the query needs more than {} MiB of memory: select less time or fewer devices, or group first",
             MEMORY_BYTES >> 20
         )),
-        DataFusionError::Internal(_) | DataFusionError::IoError(_) => AskError::Failed(error.strip_backtrace()),
-        other => AskError::Invalid(other.strip_backtrace()),
+        DataFusionError::Internal(_) | DataFusionError::IoError(_) => ApiError::Failed(error.strip_backtrace()),
+        other => ApiError::Invalid(other.strip_backtrace()),
     }
 }

@@ -1,6 +1,6 @@
 //! Deletes from the summaries that a site has delivered. They stay in its replicas, and are not archived.
 
-use millpond_store::{Put, ReadError, Reader, Replica, ReplicaCommit, summaries};
+use millpond_store::{Put, ReadError, Reader, ReplicaCommit, ReplicaStore, summaries};
 
 /// Deletes the summaries whose events are all older than `before_ms`.
 pub(super) fn expired(reader: &Reader, before_ms: i64) -> Result<Vec<Put>, ReadError> {
@@ -10,7 +10,7 @@ pub(super) fn expired(reader: &Reader, before_ms: i64) -> Result<Vec<Put>, ReadE
 }
 
 /// Removes a device from all summaries. Blocks.
-pub(super) fn forget(replica: &mut Replica, device: &str) -> Result<(), String> {
+pub(super) fn forget(replica: &mut ReplicaStore, device: &str) -> Result<(), String> {
     let reader = replica.reader();
     for (head, _) in reader.replacing().map_err(|error| error.to_string())? {
         let mut summary = reader.summary(head).map_err(|error| error.to_string())?;

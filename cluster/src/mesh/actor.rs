@@ -6,7 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::{config::Config, settings::Current, site::Copy};
+use millpond_actors::{config::Config, settings::Current, site::Replica};
 use millpond_core::{definitions::DefinitionSet, ids::Seq, record::Track, time::Span};
 use millpond_env::{Env, StdRng};
 use millpond_proto::{
@@ -92,7 +92,7 @@ pub(super) struct Arguments {
 }
 
 /// The open replicas, for readers outside the actor.
-pub(super) type SharedReplicas = Arc<Mutex<Vec<Copy>>>;
+pub(super) type SharedReplicas = Arc<Mutex<Vec<Replica>>>;
 
 /// What all parts of the mesh use.
 pub(super) struct Context {
@@ -326,8 +326,8 @@ impl Mesh {
         *self.shared.lock().unwrap_or_else(PoisonError::into_inner) = copies.collect();
     }
 
-    pub(super) fn copy_of(&self, journal_id: JournalId, reader: &Reader) -> Copy {
-        Copy {
+    pub(super) fn copy_of(&self, journal_id: JournalId, reader: &Reader) -> Replica {
+        Replica {
             origin: journal_id.origin,
             incarnation: journal_id.incarnation,
             reader: reader.clone(),

@@ -8,7 +8,7 @@ use millpond_proto::{
     commands::{self, Command, CommandId, Draft, Effect, Entry, Status},
     mesh::{CommandError, Input, Placed},
 };
-use millpond_query::{AskError, Json};
+use millpond_query::{ApiError, Json};
 use millpond_store::{Put, Table};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -37,22 +37,22 @@ impl PendingCommands {
 
 #[async_trait]
 impl CommandApi for DataPlanePort {
-    async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, AskError> {
+    async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| mesh.send_command(&device, command, reply)).await
     }
 
-    async fn commands(&self, device: &str, limit: usize) -> Result<api::Commands, AskError> {
+    async fn commands(&self, device: &str, limit: usize) -> Result<api::Commands, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| mesh.commands_at_home(&device, limit, reply)).await
     }
 
-    async fn command_status(&self, device: &str, id: &str) -> Result<CommandStatus, AskError> {
+    async fn command_status(&self, device: &str, id: &str) -> Result<CommandStatus, ApiError> {
         let (device, id) = (device.to_owned(), id.to_owned());
         self.call(move |mesh, reply| mesh.status_at_home(&device, &id, reply)).await
     }
 
-    async fn answer_command(&self, device: &str, id: &str, answer: Json) -> Result<CommandStatus, AskError> {
+    async fn answer_command(&self, device: &str, id: &str, answer: Json) -> Result<CommandStatus, ApiError> {
         let (device, id) = (device.to_owned(), id.to_owned());
         self.call(move |mesh, reply| mesh.answer_command(device, id, answer, reply)).await
     }
@@ -72,7 +72,7 @@ impl Mesh {
             Effect::Refuse(id) => {
                 let error = "the device has too many unfinished commands, or the deadline has passed";
                 for reply in self.commands.take(&id) {
-                    let _ = reply.send(Err(AskError::Invalid(error.into())));
+                    let _ = reply.send(Err(ApiError::Invalid(error.into())));
                 }
             }
         }
@@ -91,11 +91,11 @@ impl Mesh {
 
     fn hand_over(&self, to: millpond_core::ids::Origin, command: Command) {
         let (actor, id) = (self.context.actor.clone(), command.id.clone());
-        let report = move |answer: Result<Json, AskError>| {
+        let report = move |answer: Result<Json, ApiError>| {
             let moved = commands::Input::Moved { id, stored: answer.is_ok() };
             let _ = actor.cast(MeshMsg::Input(Input::Command(moved)));
         };
-        let Some(link) = self.connections.link(to).cloned() else { return report(Err(AskError::Unavailable)) };
+        let Some(link) = self.connections.link(to).cloned() else { return report(Err(ApiError::Unavailable)) };
         ask_json(&self.context.env, link, "command_here", &json!({ "command": command }), report);
     }
 
@@ -162,7 +162,7 @@ impl Mesh {
     /// Forwards a request to the node where a device is, unless this node has an answer.
     fn ask_home<T: DeserializeOwned + Send + 'static>(
         &self,
-        here: Result<T, AskError>,
+        here: Result<T, ApiError>,
         device: &str,
         what: &'static str,
         question: &Json,
@@ -189,25 +189,25 @@ impl Mesh {
         ask_json(&self.context.env, link, what, question, move |answer| drop(reply.send(answer)));
     }
 
-    pub(super) fn open_commands(&self, device: &str, limit: usize) -> Result<api::Commands, AskError> {
+    pub(super) fn open_commands(&self, device: &str, limit: usize) -> Result<api::Commands, ApiError> {
         let commands: Vec<api::Command> = self.core.commands().open(device).take(limit).map(shown).collect();
         if commands.is_empty() && self.core.devices().elsewhere(device).is_some() {
-            return Err(AskError::NotFound(format!("{device} is at another node")));
+            return Err(ApiError::NotFound(format!("{device} is at another node")));
         }
         Ok(api::Commands { device_id: device.to_owned(), commands })
     }
 
-    pub(super) fn command_status(&self, id: &CommandId) -> Result<CommandStatus, AskError> {
+    pub(super) fn command_status(&self, id: &CommandId) -> Result<CommandStatus, ApiError> {
         let status = self.core.commands().status(id);
         let status = status.ok_or_else(|| refused(&CommandError::Unknown(id.0.clone())))?;
         Ok(CommandStatus { id: id.0.clone(), status: status_of(status) })
     }
 }
 
-fn refused(error: &CommandError) -> AskError {
+fn refused(error: &CommandError) -> ApiError {
     match error {
-        CommandError::Invalid(_) => AskError::Invalid(error.to_string()),
-        _ => AskError::NotFound(error.to_string()),
+        CommandError::Invalid(_) => ApiError::Invalid(error.to_string()),
+        _ => ApiError::NotFound(error.to_string()),
     }
 }
 

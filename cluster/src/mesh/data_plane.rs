@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millpond_actors::{DataPlane, DevicesAsked, Fill, Found, JournalWriter, Settings, journal::ages::Ages, site::Site};
+use millpond_actors::{DataPlane, DeviceQuery, Fill, Found, JournalWriter, Settings, journal::ages::Ages, site::Site};
 use millpond_api::backend::Backend;
 use millpond_core::{admission::Known, ids::Incarnation, problem::SpecProblem};
 use millpond_gateway::broker::Broker;
@@ -24,7 +24,7 @@ pub(super) struct DataPlaneAccess {
     pub rebuild: Arc<dyn Fn() -> oneshot::Receiver<()> + Send + Sync>,
     pub reconfigure: Reconfigure,
     pub end: Arc<dyn Fn(String) + Send + Sync>,
-    pub devices: Arc<dyn Fn(DevicesAsked) -> Found + Send + Sync>,
+    pub devices: Arc<dyn Fn(DeviceQuery) -> Found + Send + Sync>,
     pub site_problems: Arc<dyn Fn(Vec<String>, bool) + Send + Sync>,
     pub fill: Fill,
     /// For alerts.

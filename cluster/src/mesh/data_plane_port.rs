@@ -7,12 +7,12 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::site::{Arrived, ClusterPort, Copy};
+use millpond_actors::site::{Arrived, ClusterPort, Replica};
 use millpond_api::{
     cloud::CloudApi,
-    devices::DevicesAsked,
+    devices::DeviceQuery,
     other_sites::{OtherSiteApi, Question, Uplinks},
-    windows::PanesAsked,
+    windows::PaneQuery,
 };
 use millpond_core::{
     admission::Known,
@@ -26,7 +26,7 @@ use millpond_proto::{
     wire::{self, Request},
 };
 use millpond_query::{
-    self as query, AskError, DEFAULT_TENANT, Found, Json, MetricUnits, Query,
+    self as query, ApiError, DEFAULT_TENANT, Found, Json, MetricUnits, Query,
     warnings::{Listed, Warnings},
 };
 use ractor::ActorRef;
@@ -38,7 +38,7 @@ use super::{
     actor::{Mesh, call},
     journal_writer::Reply,
     peer_requests::{ask, ask_all, ask_seen},
-    query_plan::PATIENCE,
+    query_plan::TIMEOUT,
 };
 use crate::{
     sites::{Sites, WeakSites},
@@ -94,8 +94,8 @@ impl DataPlanePort {
         DataPlanePort { env, actor, copies, sites: sites.downgrade() }
     }
 
-    pub(super) fn sites(&self) -> Result<Sites, AskError> {
-        self.sites.upgrade().ok_or(AskError::Unavailable)
+    pub(super) fn sites(&self) -> Result<Sites, ApiError> {
+        self.sites.upgrade().ok_or(ApiError::Unavailable)
     }
 
     /// Queries all links concurrently for what they know of devices. Returns the devices for which too few responded,
@@ -132,27 +132,27 @@ impl DataPlanePort {
     pub(super) async fn call<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&mut Mesh, Reply<T>) + Send + 'static,
-    ) -> Result<T, AskError> {
-        call(&self.actor, ask).await.unwrap_or(Err(AskError::Unavailable))
+    ) -> Result<T, ApiError> {
+        call(&self.actor, ask).await.unwrap_or(Err(ApiError::Unavailable))
     }
 
     /// Returns what `read` reads from the mesh, unless that has stopped.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Mesh) -> T + Send + 'static,
-    ) -> Result<T, AskError> {
-        call(&self.actor, |mesh, reply| drop(reply.send(read(mesh)))).await.ok_or(AskError::Unavailable)
+    ) -> Result<T, ApiError> {
+        call(&self.actor, |mesh, reply| drop(reply.send(read(mesh)))).await.ok_or(ApiError::Unavailable)
     }
 }
 
 #[async_trait]
 impl OtherSiteApi for DataPlanePort {
-    async fn uplinks(&self) -> Result<Uplinks, AskError> {
+    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Ok(self.sites()?.uplinks())
     }
 
     /// Handled by this node, or by the first node of the site that fetches records from the other one.
-    async fn query_other_site(&self, site: &str, question: Question) -> Result<Json, AskError> {
+    async fn query_other_site(&self, site: &str, question: Question) -> Result<Json, ApiError> {
         let body = json!({ "site": site, "question": question });
         if let Some(answer) = self.sites()?.answer(site, question).await {
             return answer;
@@ -160,12 +160,12 @@ impl OtherSiteApi for DataPlanePort {
         let mut responded = BTreeSet::new();
         for link in self.read(Mesh::reachable).await? {
             let request = Request::Ask { what: OTHER_SITE.to_owned(), body: body.to_string().into() };
-            let Some(wire::Reply::Answer { status, body }) = ask(&self.env, &link, PATIENCE, &request).await else {
+            let Some(wire::Reply::Answer { status, body }) = ask(&self.env, &link, TIMEOUT, &request).await else {
                 continue;
             };
             match (status, serde_json::from_slice::<Json>(&body)) {
                 (200, Ok(answer)) => return Ok(answer),
-                (400, Ok(Json::String(error))) => return Err(AskError::Invalid(error)),
+                (400, Ok(Json::String(error))) => return Err(ApiError::Invalid(error)),
                 (404, _) => _ = responded.insert(link.peer()),
                 _ => {}
             }
@@ -173,11 +173,11 @@ impl OtherSiteApi for DataPlanePort {
         let absent =
             move |mesh: &Mesh| mesh.core.absent_nodes(&responded).first().map(|(node, _)| mesh.core.name_of(*node));
         if let Some(node) = self.read(absent).await? {
-            return Err(AskError::Failed(format!(
+            return Err(ApiError::Failed(format!(
                 "{node} does not respond, and no other node has records of `{site}`"
             )));
         }
-        Err(AskError::NotFound(format!(
+        Err(ApiError::NotFound(format!(
             "there are no records of a site `{site}` here: `millpond site trusts` lists the sites that are fetched"
         )))
     }
@@ -185,27 +185,27 @@ impl OtherSiteApi for DataPlanePort {
 
 #[async_trait]
 impl ClusterPort for DataPlanePort {
-    fn copies(&self) -> Vec<Copy> {
+    fn copies(&self) -> Vec<Replica> {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn search(&self, query: &Query) -> Result<(Found, Warnings), AskError> {
+    async fn search(&self, query: &Query) -> Result<(Found, Warnings), ApiError> {
         self.search_site(query).await
     }
 
-    async fn has_other_journals(&self) -> Result<bool, AskError> {
+    async fn has_other_journals(&self) -> Result<bool, ApiError> {
         self.read(|mesh| !mesh.core.has_no_other_journals() || mesh.core.is_isolated()).await
     }
 
-    async fn panes(&self, spec: WindowSpec, asked: PanesAsked) -> Result<Listed<Pane>, AskError> {
+    async fn panes(&self, spec: WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         self.list_panes(spec, asked).await
     }
 
-    async fn not_replicated(&self, track: Track, start: Timestamp) -> Result<Warnings, AskError> {
+    async fn not_replicated(&self, track: Track, start: Timestamp) -> Result<Warnings, ApiError> {
         self.lacking_here(track, start).await
     }
 
-    async fn metric_units(&self) -> Result<MetricUnits, AskError> {
+    async fn metric_units(&self) -> Result<MetricUnits, ApiError> {
         let (here, links) = self.read(|mesh| (mesh.metric_units(false), mesh.reachable())).await?;
         let mut units = here.await;
         for (_, more) in ask_all(&self.env, links, METRICS, &json!({})).await {
@@ -214,7 +214,7 @@ impl ClusterPort for DataPlanePort {
         Ok(units)
     }
 
-    async fn find(&self, query: &Query) -> Option<Result<Found, AskError>> {
+    async fn find(&self, query: &Query) -> Option<Result<Found, ApiError>> {
         match self.sites() {
             Ok(sites) => Some(sites.cloud()?.find(query).await),
             Err(error) => Some(Err(error)),
@@ -248,14 +248,14 @@ impl ClusterPort for DataPlanePort {
         let _ = self.actor.cast(MeshMsg::Input(Input::Subscribed { device: device.to_owned(), on }));
     }
 
-    fn cloud(&self) -> Result<Arc<dyn CloudApi>, AskError> {
+    fn cloud(&self) -> Result<Arc<dyn CloudApi>, ApiError> {
         let sites = self.sites()?;
-        let cloud = sites.cloud().ok_or_else(|| AskError::NotFound("this node does not belong to a cloud".into()))?;
+        let cloud = sites.cloud().ok_or_else(|| ApiError::NotFound("this node does not belong to a cloud".into()))?;
         Ok(Arc::new(cloud.clone()))
     }
 
-    async fn merge_devices(&self, asked: DevicesAsked, here: Vec<Json>) -> Result<Listed<Json>, AskError> {
-        let DevicesAsked { after, tenant, only, limit } = asked.clone();
+    async fn merge_devices(&self, asked: DeviceQuery, here: Vec<Json>) -> Result<Listed<Json>, ApiError> {
+        let DeviceQuery { after, tenant, only, limit } = asked.clone();
         let from = after.unwrap_or_default();
         let of_site = async || self.call(move |mesh, reply| mesh.devices(asked, here, reply)).await;
         let sites = self.sites()?;
@@ -276,20 +276,20 @@ impl ClusterPort for DataPlanePort {
         Ok(Listed { items: all, warnings })
     }
 
-    async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, AskError> {
+    async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, ApiError> {
         let name = device.to_owned();
         let found = self.call(move |mesh, reply| mesh.device(&name, here, reply)).await;
         let sites = self.sites()?;
         match (found, sites.cloud()) {
-            (Err(AskError::NotFound(unknown)), Some(cloud)) => {
+            (Err(ApiError::NotFound(unknown)), Some(cloud)) => {
                 let mut of_sites = cloud.devices(None).await?.into_iter();
-                of_sites.find(|row| row["device_id"] == device).ok_or(AskError::NotFound(unknown))
+                of_sites.find(|row| row["device_id"] == device).ok_or(ApiError::NotFound(unknown))
             }
             (found, _) => found,
         }
     }
 
-    async fn metric_names(&self, tenant: Option<&str>) -> Result<BTreeSet<String>, AskError> {
+    async fn metric_names(&self, tenant: Option<&str>) -> Result<BTreeSet<String>, ApiError> {
         match self.sites()?.cloud() {
             Some(cloud) => cloud.metric_names(tenant.unwrap_or(DEFAULT_TENANT)).await,
             None => Ok(BTreeSet::new()),

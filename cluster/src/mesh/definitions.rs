@@ -12,45 +12,45 @@ use millpond_proto::{
     mesh::Input,
     uplink::cloud_definitions::{CloudStatus, Order},
 };
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use super::{MeshMsg, actor::Mesh, data_plane_port::DataPlanePort, journal_writer::Reply};
 
 #[async_trait]
 impl api::DefinitionApi for DataPlanePort {
-    async fn definitions(&self, kind: &str) -> Result<api::Definitions, AskError> {
+    async fn definitions(&self, kind: &str) -> Result<api::Definitions, ApiError> {
         let kind = kind.to_owned();
         self.call(move |mesh, reply| drop(reply.send(mesh.definitions(&kind)))).await
     }
 
-    async fn definition(&self, kind: &str, name: &str) -> Result<api::Definition, AskError> {
+    async fn definition(&self, kind: &str, name: &str) -> Result<api::Definition, ApiError> {
         let (kind, name) = (kind.to_owned(), name.to_owned());
         self.call(move |mesh, reply| drop(reply.send(mesh.definition(&kind, &name)))).await
     }
 
-    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<api::Changed, AskError> {
+    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<api::Changed, ApiError> {
         let (kind, name, text) = (kind.to_owned(), name.to_owned(), text.to_owned());
         self.call(move |mesh, reply| mesh.put_definition(&kind, &name, &text, reply)).await
     }
 
-    async fn remove_definition(&self, kind: &str, name: &str) -> Result<api::Changed, AskError> {
+    async fn remove_definition(&self, kind: &str, name: &str) -> Result<api::Changed, ApiError> {
         let (kind, name) = (kind.to_owned(), name.to_owned());
         self.call(move |mesh, reply| mesh.remove_definition(&kind, &name, reply)).await
     }
 
-    async fn conflicts(&self) -> Result<api::Conflicts, AskError> {
+    async fn conflicts(&self) -> Result<api::Conflicts, ApiError> {
         let all = |mesh: &Mesh| mesh.core.conflicts().iter().map(|conflict| mesh.conflict(conflict)).collect();
         self.call(move |mesh, reply| drop(reply.send(Ok(api::Conflicts { conflicts: all(mesh) })))).await
     }
 
-    async fn resolve_conflict(&self, choice: api::Choice) -> Result<api::Resolved, AskError> {
+    async fn resolve_conflict(&self, choice: api::Choice) -> Result<api::Resolved, ApiError> {
         self.call(move |mesh, reply| mesh.resolve_conflict(&choice, reply)).await
     }
 }
 
 impl Mesh {
-    pub(super) fn definitions(&self, kind: &str) -> Result<api::Definitions, AskError> {
-        let kind = kind_of(kind).map_err(|error| AskError::NotFound(error.to_string()))?;
+    pub(super) fn definitions(&self, kind: &str) -> Result<api::Definitions, ApiError> {
+        let kind = kind_of(kind).map_err(|error| ApiError::NotFound(error.to_string()))?;
         let texts = self.core.documents().texts(kind).into_iter();
         let definitions = self.core.definitions();
         Ok(api::Definitions {
@@ -66,10 +66,10 @@ impl Mesh {
         })
     }
 
-    pub(super) fn definition(&self, kind: &str, name: &str) -> Result<api::Definition, AskError> {
-        let kind = kind_of(kind).map_err(|error| AskError::NotFound(error.to_string()))?;
+    pub(super) fn definition(&self, kind: &str, name: &str) -> Result<api::Definition, ApiError> {
+        let kind = kind_of(kind).map_err(|error| ApiError::NotFound(error.to_string()))?;
         let text = self.core.documents().text(kind, name);
-        let text = text.ok_or_else(|| AskError::NotFound(format!("{} has no definition `{name}`", kind.name())))?;
+        let text = text.ok_or_else(|| ApiError::NotFound(format!("{} has no definition `{name}`", kind.name())))?;
         Ok(api::Definition { kind: kind.name().to_owned(), name: name.to_owned(), text, head: self.head(kind) })
     }
 
@@ -85,7 +85,7 @@ impl Mesh {
     fn change(&mut self, kind: &str, name: &str, text: Option<&str>, reply: Reply<api::Changed>) {
         let kind = match kind_of(kind) {
             Ok(kind) => kind,
-            Err(error) => return drop(reply.send(Err(AskError::NotFound(error.to_string())))),
+            Err(error) => return drop(reply.send(Err(ApiError::NotFound(error.to_string())))),
         };
         let edited = self.edit(|core, time, effects| match text {
             Some(text) => core.put_definition(time, (kind, name), text, effects),

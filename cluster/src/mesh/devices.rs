@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use millpond_api::devices::{Deleted, Device, DeviceApi, DevicesAsked, Fields, LOGIN, Revocation};
+use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery, Fields, LOGIN, Revocation};
 use millpond_core::ids::Origin;
 use millpond_proto::{documents::Kind, mesh::query_plan::Cause};
 use millpond_query::{
-    AskError, Json,
+    ApiError, Json,
     warnings::{Listed, Missing, Warning, Warnings},
 };
 use serde_json::json;
@@ -23,7 +23,7 @@ use super::{
 
 #[async_trait]
 impl DeviceApi for DataPlanePort {
-    async fn register_device(&self, device: &str, mut fields: Fields) -> Result<Device, AskError> {
+    async fn register_device(&self, device: &str, mut fields: Fields) -> Result<Device, ApiError> {
         let device = device.to_owned();
         fields.remove(LOGIN);
         self.call(move |mesh, reply| {
@@ -33,29 +33,29 @@ impl DeviceApi for DataPlanePort {
         .await
     }
 
-    async fn registry_entry(&self, device: &str) -> Result<Fields, AskError> {
+    async fn registry_entry(&self, device: &str) -> Result<Fields, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| drop(reply.send(Ok(mesh.registry_entry(&device))))).await
     }
 
-    async fn set_login(&self, device: &str, expected: Option<Json>, login: Json) -> Result<Device, AskError> {
+    async fn set_login(&self, device: &str, expected: Option<Json>, login: Json) -> Result<Device, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| {
             let mut fields = mesh.registry_entry(&device);
             if fields.insert(LOGIN.into(), login) != expected && expected.is_some() {
-                return drop(reply.send(Err(AskError::Invalid("the code was used in the meantime".into()))));
+                return drop(reply.send(Err(ApiError::Invalid("the code was used in the meantime".into()))));
             }
             mesh.register_device(&device, fields, reply);
         })
         .await
     }
 
-    async fn delete_device(&self, device: &str) -> Result<Deleted, AskError> {
+    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| mesh.delete_device(&device, reply)).await
     }
 
-    async fn revoke_certificates(&self, name: &str, revocation: Revocation) -> Result<(), AskError> {
+    async fn revoke_certificates(&self, name: &str, revocation: Revocation) -> Result<(), ApiError> {
         let (key, text) = (revocation_key(name), json!(revocation).to_string());
         self.call(move |mesh, reply| {
             let edited = mesh.edit(|core, time, effects| core.configure(time, &key, &text, effects));
@@ -64,15 +64,15 @@ impl DeviceApi for DataPlanePort {
         .await
     }
 
-    async fn revoked_certificates(&self, name: &str) -> Result<Option<Revocation>, AskError> {
+    async fn revoked_certificates(&self, name: &str) -> Result<Option<Revocation>, ApiError> {
         let key = revocation_key(name);
         let text = move |mesh: &Mesh| mesh.core.documents().text(Kind::Configuration, &key);
         let text = self.call(move |mesh, reply| drop(reply.send(Ok(text(mesh))))).await?;
-        let malformed = |error| AskError::Failed(format!("the revocation of `{name}` is malformed: {error}"));
+        let malformed = |error| ApiError::Failed(format!("the revocation of `{name}` is malformed: {error}"));
         text.map(|text| serde_json::from_str(&text).map_err(malformed)).transpose()
     }
 
-    async fn logins_version(&self) -> Result<u64, AskError> {
+    async fn logins_version(&self) -> Result<u64, ApiError> {
         self.call(|mesh, reply| drop(reply.send(Ok(mesh.core.logins_version())))).await
     }
 }
@@ -129,7 +129,7 @@ impl Mesh {
     /// Lists devices from the registry and from all nodes, without the deleted ones.
     pub(super) fn devices(
         &mut self,
-        DevicesAsked { after, only, limit, .. }: DevicesAsked,
+        DeviceQuery { after, only, limit, .. }: DeviceQuery,
         mut lists: Vec<Json>,
         reply: Reply<Listed<Json>>,
     ) {
@@ -199,8 +199,8 @@ impl Mesh {
             return drop(reply.send(self.one_device(device, here, &responded)));
         };
         let (home, question) = (link.peer(), json!({ "device": device }));
-        ask_json(&self.context.env, link, "devices_here", &question, move |answer: Result<Vec<Json>, AskError>| {
-            if matches!(&answer, Err(error) if !matches!(error, AskError::NotFound(_))) {
+        ask_json(&self.context.env, link, "devices_here", &question, move |answer: Result<Vec<Json>, ApiError>| {
+            if matches!(&answer, Err(error) if !matches!(error, ApiError::NotFound(_))) {
                 responded.remove(&home);
             }
             let known = merged_lists(here.into_iter().chain(answer.unwrap_or_default()), 1).pop();
@@ -210,13 +210,13 @@ impl Mesh {
     }
 
     /// Adds the registry to what the nodes that have `responded` know of a device.
-    fn one_device(&self, device: &str, known: Option<Json>, responded: &BTreeSet<Origin>) -> Result<Json, AskError> {
+    fn one_device(&self, device: &str, known: Option<Json>, responded: &BTreeSet<Origin>) -> Result<Json, ApiError> {
         let (mut fields, home) = (self.device_fields(device), self.core.devices().home(device));
         let warnings = self.device_warnings(responded, |node| home == Some(node));
         let is_bare = fields["registered"] == false && !fields.contains_key("deleted");
         let is_away = home.is_some_and(|home| home != self.context.me.origin && !responded.contains(&home));
         if known.is_none() && is_bare && !is_away {
-            return Err(AskError::NotFound(format!("no device is named `{device}`")));
+            return Err(ApiError::NotFound(format!("no device is named `{device}`")));
         }
         if !warnings.is_empty() {
             fields.insert("warnings".into(), json!(warnings));

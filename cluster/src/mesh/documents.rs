@@ -7,12 +7,12 @@ use millpond_proto::{
     documents::{Conflict, Kind, Version},
     mesh::{EditError, Effect, MeshCore, Time},
 };
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use super::{actor::Mesh, journal_writer::Reply};
 
 /// An edit that is not on disk by then is reported as failed, although it may still take effect.
-const PATIENCE: Span = Span::from_secs(10);
+const TIMEOUT: Span = Span::from_secs(10);
 
 /// Edits that are not on disk yet.
 #[derive(Default)]
@@ -21,7 +21,7 @@ pub(super) struct PendingEdits(Vec<Pending>);
 struct Pending {
     of: Vec<(Kind, String)>,
     until: Mono,
-    answer: Box<dyn FnOnce(Result<(), AskError>) + Send>,
+    answer: Box<dyn FnOnce(Result<(), ApiError>) + Send>,
 }
 
 impl Mesh {
@@ -29,7 +29,7 @@ impl Mesh {
     pub(super) fn edit<T>(
         &mut self,
         edit: impl FnOnce(&mut MeshCore<StdRng>, Time, &mut Vec<Effect>) -> Result<T, EditError>,
-    ) -> Result<T, AskError> {
+    ) -> Result<T, ApiError> {
         let mut effects = Vec::new();
         let edited = edit(&mut self.core, self.context.time(), &mut effects);
         self.carry_out(effects);
@@ -40,7 +40,7 @@ impl Mesh {
     pub(super) fn answer_when_saved<T: Send + 'static>(
         &mut self,
         (kind, name): (Kind, &str),
-        answer: Result<T, AskError>,
+        answer: Result<T, ApiError>,
         reply: Reply<T>,
     ) {
         match answer {
@@ -56,8 +56,8 @@ impl Mesh {
         answer: T,
         reply: Reply<T>,
     ) {
-        let until = self.context.env.now().after(PATIENCE);
-        let answer = Box::new(|saved: Result<(), AskError>| drop(reply.send(saved.map(|()| answer))));
+        let until = self.context.env.now().after(TIMEOUT);
+        let answer = Box::new(|saved: Result<(), ApiError>| drop(reply.send(saved.map(|()| answer))));
         self.edits.0.push(Pending { of, until, answer });
         self.answer_edits();
     }
@@ -68,7 +68,7 @@ impl Mesh {
             if pending.of.iter().all(|(kind, name)| documents.is_settled(*kind, name)) {
                 (pending.answer)(Ok(()));
             } else if pending.until <= now {
-                (pending.answer)(Err(AskError::Unavailable));
+                (pending.answer)(Err(ApiError::Unavailable));
             } else {
                 self.edits.0.push(pending);
             }
@@ -102,10 +102,10 @@ impl Mesh {
         let Some((conflict, chosen)) = found.and_then(|found| Some((found, found.versions.get(choice.version)?)))
         else {
             let error = "the conflict or the version does not exist: see GET /v1/site/conflicts";
-            return drop(reply.send(Err(AskError::NotFound(error.into()))));
+            return drop(reply.send(Err(ApiError::NotFound(error.into()))));
         };
         if choice.stamp.as_ref().is_some_and(|stamp| *stamp != stamp_of(chosen)) {
-            return drop(reply.send(Err(AskError::Invalid("the conflict has changed since it was read".into()))));
+            return drop(reply.send(Err(ApiError::Invalid("the conflict has changed since it was read".into()))));
         }
         let edited = self.edit(|core, time, effects| core.resolve(time, conflict, choice.version, effects));
         let answer = edited.map(|()| Resolved {
@@ -123,6 +123,6 @@ fn stamp_of(version: &Version) -> String {
     format!("{:x}-{}", version.at.0, version.author.short())
 }
 
-fn refused(error: EditError) -> AskError {
-    if error.is_not_found() { AskError::NotFound(error.to_string()) } else { AskError::Invalid(error.to_string()) }
+fn refused(error: EditError) -> ApiError {
+    if error.is_not_found() { ApiError::NotFound(error.to_string()) } else { ApiError::Invalid(error.to_string()) }
 }

@@ -5,7 +5,7 @@ use millpond_api::twins;
 use millpond_core::{record::Class, time::Span};
 use millpond_env::Env;
 use millpond_proto::{commands::CommandId, documents::SaveId, twins::Reported};
-use millpond_query::{AskError, budget::Charge};
+use millpond_query::{ApiError, budget::Charge};
 use millpond_store::{Append, Put};
 use ractor::ActorRef;
 use tokio::sync::{mpsc, oneshot};
@@ -18,7 +18,7 @@ const BATCH_BYTES: usize = 1 << 20;
 const AGAIN_AFTER: Span = Span::from_millis(500);
 
 /// Where a response is sent.
-pub(super) type Reply<T> = oneshot::Sender<Result<T, AskError>>;
+pub(super) type Reply<T> = oneshot::Sender<Result<T, ApiError>>;
 
 #[derive(Default)]
 pub(super) struct Job {

@@ -26,7 +26,7 @@ use super::{
 use crate::transport::{Link, LinkId, Network};
 
 /// Timeout of a request that only tests how a peer responds to unknown requests.
-const PATIENCE: Span = Span::from_secs(5);
+const TIMEOUT: Span = Span::from_secs(5);
 
 /// The open connections, by peer.
 #[derive(Default)]
@@ -134,7 +134,7 @@ impl Mesh {
             let (env, link, unknown) = (self.context.env.clone(), link.clone(), unknown.clone());
             self.context.env.spawn(async move {
                 let answer = async { link.request(Class::State, unknown).await.ok()?.next().await.ok()? };
-                let answer = env.timeout(PATIENCE, answer).await.ok().flatten();
+                let answer = env.timeout(TIMEOUT, answer).await.ok().flatten();
                 let known = answer
                     .is_some_and(|frame| wire::decode::<Reply>(&frame).is_ok_and(|reply| reply == Reply::Unknown));
                 tracing::debug!(peer = %link.peer().short(), known, "a peer responded to a request of a later version");

@@ -8,18 +8,18 @@ use millpond_proto::{
     membership::Health,
     replication::{self, JournalId},
 };
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use super::{actor::Mesh, data_plane_port::DataPlanePort};
 use crate::transport::Link;
 
 #[async_trait]
 impl MemberApi for DataPlanePort {
-    async fn members(&self) -> Result<Members, AskError> {
+    async fn members(&self) -> Result<Members, ApiError> {
         self.call(|mesh, reply| drop(reply.send(Ok(mesh.members())))).await
     }
 
-    async fn ledger(&self) -> Result<Ledger, AskError> {
+    async fn ledger(&self) -> Result<Ledger, ApiError> {
         let mut ledger = self.call(|mesh, reply| drop(reply.send(Ok(mesh.ledger())))).await?;
         ledger.rows.extend(self.sites()?.ledger());
         Ok(ledger)

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use millpond_core::time::{Span, Timestamp};
-use millpond_query::{AskError, Found, Json, NEWEST_VALUES, Query, WHOLE_EVENTS};
+use millpond_query::{ApiError, Found, Json, NEWEST_VALUES, Query, WHOLE_EVENTS};
 use serde_json::json;
 
 /// The range in which the newest values are looked for.
@@ -14,9 +14,9 @@ const PAGE_EVENTS: usize = 4096;
 const PAGE_POINTS: usize = 32_768;
 
 /// The result that a newer peer would send. `ask` sends one request.
-pub(super) async fn search<F>(query: Query, now: Timestamp, ask: impl Fn(Query) -> F) -> Result<Found, AskError>
+pub(super) async fn search<F>(query: Query, now: Timestamp, ask: impl Fn(Query) -> F) -> Result<Found, ApiError>
 where
-    F: Future<Output = Result<Found, AskError>>,
+    F: Future<Output = Result<Found, ApiError>>,
 {
     if query.metric != NEWEST_VALUES {
         let is_paged = query.page_bytes.is_some() && query.aggregate.is_none();
@@ -42,16 +42,16 @@ where
     Ok(Found::Points(vec![newest.into_iter().map(event).collect()]))
 }
 
-async fn page<F>(query: Query, ask: &impl Fn(Query) -> F) -> Result<Found, AskError>
+async fn page<F>(query: Query, ask: &impl Fn(Query) -> F) -> Result<Found, ApiError>
 where
-    F: Future<Output = Result<Found, AskError>>,
+    F: Future<Output = Result<Found, ApiError>>,
 {
     let limit = if query.metric == WHOLE_EVENTS { PAGE_EVENTS } else { PAGE_POINTS };
     if query.limit <= limit {
         return ask(query).await;
     }
     let (found, coarse) = ask(Query { limit, ..query.clone() }).await?.split();
-    let Ok((mut journals, _)) = found.into_points() else { return Err(AskError::Unavailable) };
+    let Ok((mut journals, _)) = found.into_points() else { return Err(ApiError::Unavailable) };
     journals.iter_mut().for_each(|points| points.sort_by_key(|(time, _)| *time));
     let next = journals.iter().filter_map(|points| Some(points.get(limit)?.0)).min();
     // A page has all points of its first time.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use millpond_actors::panes::site_windows::{self, Selected};
-use millpond_api::windows::PanesAsked;
+use millpond_api::windows::PaneQuery;
 use millpond_core::{
     ids::Origin,
     record::{self, Track},
@@ -13,7 +13,7 @@ use millpond_core::{
 };
 use millpond_proto::{mesh::query_plan::Needed, wire::Reply};
 use millpond_query::{
-    AskError,
+    ApiError,
     warnings::{Listed, Missing, Warning, Warnings},
 };
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ use super::{
     actor::Mesh,
     data_plane_port::DataPlanePort,
     peer_requests::{ask_packed, respond_packed},
-    query_plan::{CATCH_UP, PATIENCE},
+    query_plan::{CATCH_UP, TIMEOUT},
     survey::noun,
 };
 use crate::transport::{Link, Replies};
@@ -33,7 +33,7 @@ const POLL: Span = Span::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
 struct Elsewhere {
-    asked: PanesAsked,
+    asked: PaneQuery,
     /// The peer refuses unless it has these results.
     needed: Needed,
 }
@@ -49,18 +49,18 @@ struct Compared {
 }
 
 impl DataPlanePort {
-    pub(super) async fn list_panes(&self, spec: WindowSpec, asked: PanesAsked) -> Result<Listed<Pane>, AskError> {
+    pub(super) async fn list_panes(&self, spec: WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         let start = asked.start.unwrap_or(Timestamp::MIN);
         let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, start).await?;
         let question = asked.clone();
         let here = self.read(move |mesh| mesh.select_panes(spec, question)).await?.await;
-        if let Err(refusal @ (AskError::Busy(_) | AskError::TooLarge(_))) = here {
+        if let Err(refusal @ (ApiError::Busy(_) | ApiError::TooLarge(_))) = here {
             return Err(refusal);
         }
         if !lagging.is_empty() || !here.as_ref().is_ok_and(|here| here.unreadable.is_empty()) {
             let body = bytes::Bytes::from(record::encode(&Elsewhere { asked, needed }));
             for link in peers {
-                if let Ok(items) = ask_packed(&self.env, &link, PATIENCE, PANES, body.clone()).await {
+                if let Ok(items) = ask_packed(&self.env, &link, TIMEOUT, PANES, body.clone()).await {
                     return Ok(Listed { items, warnings });
                 }
             }
@@ -72,13 +72,13 @@ impl DataPlanePort {
     }
 
     /// What the journal and the replicas on this node lack of a track.
-    pub(super) async fn lacking_here(&self, track: Track, start: Timestamp) -> Result<Warnings, AskError> {
+    pub(super) async fn lacking_here(&self, track: Track, start: Timestamp) -> Result<Warnings, ApiError> {
         let Compared { mut warnings, lagging, .. } = self.compare(track, start).await?;
         warnings.add(self.lacking(lagging, missing_of(track), "this node has no complete replica of them").await?);
         Ok(warnings)
     }
 
-    async fn compare(&self, track: Track, start: Timestamp) -> Result<Compared, AskError> {
+    async fn compare(&self, track: Track, start: Timestamp) -> Result<Compared, ApiError> {
         let survey = self.survey(&BTreeSet::new(), &mut BTreeSet::new()).await?;
         let needed = survey.needed(track);
         let (warnings, peers) = self
@@ -104,7 +104,7 @@ impl DataPlanePort {
         nodes: impl IntoIterator<Item = Origin> + Send + 'static,
         missing: Missing,
         why: &'static str,
-    ) -> Result<Warnings, AskError> {
+    ) -> Result<Warnings, ApiError> {
         self.read(move |mesh| {
             let warning = |node: String| {
                 let message = format!("{} of {node} may be missing: {why}", noun(missing));
@@ -125,8 +125,8 @@ impl Mesh {
     fn select_panes(
         &self,
         spec: WindowSpec,
-        asked: PanesAsked,
-    ) -> impl Future<Output = Result<Selected, AskError>> + Send + use<> {
+        asked: PaneQuery,
+    ) -> impl Future<Output = Result<Selected, ApiError>> + Send + use<> {
         let (env, node) = (self.context.env.clone(), &self.context.node);
         let mut own = self.copy_of(self.context.me, &node.reader);
         own.left_out = node.site.left_out();
@@ -143,7 +143,7 @@ impl Mesh {
         };
         let selected = self.select_panes(spec, asked);
         self.context.env.spawn(async move {
-            let whole = |here: Selected| here.unreadable.is_empty().then_some(here.panes).ok_or(AskError::Unavailable);
+            let whole = |here: Selected| here.unreadable.is_empty().then_some(here.panes).ok_or(ApiError::Unavailable);
             respond_packed(replies, selected.await.and_then(whole)).await;
         });
     }

@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, pin::Pin};
 
 use bytes::Bytes;
-use millpond_actors::{DevicesAsked, settings::Ack};
-use millpond_api::{backend, devices::DeviceFilter};
+use millpond_actors::{DeviceQuery, settings::Ack};
+use millpond_api::devices::DeviceFilter;
 use millpond_core::{admission::Known, ids::Origin, record, time::Span};
 use millpond_env::Env;
 use millpond_proto::{
@@ -14,7 +14,7 @@ use millpond_proto::{
     replication::{JournalId, RunKey},
     wire::{self, Reply, Request},
 };
-use millpond_query::{AskError, Json};
+use millpond_query::{ApiError, Json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::oneshot;
 
@@ -28,7 +28,7 @@ use crate::{
 const SETTLE: Span = Span::from_secs(3);
 const POLL: Span = Span::from_millis(5);
 /// Timeout of a request to a node. The response then names the node, or the request fails.
-const PATIENCE: Span = Span::from_secs(3);
+const TIMEOUT: Span = Span::from_secs(3);
 /// Maximum number of devices in a response.
 const DEVICES_MAX: usize = 10_000;
 
@@ -148,7 +148,7 @@ impl Mesh {
                 let reply = self.answer_json(replies);
                 match serde_json::from_value::<Command>(body["command"].clone()) {
                     Ok(command) => self.accept_command(command, reply),
-                    Err(error) => drop(reply.send(Err(AskError::Invalid(error.to_string())))),
+                    Err(error) => drop(reply.send(Err(ApiError::Invalid(error.to_string())))),
                 }
             }
             "commands" => {
@@ -159,8 +159,8 @@ impl Mesh {
             }
             "devices_here" => {
                 let asked = match body["device"].as_str() {
-                    Some(device) => DevicesAsked::One(device.to_owned()),
-                    None => DevicesAsked::List(backend::DevicesAsked {
+                    Some(device) => DeviceQuery::One(device.to_owned()),
+                    None => DeviceQuery::List(millpond_api::devices::DeviceQuery {
                         after: body["after"].as_str().map(str::to_owned),
                         only: DeviceFilter::deserialize(&body).unwrap_or_default(),
                         tenant: None,
@@ -184,7 +184,7 @@ impl Mesh {
                 };
                 let (sites, reply) = (self.context.sites.clone(), self.answer_json(replies));
                 self.context.env.spawn(async move {
-                    let unknown = || Err(AskError::NotFound(format!("there are no records of a site `{site}` here")));
+                    let unknown = || Err(ApiError::NotFound(format!("there are no records of a site `{site}` here")));
                     let _ = reply.send(sites.answer(&site, question).await.unwrap_or_else(unknown));
                 });
             }
@@ -196,10 +196,10 @@ impl Mesh {
     fn answer_json<T: Serialize + Send + 'static>(&self, replies: Replies) -> journal_writer::Reply<T> {
         let (reply, answer) = oneshot::channel();
         self.context.env.spawn(async move {
-            let (status, body) = match answer.await.unwrap_or(Err(AskError::Unavailable)) {
+            let (status, body) = match answer.await.unwrap_or(Err(ApiError::Unavailable)) {
                 Ok(body) => (200, serde_json::to_vec(&body)),
-                Err(AskError::NotFound(error)) => (404, serde_json::to_vec(&error)),
-                Err(AskError::Invalid(error)) => (400, serde_json::to_vec(&error)),
+                Err(ApiError::NotFound(error)) => (404, serde_json::to_vec(&error)),
+                Err(ApiError::Invalid(error)) => (400, serde_json::to_vec(&error)),
                 Err(error) => (503, serde_json::to_vec(&error.to_string())),
             };
             respond(replies, Reply::Answer { status, body: body.unwrap_or_default().into() }).await;
@@ -215,12 +215,12 @@ pub(super) async fn respond(mut replies: Replies, reply: Reply) {
 }
 
 /// Sends a result as MessagePack, or the reason why the request is invalid.
-pub(super) async fn respond_packed<T: Serialize>(replies: Replies, result: Result<T, AskError>) {
+pub(super) async fn respond_packed<T: Serialize>(replies: Replies, result: Result<T, ApiError>) {
     let reply = match result {
         Ok(found) => Reply::Answer { status: 200, body: record::encode(&found).into() },
-        Err(AskError::Invalid(error)) => Reply::Answer { status: 400, body: error.into() },
-        Err(AskError::TooLarge(error)) => Reply::Answer { status: 422, body: error.into() },
-        Err(AskError::Busy(error)) => Reply::Answer { status: 429, body: error.into() },
+        Err(ApiError::Invalid(error)) => Reply::Answer { status: 400, body: error.into() },
+        Err(ApiError::TooLarge(error)) => Reply::Answer { status: 422, body: error.into() },
+        Err(ApiError::Busy(error)) => Reply::Answer { status: 429, body: error.into() },
         Err(error) => Reply::Answer { status: 503, body: error.to_string().into() },
     };
     respond(replies, reply).await;
@@ -233,17 +233,17 @@ pub(super) async fn ask_packed<T: DeserializeOwned>(
     patience: Span,
     what: &str,
     body: Bytes,
-) -> Result<T, AskError> {
+) -> Result<T, ApiError> {
     let request = Request::Ask { what: what.to_owned(), body };
     let Some(Reply::Answer { status, body }) = ask(env, link, patience, &request).await else {
-        return Err(AskError::Unavailable);
+        return Err(ApiError::Unavailable);
     };
     match status {
-        200 => record::decode(&body).map_err(|error| AskError::Failed(error.to_string())),
-        400 => Err(AskError::Invalid(String::from_utf8_lossy(&body).into_owned())),
-        422 => Err(AskError::TooLarge(String::from_utf8_lossy(&body).into_owned())),
-        429 => Err(AskError::Busy(String::from_utf8_lossy(&body).into_owned())),
-        _ => Err(AskError::Failed(String::from_utf8_lossy(&body).into_owned())),
+        200 => record::decode(&body).map_err(|error| ApiError::Failed(error.to_string())),
+        400 => Err(ApiError::Invalid(String::from_utf8_lossy(&body).into_owned())),
+        422 => Err(ApiError::TooLarge(String::from_utf8_lossy(&body).into_owned())),
+        429 => Err(ApiError::Busy(String::from_utf8_lossy(&body).into_owned())),
+        _ => Err(ApiError::Failed(String::from_utf8_lossy(&body).into_owned())),
     }
 }
 
@@ -303,23 +303,23 @@ pub(super) fn ask_json<T: DeserializeOwned + Send + 'static>(
     link: Link,
     what: &'static str,
     body: &Json,
-    then: impl FnOnce(Result<T, AskError>) + Send + 'static,
+    then: impl FnOnce(Result<T, ApiError>) + Send + 'static,
 ) {
     let (body, timer): (Bytes, Env) = (body.to_string().into(), env.clone());
     env.spawn(async move { then(answer_of(&timer, &link, what, body).await) });
 }
 
-async fn answer_of<T: DeserializeOwned>(env: &Env, link: &Link, what: &str, body: Bytes) -> Result<T, AskError> {
+async fn answer_of<T: DeserializeOwned>(env: &Env, link: &Link, what: &str, body: Bytes) -> Result<T, ApiError> {
     let request = Request::Ask { what: what.to_owned(), body };
-    let Some(Reply::Answer { status, body }) = ask(env, link, PATIENCE, &request).await else {
-        return Err(AskError::Unavailable);
+    let Some(Reply::Answer { status, body }) = ask(env, link, TIMEOUT, &request).await else {
+        return Err(ApiError::Unavailable);
     };
     let error = || serde_json::from_slice::<String>(&body).unwrap_or_default();
     match status {
-        200 => serde_json::from_slice(&body).map_err(|_| AskError::Unavailable),
-        404 => Err(AskError::NotFound(error())),
-        400 => Err(AskError::Invalid(error())),
-        _ => Err(AskError::Unavailable),
+        200 => serde_json::from_slice(&body).map_err(|_| ApiError::Unavailable),
+        404 => Err(ApiError::NotFound(error())),
+        400 => Err(ApiError::Invalid(error())),
+        _ => Err(ApiError::Unavailable),
     }
 }
 

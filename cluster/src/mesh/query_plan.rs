@@ -19,7 +19,7 @@ use millpond_proto::{
     wire::Reply,
 };
 use millpond_query::{
-    self as query, AskError, Found, Journal, MetricUnits, Query,
+    self as query, ApiError, Found, Journal, MetricUnits, Query,
     budget::UNKNOWN,
     warnings::{Missing, Warnings},
 };
@@ -36,7 +36,7 @@ use crate::transport::{Link, Replies};
 /// The request for the values of a metric.
 pub(super) const QUERY: &str = "query";
 /// How long a peer may search. The request ends earlier when the peer is found to be down.
-pub(super) const PATIENCE: Span = Span::from_secs(20);
+pub(super) const TIMEOUT: Span = Span::from_secs(20);
 /// How long a read waits for records that peers had when it began.
 pub(super) const CATCH_UP: Span = Span::from_secs(1);
 const AGAIN: Span = Span::from_millis(50);
@@ -64,7 +64,7 @@ enum Place {
 
 impl DataPlanePort {
     /// Searches until each read of a plan has succeeded. A read that fails is replaced by other copies.
-    pub(super) async fn search_site(&self, query: &Query) -> Result<(Found, Warnings), AskError> {
+    pub(super) async fn search_site(&self, query: &Query) -> Result<(Found, Warnings), ApiError> {
         let mut all = query::find(&[], query)?;
         let (mut failed, mut silent) = (BTreeSet::new(), BTreeSet::new());
         let (mut found, mut own_error) = (BTreeMap::<Read, Found>::new(), None);
@@ -110,13 +110,13 @@ impl DataPlanePort {
                 match result {
                     Ok(more) if query.many.is_some() && !matches!(more, Found::Rows(_)) => {
                         let error = "a node of the site has an older version, which only answers for single devices";
-                        return Err(AskError::Failed(error.into()));
+                        return Err(ApiError::Failed(error.into()));
                     }
                     Ok(more) => _ = found.insert(read, more),
                     // Other copies would refuse the query too.
-                    Err(error @ (AskError::Invalid(_) | AskError::TooLarge(_))) => return Err(error),
+                    Err(error @ (ApiError::Invalid(_) | ApiError::TooLarge(_))) => return Err(error),
                     // A retry gets a complete result, which other copies may not have.
-                    Err(error @ AskError::Busy(_)) => return Err(error),
+                    Err(error @ ApiError::Busy(_)) => return Err(error),
                     Err(error) => {
                         tracing::debug!(node = %read.node, origin = %read.store.origin, %error, "a search failed");
                         own_error = if read.store == me && read.node == me.origin { Some(error) } else { own_error };
@@ -141,21 +141,21 @@ fn parts_of(read: &Read) -> Vec<(Origin, Stores)> {
     vec![(read.store.origin, Stores::Only(read.store.founding))]
 }
 
-async fn carry_out(env: &Env, read: Read, place: Place, query: Query, is_outdated: bool) -> Result<Found, AskError> {
+async fn carry_out(env: &Env, read: Read, place: Place, query: Query, is_outdated: bool) -> Result<Found, ApiError> {
     match place {
         Place::Here(journals) => search(env, journals, &query).await,
         Place::Peer(link) if is_outdated => {
             outdated::search(query, env.wall(), |query| ask(env, &link, &read, query)).await
         }
         Place::Peer(link) => ask(env, &link, &read, query).await,
-        Place::Nowhere => Err(AskError::Unavailable),
+        Place::Nowhere => Err(ApiError::Unavailable),
     }
 }
 
-async fn ask(env: &Env, link: &Link, read: &Read, query: Query) -> Result<Found, AskError> {
+async fn ask(env: &Env, link: &Link, read: &Read, query: Query) -> Result<Found, ApiError> {
     let (meter, records) = (query.meter.clone(), read.records.clone());
     let body = record::encode(&Elsewhere { parts: parts_of(read), records, query, login: Some(meter.login()) });
-    let found: Found = ask_packed(env, link, PATIENCE, QUERY, body.into()).await?;
+    let found: Found = ask_packed(env, link, TIMEOUT, QUERY, body.into()).await?;
     meter.add(found.bytes())?;
     Ok(found)
 }

@@ -22,8 +22,8 @@ use millpond_proto::{
     wire::{self, Checkpoint, Run},
 };
 use millpond_store::{
-    Append, CommitError, OpenDevice, OpenError, Options, Put, Reader, Replica, ReplicaCommit, ReplicaCommitted,
-    ReplicaRun, Retention, Table,
+    Append, CommitError, OpenDevice, OpenError, Options, Put, Reader, ReplicaCommit, ReplicaCommitted, ReplicaRun,
+    ReplicaStore, Retention, Table,
 };
 
 use super::{actor::Mesh, record_reader::state_records};
@@ -55,7 +55,7 @@ pub enum Done {
 /// A replica that is open for reading and writing.
 #[derive(Clone, Debug)]
 pub struct Open {
-    pub replica: Arc<Mutex<Replica>>,
+    pub replica: Arc<Mutex<ReplicaStore>>,
     pub reader: Reader,
     /// The records that were on disk when it was opened.
     pub copied: Vec<Copied>,
@@ -72,12 +72,12 @@ pub struct Replicas {
     ages: Arc<Ages>,
     retention: Retention,
     tell: Arc<dyn Fn(Done) + Send + Sync>,
-    all: BTreeMap<JournalId, Copy>,
+    all: BTreeMap<JournalId, Replica>,
 }
 
-struct Copy {
+struct Replica {
     worker: Box<dyn Worker>,
-    open: Option<(Arc<Mutex<Replica>>, Reader)>,
+    open: Option<(Arc<Mutex<ReplicaStore>>, Reader)>,
     busy: bool,
     runs: Vec<Run>,
     puts: Vec<Put>,
@@ -115,13 +115,13 @@ impl Replicas {
         let worker = self.env.blocking.worker("copy");
         let (disk, tell) = (self.env.disk.clone(), self.tell.clone());
         worker.run(Box::new(move || tell(Done::Opened { journal_id, result: open_shared(&disk, journal_id) })));
-        self.all.insert(journal_id, Copy::new(worker, None));
+        self.all.insert(journal_id, Replica::new(worker, None));
     }
 
     /// Adds a replica that was found at the start.
     pub fn take(&mut self, journal_id: JournalId, open: Open) {
         let worker = self.env.blocking.worker("copy");
-        self.all.insert(journal_id, Copy::new(worker, Some((open.replica, open.reader))));
+        self.all.insert(journal_id, Replica::new(worker, Some((open.replica, open.reader))));
     }
 
     /// Marks a replica as open.
@@ -222,14 +222,14 @@ impl Replicas {
     }
 }
 
-impl Copy {
-    fn new(worker: Box<dyn Worker>, open: Option<(Arc<Mutex<Replica>>, Reader)>) -> Copy {
-        Copy { worker, open, busy: false, runs: Vec::new(), puts: Vec::new(), checkpoint: None }
+impl Replica {
+    fn new(worker: Box<dyn Worker>, open: Option<(Arc<Mutex<ReplicaStore>>, Reader)>) -> Replica {
+        Replica { worker, open, busy: false, runs: Vec::new(), puts: Vec::new(), checkpoint: None }
     }
 
     /// A checkpoint is useful only with all records before its cursor. Otherwise it is unknown which of the missing
     /// ones it contains.
-    fn take_checkpoint(&mut self, replica: &Mutex<Replica>) {
+    fn take_checkpoint(&mut self, replica: &Mutex<ReplicaStore>) {
         let Some(checkpoint) = &self.checkpoint else { return };
         let complete = {
             let replica = replica.lock().unwrap_or_else(PoisonError::into_inner);
@@ -393,7 +393,7 @@ pub(crate) fn open_at(disk: &Arc<dyn Disk>, path: String, journal_id: JournalId)
     let disk = disk.clone();
     let device: OpenDevice = Box::new(move || disk.open(&path));
     let options = Options { cache_bytes: CACHE_BYTES, ..Options::default() };
-    let (replica, _) = Replica::open(device, options, journal_id.origin, journal_id.incarnation)?;
+    let (replica, _) = ReplicaStore::open(device, options, journal_id.origin, journal_id.incarnation)?;
     let held = replica.held();
     let copied = |track| Copied { journal_id, track, covered: held.track(track).clone(), floor: held.floor(track) };
     let copied = Track::ALL.into_iter().map(copied).collect();

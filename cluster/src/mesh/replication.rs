@@ -26,7 +26,7 @@ use super::{
 use crate::transport::{Link, Replies};
 
 /// Timeout for each response to a fetch.
-const PATIENCE: Span = Span::from_secs(10);
+const TIMEOUT: Span = Span::from_secs(10);
 /// Upper limit for the delay that a busy peer can request.
 const RETRY_MS_MAX: u32 = 60_000;
 /// Maximum number of repairs that are served concurrently. Further requests get `Busy` and retry later.
@@ -159,9 +159,9 @@ pub(super) async fn fetch(
     let RunKey { journal_id: JournalId { origin, incarnation }, track, first, last } = wanted;
     let request = Request::Repair { origin, incarnation, track, first, last, bytes_max };
     let request = link.request(class_of(track), wire::encode(&request));
-    let Ok(Ok(mut replies)) = env.timeout(PATIENCE, request).await else { return FetchEnd::Failed };
+    let Ok(Ok(mut replies)) = env.timeout(TIMEOUT, request).await else { return FetchEnd::Failed };
     loop {
-        let frame = match env.timeout(PATIENCE, replies.next()).await {
+        let frame = match env.timeout(TIMEOUT, replies.next()).await {
             Ok(Ok(Some(frame))) => frame,
             Ok(Ok(None)) => return FetchEnd::Done,
             Ok(Err(_)) | Err(_) => return FetchEnd::Failed,

@@ -19,7 +19,7 @@ use millpond_proto::{
 use super::{MeshMsg, actor::Mesh, peer_requests::ask as request};
 use crate::{lineage, succession::Succession};
 
-const PATIENCE: Span = Span::from_secs(5);
+const TIMEOUT: Span = Span::from_secs(5);
 const AGAIN: Span = Span::from_secs(1);
 
 impl Mesh {
@@ -33,7 +33,7 @@ impl Mesh {
         self.context.env.spawn(async move {
             let ask = async |at: Vec<Seq>| {
                 let count = at.len();
-                match request(&env, &link, PATIENCE, &Request::Stamps { origin, incarnation, at }).await? {
+                match request(&env, &link, TIMEOUT, &Request::Stamps { origin, incarnation, at }).await? {
                     Reply::Stamps(stamps) => Some(stamps),
                     // The peer's version does not support this request.
                     _ => Some(vec![None; count]),

@@ -15,7 +15,7 @@ use millpond_proto::{
     wire::{HELD_RANGES_MAX, Reply, Request},
 };
 use millpond_query::{
-    AskError,
+    ApiError,
     warnings::{Missing, Warning, Warnings},
 };
 use millpond_store::{ReadError, Reader, RecordRef};
@@ -30,7 +30,7 @@ use crate::transport::{Link, Replies};
 /// The request for a node's [`Holdings`]. Its body is JSON, which nodes that do not know it can read.
 pub(super) const HOLDINGS: &str = "holdings";
 /// Timeout of that request. It ends earlier when the peer is found to be down.
-const PATIENCE: Span = Span::from_secs(4);
+const TIMEOUT: Span = Span::from_secs(4);
 /// How many records after a range of events are read, in steps, to see whether they are all results.
 const LOOKAHEAD: [u64; 3] = [8, 256, 8192];
 
@@ -40,7 +40,7 @@ impl DataPlanePort {
         &self,
         failed: &BTreeSet<(Origin, StoreId)>,
         silent: &mut BTreeSet<Origin>,
-    ) -> Result<Survey, AskError> {
+    ) -> Result<Survey, ApiError> {
         // When a peer does not respond, the others have omitted their replicas of its store, and are asked again.
         loop {
             let (without, unreadable) = (silent.clone(), failed.clone());
@@ -54,7 +54,7 @@ impl DataPlanePort {
             let body = Bytes::from(serde_json::to_vec(&live).unwrap_or_default());
             let replies = concurrently(&self.env, peers, |(peer, link)| {
                 let (env, request) = (self.env.clone(), Request::Ask { what: HOLDINGS.to_owned(), body: body.clone() });
-                async move { (peer, ask(&env, &link, PATIENCE, &request).await) }
+                async move { (peer, ask(&env, &link, TIMEOUT, &request).await) }
             });
             let (mut responses, silent_before) = (vec![here.await], silent.len());
             for (peer, reply) in replies.await {

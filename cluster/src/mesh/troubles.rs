@@ -9,7 +9,7 @@ use millpond_proto::{
     mesh::Facts,
     troubles::{Kind, Level, Trouble},
 };
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use super::{MeshMsg, actor::Mesh};
 
@@ -81,7 +81,7 @@ fn over(troubles: &[Trouble], raised: &Raised) -> Raised {
 }
 
 /// After an error, the same call can be repeated.
-async fn update(node: &dyn Backend, troubles: &[Trouble], before: Option<Raised>) -> Result<Raised, AskError> {
+async fn update(node: &dyn Backend, troubles: &[Trouble], before: Option<Raised>) -> Result<Raised, ApiError> {
     let mut raised = before.clone().unwrap_or_default();
     if before.is_none() {
         for (rule, _) in Kind::ALL.map(Kind::alert).into_iter().flatten() {

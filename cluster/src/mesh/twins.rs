@@ -15,7 +15,7 @@ use millpond_proto::{
     twins::{Reported, Retain, Write, bytes_as_leaves, delta, patched},
 };
 use millpond_query::{
-    AskError, Json,
+    ApiError, Json,
     budget::{Budgets, Charge, Exceeded, UNKNOWN},
 };
 use millpond_store::{Append, Put, Table};
@@ -43,17 +43,17 @@ pub(super) type TwinCharges = BTreeMap<(Part, String), Charge>;
 
 #[async_trait]
 impl api::TwinApi for DataPlanePort {
-    async fn twin(&self, device: &str) -> Result<api::Twin, AskError> {
+    async fn twin(&self, device: &str) -> Result<api::Twin, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| drop(reply.send(mesh.twin(&device)))).await
     }
 
-    async fn set_desired(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Twin, AskError> {
+    async fn set_desired(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Twin, ApiError> {
         let (login, device) = (login.clone(), device.to_owned());
         self.call(move |mesh, reply| mesh.set_desired(&login, &device, &patch, reply)).await
     }
 
-    async fn report_state(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Reported, AskError> {
+    async fn report_state(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Reported, ApiError> {
         let (login, device) = (login.clone(), device.to_owned());
         self.call(move |mesh, reply| mesh.report_state(&login, device, &patch, reply)).await
     }
@@ -75,8 +75,8 @@ impl Mesh {
     }
 
     /// What to write for a report, with the charge for it.
-    fn report(&mut self, login: &Arc<str>, device: &str, patch: &Json) -> Result<Option<(Write, Charge)>, AskError> {
-        check_name(device).map_err(|invalid| AskError::Invalid(invalid.to_string()))?;
+    fn report(&mut self, login: &Arc<str>, device: &str, patch: &Json) -> Result<Option<(Write, Charge)>, ApiError> {
+        check_name(device).map_err(|invalid| ApiError::Invalid(invalid.to_string()))?;
         let budgets = &self.context.node.broker.budgets;
         // Each leaf repeats the names above it, so a small patch can become huge. That is refused before it happens.
         let (held, least) = (self.core.twins().bytes(device), bytes_as_leaves(patch));
@@ -91,7 +91,7 @@ impl Mesh {
         };
         let write = self.core.report(self.context.time(), device, patch, admit);
         let row = admitted.transpose()?;
-        Ok(write.map_err(|refused| AskError::Invalid(refused.to_string()))?.zip(row))
+        Ok(write.map_err(|refused| ApiError::Invalid(refused.to_string()))?.zip(row))
     }
 
     /// Counts the states that the node has found on disk.
@@ -126,7 +126,7 @@ impl Mesh {
         }
         let reported_at = change.latest().map(|stamp| stamp.hlc.wall_ms());
         let answer = api::Reported { device_id: device.to_owned(), reported_at };
-        let _ = reply.send(if stored { Ok(answer) } else { Err(AskError::Unavailable) });
+        let _ = reply.send(if stored { Ok(answer) } else { Err(ApiError::Unavailable) });
     }
 
     /// Replaces or removes the retained delta of a device.
@@ -136,15 +136,15 @@ impl Mesh {
         self.context.node.broker.publish(&topic, delta, 1, true);
     }
 
-    pub(super) fn twin(&self, device: &str) -> Result<api::Twin, AskError> {
+    pub(super) fn twin(&self, device: &str) -> Result<api::Twin, ApiError> {
         let (documents, twins) = (self.core.documents(), self.core.twins());
         if documents.is_deleted(device) {
-            return Err(AskError::NotFound(format!("{device} was deleted")));
+            return Err(ApiError::NotFound(format!("{device} was deleted")));
         }
         let (desired, reported) = (documents.desired(device), twins.reported(device));
         let (home, latest) = (self.core.devices().home(device), twins.latest(device));
         if home.is_none() && latest.is_none() && desired == json!({}) && documents.is_unknown(device) {
-            return Err(AskError::NotFound(format!("no device is named `{device}`")));
+            return Err(ApiError::NotFound(format!("no device is named `{device}`")));
         }
         let conflicts = self.core.conflicts();
         let conflicts = conflicts.iter().filter(|conflict| conflict.kind == Kind::Desired && conflict.name == device);
@@ -174,12 +174,12 @@ impl Mesh {
 }
 
 /// Whether a login may change the size of a state. One that is above a limit may stay so.
-fn may_grow(budgets: &Budgets, login: &Arc<str>, before: usize, after: usize) -> Result<(), AskError> {
+fn may_grow(budgets: &Budgets, login: &Arc<str>, before: usize, after: usize) -> Result<(), ApiError> {
     if after <= before {
         return Ok(());
     }
     // Twins stay, so a retry would not help.
-    let too_large = |exceeded: Exceeded| AskError::TooLarge(exceeded.to_string());
+    let too_large = |exceeded: Exceeded| ApiError::TooLarge(exceeded.to_string());
     budgets.device_twin.check(after)?;
     budgets.twins.take(login, with_overhead(after) - with_overhead(before)).map(drop).map_err(too_large)
 }

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use millpond_actors::{
     panes::site_windows::{Shares, last_left_out},
-    site::Copy,
+    site::Replica,
 };
 pub use millpond_api::other_sites::Question;
 use millpond_api::{self as api, alerts::Alerts, windows::Panes};
@@ -15,7 +15,7 @@ use millpond_core::{
     time::Timestamp,
     window::{Pane, WindowSpec},
 };
-use millpond_query::{self as query, AskError, Json, Query, newest, warnings::Warnings};
+use millpond_query::{self as query, ApiError, Json, Query, newest, warnings::Warnings};
 use millpond_store::Reader;
 use serde_json::json;
 
@@ -24,7 +24,7 @@ use serde_json::json;
 ///
 /// # Errors
 /// When the request contradicts itself or a replica cannot be read.
-pub fn answer(copies: &[Copy], windows: &[WindowSpec], question: &Question) -> Result<Json, AskError> {
+pub fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -> Result<Json, ApiError> {
     match question {
         Question::Query { query } => values(copies, query),
         Question::Panes { window, key, start, end, limit } => {
@@ -45,7 +45,7 @@ pub fn answer(copies: &[Copy], windows: &[WindowSpec], question: &Question) -> R
     }
 }
 
-fn values(copies: &[Copy], query: &Query) -> Result<Json, AskError> {
+fn values(copies: &[Replica], query: &Query) -> Result<Json, ApiError> {
     let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
     let answer = query::answer(query, query::find(&readers, query)?);
     let whole = |ms: f64| if ms.fract() == 0.0 { json!(ms as i64) } else { json!(ms) };
@@ -61,14 +61,14 @@ fn values(copies: &[Copy], query: &Query) -> Result<Json, AskError> {
 }
 
 fn panes(
-    copies: &[Copy],
+    copies: &[Replica],
     windows: &[WindowSpec],
     window: &str,
     limit: usize,
     wanted: impl Fn(&Pane) -> bool,
-) -> Result<Vec<Pane>, AskError> {
+) -> Result<Vec<Pane>, ApiError> {
     let spec = windows.iter().find(|spec| spec.name == window);
-    let spec = spec.ok_or_else(|| AskError::NotFound(format!("the other site does not share a window `{window}`")))?;
+    let spec = spec.ok_or_else(|| ApiError::NotFound(format!("the other site does not share a window `{window}`")))?;
     let mut shares = Shares::new(spec);
     for copy in copies {
         shares.read(&copy.reader, (copy.origin, copy.incarnation), limit, &wanted)?;
@@ -78,8 +78,8 @@ fn panes(
 }
 
 /// The newest state of each alert, newest first.
-fn alerts(copies: &[Copy], state: Option<&str>, rule: Option<&str>, limit: usize) -> Result<Vec<Alert>, AskError> {
-    let unknown = || AskError::Invalid("`state` must be pending, firing or resolved".into());
+fn alerts(copies: &[Replica], state: Option<&str>, rule: Option<&str>, limit: usize) -> Result<Vec<Alert>, ApiError> {
+    let unknown = || ApiError::Invalid("`state` must be pending, firing or resolved".into());
     let state = state.map(|name| AlertState::from_name(name).ok_or_else(unknown)).transpose()?;
     let wanted =
         |alert: &Alert| state.is_none_or(|state| alert.state == state) && rule.is_none_or(|rule| *alert.rule == *rule);
@@ -106,7 +106,7 @@ fn alerts(copies: &[Copy], state: Option<&str>, rule: Option<&str>, limit: usize
 }
 
 /// The newest state of each alert that began at `start` or later. A record's `max_time` is the latest beginning in it.
-fn alerts_since(copies: &[Copy], start: Timestamp) -> Result<Vec<Alert>, AskError> {
+fn alerts_since(copies: &[Replica], start: Timestamp) -> Result<Vec<Alert>, ApiError> {
     let mut all: BTreeMap<String, Alert> = BTreeMap::new();
     for copy in copies {
         newest(&copy.reader, Class::Alert, |row| {

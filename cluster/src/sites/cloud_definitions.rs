@@ -10,7 +10,7 @@ use millpond_proto::{
     uplink::cloud_definitions::{Action, Applying, CloudStatus, Order, Outcome, PROBLEMS_MAX, Shadow, State},
     wire,
 };
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +20,7 @@ use crate::{
     transport::{Replies, ReplyFrames, SiteLink},
 };
 
-const PATIENCE: Span = Span::from_secs(20);
+const TIMEOUT: Span = Span::from_secs(20);
 /// How often the node checks that the site has the cloud's definitions.
 const LOOK_EVERY: Span = Span::from_millis(500);
 /// How often the result is reported while nothing changes.
@@ -31,7 +31,7 @@ pub(super) async fn obey(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<Sit
     let mut applying = Applying::default();
     loop {
         let question = Question::Obey { version: VERSION, node: own.journal_id.origin.to_string() };
-        let opened = sites.env.timeout(PATIENCE, link.open(Class::State, wire::encode(&question))).await;
+        let opened = sites.env.timeout(TIMEOUT, link.open(Class::State, wire::encode(&question))).await;
         let Ok(Ok((out, orders))) = opened else { return };
         let heard = Heard::default();
         let why = tokio::select! {
@@ -91,7 +91,7 @@ async fn say(sites: &Inner, trusted: &Trusted, mut out: Replies, heard: &Heard, 
             let outcome = outcome(sites, applying);
             if applying.reports(sites.env.now(), say_every, &outcome) {
                 let is_applied = outcome.state == State::Applied;
-                sites.measures.order_applied.with_label_values(&[cloud]).set(i64::from(is_applied));
+                sites.metrics.order_applied.with_label_values(&[cloud]).set(i64::from(is_applied));
                 sites.show_upward(cloud, |upward| upward.order = Some(outcome.clone()));
                 if out.send(wire::encode(&outcome)).await.is_err() {
                     return Why::Over;
@@ -117,7 +117,7 @@ async fn look(sites: &Inner, cloud: &str, order: &Arc<Order>, applying: &mut App
             let (to, wanted) = (cloud.to_owned(), order.clone());
             let answer = sites.ask_mesh(move |mesh, reply| mesh.apply_cloud_definitions(&to, &wanted, reply)).await;
             let problems = |error| match error {
-                AskError::Invalid(why) => why.lines().map(str::to_owned).collect(),
+                ApiError::Invalid(why) => why.lines().map(str::to_owned).collect(),
                 error => {
                     tracing::warn!(cloud, %error, "the cloud's definitions could not be written");
                     Vec::new()

@@ -8,7 +8,7 @@ use crate::identity::Trusted;
 
 /// The metrics, each with a label for the site or cloud.
 #[derive(Debug)]
-pub(super) struct Measures {
+pub(crate) struct Metrics {
     pub lag: IntGaugeVec,
     pub silent: IntGaugeVec,
     pub taken: IntCounterVec,
@@ -21,7 +21,7 @@ pub(super) struct Measures {
     pub order_applied: IntGaugeVec,
 }
 
-impl Measures {
+impl Metrics {
     /// Creates the counters of a site when it becomes trusted, because Prometheus misses the first increase of a
     /// counter that appears with it.
     pub fn begin_at_zero(&self, trusted: &Trusted) {
@@ -41,9 +41,9 @@ impl Measures {
         }
     }
 
-    pub fn new(registry: &dyn Register) -> Result<Measures, prometheus::Error> {
+    pub fn new(registry: &dyn Register) -> Result<Metrics, prometheus::Error> {
         let opts = |name: &str, help: &str| Opts::new(name, help);
-        let measures = Measures {
+        let metrics = Metrics {
             lag: IntGaugeVec::new(
                 opts(
                     "millpond_other_site_lag_records",
@@ -110,15 +110,13 @@ impl Measures {
                 &["cloud"],
             )?,
         };
-        registry.register(Box::new(measures.endurance.clone()))?;
-        for gauge in
-            [&measures.lag, &measures.silent, &measures.connected, &measures.undelivered, &measures.order_applied]
-        {
+        registry.register(Box::new(metrics.endurance.clone()))?;
+        for gauge in [&metrics.lag, &metrics.silent, &metrics.connected, &metrics.undelivered, &metrics.order_applied] {
             registry.register(Box::new(gauge.clone()))?;
         }
-        for counter in [&measures.taken, &measures.given, &measures.refused, &measures.delivered_bytes] {
+        for counter in [&metrics.taken, &metrics.given, &metrics.refused, &metrics.delivered_bytes] {
             registry.register(Box::new(counter.clone()))?;
         }
-        Ok(measures)
+        Ok(metrics)
     }
 }

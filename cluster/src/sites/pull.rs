@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Timeout for the responses of a node, after which its connection is closed.
-const PATIENCE: Span = Span::from_secs(20);
+const TIMEOUT: Span = Span::from_secs(20);
 
 /// The task that fetches from one site.
 struct Taker {
@@ -39,7 +39,7 @@ struct Taker {
 pub(super) async fn take(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: CancellationToken) {
     let (env, site) = (sites.env.clone(), trusted.site.clone());
     let from = sites.clone();
-    let held = env.unblock(move || from.shelf.held(&site)).await.unwrap_or_default();
+    let held = env.unblock(move || from.replicas.held(&site)).await.unwrap_or_default();
     let addresses = trusted.addresses.len();
     let links = (0..addresses).map(|_| None).collect();
     let heard_at = env.now();
@@ -62,7 +62,7 @@ impl Taker {
 
     async fn next(&mut self) {
         let silent = self.sites.env.now().since(self.heard_at).0 / 1_000_000_000;
-        self.sites.measures.silent.with_label_values(&[&self.trusted.site]).set(silent);
+        self.sites.metrics.silent.with_label_values(&[&self.trusted.site]).set(silent);
         match self.taking.step(self.now()) {
             Step::Wait { until } => {
                 let span = until.since(self.sites.env.now());
@@ -101,7 +101,7 @@ impl Taker {
         }
         let revoked = self.sites.revoked();
         let mut answers = self.ask(address, &Question::Offers { version: VERSION, revoked }).await?;
-        match self.sites.env.timeout(PATIENCE, answers.next()).await {
+        match self.sites.env.timeout(TIMEOUT, answers.next()).await {
             Ok(Ok(Some(frame))) => match wire::decode::<Answer>(&frame) {
                 Ok(Answer::Offers(offers)) => Ok(offers),
                 Ok(_) => Err("the node is busy, or offers no records".to_owned()),
@@ -125,7 +125,7 @@ impl Taker {
 
     async fn ask(&self, address: usize, question: &Question) -> Result<ReplyFrames, String> {
         let link = self.links[address].as_ref().ok_or("not connected")?;
-        let asked = self.sites.env.timeout(PATIENCE, link.ask(wire::encode(question))).await;
+        let asked = self.sites.env.timeout(TIMEOUT, link.ask(wire::encode(question))).await;
         asked.map_err(|_| "no response in time".to_owned())?.map_err(|error| error.to_string())
     }
 
@@ -138,7 +138,7 @@ impl Taker {
         self.taking.offered(address, now, &offers);
         windows.truncate(WINDOWS_MAX);
         let (sites, site) = (self.sites.clone(), self.trusted.site.clone());
-        let kept = self.sites.env.unblock(move || sites.shelf.keep_windows(&site, windows)).await;
+        let kept = self.sites.env.unblock(move || sites.replicas.keep_windows(&site, windows)).await;
         if let Some(Err(error)) = kept {
             tracing::warn!(site = self.trusted.site, %error, "window definitions of another site could not be saved");
         }
@@ -151,7 +151,7 @@ impl Taker {
         let question = Question::Range { origin, incarnation, track, first, last, classes };
         let Ok(mut answers) = self.ask(address, &question).await else { return FetchEnd::Failed };
         loop {
-            let frame = match self.sites.env.timeout(PATIENCE, answers.next()).await {
+            let frame = match self.sites.env.timeout(TIMEOUT, answers.next()).await {
                 Ok(Ok(Some(frame))) => frame,
                 Ok(Ok(None)) => return FetchEnd::Done,
                 Ok(Err(_)) | Err(_) => return FetchEnd::Failed,
@@ -175,10 +175,10 @@ impl Taker {
             first = key.last.next();
             run.records.retain(|record| self.trusted.take.contains(&class_of(record.kind)));
             let (sites, site) = (self.sites.clone(), self.trusted.site.clone());
-            match self.sites.env.unblock(move || sites.shelf.keep(&site, run)).await {
+            match self.sites.env.unblock(move || sites.replicas.keep(&site, run)).await {
                 Some(Ok(records)) => {
                     self.taking.stored(key);
-                    self.sites.measures.taken.with_label_values(&[&self.trusted.site]).inc_by(records);
+                    self.sites.metrics.taken.with_label_values(&[&self.trusted.site]).inc_by(records);
                 }
                 stored => {
                     let why = stored.and_then(Result::err).unwrap_or_default();
@@ -194,7 +194,7 @@ impl Taker {
     /// Updates the ledger and the gauges.
     fn show(&self) {
         let site = &self.trusted.site;
-        self.sites.measures.lag.with_label_values(&[site]).set(self.taking.missing() as i64);
+        self.sites.metrics.lag.with_label_values(&[site]).set(self.taking.missing() as i64);
         let name = |origin: Origin| self.names.get(&origin).filter(|name| !name.is_empty()).cloned();
         let rows = self.taking.lanes().map(|(journal_id, track, held, head)| Row {
             journal_id,

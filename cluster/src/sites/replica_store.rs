@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use millpond_actors::{journal::ages::Ages, site::Copy};
+use millpond_actors::{journal::ages::Ages, site::Replica};
 use millpond_core::{record, window::WindowSpec};
 use millpond_env::Env;
 use millpond_proto::{
@@ -79,10 +79,10 @@ impl SiteReplicas {
     }
 
     /// The replicas of a site and the definitions of its windows. `None` if there are none.
-    pub fn copies(&self, site: &str) -> Option<(Vec<Copy>, Vec<WindowSpec>)> {
+    pub fn copies(&self, site: &str) -> Option<(Vec<Replica>, Vec<WindowSpec>)> {
         let sites = self.sites();
         let held = sites.get(site)?;
-        let copy = |(journal_id, open): (&JournalId, &replicas::Open)| Copy {
+        let copy = |(journal_id, open): (&JournalId, &replicas::Open)| Replica {
             origin: journal_id.origin,
             incarnation: journal_id.incarnation,
             reader: open.reader.clone(),

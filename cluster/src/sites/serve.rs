@@ -74,7 +74,7 @@ struct Asked {
 
 impl Inner {
     fn refused(&self, trusted: &Trusted) -> Vec<Bytes> {
-        self.measures.refused.with_label_values(&[&trusted.site]).inc();
+        self.metrics.refused.with_label_values(&[&trusted.site]).inc();
         vec![wire::encode(&Answer::Unknown)]
     }
 
@@ -144,7 +144,7 @@ impl Inner {
         let read = self.env.unblock(move || frames(&reader, source, &ranges, filter)).await;
         let (frames, given) =
             read?.inspect_err(|error| tracing::debug!(%error, "reading records for another site failed")).ok()?;
-        self.measures.given.with_label_values(&[&trusted.site]).inc_by(given);
+        self.metrics.given.with_label_values(&[&trusted.site]).inc_by(given);
         Some(frames)
     }
 }

@@ -19,7 +19,7 @@ impl Inner {
         let mut state = self.state();
         change(state.upward.entry(cloud.to_owned()).or_default());
         let connected = state.upward.get(cloud).is_some_and(|upward| upward.connected.is_some());
-        self.measures.connected.with_label_values(&[cloud]).set(i64::from(connected));
+        self.metrics.connected.with_label_values(&[cloud]).set(i64::from(connected));
     }
 
     pub(crate) fn show_progress(&self, cloud: &str, feeding: &BTreeMap<JournalId, Arc<Feeding>>) {
@@ -40,7 +40,7 @@ impl Inner {
 
     fn show_undelivered(&self, cloud: &str, records: [u64; 2]) {
         for track in Track::ALL {
-            self.measures.undelivered.with_label_values(&[cloud, track.name()]).set(records[track as usize] as i64);
+            self.metrics.undelivered.with_label_values(&[cloud, track.name()]).set(records[track as usize] as i64);
         }
     }
 
@@ -56,7 +56,7 @@ impl Inner {
         self.show_upward(cloud, |upward| upward.journals = brought.iter().map(row).collect());
     }
 
-    pub(super) fn delivered(&self, cloud: &str, lane: Lane, bytes: usize) {
-        self.measures.delivered_bytes.with_label_values(&[cloud, lane.name()]).inc_by(bytes as u64);
+    pub(crate) fn delivered(&self, cloud: &str, lane: Lane, bytes: usize) {
+        self.metrics.delivered_bytes.with_label_values(&[cloud, lane.name()]).inc_by(bytes as u64);
     }
 }

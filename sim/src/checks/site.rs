@@ -23,7 +23,7 @@ use millpond_core::{
     ids::{Origin, Seq},
     record::Class,
 };
-use millpond_store::{Held, Reader, Replica};
+use millpond_store::{Held, Reader, ReplicaStore};
 
 pub(super) use self::{
     book::{Book, Reading, Row, sequence_of},
@@ -51,12 +51,12 @@ pub(super) struct Site<'a> {
 pub(super) struct Member<'a> {
     pub node: &'a NodeEvidence,
     reader: Reader,
-    pub copies: BTreeMap<JournalId, Copy>,
+    pub copies: BTreeMap<JournalId, Replica>,
     /// Copies that could not be read, and why.
     unreadable: Vec<String>,
 }
 
-pub(super) struct Copy {
+pub(super) struct Replica {
     pub reader: Reader,
     pub held: Held,
     pub book: Book,
@@ -122,7 +122,7 @@ impl<'a> Site<'a> {
             let mut member = Member { node, reader, copies: BTreeMap::new(), unreadable: Vec::new() };
             for copy in &node.copies {
                 match &copy.replica {
-                    Ok(replica) => drop(member.copies.insert(copy.journal_id, Copy::read(replica, evidence)?)),
+                    Ok(replica) => drop(member.copies.insert(copy.journal_id, Replica::read(replica, evidence)?)),
                     Err(why) => member.unreadable.push(format!("of {}: {why}", short(copy.journal_id))),
                 }
             }
@@ -196,11 +196,11 @@ impl<'a> Site<'a> {
     }
 }
 
-impl Copy {
-    pub fn read(replica: &Replica, evidence: &Evidence) -> Result<Copy, String> {
+impl Replica {
+    pub fn read(replica: &ReplicaStore, evidence: &Evidence) -> Result<Replica, String> {
         let (reader, held) = (replica.reader(), replica.held().clone());
         let book = Book::of_copy(&reader, &evidence.witness)?;
-        Ok(Copy { reader, held, book })
+        Ok(Replica { reader, held, book })
     }
 
     /// Whether a record is here, or was and gave way.

@@ -13,7 +13,7 @@ use super::{Doors, Floor, Queue};
 use crate::{scenario::Range, witness::Command};
 
 /// A request without a response in this time is not repeated.
-const PATIENCE: Span = Span::from_secs(5);
+const TIMEOUT: Span = Span::from_secs(5);
 
 /// `line` is any connection of the fleet.
 pub(super) async fn command(
@@ -36,7 +36,7 @@ pub(super) async fn command(
             witness.commands.len() - 1
         });
         let body = json!({ "id": id.to_string(), "name": "stop", "deadline_s": 30 * 86_400 }).to_string();
-        let response = env.timeout(PATIENCE, client.ask("POST", &path, Some(Bytes::from(body)))).await;
+        let response = env.timeout(TIMEOUT, client.ask("POST", &path, Some(Bytes::from(body)))).await;
         floor.with_witness(|witness| witness.commands[id].is_accepted = matches!(response, Ok(Ok(_))));
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Whoever waits longer turns to something else.
-const PATIENCE: Span = Span::from_secs(5);
+const TIMEOUT: Span = Span::from_secs(5);
 
 pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, doors: Vec<Doors>) {
     let mut rng = env.rng(&format!("operator/{}", spec.name));
@@ -32,7 +32,7 @@ pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, doors: V
         let (what, name, key) = (change.what, change.name.clone(), change.key.clone());
         let value = floor.with_witness(|witness| witness.asked(change));
         let (method, path, body) = question(what, &name, &key, value);
-        let said = env.timeout(PATIENCE, client.ask(method, &path, Some(Bytes::from(body)))).await;
+        let said = env.timeout(TIMEOUT, client.ask(method, &path, Some(Bytes::from(body)))).await;
         if matches!(said, Ok(Ok(_))) {
             floor.with_witness(|witness| witness.changes[value].acked = true_time(&env));
         }

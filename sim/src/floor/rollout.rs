@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use super::{Doors, Floor, true_time};
 use crate::{scenario::RolloutSpec, world::core::Instant};
 
-const PATIENCE: Span = Span::from_secs(20);
+const TIMEOUT: Span = Span::from_secs(20);
 /// The cloud may be away.
 const AGAIN: Span = Span::from_secs(2);
 
@@ -31,7 +31,7 @@ pub(super) async fn roll_out(env: Env, floor: Floor, number: usize, spec: Rollou
     let body = Bytes::from(wanted.to_string());
     while !floor.is_quiet() {
         let asked = client.ask("PUT", "/v1/cloud/heads", Some(body.clone()));
-        let given = match env.timeout(PATIENCE, asked).await {
+        let given = match env.timeout(TIMEOUT, asked).await {
             Ok(Ok(answer)) => answer["rollout"].as_u64().ok_or_else(|| answer.to_string()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("no answer".to_owned()),
@@ -50,7 +50,7 @@ pub(super) async fn look(env: Env, floor: Floor, (node, doors): (String, Doors),
     let Some(client) = client(&env, &doors) else { return };
     env.sleep(Span(at.0.saturating_sub(true_time(&env).0) as i64)).await;
     let path = if is_cloud { "/v1/cloud/rollouts" } else { "/v1/site/texts/rules" };
-    let answer = match env.timeout(PATIENCE, client.get(path)).await {
+    let answer = match env.timeout(TIMEOUT, client.get(path)).await {
         Ok(Ok(body)) => body,
         Ok(Err(error)) => error.to_string().into(),
         Err(_) => "no answer".into(),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use millpond_proto::uplink::cloud_definitions::KINDS;
 
 use crate::{
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::os,
 };
 
@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// When there are none, or when a file under another name has definitions: those would be removed from the sites.
 pub fn definitions(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let unreadable = |error| {
-        let told = Told::new(format!("cannot read {}", folder.display())).failure(Failure::NoInput);
+        let told = UserError::new(format!("cannot read {}", folder.display())).failure(Failure::NoInput);
         told.hint("name a directory with *.toml files").because(anyhow::Error::from(error))
     };
     let (mut chosen, mut others) = (Vec::new(), Vec::new());
@@ -36,11 +36,11 @@ pub fn definitions(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let is_meant = |name: &str| !NOT_MEANT.iter().any(|ending| name.ends_with(ending));
     if let Some((file, _)) = others.iter().find(|(file, name)| is_meant(name) && has_definitions(file)) {
         let message = format!("{} has definitions, but its name does not end in .toml", file.display());
-        let told = Told::new(message).failure(Failure::BadInput);
+        let told = UserError::new(message).failure(Failure::BadInput);
         return Err(told.hint("rename it, or move it to another directory").into());
     }
     if chosen.is_empty() {
-        let told = Told::new(format!("there is no *.toml in {}", folder.display())).failure(Failure::NoInput);
+        let told = UserError::new(format!("there is no *.toml in {}", folder.display())).failure(Failure::NoInput);
         return Err(told
             .hint("to remove all definitions of the cloud from the sites, put an empty .toml file there")
             .into());

@@ -12,8 +12,8 @@ use millpond_store::{OpenDevice, OpenError, Options, Reader, Store};
 
 use super::{backup_told, folder, with_bar};
 use crate::{
-    exit::Told,
-    roles::edge::store_told,
+    exit::UserError,
+    roles::edge::store_error,
     world::{World, os},
 };
 
@@ -50,8 +50,8 @@ impl Stopped {
         match env.unblock(open).await {
             Some(Ok(stores)) => Ok(Some(Stopped { env, stores })),
             Some(Err(OpenError::Device(error))) if error.kind() == std::io::ErrorKind::ResourceBusy => Ok(None),
-            Some(Err(error)) => Err(store_told("cannot open the journal", error)),
-            None => Err(Told::new("this is a bug in millpond: opening the journal panicked").into()),
+            Some(Err(error)) => Err(store_error("cannot open the journal", error)),
+            None => Err(UserError::new("this is a bug in millpond: opening the journal panicked").into()),
         }
     }
 

@@ -17,7 +17,7 @@ use serde_json::{Value as Json, json};
 use super::path;
 use crate::{
     commands::{import::sending, out, remote::Remote},
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::World,
 };
 
@@ -29,19 +29,21 @@ const ALL: (Timestamp, Timestamp) = (Timestamp(-6_000_000_000_000_000_000), Time
 /// Enters `name` with all that is known of `device`, then deletes that.
 pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -> anyhow::Result<()> {
     if device == name {
-        return Err(Told::new(format!("the device already has the name `{device}`")).into());
+        return Err(UserError::new(format!("the device already has the name `{device}`")).into());
     }
     let client = remote.client()?;
     let mut warnings = Warnings::default();
     let copied = copy(&client, device, name, with_events, &mut warnings).await;
     let (copied, rejected) = copied.map_err(|error| remote.told(error))?;
     if let Some(warning) = warnings.iter().next() {
-        let told = Told::new(format!("{}; {device} was not deleted", warning.message)).failure(Failure::Unavailable);
+        let told =
+            UserError::new(format!("{}; {device} was not deleted", warning.message)).failure(Failure::Unavailable);
         return Err(told.hint("repeat the command when all nodes respond, or delete the device yourself").into());
     }
     if rejected > 0 {
-        let told =
-            Told::new(format!("the node rejected {rejected} events under the name {name}; {device} was not deleted"));
+        let told = UserError::new(format!(
+            "the node rejected {rejected} events under the name {name}; {device} was not deleted"
+        ));
         let told = told.failure(Failure::BadInput);
         return Err(told.hint("`millpond deadletter list` shows the reasons; fix them and repeat the command").into());
     }

@@ -12,7 +12,7 @@ use crate::{
         out,
         table_file::{self, FileForm, count},
     },
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
 };
 
 /// Print the `registers` of a Modbus source, from the manufacturer's list as CSV or xlsx
@@ -123,7 +123,7 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
             },
         }
     }
-    let bad = |message: String| Told::new(message).failure(Failure::BadInput);
+    let bad = |message: String| UserError::new(message).failure(Failure::BadInput);
     header.ok_or_else(|| bad(format!("{name} has no header")).hint("call two of its columns `name` and `address`"))?;
     out(format!("registers = [\n{lines}]\n"))?;
     if unreadable > 0 { Err(bad(format!("{} cannot be read", count(unreadable, "row"))).into()) } else { Ok(exit::OK) }

@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 use crate::{
     commands::{out, table_file},
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
 };
 
 /// Print the sources and sinks that correspond to a configuration of Vector, in TOML
@@ -22,7 +22,7 @@ pub struct Args {
 }
 
 pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
-    let bad = |what: &str| Told::new(format!("{} {what}", args.file.display())).failure(Failure::BadInput);
+    let bad = |what: &str| UserError::new(format!("{} {what}", args.file.display())).failure(Failure::BadInput);
     let mut text = String::new();
     table_file::input(&args.file)?
         .read_to_string(&mut text)

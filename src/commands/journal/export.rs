@@ -24,8 +24,8 @@ use millpond_store::{Options, RecordRef, Store};
 
 use crate::{
     commands::journal,
-    exit::{self, Failure, Told},
-    roles::edge::store_told,
+    exit::{self, Failure, UserError},
+    roles::edge::store_error,
 };
 
 /// Print records as JSON, one per line, in order
@@ -82,7 +82,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let store =
         journal::spin(&env, "opening the journal", move || Store::open(open, Options::default(), Origin::default()))
             .await?;
-    let (store, _) = store.map_err(|error| store_told("cannot open the journal", error))?;
+    let (store, _) = store.map_err(|error| store_error("cannot open the journal", error))?;
     let reader = store.reader();
     let written = env
         .unblock(move || {
@@ -103,7 +103,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             });
             match (failed, exported) {
                 (Some(error), _) => Err(error),
-                (None, Err(error)) => Err(Told::new("the journal could not be read to its end")
+                (None, Err(error)) => Err(UserError::new("the journal could not be read to its end")
                     .code("MP0402")
                     .failure(Failure::BadInput)
                     .because(error)

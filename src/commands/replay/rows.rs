@@ -3,7 +3,7 @@
 use millpond_core::time::Timestamp;
 use millpond_payload::tables::{self, Cell, Form, Numbers, Problem, Separator, Small, Table, Times, Zone};
 
-use crate::{commands::table_file::count, exit::Told};
+use crate::{commands::table_file::count, exit::UserError};
 
 /// The key of all rows of a file without keys.
 const KEY_OF_ALL: &str = "all";
@@ -29,15 +29,17 @@ impl Columns {
                 "event_time_ms" | "time" => &mut time,
                 "value" => &mut value,
                 "-" | "" => continue,
-                other => return Err(Told::new(format!("`{other}` is not a name for --columns")).hint(hint).into()),
+                other => {
+                    return Err(UserError::new(format!("`{other}` is not a name for --columns")).hint(hint).into());
+                }
             };
             if place.replace(at).is_some() {
-                return Err(Told::new(format!("--columns names `{name}` twice")).hint(hint).into());
+                return Err(UserError::new(format!("--columns names `{name}` twice")).hint(hint).into());
             }
         }
         match (time, value) {
             (Some(time), Some(value)) => Ok(Columns { names, key, time, value }),
-            _ => Err(Told::new("--columns needs a time and a value").hint(hint).into()),
+            _ => Err(UserError::new("--columns needs a time and a value").hint(hint).into()),
         }
     }
 

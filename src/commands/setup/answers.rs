@@ -6,7 +6,7 @@ use millpond_core::problem::is_name;
 
 use super::Args;
 use crate::{
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::os,
 };
 
@@ -31,19 +31,19 @@ impl Answers {
         };
         let name = given(&args.name, "Name of this node", node_name(&os::host_name()))?;
         if !is_name(&name) {
-            let told = Told::new(format!("{name:?} is not a valid name for a node")).failure(Failure::BadInput);
+            let told = UserError::new(format!("{name:?} is not a valid name for a node")).failure(Failure::BadInput);
             return Err(told.hint("1 to 64 letters, digits, `-` and `_`").into());
         }
         let local = args.local || asks && ask("May other machines connect? (yes/no)", "yes")?.starts_with(['n', 'N']);
         let user = given(&args.user, "Name of the first user, an administrator", "admin".to_owned())?;
         if user.is_empty() || user.len() > 128 || user.contains(|c: char| "/+#%".contains(c) || c.is_control()) {
-            let told = Told::new(format!("{user:?} is not a valid name for a user")).failure(Failure::BadInput);
+            let told = UserError::new(format!("{user:?} is not a valid name for a user")).failure(Failure::BadInput);
             return Err(told.hint("1 to 128 bytes without / + # %").into());
         }
         let password = match &args.password_file {
             Some(file) => {
                 let bytes = os::read(file).map_err(|error| {
-                    Told::new(format!("cannot read {}", file.display())).failure(Failure::NoInput).because(error)
+                    UserError::new(format!("cannot read {}", file.display())).failure(Failure::NoInput).because(error)
                 })?;
                 Some(String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned())
             }

@@ -18,7 +18,7 @@ use millpond_sim::{
 use tokio::sync::oneshot;
 
 use super::words;
-use crate::{exit::Told, world::os};
+use crate::{exit::UserError, world::os};
 
 /// Steps between two looks at a rehearsal.
 const STEPS: u64 = 1024;
@@ -90,7 +90,7 @@ pub async fn on_thread<T: Send + 'static>(env: &Env, work: impl FnOnce() -> T + 
 pub fn caught<T>(work: impl FnOnce() -> T) -> anyhow::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-        Told::new(format!("the simulation failed: {}", text.unwrap_or("it panicked"))).into()
+        UserError::new(format!("the simulation failed: {}", text.unwrap_or("it panicked"))).into()
     })
 }
 

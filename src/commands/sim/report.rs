@@ -15,7 +15,7 @@ use crate::{
         out,
         table::{self, Column},
     },
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::os,
 };
 
@@ -50,9 +50,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
 fn read(path: &Path) -> anyhow::Result<Report> {
     let name = path.display();
     let bytes = os::read(path)
-        .map_err(|error| Told::new(format!("cannot read {name}")).failure(Failure::NoInput).because(error))?;
+        .map_err(|error| UserError::new(format!("cannot read {name}")).failure(Failure::NoInput).because(error))?;
     serde_json::from_slice(&bytes).map_err(|error| {
-        let told = Told::new(format!("{name} is not a report of a run")).failure(Failure::BadInput).because(error);
+        let told = UserError::new(format!("{name} is not a report of a run")).failure(Failure::BadInput).because(error);
         told.hint("`millpond sim run SCENARIO --report FILE.json` writes one").into()
     })
 }

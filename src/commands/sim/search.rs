@@ -29,7 +29,7 @@ use crate::{
         out,
         table::{self, Column},
     },
-    exit::{self, Told},
+    exit::{self, UserError},
     world::World,
 };
 
@@ -151,7 +151,7 @@ async fn look_for(env: &Env, args: &Args, work: &Arc<Work>, total: u64, sums: &m
             Err(error) => {
                 work.enough.store(true, Ordering::Relaxed);
                 let name = &plan.scenario.name;
-                return Err(error.context(Told::new(format!("scenario {name} with seed {seed} did not finish"))));
+                return Err(error.context(UserError::new(format!("scenario {name} with seed {seed} did not finish"))));
             }
         };
         sums[at].add(&ran);

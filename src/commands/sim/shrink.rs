@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     commands::out,
-    exit::{self, Failure, Told},
+    exit::{self, Failure, UserError},
     world::World,
 };
 
@@ -48,8 +48,10 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let options = file.options();
     let small = on_thread(&env, move || Shrinking::new(plan, options.seed, progress).go(options.injections)).await?;
     let Some((plan, ran, tries)) = small else {
-        let told =
-            Told::new(format!("the run in {} breaks no promise with this version of millpond", args.trace.display()));
+        let told = UserError::new(format!(
+            "the run in {} breaks no promise with this version of millpond",
+            args.trace.display()
+        ));
         return Err(told.hint("the fault may have been fixed").failure(Failure::BadInput).into());
     };
     let path = args.output.unwrap_or_else(|| beside(&args.trace));

@@ -15,7 +15,7 @@ use millpond_sim::{
 use crate::{
     commands::styled,
     config::{self, Layer},
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::os,
 };
 
@@ -34,9 +34,9 @@ struct Text {
 pub fn shipped(name: &str) -> anyhow::Result<&'static Shipped> {
     millpond_sim::scenario::shipped(name).ok_or_else(|| {
         let meant = did_you_mean(name, SHIPPED.iter().map(|scenario| scenario.name));
-        let told = Told::new(format!("there is no scenario `{name}`")).failure(Failure::NoInput);
+        let told = UserError::new(format!("there is no scenario `{name}`")).failure(Failure::NoInput);
         let names: Vec<&str> = SHIPPED.iter().map(|scenario| scenario.name).collect();
-        let told = meant.into_iter().fold(told, Told::hint);
+        let told = meant.into_iter().fold(told, UserError::hint);
         told.hint(format!("the scenarios are {}; for a file, use a path that ends in .toml", names.join(", "))).into()
     })
 }
@@ -77,7 +77,7 @@ pub fn trace(env: &Env, path: &Path) -> anyhow::Result<(TraceFile, Plan)> {
             BadTrace::Unreadable(why) => why,
             BadTrace::Format(_) => error.to_string(),
         };
-        Told::new(format!("{} is not a trace of a run: {}", text.name, why.trim_end())).failure(Failure::BadInput)
+        UserError::new(format!("{} is not a trace of a run: {}", text.name, why.trim_end())).failure(Failure::BadInput)
     })?;
     let layers = |at: usize, _: &Scenario| Ok(vec![place_layer(&text, &["scenario"], at)]);
     let plan = configure(env, file.scenario.clone(), layers)?;
@@ -101,8 +101,9 @@ fn text_of(scenario: &str) -> anyhow::Result<Text> {
 fn read_text(path: &Path) -> anyhow::Result<Text> {
     let name = path.display().to_string();
     let bytes = os::read(path)
-        .map_err(|error| Told::new(format!("cannot read {name}")).failure(Failure::NoInput).because(error))?;
-    let text = tables::utf8(bytes).map_err(|error| Told::new(format!("{name}: {error}")).failure(Failure::BadInput))?;
+        .map_err(|error| UserError::new(format!("cannot read {name}")).failure(Failure::NoInput).because(error))?;
+    let text =
+        tables::utf8(bytes).map_err(|error| UserError::new(format!("{name}: {error}")).failure(Failure::BadInput))?;
     Ok(Text { name, text, folder: path.parent().map(Path::to_path_buf).unwrap_or_default() })
 }
 
@@ -111,17 +112,17 @@ fn parse(text: &Text) -> anyhow::Result<Scenario> {
 }
 
 /// `prefix` is what stands before the keys of the scenario in the text.
-fn told(text: &Text, prefix: &str, error: BadScenario) -> Told {
+fn told(text: &Text, prefix: &str, error: BadScenario) -> UserError {
     let name = &text.name;
     match error {
         BadScenario::Unreadable(why) => {
-            let told = Told::new(format!("{name}: {}", why.trim_end())).failure(Failure::BadInput);
-            unknown_key(&why).into_iter().fold(told, Told::hint)
+            let told = UserError::new(format!("{name}: {}", why.trim_end())).failure(Failure::BadInput);
+            unknown_key(&why).into_iter().fold(told, UserError::hint)
         }
         BadScenario::Wrong { place, message } => {
             let at = config::locate(&text.text, &format!("{prefix}{place}"));
             let at = at.map_or(String::new(), |(line, column)| format!("{line}:{column}: "));
-            Told::new(format!("{name}:{at}`{place}`: {message}")).failure(Failure::BadInput)
+            UserError::new(format!("{name}:{at}`{place}`: {message}")).failure(Failure::BadInput)
         }
     }
 }
@@ -138,7 +139,7 @@ fn unknown_key(why: &str) -> Option<String> {
 fn with_sets(text: Text, sets: &[String]) -> anyhow::Result<Text> {
     let mut table: toml::Table = toml::from_str(&text.text)?;
     for set in sets {
-        let bad = |why: &str| Told::new(format!("--set {set}: {why}")).hint("for example --set duration=10m");
+        let bad = |why: &str| UserError::new(format!("--set {set}: {why}")).hint("for example --set duration=10m");
         let (path, value) = set.split_once('=').ok_or_else(|| bad("needs a `=`"))?;
         // What is not TOML is text, so that lengths of time need no quotes.
         let value = toml::from_str::<toml::Table>(&format!("value = {value}"))
@@ -180,8 +181,8 @@ fn named_configs(scenario: &Scenario, configs: &[String]) -> anyhow::Result<Vec<
         match config.split_once('=').filter(|(node, _)| !node.contains('/')) {
             Some((node, file)) => {
                 let at = names().position(|name| name == node).ok_or_else(|| {
-                    let told = Told::new(format!("--config {config}: there is no node `{node}` in the scenario"));
-                    did_you_mean(node, names()).into_iter().fold(told, Told::hint)
+                    let told = UserError::new(format!("--config {config}: there is no node `{node}` in the scenario"));
+                    did_you_mean(node, names()).into_iter().fold(told, UserError::hint)
                 })?;
                 named[at] = Some(PathBuf::from(file));
             }
@@ -192,7 +193,7 @@ fn named_configs(scenario: &Scenario, configs: &[String]) -> anyhow::Result<Vec<
                 };
                 let bare: Vec<usize> = (0..scenario.nodes.len()).filter(bare).collect();
                 if bare.is_empty() {
-                    let told = Told::new(format!("--config {config}: the scenario configures all of its nodes"));
+                    let told = UserError::new(format!("--config {config}: the scenario configures all of its nodes"));
                     let node = &scenario.nodes[0].name;
                     return Err(told
                         .hint(format!("use --config {node}={config} to replace the configuration of a node"))
@@ -227,7 +228,7 @@ fn configure(
         let (loaded, written) = config::load_layers(env, layers(at, &scenario)?).map_err(|problems| {
             eprintln!("{}\n", problems.render(styled()));
             let node = &scenario.nodes[at].name;
-            Told::new(format!("the configuration of node `{node}` has errors")).failure(Failure::BadConfig)
+            UserError::new(format!("the configuration of node `{node}` has errors")).failure(Failure::BadConfig)
         })?;
         let node = &mut scenario.nodes[at];
         node.config_file = None;

@@ -13,7 +13,7 @@ use crate::{
         node::identity_told,
         table::{self, Column},
     },
-    exit::{Failure, Told},
+    exit::{Failure, UserError},
     world::{World, os},
 };
 
@@ -80,11 +80,11 @@ pub struct Distrust {
 
 pub fn trust(args: Trust) -> anyhow::Result<()> {
     let bytes = os::read(&args.certificate).map_err(|error| {
-        Told::new(format!("cannot read {}", args.certificate.display())).failure(Failure::NoInput).because(error)
+        UserError::new(format!("cannot read {}", args.certificate.display())).failure(Failure::NoInput).because(error)
     })?;
     let nothing = SharingPolicy { classes: Vec::new(), devices: Vec::new(), masks: Masks::default() };
     let new = Trusted::new(&String::from_utf8_lossy(&bytes), nothing).map_err(|error| {
-        let told = Told::new(format!("{} is not a valid certificate of a site", args.certificate.display()))
+        let told = UserError::new(format!("{} is not a valid certificate of a site", args.certificate.display()))
             .failure(Failure::BadInput);
         told.hint("use a copy of the other site's DATA_DIR/identity/site.crt").because(error)
     })?;
@@ -92,17 +92,17 @@ pub fn trust(args: Trust) -> anyhow::Result<()> {
     let env = World::new(&args.data)?;
     let own = NodeIdentity::load(env.disk.as_ref()).map_err(identity_told)?;
     let own = own.ok_or_else(|| {
-        let told = Told::new(format!("the node in {} does not belong to a site", args.data.display()));
+        let told = UserError::new(format!("the node in {} does not belong to a site", args.data.display()));
         told.hint("`millpond site init` creates one, also for a single node")
     })?;
     if own.authority() == fingerprint(&new.authority) {
-        let told = Told::new(format!("{} is the certificate of this node's own site", args.certificate.display()));
+        let told = UserError::new(format!("{} is the certificate of this node's own site", args.certificate.display()));
         return Err(told.hint("use the file identity/site.crt of the other site").into());
     }
     let known = identity::load_trusted(env.disk.as_ref()).map_err(files_told)?;
     let before = known.iter().find(|known| known.site == new.site);
     if before.is_some_and(|known| known.authority != new.authority) {
-        let told = Told::new(format!("another site with the name {} is already trusted", new.site));
+        let told = UserError::new(format!("another site with the name {} is already trusted", new.site));
         return Err(told
             .hint(format!("if that site was created again, first run millpond site distrust {}", new.site))
             .into());
@@ -112,7 +112,7 @@ pub fn trust(args: Trust) -> anyhow::Result<()> {
         millpond_proto::placement::spread(&own.site, &mut trusted.uplink);
     }
     if !args.take.is_empty() && trusted.addresses.is_empty() {
-        return Err(Told::new("--take needs an address to fetch from")
+        return Err(UserError::new("--take needs an address to fetch from")
             .hint("for example --address 10.1.0.5:7800")
             .into());
     }
@@ -143,12 +143,12 @@ impl Wanted {
     fn read(args: &Trust) -> anyhow::Result<Wanted> {
         for (option, addresses) in [("--address", &args.address), ("--uplink", &args.uplink)] {
             if let Some(address) = addresses.iter().find(|address| !is_address(address) && !is_none(addresses)) {
-                let told = Told::new(format!("{option}: `{address}` is not host:port"));
+                let told = UserError::new(format!("{option}: `{address}` is not host:port"));
                 return Err(told.hint(format!("for example {option} 10.1.0.5:7800")).into());
             }
         }
         if let Some(pattern) = args.devices.iter().find(|pattern| pattern.contains(['?', '[', ']'])) {
-            let told = Told::new(format!("--devices {pattern}: the only wildcard is `*`"));
+            let told = UserError::new(format!("--devices {pattern}: the only wildcard is `*`"));
             return Err(told.hint("use several patterns: --devices 'oven-1,oven-2*'").into());
         }
         let named = |texts: &[String]| (!texts.is_empty()).then(|| texts.to_vec());
@@ -281,7 +281,7 @@ pub fn trusts(args: &Trusts) -> anyhow::Result<()> {
 pub fn distrust(args: &Distrust) -> anyhow::Result<()> {
     let env = World::new(&args.data)?;
     if !identity::remove_trusted(env.disk.as_ref(), &args.site).map_err(files_told)? {
-        let told = Told::new(format!("no site with the name {} is trusted", args.site));
+        let told = UserError::new(format!("no site with the name {} is trusted", args.site));
         return Err(told.hint("`millpond site trusts` shows the trusted sites").into());
     }
     let copies = args.data.join(millpond_cluster::OTHER_SITES_FOLDER).join(&args.site);
@@ -297,7 +297,7 @@ fn names(classes: &[Class]) -> String {
 fn classes_of(option: &str, names: &[String]) -> anyhow::Result<Vec<Class>> {
     let class = |name: &String| Class::ALL.into_iter().find(|class| class.name() == name.as_str());
     let known = |name: &String| {
-        let told = || Told::new(format!("{option}: the class `{name}` does not exist"));
+        let told = || UserError::new(format!("{option}: the class `{name}` does not exist"));
         class(name).ok_or_else(|| told().hint("use alert, state, pane or raw").into())
     };
     names.iter().map(known).collect()
@@ -310,7 +310,7 @@ fn mask_of(text: &str) -> anyhow::Result<Mask> {
     let (how, digits) = how.split_once('/').map_or((how, None), |(how, digits)| (how, Some(digits)));
     let list = |text: &str| text.split(',').filter(|part| !part.is_empty()).map(str::to_owned).collect();
     let told = |why: &str| {
-        let told = Told::new(format!("--mask {text}: {why}"));
+        let told = UserError::new(format!("--mask {text}: {why}"));
         anyhow::Error::from(
             told.hint("for example drop:operator*, token:badge@press-*, round/1:temperature, names@press-*"),
         )
@@ -343,7 +343,7 @@ fn shown_mask(mask: &Mask) -> String {
 }
 
 fn files_told(error: identity::IdentityError) -> anyhow::Error {
-    let told = Told::new("the list of trusted sites cannot be used").failure(Failure::BadInput);
+    let told = UserError::new("the list of trusted sites cannot be used").failure(Failure::BadInput);
     told.hint("it is in identity/trusted of the data directory, with one file per site").because(error).into()
 }
 

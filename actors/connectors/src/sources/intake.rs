@@ -33,7 +33,7 @@ impl Intake {
     pub fn new(node: &Arc<Node>, protocol: &'static str, name: &str) -> Intake {
         Intake {
             node: node.clone(),
-            source: Source { login: name.into(), door: protocol, sender: None },
+            source: Source { login: name.into(), listener: protocol, sender: None },
             decoder: PayloadDecoder::new(),
             dead_letters: Vec::new(),
             unconfirmed: VecDeque::new(),
@@ -74,14 +74,15 @@ impl Intake {
         device: &str,
         Rejected { error: PayloadError { reason, detail }, format, payload, .. }: Rejected,
     ) {
-        let (received, login, door) = (self.node.env.wall(), self.source.login.to_string(), self.source.door.into());
+        let (received, login, listener) =
+            (self.node.env.wall(), self.source.login.to_string(), self.source.listener.into());
         self.dead_letters.push(DeadLetter {
             received,
             reason,
             detail,
             device: device.into(),
             login,
-            door,
+            listener,
             format,
             payload,
         });

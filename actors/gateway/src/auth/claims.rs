@@ -2,7 +2,7 @@
 
 use millpond_api::{SiteApi, devices::LOGIN};
 use millpond_core::time::Span;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{Credential, hash_token};
@@ -24,7 +24,7 @@ pub(crate) fn credential(token: &str) -> Option<(&str, Credential)> {
 }
 
 /// When the token of a device expires, in epoch milliseconds. `None` when the device does not have this token.
-pub(crate) async fn expiry(site: &dyn SiteApi, device: &str, token_hash: &str) -> Result<Option<i64>, AskError> {
+pub(crate) async fn expiry(site: &dyn SiteApi, device: &str, token_hash: &str) -> Result<Option<i64>, ApiError> {
     let stored = stored(site, device).await?.filter(|stored| stored.is_claimed && stored.hash == token_hash);
     Ok(stored.map(|stored| stored.expires))
 }
@@ -33,7 +33,7 @@ pub(crate) fn is_secret(text: &str) -> bool {
     (32..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
-pub(crate) async fn stored(site: &dyn SiteApi, device: &str) -> Result<Option<Stored>, AskError> {
+pub(crate) async fn stored(site: &dyn SiteApi, device: &str) -> Result<Option<Stored>, ApiError> {
     let login = site.registry_entry(device).await?.remove(LOGIN);
     Ok(login.and_then(|login| serde_json::from_str::<Stored>(login.as_str()?).ok()))
 }

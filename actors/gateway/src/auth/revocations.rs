@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::OnceLock};
 use millpond_api::devices::Revocation;
 use millpond_core::time::Timestamp;
 use millpond_env::Env;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
@@ -68,13 +68,13 @@ impl Revocations {
     }
 
     /// A change that cannot be saved holds until the node stops.
-    async fn change(&self, env: &Env, change: impl FnOnce(&mut Saved)) -> Result<(), AskError> {
-        let failed = |why: &dyn std::fmt::Display| AskError::Failed(format!("cannot save {FILE}: {why}"));
+    async fn change(&self, env: &Env, change: impl FnOnce(&mut Saved)) -> Result<(), ApiError> {
+        let failed = |why: &dyn std::fmt::Display| ApiError::Failed(format!("cannot save {FILE}: {why}"));
         let mut saved = self.open(env).await.map_err(|why| failed(&why))?;
         change(&mut saved);
         let (disk, json) = (env.disk.clone(), serde_json::to_vec(&*saved).map_err(|why| failed(&why))?);
         let written = env.unblock(move || disk.write(FILE, &json)).await;
-        written.ok_or(AskError::Unavailable)?.map_err(|why| failed(&why))
+        written.ok_or(ApiError::Unavailable)?.map_err(|why| failed(&why))
     }
 }
 
@@ -89,15 +89,15 @@ impl Auth {
     ///
     /// # Errors
     /// When that could not be saved.
-    pub async fn revoke_certificates(&self, name: &str, keep: Vec<String>) -> Result<Revocation, AskError> {
-        let earlier = self.revocation(name).await.map_err(|_| AskError::Unavailable)?;
+    pub async fn revoke_certificates(&self, name: &str, keep: Vec<String>) -> Result<Revocation, ApiError> {
+        let earlier = self.revocation(name).await.map_err(|_| ApiError::Unavailable)?;
         // The node's clock may be behind that of an earlier revocation, or that of the issuer.
         let later = earlier.map(|earlier| earlier.issued_until).max(self.newest_certificate_in_use(name));
         let issued_until = self.env.wall().as_millis().max(later.unwrap_or(i64::MIN));
         let revocation = Revocation { issued_until, keep };
         let saved = match self.site() {
             Ok(site) => site.revoke_certificates(name, revocation.clone()).await,
-            Err(AskError::NoSite) => {
+            Err(ApiError::NoSite) => {
                 let insert = |saved: &mut Saved| drop(saved.certificates.insert(name.to_owned(), revocation.clone()));
                 self.revocations.change(&self.env, insert).await
             }
@@ -123,7 +123,7 @@ impl Auth {
     }
 
     /// Ends a session of a login. No cookie of it is valid after `until`.
-    pub(super) async fn revoke_session(&self, login: &str, number: u64, until: Timestamp) -> Result<(), AskError> {
+    pub(super) async fn revoke_session(&self, login: &str, number: u64, until: Timestamp) -> Result<(), ApiError> {
         let now_ms = self.env.wall().as_millis();
         let end = |saved: &mut Saved| {
             saved.sessions.retain(|_, ended| {

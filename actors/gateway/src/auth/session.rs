@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use tokio::sync::OnceCell;
 
 use super::{Auth, Credential, Login, Reason, password::Verifier};
@@ -77,10 +77,10 @@ impl Auth {
     ///
     /// # Errors
     /// When that could not be saved.
-    pub async fn end_session(&self, cookie: &str) -> Result<Option<Login>, AskError> {
+    pub async fn end_session(&self, cookie: &str) -> Result<Option<Login>, ApiError> {
         let login = match self.session(cookie).await {
             Ok(login) => login,
-            Err(Reason::Unavailable) => return Err(AskError::Unavailable),
+            Err(Reason::Unavailable) => return Err(ApiError::Unavailable),
             Err(_) => return Ok(None),
         };
         let Credential::Cookie { number, until_ms, .. } = *login.credential else { return Ok(None) };

@@ -21,7 +21,7 @@ use hyper::{StatusCode, header::HeaderValue};
 use millpond_api::audit::{AuditApi, AuditOutcome, AuditRecord, has_secrets, value_of};
 use millpond_client::node::WARNING_HEADER;
 use millpond_core::{ids::device_hash, time::Span};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::{Mutex, oneshot};
@@ -44,7 +44,7 @@ const NOT_STORED: &str = "the audit trail could not store the record of this cha
 /// Beginnings of paths that are not part of an object's name. Definitions have two paths.
 const PREFIXES: [&str; 5] = ["/v1/site/definitions/", "/v1/site/texts/", "/v1/cloud/", "/v1/", "/"];
 
-type Reading = Pin<Box<dyn Future<Output = Result<Value, AskError>> + Send>>;
+type Reading = Pin<Box<dyn Future<Output = Result<Value, ApiError>> + Send>>;
 
 /// How the requests of a route become records.
 #[derive(Clone, Default)]
@@ -66,7 +66,7 @@ impl Route {
     /// Reads the value of the object for the audit trail, before and after a change.
     pub fn state<F>(mut self, read: impl Fn(Call, Value) -> F + Send + Sync + 'static) -> Route
     where
-        F: Future<Output = Result<Value, AskError>> + Send + 'static,
+        F: Future<Output = Result<Value, ApiError>> + Send + 'static,
     {
         self.recording.get_or_insert_default().read = Some(Arc::new(move |call, body| Box::pin(read(call, body))));
         self
@@ -240,7 +240,7 @@ impl Audited {
         let Some((read, call)) = self.recording.read.as_ref().zip(call) else { return Value::Null };
         match self.server.env.timeout(READ_TIMEOUT, read(call.clone(), body.clone())).await {
             Ok(Ok(value)) => value,
-            Ok(Err(AskError::NotFound(_) | AskError::NoSite)) => Value::Null,
+            Ok(Err(ApiError::NotFound(_) | ApiError::NoSite)) => Value::Null,
             _ => "(could not be read)".into(),
         }
     }

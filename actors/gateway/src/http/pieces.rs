@@ -8,7 +8,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use millpond_env::yield_now;
-use millpond_query::{AskError, budget::Meter};
+use millpond_query::{ApiError, budget::Meter};
 
 /// Approximate size of a piece.
 pub const PIECE_BYTES: usize = 64 << 10;
@@ -20,10 +20,10 @@ const WHOLE_BYTES: usize = 2 * PIECE_BYTES;
 /// # Errors
 /// When one of the first pieces fails.
 pub async fn body(
-    pieces: impl Stream<Item = Result<Vec<u8>, AskError>> + Send + 'static,
+    pieces: impl Stream<Item = Result<Vec<u8>, ApiError>> + Send + 'static,
     meter: Meter,
-    last_words: fn(&AskError) -> String,
-) -> Result<Body, AskError> {
+    last_words: fn(&ApiError) -> String,
+) -> Result<Body, ApiError> {
     let (mut pieces, mut first) = (pieces.boxed(), Vec::new());
     while first.len() < WHOLE_BYTES {
         match pieces.try_next().await? {

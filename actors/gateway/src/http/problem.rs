@@ -8,7 +8,7 @@ use hyper::{StatusCode, header};
 use millpond_api::ingest::Refusal;
 use millpond_core::dead_letter::Reason;
 use millpond_payload::PayloadError;
-use millpond_query::{AskError, budget::Exceeded};
+use millpond_query::{ApiError, budget::Exceeded};
 use serde_json::{Value, json};
 
 /// The problems of HTTP requests. Rejected events have the codes of their reasons (`MP01xx`).
@@ -278,16 +278,16 @@ impl Problem {
     }
 }
 
-impl From<AskError> for Problem {
-    fn from(error: AskError) -> Problem {
+impl From<ApiError> for Problem {
+    fn from(error: ApiError) -> Problem {
         let code = match error {
-            AskError::NotFound(_) => Code::NotFound,
-            AskError::Invalid(_) => Code::BadParameter,
-            AskError::Unavailable => Code::Unavailable,
-            AskError::NoSite => Code::NoSite,
-            AskError::Busy(_) => Code::ShareReached,
-            AskError::TooLarge(_) => Code::NeedsTooMuch,
-            AskError::Failed(_) => Code::Failed,
+            ApiError::NotFound(_) => Code::NotFound,
+            ApiError::Invalid(_) => Code::BadParameter,
+            ApiError::Unavailable => Code::Unavailable,
+            ApiError::NoSite => Code::NoSite,
+            ApiError::Busy(_) => Code::ShareReached,
+            ApiError::TooLarge(_) => Code::NeedsTooMuch,
+            ApiError::Failed(_) => Code::Failed,
         };
         Problem::new(code).because(error.to_string())
     }
@@ -295,7 +295,7 @@ impl From<AskError> for Problem {
 
 impl From<Exceeded> for Problem {
     fn from(exceeded: Exceeded) -> Problem {
-        AskError::from(exceeded).into()
+        ApiError::from(exceeded).into()
     }
 }
 

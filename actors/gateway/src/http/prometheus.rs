@@ -29,7 +29,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_query::{
-    AskError, DEFAULT_TENANT, Query, QueryAggregate,
+    ApiError, DEFAULT_TENANT, Query, QueryAggregate,
     budget::Meter,
     promql::{
         eval::{self, Evaluation, LabelSet},
@@ -151,7 +151,7 @@ impl<'a> Asking<'a> {
                 self.warn(answer.warnings);
                 Ok(!answer.points.is_empty())
             }
-            Err(AskError::NotFound(_)) => Ok(false),
+            Err(ApiError::NotFound(_)) => Ok(false),
             Err(error) => Err(error.into()),
         }
     }
@@ -348,7 +348,7 @@ async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<F
         });
         // The next values are read while these are evaluated.
         let (value, more) = tokio::join!(value, read::leaves(asking, &plan, &chosen, range, next));
-        let value = value.ok_or_else(|| Refused::from(AskError::Failed("the evaluation failed".into())))?;
+        let value = value.ok_or_else(|| Refused::from(ApiError::Failed("the evaluation failed".into())))?;
         match value.map_err(bad)? {
             eval::Value::Scalar(values) => scalar.extend(values),
             eval::Value::Vector(lines) => {

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::auth::{Auth, Login};
 
-const DOOR: &str = "http";
+const LISTENER: &str = "http";
 /// How long a request waits until its events are stored, also on other nodes if the site requires that.
 const RECEIPT_WAIT: Span = Span::from_secs(30);
 
@@ -109,7 +109,7 @@ pub(super) async fn send(
     let unread = decoded.rejected.iter().map(|rejected| rejected.events as u64).sum();
     let letters: Vec<DeadLetter> =
         decoded.rejected.into_iter().map(|rejected| dead_letter(who, delivery, rejected)).collect();
-    let source = Source { login: who.login.name.clone(), door: DOOR, sender: Some(sender) };
+    let source = Source { login: who.login.name.clone(), listener: LISTENER, sender: Some(sender) };
     let count = letters.len() as u64;
     let mut receipt = submit(server, source, batches, letters, received).await?;
     if let Receipt::Stored { rejected, .. } = &mut receipt {
@@ -145,7 +145,7 @@ fn format(headers: &HeaderMap) -> Result<PayloadFormat, Problem> {
 /// Whether a replay may store events of `device` from a dead letter. This listener checks the login for each device in a
 /// payload, which it could not do for one that it could not read. At other listeners the topic permits all of them.
 pub(crate) fn may_replay(auth: &Auth, letter: &DeadLetter, device: &str) -> bool {
-    if letter.door != DOOR || !letter.device.is_empty() {
+    if letter.listener != LISTENER || !letter.device.is_empty() {
         return true;
     }
     // A dead letter has only the name of its login. One that the configuration does not have counts as a device.
@@ -220,7 +220,7 @@ fn dead_letter(who: &Who, delivery: &Delivery<'_>, rejected: Rejected) -> DeadLe
         detail: error.detail,
         device: delivery.device.unwrap_or_default().to_owned(),
         login: who.login.name.to_string(),
-        door: DOOR.into(),
+        listener: LISTENER.into(),
         format,
         payload,
     }

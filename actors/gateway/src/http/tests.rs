@@ -199,7 +199,7 @@ async fn a_body_that_cannot_be_decoded_is_kept_and_refused() {
         let seen = server.node.seen();
         let letter = &seen.dead_letters[0];
         assert_eq!(
-            (letter.reason, letter.format, letter.door.as_str()),
+            (letter.reason, letter.format, letter.listener.as_str()),
             (Reason::Malformed, PayloadFormat::Json, "http")
         );
         assert!(letter.payload.starts_with(b"[{") && seen.runs.is_empty());

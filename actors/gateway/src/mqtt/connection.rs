@@ -183,7 +183,7 @@ impl Connection {
             version,
             client_id,
             address: admitted.address,
-            source: Source { login: login.name.clone(), door: NAME, sender: Some(Sender::default()) },
+            source: Source { login: login.name.clone(), listener: NAME, sender: Some(Sender::default()) },
             login,
             lease,
             presence,

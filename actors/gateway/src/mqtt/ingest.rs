@@ -130,7 +130,7 @@ impl Ingest {
                     detail: error.detail,
                     device: delivery.device.unwrap_or_default().to_owned(),
                     login: source.login.to_string(),
-                    door: source.door.to_owned(),
+                    listener: source.listener.to_owned(),
                     format,
                     payload,
                 }

@@ -18,7 +18,7 @@ use millpond_api::{
 use millpond_client::mqtt::codec::Text;
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_query::{AskError, budget::UNKNOWN};
+use millpond_query::{ApiError, budget::UNKNOWN};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -171,35 +171,35 @@ impl Server {
                 let answer = answer.unwrap_or_else(|_| String::from_utf8_lossy(&payload).into());
                 self.answer(device, id, answer).await
             }
-            _ => Err(AskError::Invalid("not a report".into())),
+            _ => Err(ApiError::Invalid("not a report".into())),
         };
         match taken {
-            Ok(_) | Err(AskError::NoSite) => true,
-            Err(AskError::Invalid(_) | AskError::NotFound(_) | AskError::TooLarge(_)) => {
+            Ok(_) | Err(ApiError::NoSite) => true,
+            Err(ApiError::Invalid(_) | ApiError::NotFound(_) | ApiError::TooLarge(_)) => {
                 self.ingest(&topic, None, payload, login).await
             }
-            Err(AskError::Unavailable | AskError::Busy(_) | AskError::Failed(_)) => false,
+            Err(ApiError::Unavailable | ApiError::Busy(_) | ApiError::Failed(_)) => false,
         }
     }
 
-    async fn report(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<(), AskError> {
+    async fn report(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<(), ApiError> {
         self.node.site()?.report_state(login, device, patch).await.map(drop)
     }
 
     /// Other payloads on this topic are ordinary messages.
-    async fn report_firmware(&self, device: &str, payload: &[u8]) -> Result<(), AskError> {
+    async fn report_firmware(&self, device: &str, payload: &[u8]) -> Result<(), ApiError> {
         let Ok(report) = serde_json::from_slice(payload) else { return Ok(()) };
         self.node.firmware()?.subscribe(device, report).await
     }
 
-    async fn answer(&self, device: &str, id: &str, answer: Value) -> Result<(), AskError> {
+    async fn answer(&self, device: &str, id: &str, answer: Value) -> Result<(), ApiError> {
         self.node.site()?.answer_command(device, id, answer).await.map(drop)
     }
 
     async fn ingest(&self, topic: &str, address: Option<Arc<Address>>, payload: Bytes, login: Arc<str>) -> bool {
         let mut held = vec![Held { topic: Text::from(topic), payload, address, trace: None }];
         let Some(credit) = self.node.credit(held[0].payload.len()).await else { return false };
-        let source = Source { login, door: NAME, sender: None };
+        let source = Source { login, listener: NAME, sender: None };
         let mut ingest = Ingest::default();
         let (received, conventions) = (self.env.wall(), self.node.conventions());
         let (submission, receipt) = ingest.submission(&mut held, (&source, None), received, Some(credit), &conventions);

@@ -62,7 +62,7 @@ async fn send(node: &DataPlane, readings: &[(&str, i64, Value<'_>, Quality)]) {
     node.node.submit(Submission {
         batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
         dead_letters: Vec::new(),
-        source: Source { login: "test".into(), door: "test", sender: None },
+        source: Source { login: "test".into(), listener: "test", sender: None },
         received: BASE.saturating_add(Span::from_secs(100_000)),
         credit: None,
         receipt,

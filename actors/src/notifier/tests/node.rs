@@ -7,7 +7,7 @@ use std::{
 };
 
 use millpond_api::{
-    alerts::{AlertAction, AlertsAsked},
+    alerts::{AlertAction, AlertQuery},
     notifications::{NewAlert, NewMute},
 };
 use millpond_env::{Clock, Mono};
@@ -93,7 +93,7 @@ impl Site {
     }
 
     async fn id_of(&self, device: &str) -> String {
-        let asked = AlertsAsked { limit: 100, ..AlertsAsked::default() };
+        let asked = AlertQuery { limit: 100, ..AlertQuery::default() };
         let alerts = self.node.node.alerts(asked).await.expect("a list");
         alerts.into_iter().find(|alert| alert.key == device).expect("an alert").id
     }

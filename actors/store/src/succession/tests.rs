@@ -4,7 +4,7 @@ use millpond_core::{ids::Origin, time::Timestamp};
 
 use super::*;
 use crate::{
-    Replica, ReplicaCommit,
+    ReplicaCommit, ReplicaStore,
     testing::{Disk, ORIGIN, small_options},
 };
 
@@ -77,7 +77,7 @@ fn a_journal_becomes_a_copy_that_ends_with_the_last_common_record() {
     let disk = journal();
     retire(disk.opener(), Seq(13), &[]).unwrap();
     retire(disk.opener(), Seq(13), &[]).expect("once more changes nothing");
-    let (mut copy, opened) = Replica::open(disk.opener(), small_options(), ORIGIN, INCARNATION).unwrap();
+    let (mut copy, opened) = ReplicaStore::open(disk.opener(), small_options(), ORIGIN, INCARNATION).unwrap();
     assert_eq!(opened.next_seq, Seq(14));
     assert_eq!(payloads(&copy.reader(), Class::Raw).into_keys().collect::<Vec<_>>(), (1..=13).collect::<Vec<_>>());
     assert!(payloads(&copy.reader(), Class::Pane).is_empty());

@@ -15,14 +15,14 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    CommitError, OpenError, Opened, Options, Put, RecordRef, Replica, ReplicaCommit, ReplicaRun, Shed, Table,
+    CommitError, OpenError, Opened, Options, Put, RecordRef, ReplicaCommit, ReplicaRun, ReplicaStore, Shed, Table,
     testing::{Dice, Disk, ORIGIN, open, small_options},
 };
 
 const INCARNATION: Incarnation = Incarnation(3);
 
-fn open_copy(disk: &Disk) -> (Replica, Opened) {
-    Replica::open(disk.opener(), small_options(), ORIGIN, INCARNATION).expect("the copy opens")
+fn open_copy(disk: &Disk) -> (ReplicaStore, Opened) {
+    ReplicaStore::open(disk.opener(), small_options(), ORIGIN, INCARNATION).expect("the copy opens")
 }
 
 /// The content of the origin's journal, by sequence number. Retention has deleted some numbers.
@@ -72,7 +72,7 @@ impl Model {
     }
 
     /// Reads the state of a replica, and checks that it contains exactly the records that it covers.
-    fn of(copy: &Replica, journal: &Journal) -> Model {
+    fn of(copy: &ReplicaStore, journal: &Journal) -> Model {
         let covered = Track::ALL.map(|track| copy.held().track(track).iter().flat_map(|(a, b)| a..=b).collect());
         let model =
             Model { covered, entries: copy.reader().list(Table::Checkpoints, b"", 99).unwrap().into_iter().collect() };
@@ -130,7 +130,7 @@ fn crash_often(seed: u64, options: Options) {
     for _ in 0..100 {
         disk.crash_in(dice.below(120));
         let mut in_flight = None;
-        if let Ok((mut copy, _)) = Replica::open(disk.opener(), options, ORIGIN, INCARNATION) {
+        if let Ok((mut copy, _)) = ReplicaStore::open(disk.opener(), options, ORIGIN, INCARNATION) {
             loop {
                 records = (records + dice.below(5)).min(2000);
                 let commit = some_commit(&mut dice, &journal, records);
@@ -377,7 +377,10 @@ fn a_file_is_the_copy_of_one_journal_only() {
     drop(open_copy(&disk));
     drop(open(&own));
     let refused = |disk: &Disk, origin, incarnation| {
-        matches!(Replica::open(disk.opener(), small_options(), origin, incarnation), Err(OpenError::Foreign { .. }))
+        matches!(
+            ReplicaStore::open(disk.opener(), small_options(), origin, incarnation),
+            Err(OpenError::Foreign { .. })
+        )
     };
     assert!(refused(&disk, ORIGIN, Incarnation(4)));
     assert!(refused(&disk, millpond_core::ids::Origin([1; 16]), INCARNATION));

@@ -3,7 +3,7 @@ use millpond_core::{ids::Incarnation, record::Track, time::Timestamp};
 
 use super::*;
 use crate::{
-    CommitError, Hole, Put, ReadError, Replica, ReplicaCommit, ReplicaRun, Table,
+    CommitError, Hole, Put, ReadError, ReplicaCommit, ReplicaRun, ReplicaStore, Table,
     testing::{Dice, Disk, ORIGIN, open, small_options},
 };
 
@@ -107,7 +107,7 @@ fn a_rescued_journal_becomes_a_replica_that_lacks_only_the_damaged_records() {
     let rescued = crate::rescue(&disk.opener(), &fresh.opener(), small_options()).expect("rescued");
     assert_eq!((rescued.incarnation, rescued.head, &rescued.missing[..]), (Incarnation(1), Seq(60), &[(31, 32)][..]));
     crate::retire(fresh.opener(), rescued.head, &rescued.missing).expect("retired");
-    let (mut replica, _) = Replica::open(fresh.opener(), small_options(), ORIGIN, Incarnation(1)).expect("opened");
+    let (mut replica, _) = ReplicaStore::open(fresh.opener(), small_options(), ORIGIN, Incarnation(1)).expect("opened");
     assert_eq!(replica.held().track(Track::Raw).gaps(1, 60), [(31, 32)]);
     let runs = vec![ReplicaRun { track: Track::Raw, first: Seq(31), last: Seq(32), records: records[30..32].to_vec() }];
     replica.commit(&ReplicaCommit { runs, ..ReplicaCommit::default() }).expect("committed");

@@ -18,13 +18,13 @@ pub struct Copied {
 
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
-    tracks: BTreeMap<(JournalId, Track), Copy>,
+    tracks: BTreeMap<(JournalId, Track), Replica>,
     journal_ids: BTreeSet<JournalId>,
 }
 
 /// The replica of one track of a journal.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Copy {
+pub(super) struct Replica {
     pub covered: RangeSet,
     pub floor: u64,
     /// Records that are being written.
@@ -37,17 +37,17 @@ impl Replicas {
     pub fn new(found: impl IntoIterator<Item = Copied>) -> Replicas {
         let mut copies = Replicas::default();
         for Copied { journal_id, track, covered, floor } in found {
-            copies.tracks.insert((journal_id, track), Copy { covered, floor: floor.0, ..Copy::default() });
+            copies.tracks.insert((journal_id, track), Replica { covered, floor: floor.0, ..Replica::default() });
             copies.journal_ids.insert(journal_id);
         }
         copies
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&(JournalId, Track), &Copy)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&(JournalId, Track), &Replica)> {
         self.tracks.iter()
     }
 
-    pub fn one(&self, journal_id: JournalId, track: Track) -> Option<&Copy> {
+    pub fn one(&self, journal_id: JournalId, track: Track) -> Option<&Replica> {
         self.tracks.get(&(journal_id, track))
     }
 

@@ -12,7 +12,7 @@ use millpond_proto::uplink::{
     cloud_definitions::{Shadow, State, Text, definition_set, head_of},
     rollout::{Begun, Canary, Plan, Rollout, Rollouts, Step, UndoError},
 };
-use millpond_query::{AskError, DEFAULT_TENANT};
+use millpond_query::{ApiError, DEFAULT_TENANT};
 
 use super::{Control, FOLDER};
 use crate::cloud::Cloud;
@@ -22,35 +22,35 @@ const PATTERNS_MAX: usize = 64;
 
 #[async_trait]
 impl RolloutApi for Cloud {
-    async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, AskError> {
+    async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError> {
         Ok(self.0.control.heads(tenant))
     }
 
-    async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, AskError> {
+    async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, ApiError> {
         self.0.control.put(wanted).await
     }
 
-    async fn rollouts(&self, tenant: Option<&str>) -> Result<api::Rollouts, AskError> {
+    async fn rollouts(&self, tenant: Option<&str>) -> Result<api::Rollouts, ApiError> {
         let state = self.0.control.state();
         let of_tenant = |one: &&Rollout| tenant.is_none_or(|tenant| tenant == one.plan.tenant);
         let all = state.rollouts.all().rev().filter(of_tenant);
         Ok(api::Rollouts { rollouts: all.map(|one| shown(&state.rollouts, one)).collect() })
     }
 
-    async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, AskError> {
+    async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
         self.0.control.undo(tenant, number).await
     }
 }
 
 impl Control {
-    async fn undo(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, AskError> {
-        let unknown = || AskError::Invalid(UndoError::Unknown(number).to_string());
+    async fn undo(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
+        let unknown = || ApiError::Invalid(UndoError::Unknown(number).to_string());
         let is_others = |one: &Rollout| one.number == number && tenant.is_some_and(|own| own != one.plan.tenant);
         if self.state().rollouts.all().any(is_others) {
             return Err(unknown());
         }
         let (undone, change) = self.change(|rollouts, now_ms, out| rollouts.undo(now_ms, number, out));
-        undone.map_err(|error| AskError::Invalid(error.to_string()))?;
+        undone.map_err(|error| ApiError::Invalid(error.to_string()))?;
         self.is_kept(change).await;
         let state = self.state();
         let undone = state.rollouts.all().find(|one| one.number == number);
@@ -80,16 +80,16 @@ impl Control {
         DefinitionSets { heads }
     }
 
-    async fn put(&self, wanted: NewRollout) -> Result<Planned, AskError> {
+    async fn put(&self, wanted: NewRollout) -> Result<Planned, ApiError> {
         let NewRollout { tenant, sites, texts, canary, watch, patience, max_alert_rate, dry_run } = wanted;
         let tenant = tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned());
         if sites.is_empty() || sites.len() > PATTERNS_MAX {
-            return Err(AskError::Invalid(format!(
+            return Err(ApiError::Invalid(format!(
                 "a rollout needs from 1 to {PATTERNS_MAX} names or patterns of sites"
             )));
         }
         if watch < Span::ZERO || patience < Span::from_secs(1) {
-            return Err(AskError::Invalid("`watch` cannot be negative, and `patience` must be at least 1s".into()));
+            return Err(ApiError::Invalid("`watch` cannot be negative, and `patience` must be at least 1s".into()));
         }
         let canary = canary_of(canary.as_deref())?;
         let (base, before) = {
@@ -99,7 +99,7 @@ impl Control {
             (base.map(summary), before)
         };
         let texts = texts.into_iter().map(|CloudDefinition { kind, name, text }| Text { kind, name, text }).collect();
-        let texts = definition_set(texts, &before).map_err(|problems| AskError::Invalid(problems.join("\n")))?;
+        let texts = definition_set(texts, &before).map_err(|problems| ApiError::Invalid(problems.join("\n")))?;
         let head = head_of(&texts);
         let (watch_ms, patience_ms) = (watch.as_millis(), patience.as_millis());
         let plan = Plan {
@@ -137,16 +137,16 @@ impl Control {
     }
 
     /// Writes a definition set to disk before a rollout refers to it.
-    async fn put_head(&self, head: &str, texts: Vec<Text>) -> Result<(), AskError> {
+    async fn put_head(&self, head: &str, texts: Vec<Text>) -> Result<(), ApiError> {
         let (disk, path) = (self.env.disk.clone(), format!("{FOLDER}/head-{head}.json"));
         let bytes = serde_json::to_vec(&texts).unwrap_or_default();
         match self.env.unblock(move || disk.write(&path, &bytes)).await {
             Some(Ok(())) => {}
             Some(Err(error)) => {
                 tracing::error!(%error, "a definition set could not be saved");
-                return Err(AskError::Unavailable);
+                return Err(ApiError::Unavailable);
             }
-            None => return Err(AskError::Unavailable),
+            None => return Err(ApiError::Unavailable),
         }
         self.state().heads.insert(head.to_owned(), Arc::new(texts));
         Ok(())
@@ -210,13 +210,13 @@ fn shown(rollouts: &Rollouts, one: &Rollout) -> api::Rollout {
     }
 }
 
-fn canary_of(said: Option<&str>) -> Result<Canary, AskError> {
+fn canary_of(said: Option<&str>) -> Result<Canary, ApiError> {
     let Some(said) = said else { return Ok(Canary::One) };
     match said.strip_suffix('%') {
         None => Ok(Canary::Site(said.to_owned())),
         Some(percent) => match percent.trim().parse::<f64>() {
             Ok(percent) if percent > 0.0 && percent <= 100.0 => Ok(Canary::Share(percent)),
-            _ => Err(AskError::Invalid(format!("{said} is not a share of the sites from 1% to 100%"))),
+            _ => Err(ApiError::Invalid(format!("{said} is not a share of the sites from 1% to 100%"))),
         },
     }
 }

@@ -44,7 +44,7 @@ impl Control {
                 }
                 Err(error) => {
                     tracing::debug!(site, %error, "malformed report about definitions");
-                    self.measures.refused.with_label_values(&[site]).inc();
+                    self.metrics.refused.with_label_values(&[site]).inc();
                     return;
                 }
             }

@@ -20,7 +20,7 @@ use futures_util::stream;
 use millpond_core::time::Timestamp;
 use millpond_env::Env;
 use millpond_lake::{Filter, LakeError, Row, Scan};
-use millpond_query::{AskError, Journal, Wanted, each_event};
+use millpond_query::{ApiError, Journal, Wanted, each_event};
 use tokio::sync::mpsc;
 
 use super::{
@@ -169,7 +169,7 @@ fn read(
     bounds: &Bounds,
     rows: &mut Rows,
     batches: &mpsc::Sender<Result<Option<RecordBatch>>>,
-) -> std::result::Result<(), AskError> {
+) -> std::result::Result<(), ApiError> {
     let wanted = Wanted { device: bounds.device.clone(), start: bounds.start, end: bounds.end };
     each_event(journal, &wanted, |event| {
         for (metric, value) in event.cells() {
@@ -201,7 +201,7 @@ struct Flow {
 impl Flow {
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
         if let Some(recent) = &mut self.recent {
-            let ask_again = || DataFusionError::External(Box::new(AskError::Unavailable));
+            let ask_again = || DataFusionError::External(Box::new(ApiError::Unavailable));
             if let Some(batch) = recent.recv().await.ok_or_else(ask_again)?? {
                 return Ok(Some(batch));
             }
@@ -226,7 +226,7 @@ impl Flow {
                     }
                 }
             };
-            let cannot = |error: LakeError| AskError::Failed(format!("the archive cannot be read: {error}"));
+            let cannot = |error: LakeError| ApiError::Failed(format!("the archive cannot be read: {error}"));
             more = archived.some(&mut see).await.map_err(|error| DataFusionError::External(Box::new(cannot(error))))?;
         }
         if !more {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use millpond_core::record::Track;
-use millpond_store::Replica;
+use millpond_store::ReplicaStore;
 
 use crate::{
     checks::{
@@ -125,7 +125,7 @@ impl<'a> Shelf<'a> {
 }
 
 /// Numbers without a gap from the first on: what came beyond one waits for it.
-fn results(replica: &Replica) -> Result<Vec<u64>, String> {
+fn results(replica: &ReplicaStore) -> Result<Vec<u64>, String> {
     let through = replica.held().track(Track::Results).prefix_end();
     let mut results = sequence_of(&replica.reader(), Track::Results)?;
     results.retain(|seq| *seq <= through);

@@ -64,7 +64,7 @@ fn a_reading_in_a_dead_letter_is_not_lost() {
             detail: String::new(),
             device: "d1".to_owned(),
             login: String::new(),
-            door: "mqtt".to_owned(),
+            listener: "mqtt".to_owned(),
             format,
             payload,
         };

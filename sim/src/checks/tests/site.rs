@@ -11,7 +11,7 @@ use millpond_core::{
     time::{Span, Timestamp},
     window::Whose,
 };
-use millpond_store::{Append, Options, Replica, ReplicaCommit, ReplicaRun};
+use millpond_store::{Append, Options, ReplicaCommit, ReplicaRun, ReplicaStore};
 
 use super::stage::{Memory, Stage, batch, pane, second};
 use crate::{
@@ -131,14 +131,14 @@ pub fn records(stage: &mut Stage, edit: Edit) -> (JournalId, Vec<(Seq, Append)>,
 }
 
 /// A copy that covers all up to `last`.
-pub fn replica(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq) -> Replica {
+pub fn replica(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq) -> ReplicaStore {
     replica_at(journal_id, records, last, 1)
 }
 
 /// The same, written when the clock said so.
-pub fn replica_at(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq, now_ms: i64) -> Replica {
+pub fn replica_at(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq, now_ms: i64) -> ReplicaStore {
     let open = Box::new(|| Ok(Box::new(Memory::default()) as Box<dyn BlockDevice>));
-    let (mut replica, _) = Replica::open(open, Options::default(), journal_id.0, journal_id.1).unwrap();
+    let (mut replica, _) = ReplicaStore::open(open, Options::default(), journal_id.0, journal_id.1).unwrap();
     let runs = Track::ALL.map(|track| ReplicaRun {
         track,
         first: Seq(1),

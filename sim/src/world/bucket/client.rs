@@ -20,7 +20,7 @@ use super::{Bucket, broken, objects::Objects};
 use crate::world::core::Place;
 
 /// A request that is not answered within this time has failed.
-const PATIENCE: Span = Span::from_secs(10);
+const TIMEOUT: Span = Span::from_secs(10);
 
 #[derive(Clone)]
 pub(super) struct Client {
@@ -50,7 +50,7 @@ impl Client {
                 Err(_) => std::future::pending().await,
             }
         };
-        env.timeout(PATIENCE, answered).await.unwrap_or_else(|_| {
+        env.timeout(TIMEOUT, answered).await.unwrap_or_else(|_| {
             self.bucket.state().stats.unanswered += 1;
             Err(broken("it does not answer"))
         })

@@ -9,7 +9,7 @@ use coap_lite::{
 };
 use millpond_core::time::Span;
 use millpond_gateway::auth::{Lease, Login};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde_json::json;
 
 use super::{Refusal, Server, blocks, message};
@@ -145,20 +145,20 @@ impl Server {
             }
         };
         match content {
-            Err(AskError::NotFound(_)) => Ok(empty.to_owned()),
+            Err(ApiError::NotFound(_)) => Ok(empty.to_owned()),
             content => content.map(|content| content.to_string()).map_err(refusal),
         }
     }
 }
 
-fn refusal(error: AskError) -> Refusal {
+fn refusal(error: ApiError) -> Refusal {
     match error {
-        AskError::NoSite => (NotImplemented, "twins and commands need a site"),
-        AskError::NotFound(_) => (NotFound, "no such command, device or file"),
-        AskError::Invalid(_) => (BadRequest, "the payload is invalid"),
-        AskError::TooLarge(_) => {
+        ApiError::NoSite => (NotImplemented, "twins and commands need a site"),
+        ApiError::NotFound(_) => (NotFound, "no such command, device or file"),
+        ApiError::Invalid(_) => (BadRequest, "the payload is invalid"),
+        ApiError::TooLarge(_) => {
             (BadRequest, "the twin exceeds memory.device_twin_bytes_max or memory.twins_bytes_max")
         }
-        AskError::Unavailable | AskError::Busy(_) | AskError::Failed(_) => (ServiceUnavailable, "retry later"),
+        ApiError::Unavailable | ApiError::Busy(_) | ApiError::Failed(_) => (ServiceUnavailable, "retry later"),
     }
 }

@@ -9,7 +9,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_payload::Reading;
-use millpond_query::{AskError, Query};
+use millpond_query::{ApiError, Query};
 use opcua_client::{HistoryReadAction, Session};
 use opcua_types::{DataValue, HistoryData, HistoryReadValueId, ReadRawModifiedDetails, StatusCode, TimestampsToReturn};
 
@@ -117,7 +117,7 @@ impl Marks {
                     meter: Default::default(),
                 };
                 let found = match self.node.backend.query(query).await {
-                    Err(AskError::NotFound(_)) => break,
+                    Err(ApiError::NotFound(_)) => break,
                     found => found?,
                 };
                 let Some((ms, _)) = found.points.last() else { break };

@@ -9,7 +9,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_payload::Reading;
-use millpond_query::{AskError, Query};
+use millpond_query::{ApiError, Query};
 
 use crate::{Node, sources::intake::Intake};
 
@@ -68,7 +68,7 @@ async fn stored_millis(
         meter: Default::default(),
     };
     match node.backend.query(query).await {
-        Err(AskError::NotFound(_) | AskError::Invalid(_)) => Ok(BTreeSet::new()),
+        Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => Ok(BTreeSet::new()),
         found => Ok(found?.points.iter().map(|(ms, _)| ms.round() as i64).collect()),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_api::devices::DevicesAsked;
+use millpond_api::devices::DeviceQuery;
 use millpond_query::{
     promql::{
         eval::{LabelSet, Line},
@@ -121,11 +121,11 @@ async fn sites(asking: &Asking<'_>) -> Result<BTreeMap<String, String>, Refused>
     let mut sites = BTreeMap::new();
     let mut after = None;
     loop {
-        let asked = DevicesAsked {
+        let asked = DeviceQuery {
             after,
             tenant: Some(asking.tenant.to_owned()),
             limit: many::DEVICES_PAGE,
-            ..DevicesAsked::default()
+            ..DeviceQuery::default()
         };
         let listed = asking.server.node.devices(asked).await?;
         asking.warn(listed.warnings.of_names());

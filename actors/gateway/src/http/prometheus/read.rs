@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use millpond_api::alerts::{Alert, AlertsAsked};
+use millpond_api::alerts::{Alert, AlertQuery};
 use millpond_core::{
     limits::LIST_LINES_MAX,
     time::{Span, Timestamp},
 };
 use millpond_query::{
-    AskError, Query, QueryAggregate,
+    ApiError, Query, QueryAggregate,
     budget::Meter,
     promql::{
         eval::{LabelSet, Line},
@@ -230,7 +230,7 @@ async fn values(asking: &Asking<'_>, leaf: &Leaf, chosen: &Chosen, all: Range, p
     }
     if leaf.selector.metric == ALERTS {
         let asked =
-            AlertsAsked { tenant: Some(asking.tenant.to_owned()), limit: LIST_LINES_MAX, ..AlertsAsked::default() };
+            AlertQuery { tenant: Some(asking.tenant.to_owned()), limit: LIST_LINES_MAX, ..AlertQuery::default() };
         let alerts = asking.server.node.alerts(asked).await?;
         return Ok(Values { devices: Vec::new(), alerts, combined: Vec::new(), first, range, part });
     }
@@ -321,7 +321,7 @@ impl Window {
                 .await
             {
                 Ok(answer) => answer,
-                Err(AskError::NotFound(_)) => continue,
+                Err(ApiError::NotFound(_)) => continue,
                 Err(error) => return Err(error.into()),
             };
             asking.warn(answer.warnings);

@@ -5,7 +5,7 @@ use futures_util::stream;
 use hyper::{StatusCode, header};
 use millpond_core::time::Timestamp;
 use millpond_query::{
-    AskError,
+    ApiError,
     budget::{Exceeded, Meter},
     promql::eval::LabelSet,
     warnings::Warnings,
@@ -31,13 +31,13 @@ pub fn bad(error: impl Into<String>) -> Refused {
     Refused { status: StatusCode::BAD_REQUEST, kind: "bad_data", error: error.into() }
 }
 
-impl From<AskError> for Refused {
-    fn from(error: AskError) -> Refused {
+impl From<ApiError> for Refused {
+    fn from(error: ApiError) -> Refused {
         let (status, kind) = match error {
-            AskError::Unavailable | AskError::Busy(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
-            AskError::Invalid(_) => (StatusCode::BAD_REQUEST, "bad_data"),
-            AskError::NotFound(_) => (StatusCode::NOT_FOUND, "not_found"),
-            AskError::NoSite | AskError::TooLarge(_) | AskError::Failed(_) => {
+            ApiError::Unavailable | ApiError::Busy(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            ApiError::Invalid(_) => (StatusCode::BAD_REQUEST, "bad_data"),
+            ApiError::NotFound(_) => (StatusCode::NOT_FOUND, "not_found"),
+            ApiError::NoSite | ApiError::TooLarge(_) | ApiError::Failed(_) => {
                 (StatusCode::UNPROCESSABLE_ENTITY, "execution")
             }
         };
@@ -47,7 +47,7 @@ impl From<AskError> for Refused {
 
 impl From<Exceeded> for Refused {
     fn from(exceeded: Exceeded) -> Refused {
-        AskError::from(exceeded).into()
+        ApiError::from(exceeded).into()
     }
 }
 

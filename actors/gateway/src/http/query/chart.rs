@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millpond_core::{downsample, value::EXACT_MAX};
 use millpond_query::{
-    AskError,
+    ApiError,
     budget::{Meter, bytes_of},
 };
 use serde::Deserialize;
@@ -33,7 +33,7 @@ enum Kind {
 }
 
 /// Reads all pages, and leaves at most `count` points in the cursor.
-pub async fn thin(series: &mut Cursor, count: usize, how: Downsample, meter: &Meter) -> Result<(), AskError> {
+pub async fn thin(series: &mut Cursor, count: usize, how: Downsample, meter: &Meter) -> Result<(), ApiError> {
     let (mut plain, mut kinds, mut others) = (Vec::new(), Vec::new(), BTreeMap::new());
     while !series.points.is_empty() {
         meter.add(series.points.len() * POINT_BYTES)?;

@@ -20,11 +20,7 @@ use hyper::{
 use jiff::tz::TimeZone;
 use millpond_client::node::WARNING_HEADER;
 use millpond_core::time::Timestamp;
-use millpond_query::{
-    AskError,
-    budget::Meter,
-    warnings::{self, Warnings},
-};
+use millpond_query::{ApiError, budget::Meter, warnings::Warnings};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -87,7 +83,7 @@ impl Table {
         mut columns: Vec<Cursor>,
         mut warnings: Warnings,
         zone: TimeZone,
-    ) -> Result<Table, AskError> {
+    ) -> Result<Table, ApiError> {
         let (mut is_ascii, mut truncated) = (true, false);
         for column in &mut columns {
             let see = |points: &VecDeque<(f64, Value)>| {
@@ -107,7 +103,7 @@ impl Table {
         mut events: Cursor,
         zone: TimeZone,
         meter: &Meter,
-    ) -> Result<Table, AskError> {
+    ) -> Result<Table, ApiError> {
         let (mut names, mut has_quality, mut is_ascii) = (BTreeSet::<String>::new(), false, true);
         let see = |page: &VecDeque<(f64, Value)>| {
             for (_, event) in page {
@@ -129,7 +125,7 @@ impl Table {
         Ok(Table { title: vec![device], columns, events, metrics, is_ascii, truncated, warnings, zone })
     }
 
-    pub async fn respond(self, meter: Meter) -> Result<Response, AskError> {
+    pub async fn respond(self, meter: Meter) -> Result<Response, ApiError> {
         let headers = [
             (header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present".to_owned()),
             (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}.csv\"", self.file_name())),
@@ -171,13 +167,13 @@ impl Table {
     }
 
     /// Gives each column its next point.
-    async fn fill(&mut self) -> Result<(), AskError> {
+    async fn fill(&mut self) -> Result<(), ApiError> {
         loop {
             for cursor in self.columns.iter_mut().chain([&mut self.events]).filter(|cursor| cursor.is_dry()) {
                 cursor.refill().await?;
                 let is_new = |warning: &&_| self.warnings.iter().all(|sent| sent != *warning);
                 if let Some(warning) = cursor.warnings.iter().find(is_new) {
-                    return Err(AskError::Failed(warning.message.clone()));
+                    return Err(ApiError::Failed(warning.message.clone()));
                 }
                 if cursor.truncated && !self.truncated {
                     return Err(changed());
@@ -214,11 +210,11 @@ fn has_only_ascii(value: &Value) -> bool {
     value.as_str().is_none_or(str::is_ascii)
 }
 
-fn changed() -> AskError {
-    AskError::Failed("events of the range arrived during the export; repeat it".into())
+fn changed() -> ApiError {
+    ApiError::Failed("events of the range arrived during the export; repeat it".into())
 }
 
-fn last_line(error: &AskError) -> String {
+fn last_line(error: &ApiError) -> String {
     let mut line = String::new();
     put_text(&mut line, &format!("error: the file is incomplete: {error}"));
     line + "\r\n"

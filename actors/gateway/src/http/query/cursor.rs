@@ -8,7 +8,7 @@ use std::{collections::VecDeque, sync::Arc};
 use millpond_api::{backend::Backend, other_sites::Question};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
-use millpond_query::{AskError, Query, QueryAnswer, Summarized, budget::Meter, warnings::Warnings};
+use millpond_query::{ApiError, Query, QueryAnswer, Summarized, budget::Meter, warnings::Warnings};
 use serde_json::Value;
 
 /// The memory for the pages of all series of a response, from each journal.
@@ -55,7 +55,7 @@ impl Cursor {
     }
 
     /// Reads the first page.
-    pub async fn open(name: String, source: Source, query: Query) -> Result<Cursor, AskError> {
+    pub async fn open(name: String, source: Source, query: Query) -> Result<Cursor, ApiError> {
         let mut cursor = Cursor::of(name, Vec::new());
         cursor.summarized = cursor.read(&source, &query).await?;
         cursor.fill().await?;
@@ -63,7 +63,7 @@ impl Cursor {
     }
 
     /// Reads the next page when the present one is used up. Afterwards there are no points only at the end.
-    pub async fn fill(&mut self) -> Result<(), AskError> {
+    pub async fn fill(&mut self) -> Result<(), ApiError> {
         while self.points.is_empty() {
             (self.points, self.page) = Default::default();
             let Some((source, query)) = self.rest.clone() else { return Ok(()) };
@@ -73,10 +73,10 @@ impl Cursor {
     }
 
     /// The same for a response that has begun. It cannot be refused any more, so it waits for memory.
-    pub async fn refill(&mut self) -> Result<(), AskError> {
+    pub async fn refill(&mut self) -> Result<(), ApiError> {
         for _ in 1..TRIES {
             match (self.fill().await, &self.rest) {
-                (Err(AskError::Busy(_)), Some((source, _))) => source.env.sleep(AGAIN_AFTER).await,
+                (Err(ApiError::Busy(_)), Some((source, _))) => source.env.sleep(AGAIN_AFTER).await,
                 (filled, _) => return filled,
             }
         }
@@ -92,8 +92,8 @@ impl Cursor {
     /// end with the last of these, also when the device sends more.
     pub async fn preview(
         &mut self,
-        mut see: impl FnMut(&VecDeque<(f64, Value)>) -> Result<(), AskError>,
-    ) -> Result<(), AskError> {
+        mut see: impl FnMut(&VecDeque<(f64, Value)>) -> Result<(), ApiError>,
+    ) -> Result<(), ApiError> {
         see(&self.points)?;
         let (mut ahead, mut last) = (Cursor { rest: self.rest.clone(), ..Cursor::default() }, None);
         while ahead.is_dry() {
@@ -113,13 +113,13 @@ impl Cursor {
         Ok(())
     }
 
-    async fn read(&mut self, source: &Source, query: &Query) -> Result<Vec<Summarized>, AskError> {
+    async fn read(&mut self, source: &Source, query: &Query) -> Result<Vec<Summarized>, ApiError> {
         let page = query.meter.part();
         let answer = source.query(Query { meter: page.clone(), ..query.clone() }).await?;
         let limit = query.limit.saturating_sub(answer.points.len());
         let next = answer.next.filter(|next| *next > query.start);
         if next != answer.next {
-            return Err(AskError::Failed("a node has returned a page that ends before it begins".into()));
+            return Err(ApiError::Failed("a node has returned a page that ends before it begins".into()));
         }
         self.rest = next.map(|start| (source.clone(), Query { start, limit, ..query.clone() }));
         (self.points, self.page) = (answer.points.into(), page);
@@ -130,7 +130,7 @@ impl Cursor {
 }
 
 impl Source {
-    async fn query(&self, query: Query) -> Result<QueryAnswer, AskError> {
+    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let Some(site) = &self.site else { return self.node.query(query).await };
         let (device_id, metric, meter) = (query.device_id.clone(), query.metric.clone(), query.meter.clone());
         let mut found = self.node.site()?.query_other_site(site, Question::Query { query }).await?;

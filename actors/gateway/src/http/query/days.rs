@@ -8,7 +8,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_query::{
-    AskError, Query, QueryAggregate, QueryAnswer,
+    ApiError, Query, QueryAggregate, QueryAnswer,
     series::{Series, SeriesQuery},
     warnings::{Listed, Warnings},
 };
@@ -46,7 +46,7 @@ pub async fn ask(server: &Server, query: Query, calendar: &Calendar) -> Result<Q
 }
 
 /// The same for many devices.
-pub async fn series(server: &Server, asked: SeriesQuery, calendar: &Calendar) -> Result<Listed<Series>, AskError> {
+pub async fn series(server: &Server, asked: SeriesQuery, calendar: &Calendar) -> Result<Listed<Series>, ApiError> {
     let aggregate = asked.query.aggregate.unwrap_or(QueryAggregate::Count);
     let mut found: BTreeMap<String, (bool, Vec<BTreeMap<i64, f64>>)> = BTreeMap::new();
     let mut warnings = Warnings::default();

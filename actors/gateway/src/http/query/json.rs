@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use hyper::header;
-use millpond_query::{AskError, Summarized, budget::Meter, warnings::Warnings};
+use millpond_query::{ApiError, Summarized, budget::Meter, warnings::Warnings};
 
 use super::{
     super::pieces::{self, PIECE_BYTES, put_json},
@@ -27,7 +27,7 @@ struct Document {
 }
 
 /// `{"device_id":…,"metric":…,"points":[…]}`
-pub async fn one(device_id: &str, metric: &str, series: Cursor, meter: Meter) -> Result<Response, AskError> {
+pub async fn one(device_id: &str, metric: &str, series: Cursor, meter: Meter) -> Result<Response, ApiError> {
     let mut text = br#"{"device_id":"#.to_vec();
     put_json(&mut text, &device_id);
     text.extend(br#","metric":"#);
@@ -36,7 +36,7 @@ pub async fn one(device_id: &str, metric: &str, series: Cursor, meter: Meter) ->
 }
 
 /// `{"metric":…,"series":[{"name":…,"points":[…]}],"truncated":false}`
-pub async fn many(metric: &str, series: Vec<Cursor>, warnings: Warnings, meter: Meter) -> Result<Response, AskError> {
+pub async fn many(metric: &str, series: Vec<Cursor>, warnings: Warnings, meter: Meter) -> Result<Response, ApiError> {
     let mut text = br#"{"metric":"#.to_vec();
     put_json(&mut text, &metric);
     text.extend(br#","series":["#);
@@ -49,7 +49,7 @@ impl Document {
         Document { text, series, are_many, written: None, truncated: false, summarized, warnings, is_ended: false }
     }
 
-    async fn respond(self, meter: Meter) -> Result<Response, AskError> {
+    async fn respond(self, meter: Meter) -> Result<Response, ApiError> {
         let pieces = stream::try_unfold(self, async |mut document| {
             while !document.is_ended && document.text.len() < PIECE_BYTES {
                 document.write().await?;
@@ -62,7 +62,7 @@ impl Document {
     }
 
     /// Writes some points, or what comes before or after them.
-    async fn write(&mut self) -> Result<(), AskError> {
+    async fn write(&mut self) -> Result<(), ApiError> {
         let Some(series) = self.series.front_mut() else {
             self.end();
             return Ok(());

@@ -3,14 +3,14 @@
 use axum::response::Response;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::tz::TimeZone;
-use millpond_api::devices::{DeviceFilter, DevicesAsked};
+use millpond_api::devices::{DeviceFilter, DeviceQuery};
 use millpond_core::{
     calendar::Calendar,
     limits::{LIST_LINES_MAX, QUERY_POINTS_MAX},
     schema::Pattern,
 };
 use millpond_query::{
-    AskError, Query, WHOLE_EVENTS,
+    ApiError, Query, WHOLE_EVENTS,
     budget::Meter,
     series::{By, DeviceTypes, Selection, Series, SeriesQuery},
     warnings::{Listed, Warnings},
@@ -62,12 +62,12 @@ async fn is_known(server: &Server, tenant: Option<&str>, device: &str) -> Result
     // A device of another tenant must not decide what the name means.
     if let Some(tenant) = tenant {
         let only = DeviceFilter::new(Some(device), None, None);
-        let asked = DevicesAsked { after: None, tenant: Some(tenant.to_owned()), only, limit: DEVICES_PAGE };
+        let asked = DeviceQuery { after: None, tenant: Some(tenant.to_owned()), only, limit: DEVICES_PAGE };
         return Ok(server.node.devices(asked).await?.items.iter().any(|known| known.name() == device));
     }
     match server.node.device(device).await {
         Ok(_) => Ok(true),
-        Err(AskError::NotFound(_)) => Ok(false),
+        Err(ApiError::NotFound(_)) => Ok(false),
         Err(error) => Err(error.into()),
     }
 }
@@ -101,7 +101,7 @@ async fn written(
     format: Format,
     zone: TimeZone,
     meter: Meter,
-) -> Result<Response, AskError> {
+) -> Result<Response, ApiError> {
     let Listed { items: series, warnings } = found;
     match format {
         Format::Json => super::json::many(&metric, series, warnings, meter).await,
@@ -172,7 +172,7 @@ async fn single(server: &Server, selection: &Selection, query: Query) -> Result<
             let source = Source { env: server.env.clone(), node: server.node.clone(), site: None };
             match Cursor::open(name, source, query).await {
                 Ok(series) => Ok(Some(series)),
-                Err(AskError::NotFound(_)) => Ok(None),
+                Err(ApiError::NotFound(_)) => Ok(None),
                 Err(error) => Err(Problem::from(error)),
             }
         }
@@ -206,14 +206,14 @@ async fn devices(server: &Server, selection: &Selection, tenant: Option<&str>) -
 }
 
 /// The names of all devices (of a tenant).
-pub async fn all_devices(server: &Server, tenant: Option<&str>) -> Result<Listed<String>, AskError> {
+pub async fn all_devices(server: &Server, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
     let (mut names, mut warnings): (Vec<String>, _) = (Vec::new(), Warnings::default());
     loop {
-        let asked = DevicesAsked {
+        let asked = DeviceQuery {
             after: names.last().cloned(),
             tenant: tenant.map(str::to_owned),
             limit: DEVICES_PAGE,
-            ..DevicesAsked::default()
+            ..DeviceQuery::default()
         };
         let listed = server.node.devices(asked).await?.noting(&mut warnings);
         names.extend(listed.iter().map(|device| device.name().to_owned()));

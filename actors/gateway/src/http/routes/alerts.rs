@@ -1,11 +1,11 @@
 //! Routes: alerts, and the notifications about them.
 
 use millpond_api::{
-    alerts::{Alert, AlertAction, Alerts, AlertsAsked},
+    alerts::{Alert, AlertAction, AlertQuery, Alerts},
     other_sites::{OfSite, Question},
 };
-use millpond_core::alert::{self, AlertState};
-use millpond_query::AskError;
+use millpond_core::alert::AlertState;
+use millpond_query::ApiError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -40,15 +40,15 @@ async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
         let question = Question::Alerts { state, rule, limit };
         return Ok(OfSite::Other(call.site()?.query_other_site(site, question).await?));
     }
-    let alerts = call.node().alerts(AlertsAsked { state, rule, key: device, id: None, tenant, limit }).await?;
+    let alerts = call.node().alerts(AlertQuery { state, rule, key: device, id: None, tenant, limit }).await?;
     Ok(OfSite::Own(Alerts { alerts }))
 }
 
 async fn one(call: Call) -> Result<Alert, Problem> {
     let (id, tenant) = (call.path("alert"), call.who.tenant(None)?);
-    let asked = AlertsAsked { id: Some(id.to_owned()), tenant, limit: 1, ..AlertsAsked::default() };
+    let asked = AlertQuery { id: Some(id.to_owned()), tenant, limit: 1, ..AlertQuery::default() };
     let found = call.node().alerts(asked).await?.into_iter().next();
-    found.ok_or_else(|| AskError::NotFound(format!("there is no alert `{id}`")).into())
+    found.ok_or_else(|| ApiError::NotFound(format!("there is no alert `{id}`")).into())
 }
 
 async fn act(call: Call, body: NoteBody, action: AlertAction) -> Result<Alert, Problem> {
@@ -58,8 +58,8 @@ async fn act(call: Call, body: NoteBody, action: AlertAction) -> Result<Alert, P
     Ok(call.node().alert_action(call.path("alert"), action, &call.who.login.name).await?)
 }
 
-async fn state(call: Call, _: Value) -> Result<Value, AskError> {
-    let asked = AlertsAsked { id: Some(call.path("alert").to_owned()), limit: 1, ..AlertsAsked::default() };
+async fn state(call: Call, _: Value) -> Result<Value, ApiError> {
+    let asked = AlertQuery { id: Some(call.path("alert").to_owned()), limit: 1, ..AlertQuery::default() };
     Ok(call.node().alerts(asked).await?.first().map(|alert| summary(json!(alert))).into())
 }
 

@@ -1,8 +1,8 @@
 //! Routes: the audit trail.
 
-use millpond_api::audit::{AuditAsked, AuditOutcome, AuditPage};
+use millpond_api::audit::{AuditOutcome, AuditPage, AuditQuery};
 use millpond_core::schema::Pattern;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde::Deserialize;
 
 use crate::http::{Access::Admin, At, Call, Code, END, LIMIT, Problem, Route, START, TENANT, endpoint, limit, param};
@@ -36,7 +36,7 @@ async fn list(call: Call) -> Result<AuditPage, Problem> {
         }
     };
     let pattern = |text: Option<String>| text.as_deref().map(Pattern::new);
-    let asked = AuditAsked {
+    let asked = AuditQuery {
         start: asked.start.map(|At(start)| start),
         end: asked.end.map(|At(end)| end),
         login: pattern(asked.login),
@@ -49,7 +49,7 @@ async fn list(call: Call) -> Result<AuditPage, Problem> {
         before: asked.before,
         limit: limit(asked.limit),
     };
-    Ok(call.node().audit().ok_or(AskError::Unavailable)?.records(asked).await?)
+    Ok(call.node().audit().ok_or(ApiError::Unavailable)?.records(asked).await?)
 }
 
 pub(super) fn routes() -> Vec<Route> {

@@ -1,7 +1,7 @@
 //! Certificates with which devices and users log in.
 
 use millpond_api::{devices::Revocation, members::Member};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +39,7 @@ async fn revoke(call: Call, OptionalBody(wanted): OptionalBody<RevokeCertificate
     }
     let revocation = call.auth().revoke_certificates(name, keep).await?;
     let members = match call.node().site() {
-        Err(AskError::NoSite) => Vec::new(),
+        Err(ApiError::NoSite) => Vec::new(),
         site => site?.members().await?.members,
     };
     let is_unreached = |member: &Member| member.connection.as_ref().is_some_and(|connection| !connection.linked);

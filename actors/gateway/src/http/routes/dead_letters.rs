@@ -1,6 +1,6 @@
 //! Routes: rejected input.
 
-use millpond_api::dead_letters::{DeadLetters, DeadLettersAsked, reason};
+use millpond_api::dead_letters::{DeadLetterQuery, DeadLetters, reason};
 use millpond_core::dead_letter::Reason;
 use serde::Deserialize;
 
@@ -28,7 +28,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Lists rejected input with the reasons, oldest first.",
             |call| async move {
                 let Asked { reason, device, after, limit: lines } = call.params()?;
-                let asked = DeadLettersAsked { reason, device, after, limit: limit(lines), meter: call.meter()? };
+                let asked = DeadLetterQuery { reason, device, after, limit: limit(lines), meter: call.meter()? };
                 Ok(DeadLetters { dead_letters: call.node().dead_letters(asked).await? })
             },
         )

@@ -1,7 +1,7 @@
 //! Routes: definitions that the nodes of a site share.
 
 use millpond_api::definitions::{Conflict, Definitions};
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde_json::{Value, json};
 
 use crate::http::{
@@ -10,22 +10,22 @@ use crate::http::{
 };
 
 /// The site stops at the first problem of a text that it cannot read.
-fn with_all_problems(call: &Call, text: &str, error: AskError) -> AskError {
+fn with_all_problems(call: &Call, text: &str, error: ApiError) -> ApiError {
     let problems = match &error {
-        AskError::Invalid(_) => call.node().definition_problems(call.path("kind"), call.path("name"), text),
+        ApiError::Invalid(_) => call.node().definition_problems(call.path("kind"), call.path("name"), text),
         _ => Vec::new(),
     };
-    if problems.is_empty() { error } else { AskError::Invalid(problems.join("; ")) }
+    if problems.is_empty() { error } else { ApiError::Invalid(problems.join("; ")) }
 }
 
 /// The definition that applies: that of the site, or else the configured one.
-async fn text(call: Call, _: Value) -> Result<Value, AskError> {
+async fn text(call: Call, _: Value) -> Result<Value, ApiError> {
     let Definitions { texts, configured, .. } = call.node().definitions()?.definitions(call.path("kind")).await?;
     Ok(texts.into_iter().chain(configured).find(|text| text.name == call.path("name")).map(|found| found.text).into())
 }
 
 /// The values among which a request chooses.
-async fn versions(call: Call, choice: Value) -> Result<Value, AskError> {
+async fn versions(call: Call, choice: Value) -> Result<Value, ApiError> {
     let path = choice["path"].as_str().unwrap_or_default();
     let mut conflicts = call.node().site()?.conflicts().await?.conflicts.into_iter();
     let found = conflicts.find(|of| choice["kind"] == of.kind && choice["name"] == of.name && path == of.path);

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use millpond_api::{
     backend::Backend,
-    devices::{Deleted, DeviceFilter, Devices, DevicesAsked, Latest, LatestValue, fields},
+    devices::{Deleted, DeviceFilter, DeviceQuery, Devices, Latest, LatestValue},
 };
 use millpond_core::{
     limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
 };
-use millpond_query::{AskError, NEWEST_VALUES, NEWEST_WITHIN, Query, budget::Meter, warnings::Listed};
+use millpond_query::{ApiError, NEWEST_VALUES, NEWEST_WITHIN, Query, budget::Meter, warnings::Listed};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -37,7 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
             let DevicesOf { after, search, device_type, silent, limit: lines, tenant } = call.params()?;
             let silent_since = silent.map(|silent| call.wall().saturating_sub(silent));
             let only = DeviceFilter::new(search.as_deref(), device_type, silent_since);
-            let asked = DevicesAsked { after, only, tenant: call.who.tenant(tenant)?, limit: limit(lines) };
+            let asked = DeviceQuery { after, only, tenant: call.who.tenant(tenant)?, limit: limit(lines) };
             let Listed { items: devices, warnings } = call.node().devices(asked).await?;
             Ok(Devices { devices, warnings })
         })
@@ -100,7 +100,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The registry entry. Without a site, what the node knows of the device.
-async fn entry(call: Call, _: Value) -> Result<Value, AskError> {
+async fn entry(call: Call, _: Value) -> Result<Value, ApiError> {
     let fields = match call.node().site() {
         Ok(site) => site.registry_entry(call.path("device")).await?,
         Err(_) => call.node().device(call.path("device")).await?.0,
@@ -108,22 +108,22 @@ async fn entry(call: Call, _: Value) -> Result<Value, AskError> {
     Ok(if fields.is_empty() { Value::Null } else { fields.into() })
 }
 
-async fn quarantine(call: Call, _: Value) -> Result<Value, AskError> {
+async fn quarantine(call: Call, _: Value) -> Result<Value, ApiError> {
     Ok(only(call.node().device(call.path("device")).await?.0.into(), &["quarantined"]))
 }
 
-async fn delete(node: &dyn Backend, device: &str) -> Result<Deleted, AskError> {
+async fn delete(node: &dyn Backend, device: &str) -> Result<Deleted, ApiError> {
     let had_firmware = match node.firmware() {
         Ok(firmware) => firmware.forget(device).await?,
         Err(_) => false,
     };
     match node.delete_device(device).await {
-        Err(AskError::NotFound(_)) if had_firmware => Ok(Deleted { device_id: device.to_owned(), deleted: true }),
+        Err(ApiError::NotFound(_)) if had_firmware => Ok(Deleted { device_id: device.to_owned(), deleted: true }),
         deleted => deleted,
     }
 }
 
-async fn latest(node: &dyn Backend, device: &str, meter: Meter) -> Result<Latest, AskError> {
+async fn latest(node: &dyn Backend, device: &str, meter: Meter) -> Result<Latest, ApiError> {
     let known = node.device(device).await?.0;
     // Only the device's home node knows the time of its last event. Without that node, all times are searched.
     let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));

@@ -12,7 +12,7 @@ use hyper::{
     HeaderMap, StatusCode,
     header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE},
 };
-use millpond_query::AskError;
+use millpond_query::ApiError;
 
 use crate::http::{Access, Answer, Code, Problem, Route, Server};
 
@@ -45,7 +45,7 @@ async fn download(
         (permit, firmware, file, start),
         move |(permit, firmware, file, from)| async move {
             if from == end {
-                return Ok::<_, AskError>(None);
+                return Ok::<_, ApiError>(None);
             }
             // A copy, so that a slow device does not hold a whole piece in memory.
             let (_, rest) = firmware.read(&file, from).await?;

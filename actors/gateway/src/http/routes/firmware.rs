@@ -1,7 +1,7 @@
 //! Routes: firmware.
 
 use millpond_core::time::Span;
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -17,12 +17,12 @@ struct Wait {
     wait: Option<Span>,
 }
 
-async fn image(call: Call, _: Value) -> Result<Value, AskError> {
+async fn image(call: Call, _: Value) -> Result<Value, ApiError> {
     let mut images = call.node().firmware()?.overview().images.into_iter().map(|image| image.signed);
     Ok(json!(images.find(|image| image.device_type == call.path("type") && image.version == call.path("version"))))
 }
 
-async fn rollout(call: Call, _: Value) -> Result<Value, AskError> {
+async fn rollout(call: Call, _: Value) -> Result<Value, ApiError> {
     let found = call.node().firmware()?.overview().rollouts.into_iter().find(|rollout| rollout.id == call.path("id"));
     Ok(only(json!(found), &["type", "firmware_version", "phase", "wave"]))
 }

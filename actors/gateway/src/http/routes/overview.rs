@@ -1,7 +1,7 @@
 //! Routes: the state of a node on one page.
 
 use millpond_api::{
-    alerts::AlertsAsked,
+    alerts::AlertQuery,
     overview::{AlertCount, ClockSynchronization, DeviceCount, DiskUse, Overview},
 };
 
@@ -24,7 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
             let (health, activity) = (node.health().await, node.activity().await?);
             let journal = node.journal().await?;
             let count = async |state: &str| {
-                let asked = AlertsAsked { state: Some(state.into()), limit: ALERTS_MAX, ..AlertsAsked::default() };
+                let asked = AlertQuery { state: Some(state.into()), limit: ALERTS_MAX, ..AlertQuery::default() };
                 Ok::<_, Problem>(node.alerts(asked).await?.len())
             };
             Ok(Overview {

@@ -2,7 +2,7 @@
 
 use millpond_api::{
     other_sites::{OfSite, Question},
-    windows::{LateEvents, Panes, PanesAsked},
+    windows::{LateEvents, PaneQuery, Panes},
 };
 use millpond_core::time::Timestamp;
 use millpond_query::warnings::Listed;
@@ -39,7 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
                     let question = Question::Panes { window, key, start, end, limit };
                     return Ok(OfSite::Other(call.site()?.query_other_site(site, question).await?));
                 }
-                let asked = PanesAsked { window: window.clone(), key, tenant, start, end, limit, meter: call.meter()? };
+                let asked = PaneQuery { window: window.clone(), key, tenant, start, end, limit, meter: call.meter()? };
                 let Listed { items: panes, warnings } = call.node().window(asked).await?;
                 Ok(OfSite::Own(Panes { panes, warnings, window }))
             },

@@ -8,21 +8,21 @@ use std::{
 use async_trait::async_trait;
 use millpond_api::{
     SiteApi,
-    alerts::{Alert, AlertAction, AlertsAsked},
+    alerts::{Alert, AlertAction, AlertQuery},
     backend::Backend,
     cloud::CloudApi,
-    dead_letters::{DeadLetter, DeadLettersAsked, Replay, Replayed},
-    devices::{Device, DevicesAsked},
+    dead_letters::{DeadLetter, DeadLetterQuery, Replay, Replayed},
+    devices::{Device, DeviceQuery},
     ingest::{Receipt, Refusal, Submission},
     journal::{DroppedRecords, JournalApi},
     notifications::NotificationApi,
     overview::Health,
     series::SeriesApi,
-    windows::{LateEvent, Pane, PanesAsked},
+    windows::{LateEvent, Pane, PaneQuery},
 };
 use millpond_core::{alert, dead_letter, rule::Severity, time::Timestamp};
 use millpond_query::{
-    AskError, MetricUnits, Query, QueryAggregate, QueryAnswer,
+    ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
     warnings::{Listed, Warnings},
 };
 use serde_json::{Value, json};
@@ -81,7 +81,7 @@ impl SeriesApi for MemoryBackend {}
 
 #[async_trait]
 impl JournalApi for MemoryBackend {
-    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, AskError> {
+    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
         self.called(format!("drops {limit}"));
         Ok(vec![])
     }
@@ -118,14 +118,14 @@ impl Backend for MemoryBackend {
 
     fn presence(&self, _: &str, _: bool) {}
 
-    async fn query(&self, query: Query) -> Result<QueryAnswer, AskError> {
+    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
         let truncated = query.limit < 2;
         self.seen().queries.push(query);
         match device_id.as_str() {
-            "nobody" => Err(AskError::NotFound("no device is named `nobody`".into())),
+            "nobody" => Err(ApiError::NotFound("no device is named `nobody`".into())),
             "steady" => {
-                let query = self.seen().queries.last().cloned().ok_or(AskError::Unavailable)?;
+                let query = self.seen().queries.last().cloned().ok_or(ApiError::Unavailable)?;
                 let step = query.step.map_or(i64::MAX, |step| step.0);
                 let times = (0..)
                     .map(|n| query.start.0.saturating_add(step.saturating_mul(n)))
@@ -155,7 +155,7 @@ impl Backend for MemoryBackend {
                     warnings: Warnings::default(),
                 })
             }
-            "broken" => Err(AskError::Failed("the store is gone".into())),
+            "broken" => Err(ApiError::Failed("the store is gone".into())),
             _ => {
                 let points = vec![(1_000.0, json!(20.5)), (1_000.5, json!("x"))];
                 Ok(QueryAnswer {
@@ -171,8 +171,8 @@ impl Backend for MemoryBackend {
         }
     }
 
-    async fn devices(&self, asked: DevicesAsked) -> Result<Listed<Device>, AskError> {
-        let DevicesAsked { after, tenant, limit, .. } = asked;
+    async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
+        let DeviceQuery { after, tenant, limit, .. } = asked;
         self.called(match tenant {
             None => format!("devices {after:?} {limit}"),
             Some(tenant) => format!("devices {after:?} {limit} of {tenant}"),
@@ -180,50 +180,50 @@ impl Backend for MemoryBackend {
         Ok(Listed::complete(vec![named("a")]))
     }
 
-    async fn metric_names(&self, _: Option<&str>) -> Result<Vec<String>, AskError> {
+    async fn metric_names(&self, _: Option<&str>) -> Result<Vec<String>, ApiError> {
         Ok(vec!["temperature".into()])
     }
 
-    async fn metric_units(&self, _: Option<&str>) -> Result<MetricUnits, AskError> {
+    async fn metric_units(&self, _: Option<&str>) -> Result<MetricUnits, ApiError> {
         Ok(BTreeMap::from([("temperature".into(), ["Cel".into()].into())]))
     }
 
-    async fn device(&self, device: &str) -> Result<Device, AskError> {
+    async fn device(&self, device: &str) -> Result<Device, ApiError> {
         Ok(named(device))
     }
 
-    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, AskError> {
+    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError> {
         self.called(format!("quarantine {device} {on}"));
         Ok(named(device))
     }
 
-    async fn window(&self, asked: PanesAsked) -> Result<Listed<Pane>, AskError> {
-        let PanesAsked { window, key, tenant, start, end, limit, .. } = asked;
+    async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
+        let PaneQuery { window, key, tenant, start, end, limit, .. } = asked;
         let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
         let (start, end) = (start.map(|at| at.0), end.map(|at| at.0));
         self.called(format!("window {window} {key:?} {start:?} {end:?} {limit}{tenant}"));
         Ok(Listed::complete(vec![]))
     }
 
-    async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, AskError> {
+    async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, ApiError> {
         self.called(format!("late {name} {limit}"));
         Ok(vec![])
     }
 
-    async fn alerts(&self, asked: AlertsAsked) -> Result<Vec<Alert>, AskError> {
-        let AlertsAsked { state, rule, tenant, limit, .. } = asked;
+    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError> {
+        let AlertQuery { state, rule, tenant, limit, .. } = asked;
         let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
         self.called(format!("alerts {state:?} {rule:?} {limit}{tenant}"));
         Ok(vec![])
     }
 
-    async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, AskError> {
+    async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, ApiError> {
         self.called(format!("{action:?} {id} by {by}"));
         Ok(Alert::from(&alert(id)))
     }
 
-    async fn dead_letters(&self, asked: DeadLettersAsked) -> Result<Vec<DeadLetter>, AskError> {
-        let DeadLettersAsked { reason, device, after, limit, .. } = asked;
+    async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError> {
+        let DeadLetterQuery { reason, device, after, limit, .. } = asked;
         self.called(format!("dead letters {reason:?} {device:?} {after:?} {limit}"));
         Ok(vec![])
     }
@@ -232,7 +232,7 @@ impl Backend for MemoryBackend {
         &self,
         wanted: Replay,
         _: millpond_api::dead_letters::MaySend<'_>,
-    ) -> Result<Replayed, AskError> {
+    ) -> Result<Replayed, ApiError> {
         let Replay { ids, reason } = wanted;
         self.called(format!("replay {ids:?} {reason:?}"));
         Ok(Replayed { events: 0, remaining: 0, replayed: 0, tried: 0 })
@@ -242,11 +242,11 @@ impl Backend for MemoryBackend {
         vec![format!("the first problem of {kind} {name}"), format!("the second one of {text:?}")]
     }
 
-    fn site(&self) -> Result<Arc<dyn SiteApi>, AskError> {
+    fn site(&self) -> Result<Arc<dyn SiteApi>, ApiError> {
         Ok(Arc::new(MemorySite(self.seen.clone())))
     }
 
-    fn cloud(&self) -> Result<Arc<dyn CloudApi>, AskError> {
+    fn cloud(&self) -> Result<Arc<dyn CloudApi>, ApiError> {
         Ok(Arc::new(MemorySite(self.seen.clone())))
     }
 

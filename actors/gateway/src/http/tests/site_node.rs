@@ -13,7 +13,7 @@ use millpond_api::{
     rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
     twins::{Reported, Twin, TwinApi},
 };
-use millpond_query::AskError;
+use millpond_query::ApiError;
 use serde_json::{Value, json};
 
 use super::node::Seen;
@@ -38,7 +38,7 @@ impl MemorySite {
 
 #[async_trait]
 impl MemberApi for MemorySite {
-    async fn members(&self) -> Result<Members, AskError> {
+    async fn members(&self) -> Result<Members, ApiError> {
         self.called("members".into());
         Ok(Members { site: "mill".into(), members: vec![] })
     }
@@ -46,23 +46,23 @@ impl MemberApi for MemorySite {
 
 #[async_trait]
 impl DefinitionApi for MemorySite {
-    async fn definition(&self, kind: &str, name: &str) -> Result<Definition, AskError> {
+    async fn definition(&self, kind: &str, name: &str) -> Result<Definition, ApiError> {
         let Changed { kind, name, head } = self.changed("definition", kind, name);
         Ok(Definition { kind, name, text: String::new(), head })
     }
 
-    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<Changed, AskError> {
+    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<Changed, ApiError> {
         if text == "bad" {
-            return Err(AskError::Invalid("the first problem".into()));
+            return Err(ApiError::Invalid("the first problem".into()));
         }
         Ok(self.changed(&format!("put {text:?} as"), kind, name))
     }
 
-    async fn remove_definition(&self, kind: &str, name: &str) -> Result<Changed, AskError> {
+    async fn remove_definition(&self, kind: &str, name: &str) -> Result<Changed, ApiError> {
         Ok(self.changed("remove", kind, name))
     }
 
-    async fn resolve_conflict(&self, choice: Choice) -> Result<Resolved, AskError> {
+    async fn resolve_conflict(&self, choice: Choice) -> Result<Resolved, ApiError> {
         let Choice { kind, name, path, version, stamp } = choice;
         self.called(format!("resolve {kind} {name} {path:?} {version} {stamp:?}"));
         Ok(Resolved { kind, name, path, value: None })
@@ -71,7 +71,7 @@ impl DefinitionApi for MemorySite {
 
 #[async_trait]
 impl DeviceApi for MemorySite {
-    async fn delete_device(&self, device: &str) -> Result<Deleted, AskError> {
+    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
         self.called(format!("delete {device}"));
         Ok(Deleted { device_id: device.into(), deleted: true })
     }
@@ -79,20 +79,20 @@ impl DeviceApi for MemorySite {
 
 #[async_trait]
 impl TwinApi for MemorySite {
-    async fn twin(&self, device: &str) -> Result<Twin, AskError> {
+    async fn twin(&self, device: &str) -> Result<Twin, ApiError> {
         if device == "lonely" {
-            return Err(AskError::NoSite);
+            return Err(ApiError::NoSite);
         }
         self.called(format!("twin {device}"));
         Ok(self.twin_of(device))
     }
 
-    async fn set_desired(&self, _: &std::sync::Arc<str>, device: &str, patch: Value) -> Result<Twin, AskError> {
+    async fn set_desired(&self, _: &std::sync::Arc<str>, device: &str, patch: Value) -> Result<Twin, ApiError> {
         self.called(format!("desired {device} {patch}"));
         Ok(self.twin_of(device))
     }
 
-    async fn report_state(&self, _: &std::sync::Arc<str>, device: &str, patch: Value) -> Result<Reported, AskError> {
+    async fn report_state(&self, _: &std::sync::Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError> {
         self.called(format!("report {device} {patch}"));
         Ok(Reported { device_id: device.into(), reported_at: None })
     }
@@ -100,7 +100,7 @@ impl TwinApi for MemorySite {
 
 #[async_trait]
 impl CommandApi for MemorySite {
-    async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, AskError> {
+    async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError> {
         let NewCommand { id, name, body, deadline_s } = command;
         self.called(format!("command {device} {id:?} {name} {body} {deadline_s:?}"));
         Ok(CommandStatus { id: "c-1".into(), status: Status::Delivered { answer: Value::Null } })
@@ -112,31 +112,31 @@ impl OtherSiteApi for MemorySite {}
 
 #[async_trait]
 impl CloudApi for MemorySite {
-    async fn sites(&self, tenant: Option<&str>) -> Result<Sites, AskError> {
+    async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         self.called(format!("sites of {tenant:?}"));
         Ok(Sites { sites: vec![] })
     }
 
-    async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, AskError> {
+    async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, ApiError> {
         self.called(format!("ledger of {tenant:?} {site}"));
         Ok(SiteLedger { site: site.into(), rows: vec![] })
     }
 
-    async fn archive(&self, _: Option<&str>) -> Result<Archive, AskError> {
-        Err(AskError::Unavailable)
+    async fn archive(&self, _: Option<&str>) -> Result<Archive, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
-    async fn archive_now(&self) -> Result<Archive, AskError> {
-        Err(AskError::Unavailable)
+    async fn archive_now(&self) -> Result<Archive, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
-    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, AskError> {
+    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError> {
         self.called(format!("forget of {tenant:?} {device}"));
         let tenant = tenant.unwrap_or_default().into();
         Ok(Forgotten { device: device.into(), tenant, rows_in_files_to_be_swept: 0 })
     }
 
-    async fn sql(&self, query: SqlQuery, _: millpond_query::budget::Meter) -> Result<SqlAnswer, AskError> {
+    async fn sql(&self, query: SqlQuery, _: millpond_query::budget::Meter) -> Result<SqlAnswer, ApiError> {
         self.called(format!("sql of {:?} {}", query.tenant, query.sql));
         Ok(SqlAnswer { columns: vec![], rows: vec![], truncated: false })
     }
@@ -144,22 +144,22 @@ impl CloudApi for MemorySite {
 
 #[async_trait]
 impl RolloutApi for MemorySite {
-    async fn definition_sets(&self, _: Option<&str>) -> Result<DefinitionSets, AskError> {
-        Err(AskError::Unavailable)
+    async fn definition_sets(&self, _: Option<&str>) -> Result<DefinitionSets, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
-    async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, AskError> {
+    async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, ApiError> {
         self.called(format!("roll out of {:?} to {:?}", wanted.tenant, wanted.sites));
         let (head, texts, before, meant) = (String::new(), wanted.texts, vec![], vec![]);
         Ok(Planned { head, texts, base: None, before, meant, rollout: Some(8), unchanged: false })
     }
 
-    async fn rollouts(&self, _: Option<&str>) -> Result<Rollouts, AskError> {
-        Err(AskError::Unavailable)
+    async fn rollouts(&self, _: Option<&str>) -> Result<Rollouts, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
-    async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<Rollout, AskError> {
+    async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<Rollout, ApiError> {
         self.called(format!("undo of {tenant:?} {number}"));
-        Err(AskError::Invalid("rollout 7 was undone or replaced before".into()))
+        Err(ApiError::Invalid("rollout 7 was undone or replaced before".into()))
     }
 }

@@ -8,12 +8,12 @@ use std::{
 use async_trait::async_trait;
 use millpond_api::{
     SiteApi,
-    alerts::{Alert, AlertAction, AlertsAsked},
+    alerts::{Alert, AlertAction, AlertQuery},
     backend::Backend,
     commands::{CommandApi, CommandStatus, Status},
-    dead_letters::{DeadLetter, DeadLettersAsked, Replay, Replayed},
+    dead_letters::{DeadLetter, DeadLetterQuery, Replay, Replayed},
     definitions::DefinitionApi,
-    devices::{Device, DeviceApi, DevicesAsked},
+    devices::{Device, DeviceApi, DeviceQuery},
     ingest::{Receipt, Refusal, Submission},
     journal::JournalApi,
     members::MemberApi,
@@ -22,9 +22,9 @@ use millpond_api::{
     overview::Health,
     series::SeriesApi,
     twins::{Reported, TwinApi},
-    windows::{LateEvent, Pane, PanesAsked},
+    windows::{LateEvent, Pane, PaneQuery},
 };
-use millpond_query::{AskError, Query, QueryAnswer, warnings::Listed};
+use millpond_query::{ApiError, Query, QueryAnswer, warnings::Listed};
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -47,7 +47,7 @@ pub(crate) struct Seen {
     pub presence: Vec<(String, bool)>,
     /// The reports to the site, and its response. Without it the node has no site.
     pub told: Vec<String>,
-    pub site: Option<Result<(), AskError>>,
+    pub site: Option<Result<(), ApiError>>,
     pub listening: Vec<(String, bool)>,
 }
 
@@ -70,16 +70,16 @@ impl FakeBackend {
 struct FakeSite(Arc<Mutex<Seen>>);
 
 impl FakeSite {
-    fn told(&self, told: String) -> Result<(), AskError> {
+    fn told(&self, told: String) -> Result<(), ApiError> {
         let mut seen = self.0.lock().expect("no test panics while it holds it");
         seen.told.push(told);
-        seen.site.clone().unwrap_or(Err(AskError::NoSite))
+        seen.site.clone().unwrap_or(Err(ApiError::NoSite))
     }
 }
 
 #[async_trait]
 impl TwinApi for FakeSite {
-    async fn report_state(&self, _: &Arc<str>, device: &str, patch: Value) -> Result<Reported, AskError> {
+    async fn report_state(&self, _: &Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError> {
         self.told(format!("{device} reports {patch}"))?;
         Ok(Reported { device_id: device.to_owned(), reported_at: None })
     }
@@ -87,7 +87,7 @@ impl TwinApi for FakeSite {
 
 #[async_trait]
 impl CommandApi for FakeSite {
-    async fn answer_command(&self, device: &str, id: &str, answer: Value) -> Result<CommandStatus, AskError> {
+    async fn answer_command(&self, device: &str, id: &str, answer: Value) -> Result<CommandStatus, ApiError> {
         self.told(format!("{device} answers {id}: {answer}"))?;
         Ok(CommandStatus { id: id.to_owned(), status: Status::Delivered { answer } })
     }
@@ -133,47 +133,47 @@ impl Backend for FakeBackend {
         self.seen().presence.push((device.to_owned(), connected));
     }
 
-    fn site(&self) -> Result<Arc<dyn SiteApi>, AskError> {
-        if self.seen().site.is_some() { Ok(Arc::new(FakeSite(self.seen.clone()))) } else { Err(AskError::NoSite) }
+    fn site(&self) -> Result<Arc<dyn SiteApi>, ApiError> {
+        if self.seen().site.is_some() { Ok(Arc::new(FakeSite(self.seen.clone()))) } else { Err(ApiError::NoSite) }
     }
 
     fn listens(&self, device: &str, on: bool) {
         self.seen().listening.push((device.to_owned(), on));
     }
 
-    async fn query(&self, _: Query) -> Result<QueryAnswer, AskError> {
-        Err(AskError::Unavailable)
+    async fn query(&self, _: Query) -> Result<QueryAnswer, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn devices(&self, _: DevicesAsked) -> Result<Listed<Device>, AskError> {
-        Err(AskError::Unavailable)
+    async fn devices(&self, _: DeviceQuery) -> Result<Listed<Device>, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn device(&self, _: &str) -> Result<Device, AskError> {
-        Err(AskError::Unavailable)
+    async fn device(&self, _: &str) -> Result<Device, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn quarantine(&self, _: &str, _: bool) -> Result<Device, AskError> {
-        Err(AskError::Unavailable)
+    async fn quarantine(&self, _: &str, _: bool) -> Result<Device, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn window(&self, _: PanesAsked) -> Result<Listed<Pane>, AskError> {
-        Err(AskError::Unavailable)
+    async fn window(&self, _: PaneQuery) -> Result<Listed<Pane>, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn late(&self, _: &str, _: usize) -> Result<Vec<LateEvent>, AskError> {
-        Err(AskError::Unavailable)
+    async fn late(&self, _: &str, _: usize) -> Result<Vec<LateEvent>, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn alerts(&self, _: AlertsAsked) -> Result<Vec<Alert>, AskError> {
-        Err(AskError::Unavailable)
+    async fn alerts(&self, _: AlertQuery) -> Result<Vec<Alert>, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn alert_action(&self, _: &str, _: AlertAction, _: &str) -> Result<Alert, AskError> {
-        Err(AskError::Unavailable)
+    async fn alert_action(&self, _: &str, _: AlertAction, _: &str) -> Result<Alert, ApiError> {
+        Err(ApiError::Unavailable)
     }
-    async fn dead_letters(&self, _: DeadLettersAsked) -> Result<Vec<DeadLetter>, AskError> {
-        Err(AskError::Unavailable)
+    async fn dead_letters(&self, _: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError> {
+        Err(ApiError::Unavailable)
     }
     async fn replay_dead_letters(
         &self,
         _: Replay,
         _: millpond_api::dead_letters::MaySend<'_>,
-    ) -> Result<Replayed, AskError> {
-        Err(AskError::Unavailable)
+    ) -> Result<Replayed, ApiError> {
+        Err(ApiError::Unavailable)
     }
     async fn health(&self) -> Health {
         Health { status: "ok", ready: true, reasons: Vec::new() }
