@@ -19,11 +19,7 @@ mod show;
 mod status;
 mod watch;
 
-use std::{
-    path::PathBuf,
-    pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{path::PathBuf, pin::pin, sync::Arc};
 
 use anyhow::Context;
 use lines::Lines;
@@ -31,6 +27,7 @@ use mesh::{Mesh, NODES, SITES, nodes_of};
 use millpond_client::node::HttpClient;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
+use parking_lot::{Mutex, MutexGuard};
 use reconcile::{Found, Question};
 use status::{Audit, NodeStatus, Status};
 use tokio::sync::oneshot;
@@ -280,7 +277,7 @@ impl Shared {
     }
 
     fn lock(&self) -> MutexGuard<'_, Status> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -24,7 +24,7 @@ mod streams;
 mod tests;
 mod write;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use millpond_api::audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded};
@@ -35,6 +35,7 @@ use millpond_core::{
 use millpond_env::{Env, Mono, catalog::Register};
 use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -233,7 +234,7 @@ impl Trail {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 

@@ -21,12 +21,13 @@ mod write;
 use std::{
     io,
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use millpond_store::{ReadError, Reader};
+use parking_lot::RwLock;
 
 pub use self::{
     manifest::{Manifest, manifests},
@@ -86,11 +87,11 @@ type Open = Box<dyn Fn() -> Vec<(String, Reader)> + Send + Sync>;
 impl Journals {
     /// Adds journals that `open` lists when a backup starts.
     pub fn add(&self, open: impl Fn() -> Vec<(String, Reader)> + Send + Sync + 'static) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).push(Box::new(open));
+        self.0.write().push(Box::new(open));
     }
 
     pub fn all(&self) -> Vec<(String, Reader)> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).iter().flat_map(|open| open()).collect()
+        self.0.read().iter().flat_map(|open| open()).collect()
     }
 }
 

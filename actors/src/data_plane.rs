@@ -11,7 +11,7 @@ use std::{
     collections::BTreeMap,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use async_trait::async_trait;
@@ -33,6 +33,7 @@ use millpond_query::{
 use millpond_store::{
     Append, Commit, CommitError, Hole, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store, with_log,
 };
+use parking_lot::Mutex;
 use prometheus::Registry;
 use ractor::{Actor, ActorRef};
 use rand::RngExt;
@@ -370,7 +371,7 @@ impl DataPlane {
         Arc::new(move |hole, records| {
             let store =
                 store.upgrade().ok_or_else(|| CommitError::Unusable { detail: "the store is closed".into() })?;
-            store.lock().unwrap_or_else(PoisonError::into_inner).fill(hole, records)
+            store.lock().fill(hole, records)
         })
     }
 

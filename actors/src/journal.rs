@@ -18,10 +18,7 @@ pub(crate) mod summarizer;
 mod unit;
 pub(crate) mod writer;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -37,6 +34,7 @@ use millpond_core::{
 };
 use millpond_env::{DiskSpace, Env, Mono, Worker};
 use millpond_store::{Commit, CommitError, Committed, Put, Shed, Store, Table};
+use parking_lot::Mutex;
 use parties::Parties;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use saved::{CheckpointRow, Saved, part_key};
@@ -197,7 +195,7 @@ impl Actor for Journal {
 
     async fn pre_start(&self, me: ActorRef<JournalMsg>, args: Arguments) -> Result<State, ActorProcessingErr> {
         crate::every(&args.env, TICK, me, || JournalMsg::Tick);
-        let reader = args.store.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).reader();
+        let reader = args.store.lock().reader();
         let may_give_way = args.settings.store.when_full == crate::settings::WhenFull::DropOldest;
         Ok(State {
             worker: args.env.blocking.worker("journal"),
@@ -323,7 +321,7 @@ impl State {
         self.metrics.commit_units.observe(units.len() as f64);
         self.worker.run(Box::new(move || {
             let started = clock.now();
-            let result = store.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).commit(&commit);
+            let result = store.lock().commit(&commit);
             let took = clock.now().since(started);
             if result.is_err() {
                 give_back(&mut units, commit);
@@ -509,7 +507,7 @@ impl State {
             let commit = Commit { puts: saved.puts(), now_ms: self.env.wall().as_millis(), ..Commit::default() };
             let store = self.store.clone();
             self.worker.run(Box::new(move || {
-                let _ = store.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).commit(&commit);
+                let _ = store.lock().commit(&commit);
             }));
         }
         let slot = saved.current.as_ref().map_or(0, |row| row.slot);

@@ -1,9 +1,6 @@
 //! The settings of a node's actors, with their sections of the configuration file.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{net::SocketAddr, sync::Arc};
 
 use millpond_core::{
     admission::Policy,
@@ -17,6 +14,7 @@ use millpond_core::{
     window::WindowSpec,
 };
 use millpond_payload::Conventions;
+use parking_lot::RwLock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -61,20 +59,20 @@ impl Current {
     }
 
     pub fn now(&self) -> Arc<Settings> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).0.clone()
+        self.0.read().0.clone()
     }
 
     /// How devices write names, times and numbers, according to the settings.
     pub fn conventions(&self) -> Arc<Conventions> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+        self.0.read().1.clone()
     }
 
     pub fn importances(&self) -> Arc<Importances> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).2.clone()
+        self.0.read().2.clone()
     }
 
     pub(crate) fn set(&self, settings: Arc<Settings>) {
-        let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.write();
         let conventions = settings.conventions().remembering(&current.1);
         *current = (settings.clone(), Arc::new(conventions), Arc::new(settings.importances()));
     }

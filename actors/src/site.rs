@@ -5,7 +5,7 @@
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -25,6 +25,7 @@ use millpond_query::{
     warnings::{Listed, Warnings},
 };
 use millpond_store::Reader;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::{ingest::ingress::Ticket, monitoring::traces::Tracer, pipeline::shard::gather::Counts, settings::Ack};
@@ -177,14 +178,14 @@ impl Site {
 
     /// Connects the mesh. Call it once, when the mesh is running.
     pub fn join(&self, others: Arc<dyn ClusterPort>) {
-        let mut early = self.early.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut early = self.early.lock();
         std::mem::take(&mut *early).iter().for_each(|device| others.listens(device, true));
         let _ = self.others.set(others);
     }
 
     /// A client of this device subscribed to, or unsubscribed from, the messages for the device.
     pub(crate) fn listens(&self, device: &str, on: bool) {
-        let mut early = self.early.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut early = self.early.lock();
         match (self.others.get(), on) {
             (Some(others), _) => others.listens(device, on),
             (None, true) => early.push(device.to_owned()),
@@ -223,7 +224,7 @@ impl Site {
     /// Returns a notifier for one waiter, which signals each change of the head until it is dropped.
     pub fn listen(&self) -> Arc<Notify> {
         let listener = Arc::new(Notify::new());
-        let mut listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.lock();
         listeners.retain(|listener| listener.strong_count() > 0);
         listeners.push(Arc::downgrade(&listener));
         listener
@@ -232,7 +233,7 @@ impl Site {
     pub(crate) fn committed(&self, head: Seq) {
         self.head.store(head.0, Ordering::Release);
         self.moved.notify_one();
-        let listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.listeners.lock();
         listeners.iter().filter_map(Weak::upgrade).for_each(|listener| listener.notify_one());
     }
 
@@ -336,6 +337,6 @@ impl Site {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }

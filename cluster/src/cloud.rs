@@ -32,7 +32,7 @@ mod summaries;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use async_trait::async_trait;
@@ -54,6 +54,7 @@ use millpond_proto::{
 };
 use millpond_query::feed::{Feed, Forgotten, Forwarded, Ready};
 use millpond_store::{ReadError, Retention};
+use parking_lot::Mutex;
 use ractor::{Actor, ActorRef};
 use tokio::sync::oneshot;
 
@@ -122,7 +123,7 @@ pub(crate) struct Inner {
 impl Inner {
     /// No sink waits for the events of a journal up to this record.
     fn forwarded(&self, JournalId { origin, incarnation }: JournalId) -> Seq {
-        let reports = self.forwarded.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.forwarded.lock();
         let of_sink = |name: &str| reports.get(name)?.get(&(origin, incarnation)).copied();
         self.settings.sinks.iter().map(|sink| of_sink(&sink.name).unwrap_or_default()).min().unwrap_or(Seq(u64::MAX))
     }
@@ -292,6 +293,6 @@ impl Feed for Cloud {
     }
 
     fn forwarded(&self, sink: &str, through: Forwarded) {
-        self.0.forwarded.lock().unwrap_or_else(PoisonError::into_inner).insert(sink.to_owned(), through);
+        self.0.forwarded.lock().insert(sink.to_owned(), through);
     }
 }

@@ -1,10 +1,11 @@
 //! The spans of deliveries on one stream, at either end of it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millpond_actors::monitoring::traces::{OpenSpan, Step, Tracer, WAITING_MAX};
 use millpond_core::{ids::Seq, trace::TraceContext};
 use millpond_proto::uplink::{Lane, Receipt, Sent};
+use parking_lot::Mutex;
 
 /// Spans end with the acknowledgement of their delivery, or as interrupted with the stream.
 pub(crate) struct DeliverySpans {
@@ -36,7 +37,7 @@ impl DeliverySpans {
     }
 
     pub fn end(&self, receipt: &Receipt) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         match receipt {
             Receipt::Stored(stored) => {
                 open.extract_if(.., |(first, _)| *first == stored.first).for_each(|(_, span)| span.end(Ok(())));
@@ -47,7 +48,7 @@ impl DeliverySpans {
     }
 
     fn start(&self, step: Step, parent: TraceContext, sent: &Sent) -> Option<TraceContext> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let tracer = self.tracer.as_ref().filter(|_| open.len() < WAITING_MAX)?;
         let span = tracer
             .span(step, Some(parent))

@@ -13,19 +13,16 @@ mod socket;
 mod tests;
 mod trust;
 
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, sync::Arc};
 
 use millpond_env::{Datagrams, Env};
+use parking_lot::Mutex;
 use quinn::{
     ClientConfig, ConnectionIdGenerator, Endpoint, EndpointConfig, ServerConfig, TransportConfig,
     crypto::rustls::{NoInitialCipherSuite, QuicClientConfig, QuicServerConfig},
 };
 
 use self::keys::Cids;
-
 pub(crate) use self::trust::NO_TLS12;
 pub use self::{
     keys::WallClock,
@@ -94,8 +91,6 @@ pub fn client_config(
 ) -> Result<ClientConfig, NoInitialCipherSuite> {
     let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls)?));
     let cids = Mutex::new(Cids::of_length(env.rng(&format!("{purpose}/first-cid")), FIRST_CID_BYTES));
-    config
-        .transport_config(transport)
-        .initial_dst_cid_provider(Arc::new(move || cids.lock().unwrap_or_else(PoisonError::into_inner).generate_cid()));
+    config.transport_config(transport).initial_dst_cid_provider(Arc::new(move || cids.lock().generate_cid()));
     Ok(config)
 }

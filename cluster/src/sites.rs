@@ -27,7 +27,7 @@ mod serve;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use bytes::Bytes;
@@ -47,6 +47,7 @@ use millpond_proto::{
 };
 use millpond_query::{ApiError, Json};
 use millpond_store::Reader;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::Registry;
 use ractor::ActorRef;
 use tokio::sync::{Semaphore, oneshot};
@@ -374,8 +375,8 @@ impl State {
 }
 
 impl Inner {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
     }
 
     /// Passes the trusted authorities to the transport.

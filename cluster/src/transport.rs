@@ -31,7 +31,7 @@ use std::{
     io,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -44,7 +44,9 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, Marks};
+pub use millpond_proto::wire::Dialect;
 use millpond_proto::{paths::Paths, wire};
+use parking_lot::{Mutex, MutexGuard};
 use quinn::{ClientConfig, ConnectError, Connecting, Connection, Endpoint, Incoming, VarInt};
 use rand::RngExt;
 use rustls::{crypto::CryptoProvider, pki_types::CertificateDer, time_provider::TimeProvider};
@@ -55,8 +57,6 @@ use self::{
     handshake::{Mark, Welcomed},
     lanes::Lanes,
 };
-pub use millpond_proto::wire::Dialect;
-
 pub use self::{
     frame::LinkError,
     join::{JoinError, join},
@@ -377,11 +377,11 @@ fn protocol_of(connection: &Connection) -> Option<Vec<u8>> {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn changing(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changing.lock()
     }
 
     fn begin_anew(&self, identity: &Arc<NodeIdentity>, others: Vec<OtherSite>) -> Result<(), OpenError> {

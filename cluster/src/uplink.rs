@@ -15,10 +15,7 @@ pub(crate) mod cloud_definitions;
 mod progress;
 mod read;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -46,6 +43,7 @@ use millpond_proto::{
     wire,
 };
 use millpond_store::Reader;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -201,7 +199,7 @@ async fn deliver_to(
         }
         for offer in on_offer {
             if let Some(feed) = feeding.get(&offer.journal_id) {
-                *feed.here.lock().unwrap_or_else(PoisonError::into_inner) = offer.ranges.clone();
+                *feed.here.lock() = offer.ranges.clone();
                 continue;
             }
             if feeding.len() > TAKEN_OVER_MAX && offer.journal_id != own.journal_id {
@@ -247,7 +245,7 @@ async fn deliver_to(
             // The pause keeps the queries a small part of the traffic.
             () = sites.env.sleep(Span(took.0 * LOOK_SHARE).clamp(LOOK_EVERY, TIMEOUT).max(least)) => {}
         }
-        if let Some(why) = broken.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(why) = broken.lock().take() {
             return Err(why);
         }
     }
@@ -329,11 +327,11 @@ pub(crate) struct Feeding {
 
 impl Feeding {
     fn book(&self) -> MutexGuard<'_, Feed> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.book.lock()
     }
 
     fn pace<T>(&self, lane: Lane, of: impl FnOnce(&mut Pace) -> T) -> T {
-        let mut paces = self.paces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paces = self.paces.lock();
         of(&mut paces[lane as usize])
     }
 
@@ -346,7 +344,7 @@ impl Feeding {
             let all: RangeSet = [(1, own.site.head().0)].into_iter().filter(|(_, head)| *head > 0).collect();
             return [all.clone(), all];
         }
-        self.here.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.here.lock().clone()
     }
 
     /// The number of records on this node that the cloud lacks.
@@ -362,7 +360,7 @@ impl Feeding {
         };
         if let Err(why) = outcome {
             tracing::debug!(cloud = self.trusted.site, lane = lane.name(), why, "delivery lane closed");
-            self.broken.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(why);
+            self.broken.lock().get_or_insert(why);
         }
         self.ended.cancel();
     }

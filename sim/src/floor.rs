@@ -17,16 +17,16 @@ mod supply;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use millpond_actors::config::Config;
 use millpond_env::Env;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use self::costume::Costume;
 pub use self::operator::{read_rule, rule};
-
 use crate::{
     fleet::Reading,
     promise::Promise,
@@ -241,17 +241,17 @@ impl Floor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 }
 
 impl Controls {
     fn mood(&self) -> Mood {
-        *self.mood.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.mood.lock()
     }
 
     fn set(&self, change: impl FnOnce(&mut Mood)) {
-        change(&mut self.mood.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.mood.lock());
         self.changed.notify_one();
     }
 }
@@ -264,7 +264,7 @@ impl Item {
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Item>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 

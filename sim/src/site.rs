@@ -2,10 +2,7 @@
 
 mod listener;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_actors::config::Config;
 use millpond_cluster::{
@@ -16,6 +13,7 @@ use millpond_cluster::{
 };
 use millpond_core::time::Span;
 use millpond_env::Env;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::{Registry, proto::MetricType};
 use tokio::sync::oneshot;
 
@@ -195,7 +193,7 @@ impl Node {
 
 impl Life {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn set(&self, phase: Phase) {

@@ -5,7 +5,7 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use millpond_actors::config::Config;
 use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::Env;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::{
@@ -144,15 +145,15 @@ impl Town {
                         }
                         env.sleep(LOOK_EVERY).await;
                     }
-                    seen.lock().expect("nobody panics here").push(env.now().since(begun));
+                    seen.lock().push(env.now().since(begun));
                 });
             }
         });
         let until = self.world.now().after(TIMEOUT.0 as u64);
         loop {
-            let reached = seen.lock().expect("nobody panics here").len();
+            let reached = seen.lock().len();
             if reached == boxes {
-                return Ok(seen.lock().expect("nobody panics here").iter().copied().max().unwrap_or_default());
+                return Ok(seen.lock().iter().copied().max().unwrap_or_default());
             }
             if self.world.step(until).is_none() {
                 return Err(Stuck::Change { number, reached, boxes });

@@ -1,7 +1,7 @@
 //! The connections: each keeps its window full, counts acknowledgements and notes how long they took.
 
 use std::sync::{
-    Arc, Barrier, Mutex,
+    Arc, Barrier,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -10,6 +10,7 @@ use hdrhistogram::Histogram;
 use millpond_client::mqtt::{Connection, Options};
 use millpond_core::time::Span;
 use millpond_env::{Env, Mono};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{

@@ -82,7 +82,9 @@ impl Drop for Thread {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
+
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -95,11 +97,11 @@ mod tests {
             let seen = seen.clone();
             worker.run(Box::new(move || {
                 assert_ne!(n, 50, "this job fails on purpose");
-                seen.lock().unwrap().push(n);
+                seen.lock().push(n);
             }));
         }
         drop(worker);
         let expected: Vec<i32> = (0..100).filter(|n| *n != 50).collect();
-        assert_eq!(*seen.lock().unwrap(), expected);
+        assert_eq!(*seen.lock(), expected);
     }
 }

@@ -3,7 +3,6 @@
 
 use std::{
     pin::Pin,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant, SystemTime},
 };
 
@@ -12,6 +11,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{Clock, Mono};
+use parking_lot::{Mutex, MutexGuard};
 
 const PAUSE_MAX: Span = Span::from_millis(100);
 
@@ -28,7 +28,7 @@ impl SystemClock {
     }
 
     fn read(&self) -> (Timestamp, MutexGuard<'_, Holdover>) {
-        let mut holdover = self.holdover.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut holdover = self.holdover.lock();
         let nanos = |d: Duration| i64::try_from(d.as_nanos()).unwrap_or(i64::MAX);
         loop {
             let now = self.now();

@@ -6,10 +6,11 @@ use std::{
     io::{self, Write},
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown},
     path::{Component, Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use millpond_env::{BlockDevice, Disk, DiskSpace};
+use parking_lot::Mutex;
 
 use super::{
     allocation,
@@ -106,7 +107,7 @@ impl Disk for Directory {
 
     fn write(&self, path: &str, content: &[u8]) -> io::Result<()> {
         let turn = &self.turns[path.bytes().map(usize::from).sum::<usize>() % self.turns.len()];
-        let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = turn.lock();
         let path = self.path(path)?;
         let owner = self.make_place(&path)?;
         let mut draft = path.clone().into_os_string();

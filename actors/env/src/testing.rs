@@ -7,12 +7,13 @@ use std::{
     io,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use async_trait::async_trait;
 use millpond_core::time::Timestamp;
+use parking_lot::Mutex;
 
 use crate::{
     BlockDevice, Blocking, Clock, Datagrams, Disk, DiskSpace, Entropy, Env, Listener, Mono, Net, Spawner, Stream,
@@ -120,11 +121,11 @@ impl Disk for World {
     }
 
     fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.files.lock().expect("no panic").get(path).cloned())
+        Ok(self.files.lock().get(path).cloned())
     }
 
     fn write(&self, path: &str, content: &[u8]) -> io::Result<()> {
-        self.files.lock().expect("no panic").insert(path.into(), content.into());
+        self.files.lock().insert(path.into(), content.into());
         Ok(())
     }
 

@@ -32,7 +32,7 @@ use std::{
     collections::BTreeSet,
     net::IpAddr,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError, RwLock, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -51,6 +51,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_query::ApiError;
+use parking_lot::{Mutex, RwLock};
 pub use password::{HashError, hash_password, hash_token, new_token};
 use password::{Remembered, Verifier};
 use refusal::Failures;
@@ -131,7 +132,7 @@ impl Auth {
     pub async fn replace(&self, settings: &AuthSettings) -> Result<(), Vec<SpecProblem>> {
         if self.directory().settings != *settings {
             let directory = Arc::new(Directory::new(settings, &self.extra)?);
-            *self.directory.write().unwrap_or_else(PoisonError::into_inner) = directory;
+            *self.directory.write() = directory;
             self.changed();
             self.review().await;
         }
@@ -396,7 +397,7 @@ impl Auth {
     }
 
     fn directory(&self) -> Arc<Directory> {
-        self.directory.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.directory.read().clone()
     }
 
     fn generation(&self) -> u64 {
@@ -407,7 +408,7 @@ impl Auth {
         self.generation.fetch_add(1, Ordering::SeqCst);
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> parking_lot::MutexGuard<'_, State> {
+        self.state.lock()
     }
 }

@@ -31,7 +31,7 @@ use std::{
     borrow::Cow,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock,
+        Arc, OnceLock,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
@@ -43,6 +43,7 @@ use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
 use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
 use millpond_env::{Mono, catalog::Register};
 use millpond_query::budget::{Budgets, Exceeded, NODE};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 pub use queue::StoredMax;
 use replays::Replay;
 use retained::Retained;
@@ -235,14 +236,12 @@ impl Broker {
 
     /// Whether a subscription matches `topic`. Very cheap when there are no subscriptions.
     pub fn wanted(&self, topic: &str) -> bool {
-        self.subscriptions.load(Ordering::Acquire) > 0
-            && !self.tree.read().unwrap_or_else(PoisonError::into_inner).visit(topic, &mut |_| false)
+        self.subscriptions.load(Ordering::Acquire) > 0 && !self.tree.read().visit(topic, &mut |_| false)
     }
 
     /// Whether a subscription covers topics below `topic`.
     pub fn wanted_below(&self, topic: &str) -> bool {
-        self.subscriptions.load(Ordering::Acquire) > 0
-            && self.tree.read().unwrap_or_else(PoisonError::into_inner).reaches_below(Some(topic))
+        self.subscriptions.load(Ordering::Acquire) > 0 && self.tree.read().reaches_below(Some(topic))
     }
 
     /// Changes whenever the result of [`wanted`](Self::wanted) may change.
@@ -264,7 +263,7 @@ impl Broker {
         id: u32,
         rows: &mut Vec<Row>,
     ) -> Result<u8, SubscribeError> {
-        let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tree = self.tree.write();
         let mut outbox = session.outbox();
         if outbox.epoch != epoch || outbox.ended {
             return Err(SubscribeError::Lost);
@@ -302,7 +301,7 @@ impl Broker {
 
     /// Returns `false` when the session had no such subscription.
     pub fn unsubscribe(&self, session: &Arc<Session>, epoch: u64, filter: &str, rows: &mut Vec<Row>) -> bool {
-        let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tree = self.tree.write();
         let mut outbox = session.outbox();
         if outbox.epoch != epoch || outbox.filters.remove(filter).is_none() {
             return false;
@@ -360,5 +359,5 @@ impl Broker {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

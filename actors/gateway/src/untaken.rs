@@ -2,13 +2,11 @@
 //! MQTT requires an acknowledgement for them, so the node lists them with the configuration entry that would store
 //! them.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millpond_core::time::Timestamp;
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -49,7 +47,7 @@ impl Untaken {
     /// Counts a message. Returns whether it is the first one on its topic.
     pub fn add(&self, topic: &str, payload: &[u8], now: Timestamp) -> bool {
         let payload = Bytes::copy_from_slice(&payload[..payload.len().min(PAYLOAD_BYTES_MAX)]);
-        let mut topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.0.lock();
         if let Some(seen) = topics.get_mut(topic) {
             (seen.messages, seen.last, seen.payload) = (seen.messages + 1, now, payload);
             return false;
@@ -66,7 +64,7 @@ impl Untaken {
 
     /// The topics with the most messages first.
     pub fn list(&self, limit: usize) -> Vec<UntakenTopic> {
-        let topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.0.lock();
         let mut all: Vec<(&Box<str>, &Seen)> = topics.iter().collect();
         all.sort_by_key(|(_, seen)| std::cmp::Reverse(seen.messages));
         all.into_iter().take(limit).map(|(topic, seen)| seen.shown(topic)).collect()

@@ -2,10 +2,7 @@
 //!
 //! This is used only where a payload is ambiguous: local times, digits in quotes, and names that two things share.
 
-use std::{
-    hash::BuildHasher,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{hash::BuildHasher, sync::Arc};
 
 use millpond_core::{
     admission::Policy,
@@ -13,6 +10,7 @@ use millpond_core::{
     schema::{DeviceTypeSpec, Pattern, SchemaSpec},
     value::ValueType,
 };
+use parking_lot::Mutex;
 
 use crate::time::Zone;
 
@@ -117,11 +115,11 @@ impl Memory {
     }
 
     fn owner(&self, name: u64) -> Option<u64> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&name).copied()
+        self.0.lock().get(&name).copied()
     }
 
     fn first(&self, name: u64, owner: u64) -> u64 {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known.len() >= REMEMBERED_MAX {
             return known.get(&name).copied().unwrap_or(owner);
         }

@@ -4,7 +4,7 @@
 //! commit never waits for readers, and when there are none, it only reads one counter.
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
@@ -13,6 +13,7 @@ use millpond_core::{
     expr::{Expr, ExprError},
     limits::{TAP_QUEUE_BYTES_MAX, TAP_QUEUE_MAX, TAP_READERS_MAX},
 };
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 pub(crate) mod line;
@@ -103,8 +104,8 @@ impl Tap {
         self.count.load(Ordering::Relaxed)
     }
 
-    fn readers(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Reader>>> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn readers(&self) -> parking_lot::MutexGuard<'_, Vec<Arc<Reader>>> {
+        self.readers.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     path::{Component, Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Env, catalog::Register};
 use millpond_query::ApiError;
 use millpond_store::ReadError;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounter, IntGauge};
 use tokio_util::sync::CancellationToken;
 
@@ -208,7 +209,7 @@ impl Backups {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,10 +1,6 @@
 //! Backups in folders that lose power, and journals that go on or are restored in between.
 
-use std::{
-    collections::BTreeMap,
-    ops::ControlFlow,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -14,6 +10,7 @@ use millpond_core::{
 };
 use millpond_env::{BlockDevice, Disk, DiskSpace};
 use millpond_store::{Append, Commit, Opened, Options, Put, Reader, Retention, Store, Table};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::*;
 use crate::{STORE_FILE, data_plane::testing::Memory};
@@ -28,11 +25,11 @@ struct Folder {
 
 impl Folder {
     fn files(&self) -> MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 
     fn fail_after(&self, writes: Option<u32>) {
-        *self.writes_left.lock().unwrap() = writes;
+        *self.writes_left.lock() = writes;
     }
 }
 
@@ -50,7 +47,7 @@ impl Disk for Folder {
     }
 
     fn write(&self, path: &str, content: &[u8]) -> io::Result<()> {
-        if let Some(left) = self.writes_left.lock().unwrap().as_mut() {
+        if let Some(left) = self.writes_left.lock().as_mut() {
             *left = left.checked_sub(1).ok_or(io::ErrorKind::TimedOut)?;
         }
         self.files().insert(path.to_owned(), content.to_vec());

@@ -1,6 +1,6 @@
 //! The root supervisor: starts the supervision tree and applies its strategies.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use millpond_core::{
@@ -14,6 +14,7 @@ use millpond_env::Env;
 use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
 use millpond_store::{Put, Reader, Store};
+use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::oneshot;
 
@@ -429,9 +430,7 @@ async fn recover(
             None => {
                 let (store, now_ms) = (args.store.clone(), args.env.wall().as_millis());
                 let commit = millpond_store::Commit { puts: work.puts, now_ms, ..Default::default() };
-                let done = args
-                    .env
-                    .unblock(move || store.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).commit(&commit));
+                let done = args.env.unblock(move || store.lock().commit(&commit));
                 done.await.ok_or("the store panicked")??;
             }
         }

@@ -5,7 +5,7 @@ use std::{
     io,
     pin::Pin,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -17,6 +17,7 @@ use millpond_env::{
     BlockDevice, Blocking, Clock, Datagrams, Disk, DiskSpace, Entropy, Env, Listener, Mono, Net, Spawner, Stream,
     Trace, Worker,
 };
+use parking_lot::Mutex;
 
 /// Files that outlive the nodes that write them.
 #[derive(Clone, Debug, Default)]
@@ -35,9 +36,9 @@ impl Memory {
     }
 
     fn open(&self, path: &str, world: u64) -> io::Result<Box<dyn BlockDevice>> {
-        let content = self.0.lock().expect("not poisoned").entry(path.into()).or_default().clone();
+        let content = self.0.lock().entry(path.into()).or_default().clone();
         {
-            let mut content = content.lock().expect("not poisoned");
+            let mut content = content.lock();
             if content.owner > world {
                 return Err(io::ErrorKind::ResourceBusy.into());
             }
@@ -108,13 +109,13 @@ impl Disk for World {
     }
 
     fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
-        let files = self.memory.0.lock().expect("not poisoned");
-        Ok(files.get(path).map(|file| file.lock().expect("not poisoned").bytes.clone()))
+        let files = self.memory.0.lock();
+        Ok(files.get(path).map(|file| file.lock().bytes.clone()))
     }
 
     fn write(&self, path: &str, content: &[u8]) -> io::Result<()> {
         let content = Content { bytes: content.to_vec(), owner: 0 };
-        self.memory.0.lock().expect("not poisoned").insert(path.to_owned(), Arc::new(Mutex::new(content)));
+        self.memory.0.lock().insert(path.to_owned(), Arc::new(Mutex::new(content)));
         Ok(())
     }
 
@@ -188,7 +189,7 @@ struct File {
 
 impl File {
     fn change(&self, change: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
-        let mut content = self.content.lock().expect("not poisoned");
+        let mut content = self.content.lock();
         if content.owner != self.world {
             return Err(io::Error::other("the power has failed"));
         }
@@ -199,11 +200,11 @@ impl File {
 
 impl BlockDevice for File {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.content.lock().expect("not poisoned").bytes.len() as u64)
+        Ok(self.content.lock().bytes.len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let content = self.content.lock().expect("not poisoned");
+        let content = self.content.lock();
         let from =
             content.bytes.get(offset as usize..offset as usize + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
         out.copy_from_slice(from);

@@ -6,14 +6,12 @@
 //! - all others wait in turn. Tenants alternate, and so do the connections of a tenant, because each has one request
 //!   at most.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::ingest::{Claimant, QUIET_BYTES};
 use millpond_core::{ids::device_hash, map::FixedMap, time::Span};
 use millpond_env::Mono;
+use parking_lot::Mutex;
 
 use super::credits::{Credit, Credits};
 
@@ -73,7 +71,7 @@ impl FairShares {
     }
 
     fn note(&self, now: Mono, claimant: Claimant<'_>, bytes: usize) -> (bool, Arc<tokio::sync::Mutex<()>>) {
-        let mut demand = self.demand.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut demand = self.demand.lock();
         if now.since(demand.since) >= PERIOD {
             (demand.since, demand.clients) = (now, FixedMap::default());
         }

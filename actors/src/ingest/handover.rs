@@ -21,7 +21,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -35,6 +35,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_store::{Append, Put, ReadError, Reader, Table};
+use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorRef;
 
 use super::ingress::Ingress;
@@ -157,7 +158,7 @@ impl Handover {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

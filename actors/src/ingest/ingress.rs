@@ -2,13 +2,14 @@
 //! shards.
 
 use std::sync::{
-    Arc, Mutex, OnceLock, PoisonError, RwLock,
+    Arc, OnceLock,
     atomic::{AtomicU64, Ordering},
 };
 
 use millpond_api::ingest::{Receipt, Refusal, Submission};
 use millpond_core::{batch::Batch, ids::device_hash, limits};
 use millpond_payload::Inbound;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
 use super::{
@@ -77,7 +78,7 @@ impl Drop for Ticket {
                 rejected: *self.rejected.get_mut(),
             }
         };
-        if let Some(sender) = self.receipt.get_mut().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(sender) = self.receipt.get_mut().take() {
             let _ = sender.send(receipt);
         }
     }
@@ -124,7 +125,7 @@ impl Ingress {
     }
 
     pub fn plane(&self) -> Option<Arc<Pipeline>> {
-        match &*self.way.read().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.way.read() {
             Way::Open(plane) => Some(plane.clone()),
             Way::Waiting(_) | Way::Closed => None,
         }
@@ -132,7 +133,7 @@ impl Ingress {
 
     /// Makes submissions wait until [`open`](Self::open), while the data plane is rebuilt.
     pub fn hold(&self) {
-        let mut way = self.way.write().unwrap_or_else(PoisonError::into_inner);
+        let mut way = self.way.write();
         if matches!(*way, Way::Open(_)) {
             *way = Way::Waiting(Vec::new());
         }
@@ -140,7 +141,7 @@ impl Ingress {
 
     pub fn open(&self, plane: Arc<Pipeline>) {
         // The lock is held to the end, so that no new submission overtakes one that has waited.
-        let mut way = self.way.write().unwrap_or_else(PoisonError::into_inner);
+        let mut way = self.way.write();
         if let Way::Waiting(submissions) = std::mem::replace(&mut *way, Way::Open(plane.clone())) {
             submissions.into_iter().for_each(|submission| hand_over(&plane, submission));
         }
@@ -148,19 +149,19 @@ impl Ingress {
 
     /// Refuses all further submissions.
     pub fn close(&self) {
-        *self.way.write().unwrap_or_else(PoisonError::into_inner) = Way::Closed;
+        *self.way.write() = Way::Closed;
         self.listeners.close();
     }
 
     pub fn is_closed(&self) -> bool {
-        matches!(*self.way.read().unwrap_or_else(PoisonError::into_inner), Way::Closed)
+        matches!(*self.way.read(), Way::Closed)
     }
 
     pub fn submit(&self, submission: Submission) {
-        if let Way::Open(plane) = &*self.way.read().unwrap_or_else(PoisonError::into_inner) {
+        if let Way::Open(plane) = &*self.way.read() {
             return hand_over(plane, submission);
         }
-        match &mut *self.way.write().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.way.write() {
             Way::Open(plane) => hand_over(plane, submission),
             Way::Waiting(submissions) => submissions.push(submission),
             Way::Closed => {

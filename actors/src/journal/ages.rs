@@ -1,7 +1,5 @@
 //! The node's [`AgeClock`], shared by everything that stamps records or measures their age.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use bytes::Bytes;
 use millpond_core::{
     age::{AgeClock, Dates, Saved},
@@ -11,6 +9,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_store::{Put, ReadError, Reader, Retention, Table, Usage};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::monitoring::metrics::ClockMetrics;
 
@@ -100,7 +99,7 @@ impl Ages {
     }
 
     fn lock(&self) -> MutexGuard<'_, AgeClock> {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+        self.clock.lock()
     }
 }
 

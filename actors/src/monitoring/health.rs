@@ -1,7 +1,5 @@
 //! Health means progress: a journal that has work but makes no progress is unhealthy, even if its actor is running.
 
-use std::sync::{Mutex, PoisonError};
-
 use millpond_api::overview::Health;
 use millpond_core::{
     planted::{self, Bug},
@@ -9,6 +7,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Mono;
+use parking_lot::Mutex;
 
 use crate::journal::group::Room;
 
@@ -128,7 +127,7 @@ impl HealthState {
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.0.lock())
     }
 }
 

@@ -13,14 +13,12 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use millpond_api::ingest::{Receipt, Refusal, Submission};
 use millpond_core::{ids::Seq, time::Span, trace::TraceContext};
 use millpond_env::{Env, Mono, StdRng, catalog::Register};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounterVec, Opts};
 use rand::RngExt;
 use tokio::sync::oneshot;
@@ -188,7 +186,7 @@ impl Tracer {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -2,11 +2,7 @@
 
 mod node;
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_core::{
@@ -16,6 +12,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{Datagrams, Env, Listener, Net, Stream};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -113,7 +110,7 @@ impl Service {
                 break Request { host, method, path, headers, body: body.to_owned() };
             }
         };
-        self.requests.lock().expect("not poisoned").push(request);
+        self.requests.lock().push(request);
         let response =
             format!("HTTP/1.1 {} X\r\ncontent-length: {}\r\n\r\n{}", self.status, self.text.len(), self.text);
         stream.write_all(response.as_bytes()).await.expect("a client that listens");
@@ -195,7 +192,7 @@ async fn requests(text: &str) -> [Request; 2] {
         let outcome = webhook::deliver(&env, &settings, &notification, &facts(&notification)).await;
         assert!(matches!(&outcome, Outcome::Delivered(sent) if sent.said == "status 202: ok"), "{outcome:?}");
     }
-    let requests = requests.lock().expect("not poisoned").clone();
+    let requests = requests.lock().clone();
     requests.try_into().expect("two requests")
 }
 

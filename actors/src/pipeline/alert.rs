@@ -4,7 +4,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use async_trait::async_trait;
@@ -19,6 +19,7 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_gateway::broker::Broker;
 use millpond_store::{Append, Put, Table};
+use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::{ALERTS_PART, Alignment, Party, alerted::Alerted, definition_version::Defined};
@@ -144,7 +145,7 @@ impl State {
     }
 
     fn tally(&self, change: impl FnOnce(&mut Tally, &Arguments)) {
-        change(&mut self.args.tally.lock().unwrap_or_else(PoisonError::into_inner), &self.args);
+        change(&mut self.args.tally.lock(), &self.args);
     }
 
     fn handle_all(&mut self, signals: Vec<Signal>) {

@@ -1,11 +1,9 @@
 //! The keys of open alerts. The alert actor writes them, and shards read them to suspend sampling.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::alert::{Alert, AlertState};
+use parking_lot::RwLock;
 
 /// The identifier of the open alert, by rule.
 type Open = BTreeMap<Arc<str>, String>;
@@ -16,7 +14,7 @@ pub struct Alerted(Arc<RwLock<BTreeMap<Arc<str>, Open>>>);
 
 impl Alerted {
     pub fn changed(&self, alert: &Alert) {
-        let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.0.write();
         if alert.state != AlertState::Resolved {
             keys.entry(alert.key.clone()).or_default().insert(alert.rule.clone(), alert.id.clone());
         } else if let Some(open) = keys.get_mut(&alert.key) {
@@ -28,6 +26,6 @@ impl Alerted {
     }
 
     pub fn has(&self, key: &str) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).contains_key(key)
+        self.0.read().contains_key(key)
     }
 }

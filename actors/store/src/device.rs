@@ -3,12 +3,13 @@
 use std::{
     io,
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use millpond_core::disk::{BlockDevice, DiskSpace};
+use parking_lot::{Mutex, RwLock};
 
 /// Opens the store's file. Called again after a failure, when the previous device has been dropped.
 pub type OpenDevice = Box<dyn Fn() -> io::Result<Box<dyn BlockDevice>> + Send + Sync>;
@@ -71,12 +72,12 @@ impl Watch {
     pub fn is_as_synced(&self, device: &dyn BlockDevice) -> io::Result<bool> {
         let mut on_disk = vec![0; HEADER_BYTES.min(device.len()? as usize)];
         device.read(0, &mut on_disk)?;
-        Ok(on_disk == self.header.lock().unwrap_or_else(PoisonError::into_inner).synced)
+        Ok(on_disk == self.header.lock().synced)
     }
 
     /// For an opening whose writes stay in memory: it starts with the same header and does not change this one.
     pub fn detached(&self) -> Watch {
-        let synced = self.header.lock().unwrap_or_else(PoisonError::into_inner).synced.clone();
+        let synced = self.header.lock().synced.clone();
         Watch { header: Mutex::new(Header { current: Vec::new(), synced }), ..Watch::default() }
     }
 
@@ -113,7 +114,7 @@ impl Backend {
     pub fn attach(device: Box<dyn BlockDevice>, watch: Arc<Watch>, min_free_bytes: u64) -> io::Result<Backend> {
         let mut len = device.len()?;
         {
-            let mut header = watch.header.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut header = watch.header.lock();
             let mut on_disk = vec![0; HEADER_BYTES.min(len as usize)];
             device.read(0, &mut on_disk)?;
             if len == 0 {
@@ -142,7 +143,7 @@ impl Backend {
     }
 
     fn with<T>(&self, f: impl FnOnce(&dyn BlockDevice) -> io::Result<T>) -> io::Result<T> {
-        let device = self.device.read().unwrap_or_else(PoisonError::into_inner);
+        let device = self.device.read();
         let device = device.as_deref().ok_or_else(|| io::Error::other("the store is closed"))?;
         self.watch.note(f(device))
     }
@@ -213,7 +214,7 @@ impl redb::StorageBackend for Backend {
 
     fn sync_data(&self) -> io::Result<()> {
         self.with(|device| device.sync())?;
-        let mut header = self.watch.header.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut header = self.watch.header.lock();
         let Header { current, synced } = &mut *header;
         synced.clone_from(current);
         Ok(())
@@ -224,14 +225,14 @@ impl redb::StorageBackend for Backend {
         if offset < HEADER_BYTES as u64 {
             let start = offset as usize;
             let end = HEADER_BYTES.min(start + data.len());
-            let mut header = self.watch.header.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut header = self.watch.header.lock();
             header.current[start..end].copy_from_slice(&data[..end - start]);
         }
         Ok(())
     }
 
     fn close(&self) -> io::Result<()> {
-        self.device.write().unwrap_or_else(PoisonError::into_inner).take();
+        self.device.write().take();
         Ok(())
     }
 }

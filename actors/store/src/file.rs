@@ -5,7 +5,7 @@ mod logged;
 use std::{
     io,
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -15,6 +15,7 @@ use millpond_core::{
     ids::{Incarnation, Origin},
     record::{Class, DropRange},
 };
+use parking_lot::{Mutex, RwLock};
 use redb::{Database, Durability, ReadableDatabase, TableError, WriteTransaction};
 
 use self::logged::open_log;
@@ -255,7 +256,7 @@ impl File {
         if !self.shared.watch.has_holes() || !matches!(self.health, Health::Good) {
             return;
         }
-        self.shared.db.write().unwrap_or_else(PoisonError::into_inner).take();
+        self.shared.db.write().take();
         // If this fails, the file is unchanged.
         let _ = (self.open)()
             .map_err(Fault::io)
@@ -391,7 +392,7 @@ impl File {
 
     /// Closes the database and opens it again at the last good commit.
     fn reopen(&mut self) {
-        let mut db = self.shared.db.write().unwrap_or_else(PoisonError::into_inner);
+        let mut db = self.shared.db.write();
         drop(db.take());
         self.reopened += 1;
         let shared = &self.shared;
@@ -468,7 +469,7 @@ impl File {
 
 impl Shared {
     fn begin_write(&self) -> Result<WriteTransaction, Fault> {
-        let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
+        let db = self.db.read();
         Ok(db.as_ref().ok_or(Fault::Closed)?.begin_write()?)
     }
 }
@@ -495,7 +496,7 @@ impl Drop for File {
                 Ok(())
             });
         }
-        self.shared.db.write().unwrap_or_else(PoisonError::into_inner).take();
+        self.shared.db.write().take();
     }
 }
 

@@ -8,12 +8,10 @@
 //! redb does not report which pages are free. But its integrity check reads every used page completely to compare
 //! checksums, so the pages that it does not read are free.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, sync::Arc};
 
 use millpond_core::{disk::BlockDevice, ranges::RangeSet};
+use parking_lot::Mutex;
 
 use crate::{
     device::{PAGE, Watch},
@@ -39,7 +37,7 @@ pub(crate) fn release_free_pages(device: Box<dyn BlockDevice>, watch: &Watch, op
         return Ok(());
     }
     let last_page = device.len().map_err(Fault::io)? / PAGE;
-    let free = seen.lock().unwrap_or_else(PoisonError::into_inner).gaps(1, last_page.saturating_sub(1));
+    let free = seen.lock().gaps(1, last_page.saturating_sub(1));
     for (first, last) in free {
         device.release(first * PAGE, (last - first + 1) * PAGE).map_err(Fault::io)?;
     }
@@ -61,7 +59,7 @@ impl BlockDevice for Recorder {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         if !out.is_empty() {
             let last = (offset + out.len() as u64 - 1) / PAGE;
-            self.seen.lock().unwrap_or_else(PoisonError::into_inner).insert(offset / PAGE, last);
+            self.seen.lock().insert(offset / PAGE, last);
         }
         self.device.read(offset, out)
     }

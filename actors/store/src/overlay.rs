@@ -1,13 +1,10 @@
 //! A read-only device whose writes stay in memory. Verification and repair use it, because redb writes when it opens a
 //! file.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use millpond_core::disk::BlockDevice;
+use parking_lot::Mutex;
 
 const PAGE: u64 = 4096;
 
@@ -42,11 +39,11 @@ impl Overlay {
 
 impl BlockDevice for Overlay {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.state.lock().unwrap_or_else(PoisonError::into_inner).len)
+        Ok(self.state.lock().len)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         if offset + out.len() as u64 > state.len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -64,7 +61,7 @@ impl BlockDevice for Overlay {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let end = offset + data.len() as u64;
         state.len = state.len.max(end);
         for page in offset / PAGE..end.div_ceil(PAGE) {
@@ -83,7 +80,7 @@ impl BlockDevice for Overlay {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.len = len;
         state.base_len = state.base_len.min(len);
         state.pages.split_off(&len.div_ceil(PAGE));

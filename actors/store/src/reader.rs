@@ -1,11 +1,6 @@
 //! Readers: any number, on any thread. Each call reads the last commit, or that of its snapshot.
 
-use std::{
-    cell::Cell,
-    io,
-    ops::ControlFlow,
-    sync::{Arc, MutexGuard, PoisonError},
-};
+use std::{cell::Cell, io, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -14,6 +9,7 @@ use millpond_core::{
     record::{self, Class, LeftOut, RecordKind},
     time::Timestamp,
 };
+use parking_lot::MutexGuard;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 
 use crate::{
@@ -293,7 +289,7 @@ impl Reader {
 
     /// The class and the key of the last value that could not be read.
     pub(crate) fn suspect(&self) -> MutexGuard<'_, Option<(Class, u64)>> {
-        self.shared.suspect.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.suspect.lock()
     }
 
     /// Calls `each` for the records of a value. An error contains the name of the value.
@@ -320,7 +316,7 @@ impl Reader {
         if let Some(pinned) = &self.pinned {
             return Ok(pinned.clone());
         }
-        let db = self.shared.db.read().unwrap_or_else(PoisonError::into_inner);
+        let db = self.shared.db.read();
         Ok(Arc::new(db.as_ref().ok_or(Fault::Closed)?.begin_read()?))
     }
 }

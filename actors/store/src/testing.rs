@@ -1,10 +1,6 @@
 //! Devices for tests, in memory. They can lose unsynced writes, run full, and fail.
 
-use std::{
-    collections::BTreeSet,
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, io, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -13,6 +9,7 @@ use millpond_core::{
     record::{Hlc, RecordKind},
     time::Timestamp,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{Append, OpenDevice, Opened, Options, Store};
 
@@ -171,7 +168,7 @@ impl Disk {
     }
 
     fn power(&self) -> MutexGuard<'_, Power> {
-        self.power.lock().unwrap_or_else(PoisonError::into_inner)
+        self.power.lock()
     }
 
     /// Restores the power. Each write since the last sync exists completely, partially, or not at all.
@@ -193,7 +190,7 @@ impl Disk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

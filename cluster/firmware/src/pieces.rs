@@ -1,14 +1,11 @@
 //! Stores files in pieces that are named after their hashes.
 
-use std::{
-    collections::BTreeSet,
-    io,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
 use millpond_env::{Disk, Env};
 use millpond_query::ApiError;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 pub const PIECE_BYTES: usize = 256 << 10;
@@ -57,7 +54,7 @@ impl Pieces {
     }
 
     pub fn stored(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stored.lock()
     }
 
     pub fn has(&self, file: &File) -> bool {

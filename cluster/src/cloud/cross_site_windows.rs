@@ -1,10 +1,7 @@
 //! Windows over all sites of a tenant. When the cloud defines a window with the same name as the sites, the panes of
 //! the sites are merged into one pane. It is journaled, published and evaluated by rules like any other.
 
-use std::{
-    ops::ControlFlow,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{ops::ControlFlow, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_actors::{
@@ -23,6 +20,7 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Consumer;
 use crate::sites::SiteReplicas;
@@ -67,7 +65,7 @@ impl Windows {
     }
 
     fn merged(&self) -> MutexGuard<'_, Defined> {
-        self.merged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.merged.lock()
     }
 
     /// Rebuilds the merged panes when the cloud's windows or rules have changed. This reads the replicas of all sites.

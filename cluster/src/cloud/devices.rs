@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::{Mutex, PoisonError},
 };
 
 use async_trait::async_trait;
@@ -14,6 +13,7 @@ use millpond_core::{
 use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_query::{self as query, ApiError, Json};
 use millpond_store::ReadError;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::{Cloud, Consumer, query::Tiers};
@@ -43,14 +43,14 @@ impl Devices {
             return;
         }
         let homes = record::decode::<Vec<Home>>(payload).unwrap_or_default();
-        let mut sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sites = self.0.lock();
         let known = sites.entry(site.to_owned()).or_default();
         known.extend(homes.into_iter().map(|home| home.device));
     }
 
     /// Devices with their sites, for the sites that match.
     fn of(&self, is_asked: impl Fn(&str) -> bool) -> BTreeMap<String, Vec<String>> {
-        let sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sites = self.0.lock();
         let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (site, devices) in sites.iter().filter(|(site, _)| is_asked(site)) {
             for device in devices {

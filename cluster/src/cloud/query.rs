@@ -1,9 +1,6 @@
 //! Queries over all tiers. The manifest determines for each record whether it is read from the lake or from a replica.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{
     planted::{self, Bug},
@@ -111,7 +108,7 @@ impl Cloud {
         asked: &Query,
         tenant: String,
     ) -> Result<Found, ApiError> {
-        let cache = || self.0.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || self.0.cache.lock();
         {
             let mut cache = cache();
             if cache.manifest != manifest.number {

@@ -15,7 +15,7 @@ mod site_stream;
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use millpond_actors::config::CloudSettings;
@@ -26,6 +26,7 @@ use millpond_proto::uplink::{
     cloud_definitions::{Order, Text},
     rollout::{Effect, Rollouts},
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -98,7 +99,7 @@ impl Control {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Applies a change to the rollouts and carries out its effects. Also returns the number of the change.

@@ -1,10 +1,7 @@
 //! The actor of one site, which owns the ledger of the site's journals. It writes what each [`Intake`] decides to the
 //! journal's replica, and sends the acknowledgements. The transaction ignores records that are already stored.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_core::{
@@ -296,7 +293,7 @@ impl State {
         };
         let (replica, me) = (open.replica.clone(), self.me.clone());
         entry.worker.run(Box::new(move || {
-            let mut replica = replica.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut replica = replica.lock();
             // Queries report summaries that cannot be read.
             commit
                 .puts
@@ -385,7 +382,7 @@ impl State {
             let Some(open) = &entry.open else { continue };
             let (replica, device, failures) = (open.replica.clone(), device.to_owned(), failures.clone());
             entry.worker.run(Box::new(move || {
-                let mut replica = replica.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut replica = replica.lock();
                 if let Err(why) = summaries::forget(&mut replica, &device) {
                     let _ = failures.send(why);
                 }
@@ -404,7 +401,7 @@ impl State {
         let commit = ReplicaCommit { retain, keep_from, now_ms, ..ReplicaCommit::default() };
         let replica = open.replica.clone();
         worker.run(Box::new(move || {
-            if let Err(error) = replica.lock().unwrap_or_else(PoisonError::into_inner).commit(&commit) {
+            if let Err(error) = replica.lock().commit(&commit) {
                 tracing::warn!(%error, "archived events could not be deleted from a replica");
             }
         }));

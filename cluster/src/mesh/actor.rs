@@ -2,7 +2,7 @@
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use async_trait::async_trait;
@@ -15,6 +15,7 @@ use millpond_proto::{
     wire::{self, Message},
 };
 use millpond_store::{ReadError, Reader};
+use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::{Semaphore, oneshot};
@@ -323,7 +324,7 @@ impl Mesh {
     /// Shows readers outside the actor which replicas are open.
     pub(super) fn share_replicas(&self) {
         let copies = self.replicas.readers().map(|(journal_id, reader)| self.copy_of(journal_id, reader));
-        *self.shared.lock().unwrap_or_else(PoisonError::into_inner) = copies.collect();
+        *self.shared.lock() = copies.collect();
     }
 
     pub(super) fn copy_of(&self, journal_id: JournalId, reader: &Reader) -> Replica {

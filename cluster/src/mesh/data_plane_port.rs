@@ -1,10 +1,7 @@
 //! The mesh as the data plane and the gateway see it: implements [`ClusterPort`]. The interfaces of the site's API are
 //! implemented next to their subjects, such as `twins.rs`.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_actors::site::{Arrived, ClusterPort, Replica};
@@ -186,7 +183,7 @@ impl OtherSiteApi for DataPlanePort {
 #[async_trait]
 impl ClusterPort for DataPlanePort {
     fn copies(&self) -> Vec<Replica> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.copies.lock().clone()
     }
 
     async fn search(&self, query: &Query) -> Result<(Found, Warnings), ApiError> {

@@ -1,11 +1,7 @@
 //! The replicas of other nodes' journals that this node stores. Each has its own file and worker, so that a slow commit
 //! does not delay the other replicas.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
 use millpond_actors::{Fill, journal::ages::Ages};
@@ -25,6 +21,7 @@ use millpond_store::{
     Append, CommitError, OpenDevice, OpenError, Options, Put, Reader, ReplicaCommit, ReplicaCommitted, ReplicaRun,
     ReplicaStore, Retention, Table,
 };
+use parking_lot::Mutex;
 
 use super::{actor::Mesh, record_reader::state_records};
 
@@ -148,7 +145,7 @@ impl Replicas {
     /// What fills the holes of a replica.
     pub fn fill(&self, journal_id: JournalId) -> Option<Fill> {
         let replica = self.all.get(&journal_id)?.open.as_ref()?.0.clone();
-        Some(Arc::new(move |hole, records| replica.lock().unwrap_or_else(PoisonError::into_inner).fill(hole, records)))
+        Some(Arc::new(move |hole, records| replica.lock().fill(hole, records)))
     }
 
     /// Starts to replace a damaged replica by an empty one. Returns whether it was open.
@@ -216,7 +213,7 @@ impl Replicas {
         };
         let tell = self.tell.clone();
         copy.worker.run(Box::new(move || {
-            let result = replica.lock().unwrap_or_else(PoisonError::into_inner).commit(&commit);
+            let result = replica.lock().commit(&commit);
             tell(Done::Stored { journal_id, runs: keys, result });
         }));
     }
@@ -232,7 +229,7 @@ impl Replica {
     fn take_checkpoint(&mut self, replica: &Mutex<ReplicaStore>) {
         let Some(checkpoint) = &self.checkpoint else { return };
         let complete = {
-            let replica = replica.lock().unwrap_or_else(PoisonError::into_inner);
+            let replica = replica.lock();
             Track::ALL.into_iter().all(|track| prefix(replica.held().track(track).iter()) >= checkpoint.cursor.0)
         };
         if !complete {

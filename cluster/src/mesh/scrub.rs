@@ -8,10 +8,7 @@
 //!
 //! What cannot be repaired is reported, and retried.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::PoisonError,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_actors::Fill;
 use millpond_core::{
@@ -110,7 +107,7 @@ impl Scrub {
     }
 
     fn files(&self) -> BTreeMap<JournalId, Reader> {
-        let replicas = self.replicas.lock().unwrap_or_else(PoisonError::into_inner);
+        let replicas = self.replicas.lock();
         let replicas = replicas
             .iter()
             .map(|copy| (JournalId { origin: copy.origin, incarnation: copy.incarnation }, copy.reader.clone()));

@@ -2,13 +2,14 @@ use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     task::{Context, Poll, Wake, Waker},
 };
 
 use millpond_env::Datagrams;
+use parking_lot::Mutex;
 use quinn::{AsyncUdpSocket, udp::Transmit};
 
 use super::QuinnSocket;
@@ -25,7 +26,7 @@ struct Narrow {
 impl Narrow {
     fn make_room(&self, datagrams: usize) {
         self.room.fetch_add(datagrams, Ordering::SeqCst);
-        if let Some(waker) = self.waker.lock().unwrap().take() {
+        if let Some(waker) = self.waker.lock().take() {
             waker.wake();
         }
     }
@@ -37,7 +38,7 @@ impl Datagrams for Narrow {
             return Poll::Ready(Err(io::ErrorKind::NetworkUnreachable.into()));
         }
         if self.room.load(Ordering::SeqCst) == 0 {
-            *self.waker.lock().unwrap() = Some(cx.waker().clone());
+            *self.waker.lock() = Some(cx.waker().clone());
             return Poll::Pending;
         }
         self.room.fetch_sub(1, Ordering::SeqCst);

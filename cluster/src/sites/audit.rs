@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
@@ -24,6 +24,7 @@ use millpond_proto::{
     wire::{self, Reply, Request},
 };
 use millpond_query::warnings::{Missing, Warning, Warnings};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Notify;
@@ -139,7 +140,7 @@ impl Sites {
 
 impl Exchange {
     fn receivers(&self) -> MutexGuard<'_, Vec<Arc<Receiver>>> {
-        self.receivers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.receivers.lock()
     }
 
     /// Starts a task for each new connection, and ends those of closed ones. Returns the peers.

@@ -11,10 +11,11 @@ use millpond_proto::{
     wire::{self, Reply, Request},
 };
 
-use super::{Sites, bandwidth};
+use super::Sites;
 use crate::{
     identity::Trusted,
     transport::{Link, Replies},
+    uplink::bandwidth,
 };
 
 pub(crate) const FIRMWARE: &str = "firmware";

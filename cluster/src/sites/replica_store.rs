@@ -3,11 +3,7 @@
 //!
 //! They remain when a site is no longer trusted, until an operator deletes the folder.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use millpond_actors::{journal::ages::Ages, site::Replica};
 use millpond_core::{record, window::WindowSpec};
@@ -18,6 +14,7 @@ use millpond_proto::{
     wire::Run,
 };
 use millpond_store::{Reader, ReplicaCommit, Retention};
+use parking_lot::{Mutex, MutexGuard};
 use tracing::error;
 
 use crate::{
@@ -71,7 +68,7 @@ impl SiteReplicas {
         let sites = self.sites();
         let copies = sites.get(site).into_iter().flat_map(|held| &held.copies);
         let tracks = copies.flat_map(|(journal_id, open)| {
-            let replica = open.replica.lock().unwrap_or_else(PoisonError::into_inner);
+            let replica = open.replica.lock();
             let held = replica.held();
             millpond_core::record::Track::ALL.map(|track| (*journal_id, track, held.track(track).clone()))
         });
@@ -138,7 +135,7 @@ impl SiteReplicas {
             now_ms: self.ages.stamp_ms(),
             ..ReplicaCommit::default()
         };
-        let mut replica = open.replica.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replica = open.replica.lock();
         replica.commit(&commit).map(|committed| committed.records).map_err(|error| error.to_string())
     }
 
@@ -156,7 +153,7 @@ impl SiteReplicas {
     }
 
     fn sites(&self) -> MutexGuard<'_, BTreeMap<String, Held>> {
-        self.sites.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sites.lock()
     }
 }
 

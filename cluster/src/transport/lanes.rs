@@ -7,14 +7,12 @@
 //! priority in one of eight time slices. This costs nothing when no lower class is waiting. When all are waiting, the
 //! lowest gets at least 1/32 of the bandwidth.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use millpond_core::{record::Class, time::Span};
 use millpond_env::{Env, Mono};
+use parking_lot::{Mutex, MutexGuard};
 use quinn::{Connection, SendStream, VarInt};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -166,6 +164,6 @@ impl Lane {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }

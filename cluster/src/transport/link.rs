@@ -1,14 +1,11 @@
 //! A connection to a peer, as the rest of the node uses it.
 
-use std::{
-    fmt,
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record::Class, time::Span};
 pub use millpond_proto::links::LinkId;
+use parking_lot::Mutex;
 use quinn::{Connection, VarInt};
 use tokio_util::sync::CancellationToken;
 
@@ -85,7 +82,7 @@ impl Link {
 
     /// Queues a frame on each connection to the peer. It can overtake all others, arrive twice, or be lost.
     pub fn send_ahead(&self, frame: Bytes) {
-        let express = self.0.express.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let express = self.0.express.lock().clone();
         let frame = self.0.dialect.speak(frame);
         // Also on the link: an express connection whose packets are dropped stays open until its timeout.
         for lanes in express.iter().chain([&self.0.lanes]) {
@@ -122,12 +119,12 @@ impl Link {
     }
 
     pub(super) fn set_express(&self, lanes: Option<Arc<Lanes>>) {
-        *self.0.express.lock().unwrap_or_else(PoisonError::into_inner) = lanes;
+        *self.0.express.lock() = lanes;
     }
 
     /// A peer has at most one, so this closes its earlier one.
     pub(super) fn set_peer_express(&self, connection: Option<Connection>) {
-        let mut present = self.0.peer_express.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut present = self.0.peer_express.lock();
         if let Some(earlier) = std::mem::replace(&mut *present, connection) {
             earlier.close(VarInt::from_u32(GOODBYE), b"goodbye");
         }

@@ -8,7 +8,7 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -16,6 +16,7 @@ use std::{
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_proto::{sites, wire::FRAME_BYTES_MAX};
+use parking_lot::MutexGuard;
 use quinn::{ClientConfig, Connection, RecvStream, SendStream, VarInt};
 use rustls::{
     RootCertStore,

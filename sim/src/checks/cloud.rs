@@ -27,7 +27,7 @@ use millpond_store::Held;
 use self::lake::Archived;
 use super::{
     Found,
-    site::{Copy, Reading, Site, short},
+    site::{Reading, Replica, Site, short},
     tally::{Findings, true_time},
 };
 use crate::{
@@ -46,7 +46,7 @@ struct Delivered<'a> {
     cloud: &'a NodeEvidence,
     name: &'a str,
     site: Site<'a>,
-    copies: BTreeMap<JournalId, Copy>,
+    copies: BTreeMap<JournalId, Replica>,
     /// `None`: the cloud archives nothing.
     lake: Option<Rc<Archived>>,
     /// By number of the member: whether it delivers.
@@ -137,7 +137,7 @@ impl<'a> Delivered<'a> {
         for copy in cloud.others.iter().filter(|copy| copy.site == name) {
             let replica =
                 copy.replica.as_ref().map_err(|why| format!("the copy of {}: {why}", short(copy.journal_id)))?;
-            copies.insert(copy.journal_id, Copy::read(replica, evidence)?);
+            copies.insert(copy.journal_id, Replica::read(replica, evidence)?);
         }
         let until = true_time(Instant(evidence.stopped().0)).as_millis() - ON_ITS_WAY_MS;
         Ok(Some(Delivered { cloud, name, site, copies, lake: lake.clone(), delivers, until }))

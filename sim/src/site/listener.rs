@@ -1,11 +1,12 @@
 //! Who listens in a node of a cloud, so that it is known in which order the results of sites were told.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use millpond_cluster::cloud::Consumer;
 use millpond_core::{record::RecordKind, window::decode_panes};
 use millpond_proto::{replication::JournalId, wire::Record};
+use parking_lot::Mutex;
 
 use crate::evidence::{Given, GivenRecord};
 
@@ -20,7 +21,7 @@ impl Listener {
     }
 
     pub fn take(&self) -> Vec<Given> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 
@@ -35,7 +36,7 @@ impl Consumer for OfBoot {
         let records = records.iter().map(|record| GivenRecord { seq: record.seq.0, of: lives_of(record) }).collect();
         let journal_id = (journal_id.origin, journal_id.incarnation);
         let given = Given { boot: self.boot, site: site.to_owned(), journal_id, records };
-        self.given.lock().unwrap_or_else(PoisonError::into_inner).push(given);
+        self.given.lock().push(given);
     }
 }
 

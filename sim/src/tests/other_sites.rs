@@ -2,7 +2,7 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use millpond_actors::config::Config;
@@ -14,6 +14,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_proto::sites::policy::SharingPolicy;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::run;
@@ -205,11 +206,11 @@ impl Country {
         self.world.enter(self.outside, || {
             env.spawn(async move {
                 let said = client.ask(method, &path, body.map(Into::into)).await.map_err(|error| error.to_string());
-                *tell.lock().expect("nobody panics here") = Some(said);
+                *tell.lock() = Some(said);
             });
         });
         for _ in 0..600 {
-            if let Some(answer) = answer.lock().expect("nobody panics here").take() {
+            if let Some(answer) = answer.lock().take() {
                 return answer;
             }
             self.run(Span::from_millis(50));

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::{
@@ -84,11 +85,11 @@ impl Town {
         self.world.enter(self.outside, || {
             env.spawn(async move {
                 let said = client.ask(method, &path, body).await.map_err(|error| error.to_string());
-                *tell.lock().expect("nobody panics here") = Some(said);
+                *tell.lock() = Some(said);
             });
         });
         for _ in 0..600 {
-            if let Some(answer) = answer.lock().expect("nobody panics here").take() {
+            if let Some(answer) = answer.lock().take() {
                 return answer;
             }
             self.run(Span::from_millis(50));
@@ -136,7 +137,7 @@ async fn device(env: Env, node: &str, name: &str, heard: Arc<Mutex<Vec<(String, 
         connection.session().acks();
         for message in messages {
             let said: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
-            heard.lock().expect("nobody panics here").push((message.topic.clone(), said.clone()));
+            heard.lock().push((message.topic.clone(), said.clone()));
             let now = env.now();
             if message.topic.ends_with("/twin/delta") {
                 if said.as_object().is_some_and(|todo| !todo.is_empty()) {
@@ -180,8 +181,7 @@ fn three_boxes_share_a_twin() {
             .as_ref()
             .is_ok_and(|command| command["status"] == "delivered" && command["answer"] == json!({"did": "stop"}))
     });
-    let commands =
-        heard.lock().expect("nobody panics here").iter().filter(|(topic, _)| topic.ends_with("/commands/7")).count();
+    let commands = heard.lock().iter().filter(|(topic, _)| topic.ends_with("/commands/7")).count();
     assert_eq!(commands, 1);
     // Texts are judged, and the same everywhere.
     let rule = "when = { type = \"threshold\", metric = \"t\", op = \">\", value = 9.0 }";
@@ -242,7 +242,7 @@ fn a_command_waits_for_its_device_and_follows_it() {
     town.agree("/v1/devices/press/commands/waits", |answer| {
         answer.as_ref().is_ok_and(|command| command["status"] == "delivered")
     });
-    let heard = heard.lock().expect("nobody panics here").clone();
+    let heard = heard.lock().clone();
     let commands: Vec<&str> =
         heard.iter().map(|(topic, _)| topic.as_str()).filter(|topic| topic.contains("/commands/")).collect();
     assert_eq!(commands, ["devices/press/commands/waits"]);

@@ -1,10 +1,8 @@
 //! Random bytes and ephemeral keys from a stream of the seed.
 
-use std::{
-    fmt,
-    sync::{Mutex, PoisonError},
-};
+use std::fmt;
 
+use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
 use rustls::{
     Error, NamedGroup, PeerMisbehaved,
@@ -20,7 +18,7 @@ impl Random {
     }
 
     fn draw(&self, into: &mut [u8]) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).fill_bytes(into);
+        self.0.lock().fill_bytes(into);
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use millpond_cluster::quic::{self, Identity};
 use millpond_core::time::Span;
 use millpond_env::Env;
+use parking_lot::Mutex;
 use quinn::{Connection, Endpoint, TransportConfig};
 
 mod joins;
@@ -108,12 +109,12 @@ async fn serve(env: Env, identity: Identity, seen: Shared) {
             while let Ok(mut receive) = uni.accept_uni().await {
                 let all = receive.read_to_end(BYTES).await.unwrap();
                 let salt = (0..UNI_STREAMS).find(|salt| all == pattern(*salt)).expect("a stream is whole");
-                shared.lock().unwrap().uni.push(salt);
+                shared.lock().uni.push(salt);
             }
         });
         env.spawn(async move {
             while datagrams.read_datagram().await.is_ok() {
-                count.lock().unwrap().datagrams += 1;
+                count.lock().datagrams += 1;
             }
         });
     }
@@ -148,12 +149,12 @@ async fn call(env: Env, identity: Identity, seen: Shared) {
         });
     }
     let whole = echo(&connection, &pattern(9)).await == pattern(9);
-    seen.lock().unwrap().echoed = whole;
+    seen.lock().echoed = whole;
     env.sleep(Span::from_secs(HOUR)).await;
     let answer = echo(&connection, b"still there?").await;
-    seen.lock().unwrap().after_an_hour = answer == b"still there?";
+    seen.lock().after_an_hour = answer == b"still there?";
     let closed = connection.closed().await;
-    seen.lock().unwrap().closed = Some(closed.to_string());
+    seen.lock().closed = Some(closed.to_string());
 }
 
 /// Transfers with a partition in the middle, an hour of silence, a question, and the power of the server goes.
@@ -167,18 +168,18 @@ fn talk(seed: u64) -> (Seen, u64) {
     let (identity, shared) = (authority.issue("client"), seen.clone());
     world.enter(CLIENT, || client.clone().spawn(call(client, identity, shared)));
     run(&mut world, SECOND / 2);
-    assert!(!seen.lock().unwrap().echoed, "the partition comes too late");
+    assert!(!seen.lock().echoed, "the partition comes too late");
     world.network().cut_both(SERVER, CLIENT);
     run(&mut world, 20 * SECOND);
     world.network().heal_all();
     run(&mut world, 100 * SECOND);
-    assert!(seen.lock().unwrap().echoed);
+    assert!(seen.lock().echoed);
     run(&mut world, HOUR as u64 * SECOND);
-    assert!(seen.lock().unwrap().closed.is_none());
+    assert!(seen.lock().closed.is_none());
     world.power_off(SERVER);
     run(&mut world, 120 * SECOND);
     let hash = world.core().tracer().hash();
-    let seen = seen.lock().unwrap().clone();
+    let seen = seen.lock().clone();
     (seen, hash)
 }
 
@@ -201,7 +202,7 @@ async fn chatter(env: Env, identity: Identity, seen: Shared) {
     while connection.send_datagram(vec![7; 200].into()).is_ok() {
         env.sleep(Span::from_millis(100)).await;
     }
-    seen.lock().unwrap().closed = Some(connection.closed().await.to_string());
+    seen.lock().closed = Some(connection.closed().await.to_string());
 }
 
 #[test]
@@ -219,10 +220,10 @@ fn a_server_that_was_killed_resets_its_old_connections_when_it_runs_again() {
     run(&mut world, 5 * SECOND);
     world.power_off(SERVER);
     run(&mut world, 3 * SECOND);
-    assert_eq!(seen.lock().unwrap().closed, None);
+    assert_eq!(seen.lock().closed, None);
     start(&mut world);
     run(&mut world, 10 * SECOND);
-    assert_eq!(seen.lock().unwrap().closed.as_deref(), Some("reset by peer"));
+    assert_eq!(seen.lock().closed.as_deref(), Some("reset by peer"));
 }
 
 #[test]
@@ -242,11 +243,11 @@ fn who_has_no_certificate_of_the_authority_is_not_let_in() {
                 Ok(connection) => connection.closed().await,
                 Err(error) => error,
             };
-            *tell.lock().unwrap() = Some(closed.to_string());
+            *tell.lock() = Some(closed.to_string());
         });
     });
     run(&mut world, 30 * SECOND);
-    let closed = result.lock().unwrap().take().expect("the connection ends");
+    let closed = result.lock().take().expect("the connection ends");
     assert!(closed.contains("certificate") || closed.contains("UnknownCA"), "{closed}");
 }
 

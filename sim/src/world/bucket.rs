@@ -13,13 +13,14 @@ mod objects;
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
 use millpond_core::time::Span;
 use millpond_env::Env;
 use object_store::{Error, ObjectStore, Result};
+use parking_lot::{Mutex, MutexGuard};
 use rand::{RngExt, rngs::StdRng};
 
 use self::{client::Client, objects::Objects};
@@ -132,7 +133,7 @@ impl Bucket {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     /// Sends an operation on its way. `answer` runs at `place` when the answer is there, which may be never.

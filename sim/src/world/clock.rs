@@ -4,7 +4,7 @@ use std::{
     future::Future,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll, Waker},
@@ -12,6 +12,7 @@ use std::{
 
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Clock, Mono};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::core::{Act, Core, Instant, Place};
 
@@ -89,7 +90,7 @@ impl Drifting {
     }
 
     fn line(&self) -> MutexGuard<'_, Line> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner)
+        self.line.lock()
     }
 }
 
@@ -175,7 +176,7 @@ impl Alarm {
     }
 
     fn waker(&self) -> MutexGuard<'_, Option<Waker>> {
-        self.waker.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waker.lock()
     }
 }
 

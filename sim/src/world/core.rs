@@ -4,9 +4,10 @@ use std::{
     cmp::{Ordering, Reverse},
     collections::BinaryHeap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{clock::Alarm, trace::Tracer};
@@ -129,7 +130,7 @@ impl Core {
 
     /// The lock is not to be held while the world moves.
     pub fn tracer(&self) -> MutexGuard<'_, Tracer> {
-        self.tracer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tracer.lock()
     }
 
     /// Whether this boot of the host is still running.
@@ -191,7 +192,7 @@ impl Core {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

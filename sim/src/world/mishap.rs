@@ -9,10 +9,12 @@ use std::{
     collections::BTreeMap,
     panic,
     sync::{
-        Mutex, Once, PoisonError,
+        Once,
         atomic::{AtomicU64, Ordering},
     },
 };
+
+use parking_lot::Mutex;
 
 use super::core::{Core, Place};
 
@@ -36,11 +38,11 @@ impl Mishaps {
 
     /// From the next start of an actor on, data of `device` makes `place` panic.
     pub fn poison(&self, place: &'static str, device: &str) {
-        self.trips.lock().unwrap_or_else(PoisonError::into_inner).insert(place, device.to_owned());
+        self.trips.lock().insert(place, device.to_owned());
     }
 
     pub(crate) fn trips(&self, place: &'static str) -> Option<String> {
-        self.trips.lock().unwrap_or_else(PoisonError::into_inner).get(place).cloned()
+        self.trips.lock().get(place).cloned()
     }
 
     pub(crate) fn strike(&self, core: &Core, place: Place) {

@@ -26,21 +26,21 @@ use std::{
     collections::BTreeMap,
     fmt, io,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use async_trait::async_trait;
 use millpond_env::{Datagrams, Listener, Neighbours, Net, Stream};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::{connection::Connection, link::Links, ports::Machine};
-use super::core::{Core, HostId, Instant, Place};
-
 pub use self::{
     connection::{SEGMENT_BYTES_MAX, WINDOW},
     datagram::{DATAGRAM_BYTES_MAX, INBOX_BYTES_MAX},
     link::LinkSpec,
     ports::BACKLOG_MAX,
 };
+use super::core::{Core, HostId, Instant, Place};
 
 /// The network as its world sees it. Cheap to clone.
 #[derive(Clone)]
@@ -206,7 +206,7 @@ struct State {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn now(&self) -> Instant {

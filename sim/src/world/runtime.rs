@@ -4,12 +4,13 @@ use std::{
     future::Future,
     pin::Pin,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Waker},
 };
 
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Stray uses of tokio's timers or sockets panic in it, loudly.
@@ -25,8 +26,8 @@ struct Idle {
 }
 
 impl Idle {
-    fn waker(&self) -> std::sync::MutexGuard<'_, Option<Waker>> {
-        self.waker.lock().unwrap_or_else(PoisonError::into_inner)
+    fn waker(&self) -> parking_lot::MutexGuard<'_, Option<Waker>> {
+        self.waker.lock()
     }
 }
 
@@ -101,12 +102,12 @@ mod tests {
                 for _ in 0..300 {
                     millpond_env::yield_now().await;
                 }
-                sink.lock().unwrap().push(n);
+                sink.lock().push(n);
             }
         });
         for n in 0..100 {
             runtime.drive(|| tx.send(n).unwrap());
-            assert_eq!(*seen.lock().unwrap(), (0..=n).collect::<Vec<u32>>());
+            assert_eq!(*seen.lock(), (0..=n).collect::<Vec<u32>>());
         }
         drop(tx);
         runtime.drive(|| ());

@@ -6,10 +6,11 @@ use std::{
     future::Future,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    sync::{Arc, atomic::AtomicU64},
 };
 
 use millpond_env::{Blocking, Entropy, Spawner, Trace, Worker};
+use parking_lot::{Mutex, MutexGuard};
 use rand::{RngExt, rngs::StdRng};
 use tokio::runtime::Handle;
 
@@ -108,7 +109,7 @@ impl Shared {
 
     /// What handing work to a thread and back costs.
     fn pause(&self) -> u64 {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner).random_range(5_000..80_000)
+        self.rng.lock().random_range(5_000..80_000)
     }
 }
 
@@ -194,5 +195,5 @@ fn next(shared: Arc<Shared>, line: Arc<Mutex<Line>>, debt: u64) {
 }
 
 fn lock(line: &Mutex<Line>) -> MutexGuard<'_, Line> {
-    line.lock().unwrap_or_else(PoisonError::into_inner)
+    line.lock()
 }

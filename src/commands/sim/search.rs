@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
     process::ExitCode,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -16,6 +16,7 @@ use millpond_sim::{
     rehearsal::{Options, Plan},
     scenario::SHIPPED,
 };
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -171,7 +172,7 @@ async fn look_for(env: &Env, args: &Args, work: &Arc<Work>, total: u64, sums: &m
 /// A job: a rehearsal lives on one thread from its beginning to its end.
 fn take_turns(work: &Work, done: &mpsc::UnboundedSender<Done>) {
     while !work.enough.load(Ordering::Relaxed) {
-        let next = work.left.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        let next = work.left.lock().pop_front();
         let Some((at, seed)) = next else { return };
         let (plan, options) = (work.plans[at].clone(), Options { seed, injections: None });
         let go_on = |_: &_| !work.enough.load(Ordering::Relaxed);

@@ -11,7 +11,7 @@ use std::{
     convert::Infallible,
     future::poll_fn,
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use anyhow::{Context, Result};
@@ -20,6 +20,7 @@ use coap_lite::{MessageClass, MessageType, Packet, ResponseType};
 use millpond_actors::config::sources::CoapSource;
 use millpond_core::time::Span;
 use millpond_env::{Datagrams, Mono};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -101,7 +102,7 @@ impl Connector for Coap {
 
 impl Server {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn next_id(&self) -> u16 {

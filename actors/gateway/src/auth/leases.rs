@@ -12,7 +12,7 @@ use std::{
     collections::BTreeMap,
     future::poll_fn,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
@@ -21,6 +21,7 @@ use std::{
 use futures_util::task::AtomicWaker;
 use millpond_core::time::Span;
 use millpond_env::Env;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Auth, Credential, Login, Reason};
 
@@ -76,7 +77,7 @@ impl Lease {
         if !self.inbox.is_set.load(Ordering::Acquire) {
             return Poll::Pending;
         }
-        let mut change = self.inbox.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut change = self.inbox.change.lock();
         self.inbox.is_set.store(false, Ordering::Release);
         change.take().map_or(Poll::Pending, Poll::Ready)
     }
@@ -124,7 +125,7 @@ impl Open {
 
 impl Inbox {
     fn put(&self, change: Change) {
-        let mut slot = self.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.change.lock();
         *slot = Some(change);
         self.is_set.store(true, Ordering::Release);
         drop(slot);
@@ -213,7 +214,7 @@ impl Auth {
     }
 
     fn leases(&self) -> MutexGuard<'_, Leases> {
-        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leases.lock()
     }
 }
 

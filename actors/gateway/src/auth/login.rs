@@ -1,7 +1,8 @@
 //! An authenticated client, and what it has presented.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
+use millpond_api::audit::Author;
 use millpond_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -190,4 +191,15 @@ pub(super) fn fingerprint(parts: &[&[u8]]) -> u64 {
     let mut first = [0; 8];
     hasher.finalize_xof().fill(&mut first);
     u64::from_le_bytes(first)
+}
+
+/// The author of a request over HTTP, for the audit trail.
+pub(crate) fn author(login: Option<&Login>, address: Option<IpAddr>) -> Author {
+    Author {
+        login: login.map(|login| login.name.to_string()).unwrap_or_default(),
+        kind: login.map(|login| login.kind().name()).unwrap_or_default().to_owned(),
+        address: address.map(|address| address.to_canonical().to_string()).unwrap_or_default(),
+        via: "http".to_owned(),
+        tenant: login.and_then(|login| login.tenant.as_deref()).map(str::to_owned),
+    }
 }

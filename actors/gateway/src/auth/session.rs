@@ -10,12 +10,13 @@
 //! The number is the time of the login in microseconds, and stays when the cookie is renewed. The key is in the data
 //! directory, so that a restart logs no one out.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
 use millpond_query::ApiError;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::{Auth, Credential, Login, Reason, password::Verifier};
@@ -60,7 +61,7 @@ impl Auth {
     pub async fn begin_session(&self, login: &Login) -> Result<String, Reason> {
         let least = self.unused_session_number(login.id()).await?.max((self.env.wall().0 / 1000).max(0) as u64);
         let number = {
-            let mut last = self.sessions.last_number.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last = self.sessions.last_number.lock();
             *last = least.max(*last + 1);
             *last
         };

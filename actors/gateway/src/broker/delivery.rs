@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     pin::Pin,
-    sync::{Arc, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
 };
 
 use bytes::Bytes;
@@ -75,7 +75,7 @@ impl Broker {
     fn receivers(&self, message: &Arc<Message>, from: Option<SessionKey>) -> Vec<(Arc<Session>, Outgoing)> {
         let mut receivers: BTreeMap<SessionKey, (&Arc<Session>, Outgoing)> = BTreeMap::new();
         let mut shared = Vec::new();
-        let tree = self.tree.read().unwrap_or_else(PoisonError::into_inner);
+        let tree = self.tree.read();
         let outgoing = |subscriber: &Subscriber, group: Option<&Arc<str>>| Outgoing {
             message: message.clone(),
             qos: message.qos.min(subscriber.options.qos),
@@ -173,7 +173,7 @@ impl Broker {
         let (mut rows, mut writing) = (Vec::new(), Writing::new());
         for outgoing in left {
             let member = {
-                let tree = self.tree.read().unwrap_or_else(PoisonError::into_inner);
+                let tree = self.tree.read();
                 let group = outgoing.group.as_deref().and_then(|filter| tree.group(filter));
                 group.and_then(|group| group.next()).map(|member| (member.session.clone(), member.options.qos))
             };

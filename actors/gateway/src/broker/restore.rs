@@ -101,7 +101,7 @@ impl Broker {
         (outbox.is_restored, outbox.is_stored) = (head.ends_ms.is_none(), true);
         let filters: BTreeMap<Box<str>, Subscription> = outbox.filters.clone();
         drop(outbox);
-        let mut tree = self.tree.write().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut tree = self.tree.write();
         for (filter, subscription) in &filters {
             let (options, id) = (subscription.options(), subscription.id);
             let _charge = self.budgets.subscriptions.count(&session.login, tree::bytes_of(filter));

@@ -7,7 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
@@ -15,6 +15,7 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 use millpond_env::Mono;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Message, Rival, Will, queue::Queue, replays::Replays, store::Subscription};
 
@@ -190,6 +191,6 @@ impl Session {
     }
 
     pub(super) fn outbox(&self) -> MutexGuard<'_, Outbox> {
-        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbox.lock()
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{Arc, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
 };
 
 use millpond_core::{limits::MQTT_SESSIONS_MAX, record, time::Span};
@@ -328,7 +328,7 @@ impl Broker {
     /// Removes a session from the broker, and wakes its connection, if any. Other members get the messages of its
     /// shared subscriptions.
     pub(super) fn remove(&self, sessions: &mut Sessions, session: &Arc<Session>) {
-        let mut tree = self.tree.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tree = self.tree.write();
         let mut outbox = session.outbox();
         outbox.ended = true;
         let filters = std::mem::take(&mut outbox.filters);

@@ -7,13 +7,14 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use millpond_core::time::Span;
 use millpond_env::Env;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::stream::Activity;
@@ -97,8 +98,8 @@ impl Connections {
         true
     }
 
-    fn open(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<Activity>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    fn open(&self) -> parking_lot::MutexGuard<'_, BTreeMap<u64, Arc<Activity>>> {
+        self.open.lock()
     }
 }
 

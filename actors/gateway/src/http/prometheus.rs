@@ -14,10 +14,7 @@ mod devices;
 mod read;
 mod response;
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     body::Body,
@@ -38,6 +35,7 @@ use millpond_query::{
     },
     warnings::Warnings,
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use self::{
@@ -98,11 +96,11 @@ impl<'a> Asking<'a> {
     }
 
     fn warn(&self, warnings: Warnings) {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).add(warnings);
+        self.warnings.lock().add(warnings);
     }
 
     fn warnings(&self) -> Warnings {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.warnings.lock().clone()
     }
 
     fn respond(&self, answer: Answer) -> Result<Response, Refused> {

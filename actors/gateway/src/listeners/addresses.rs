@@ -1,10 +1,8 @@
 //! How many connections each address has.
 
-use std::{
-    collections::BTreeMap,
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+
+use parking_lot::Mutex;
 
 /// Counts connections by address, up to a limit for each.
 #[derive(Clone, Debug)]
@@ -28,7 +26,7 @@ impl Addresses {
     /// `None` when the address has as many connections as it may.
     pub fn enter(&self, address: IpAddr) -> Option<Counted> {
         let address = address.to_canonical();
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let count = open.entry(address).or_default();
         if *count >= self.max {
             return None;
@@ -40,7 +38,7 @@ impl Addresses {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if let Some(count) = open.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {

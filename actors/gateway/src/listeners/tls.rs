@@ -8,13 +8,14 @@ use std::{
     fmt, io,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, PoisonError, RwLock, Weak},
+    sync::{Arc, Weak},
     task::{Context, Poll, ready},
 };
 
 use millpond_client::tls::WallTime;
 use millpond_core::time::Span;
 use millpond_env::{Disk, Env, Stream};
+use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{
     Accept, TlsAcceptor,
@@ -87,7 +88,7 @@ impl Tls {
 
     /// The decrypted stream, and the name of the client once it is known.
     pub fn secure(&self, stream: Box<dyn Stream>, peer: SocketAddr) -> (Box<dyn Stream>, Certified) {
-        let config = self.0.config.read().unwrap_or_else(PoisonError::into_inner);
+        let config = self.0.config.read();
         let state = State::Handshake(Box::new(TlsAcceptor::from(config.server.clone()).accept(stream)));
         let (certified, distrusted) = (Certified::default(), Box::pin(config.distrusted.clone().cancelled_owned()));
         (Box::new(Secured { state, peer, certified: certified.clone(), distrusted }), certified)
@@ -100,7 +101,7 @@ async fn keep_reading(env: Env, current: Weak<Current>) {
         let Some(current) = current.upgrade() else { return };
         match read(&env, current.files.clone()).await {
             Ok(mut new) => {
-                let mut config = current.config.write().unwrap_or_else(PoisonError::into_inner);
+                let mut config = current.config.write();
                 if config.hash != new.hash {
                     tracing::info!(file = current.files.certificate, "using the new certificate");
                     if config.authorities.iter().all(|authority| new.authorities.contains(authority)) {

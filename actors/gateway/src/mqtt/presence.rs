@@ -2,8 +2,10 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
+
+use parking_lot::Mutex;
 
 use super::server::Server;
 use crate::auth::{Login, Role};
@@ -27,7 +29,7 @@ impl Presence {
 
     pub fn begin(server: &Arc<Server>, device: &Arc<str>) -> Presence {
         // Under the lock, so that the node gets the changes of a device in their order.
-        let mut connected = server.connected.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connected = server.connected.0.lock();
         *connected.entry(device.clone()).or_default() += 1;
         server.node.presence(device, true);
         Presence { server: server.clone(), device: device.clone() }
@@ -36,7 +38,7 @@ impl Presence {
 
 impl Drop for Presence {
     fn drop(&mut self) {
-        let mut connected = self.server.connected.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connected = self.server.connected.0.lock();
         let Entry::Occupied(mut count) = connected.entry(self.device.clone()) else { return };
         *count.get_mut() -= 1;
         if *count.get() == 0 {

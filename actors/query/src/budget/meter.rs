@@ -1,10 +1,11 @@
 //! Counts the memory of one query while it runs, on any thread.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
 use super::{Budget, Charge, Exceeded, UNKNOWN};
@@ -93,7 +94,7 @@ impl PartialEq for Meter {
 
 impl Part {
     fn whole(&self) -> MutexGuard<'_, Whole> {
-        self.whole.lock().unwrap_or_else(PoisonError::into_inner)
+        self.whole.lock()
     }
 }
 

@@ -79,7 +79,7 @@ impl Site {
     #[expect(clippy::disallowed_methods, reason = "the world of tests is the real one")]
     async fn got(&self, host: &str, count: usize) -> Vec<String> {
         loop {
-            let requests = self.service.requests.lock().expect("not poisoned").clone();
+            let requests = self.service.requests.lock().clone();
             let of_host = requests.iter().filter(|request| request.host == host);
             let got: Vec<String> = of_host
                 .map(|request| request.json())

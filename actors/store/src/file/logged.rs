@@ -1,7 +1,8 @@
 //! Commits that are in the log before they are durable in the file.
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use redb::{Durability, WriteTransaction};
 
 use super::{File, Found, Health, OpenError, Shared, State, load, open_database};

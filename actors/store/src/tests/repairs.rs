@@ -190,14 +190,14 @@ fn a_file_that_was_cut_off_is_damaged_and_what_is_left_is_saved() {
 fn panics_of_redb_over_damage_can_be_told_from_others() {
     use std::{panic, sync::Arc, thread};
     let (disk, _) = filled(&mut Dice(5), None);
-    let seen = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let seen = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let (this, before) = (thread::current().id(), panic::take_hook());
     let of_this_thread = seen.clone();
     panic::set_hook(Box::new(move |info| {
         if thread::current().id() != this {
             return before(info);
         }
-        of_this_thread.lock().unwrap().push(crate::is_damage(info));
+        of_this_thread.lock().push(crate::is_damage(info));
     }));
     let sound = disk.bytes();
     for seed in 0..60 {
@@ -208,9 +208,9 @@ fn panics_of_redb_over_damage_can_be_told_from_others() {
         }
         let _ = crate::verify(&Disk::with_bytes(bytes).opener()).expect("the device can be read");
     }
-    let damage = std::mem::take(&mut *seen.lock().unwrap());
+    let damage = std::mem::take(&mut *seen.lock());
     assert!(!damage.is_empty() && damage.iter().all(|is_damage| *is_damage), "{damage:?}");
     let _ = crate::verify::guarded(|| -> Result<(), _> { panic!("a bug of this crate") });
     let _ = panic::catch_unwind(|| panic!("a bug elsewhere"));
-    assert_eq!(*seen.lock().unwrap(), [false, false]);
+    assert_eq!(*seen.lock(), [false, false]);
 }

@@ -6,7 +6,7 @@ use millpond_core::record::{Class, Track};
 use super::{Delivered, short};
 use crate::{
     checks::{
-        site::{Book, Copy},
+        site::{Book, Replica},
         tally::{Findings, Tally},
     },
     evidence::JournalId,
@@ -76,7 +76,7 @@ fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &Book, tallie
 }
 
 /// What is in the cloud was written by the node of the journal, as far as that is there to compare; a reading was measured in any case.
-fn nothing_made_up(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Copy, tallies: &mut Tallies) {
+fn nothing_made_up(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tallies: &mut Tallies) {
     if let Some((_, journal)) = delivered.site.journals.get(&journal_id) {
         for (seq, row) in &copy.book.records {
             if !journal.records.contains_key(seq) && !journal.gave_up(row.class, *seq) {
@@ -99,7 +99,7 @@ fn nothing_made_up(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Copy
 }
 
 /// The line of a journal adds up, nothing is missing, and nothing is at the site that could have come.
-fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Copy, tallies: &mut Tallies) {
+fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tallies: &mut Tallies) {
     let read = account_of(&copy.reader).and_then(|account| {
         let stats = copy.reader.stats().map_err(|error| error.to_string())?;
         let class = |class: &millpond_store::ClassUsage| {
@@ -153,7 +153,7 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Copy, tallie
 }
 
 /// What is told to have been given up is what the journal has receipts for and the cloud has not.
-fn expired(told: &u64, (copy, gone): (&Copy, u64), journal: &Book, wrong: &mut impl FnMut(String)) {
+fn expired(told: &u64, (copy, gone): (&Replica, u64), journal: &Book, wrong: &mut impl FnMut(String)) {
     let both = copy.held.track(Track::Results).intersection(copy.held.track(Track::Raw));
     let closed = both.iter().flat_map(|(first, last)| first..=last);
     let empty = closed.filter(|seq| !copy.book.records.contains_key(seq)).count() as u64;

@@ -1,10 +1,7 @@
 //! Evidence by hand: devices `d1` and `d2` measure once a second; reading n is stamped and measured n seconds into the run. Five readings
 //! are stored and acknowledged together, a second after the last.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -20,6 +17,7 @@ use millpond_core::{
     window::{Pane, PaneMetric},
 };
 use millpond_store::{Append, Commit, Options, Put, Store, Table};
+use parking_lot::Mutex;
 
 use crate::{
     checks,
@@ -73,18 +71,18 @@ pub struct Memory(Arc<Mutex<Vec<u8>>>);
 
 impl BlockDevice for Memory {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.lock().unwrap_or_else(PoisonError::into_inner).len() as u64)
+        Ok(self.0.lock().len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let bytes = self.0.lock();
         let from = bytes.get(offset as usize..offset as usize + out.len());
         out.copy_from_slice(from.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bytes = self.0.lock();
         let end = offset as usize + data.len();
         if bytes.len() < end {
             bytes.resize(end, 0);
@@ -94,7 +92,7 @@ impl BlockDevice for Memory {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).resize(len as usize, 0);
+        self.0.lock().resize(len as usize, 0);
         Ok(())
     }
 

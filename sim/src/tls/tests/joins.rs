@@ -64,11 +64,11 @@ impl Site {
         self.world.enter(host, || {
             env.spawn(async move {
                 let done = task.await;
-                *tell.lock().unwrap() = Some(done);
+                *tell.lock() = Some(done);
             });
         });
         run(&mut self.world, 60 * SECOND);
-        slot.lock().unwrap().take().expect("it ends")
+        slot.lock().take().expect("it ends")
     }
 
     fn invite(&mut self, for_seconds: i64) -> Token {

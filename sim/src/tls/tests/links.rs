@@ -1,6 +1,6 @@
 //! Nodes that talk through transports: what arrives, who gets in, and what ends.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::MutexGuard};
+use std::{collections::BTreeSet, net::SocketAddr};
 
 use bytes::Bytes;
 use millpond_cluster::{
@@ -12,6 +12,7 @@ use millpond_core::{
     planted::{Bug, plant},
     record::Class,
 };
+use parking_lot::MutexGuard;
 use tokio::sync::mpsc;
 
 use super::*;
@@ -45,7 +46,7 @@ struct Handle {
 
 impl Handle {
     fn node(&self) -> MutexGuard<'_, Node> {
-        self.node.lock().unwrap()
+        self.node.lock()
     }
 
     fn transport(&self) -> Transport {
@@ -179,7 +180,7 @@ fn ask(stage: &Stage, from: &Handle, question: &'static [u8]) -> Arc<Mutex<Optio
                 Ok(all)
             };
             let all: Result<_, millpond_cluster::transport::LinkError> = all.await;
-            *tell.lock().unwrap() = Some(all.map_err(|error| error.to_string()));
+            *tell.lock() = Some(all.map_err(|error| error.to_string()));
         });
     });
     answer
@@ -205,8 +206,8 @@ fn lanes(seed: u64) -> u64 {
         assert_eq!(came, sent, "{class:?}");
     }
     assert!((170..200).contains(&b.node().datagrams), "{}", b.node().datagrams);
-    assert_eq!(long.lock().unwrap().take(), Some(Ok(LONG.to_vec())));
-    assert_eq!(forgotten.lock().unwrap().take(), Some(Err("the other side abandoned the stream".to_owned())));
+    assert_eq!(long.lock().take(), Some(Ok(LONG.to_vec())));
+    assert_eq!(forgotten.lock().take(), Some(Err("the other side abandoned the stream".to_owned())));
     assert!(!a.datagram(&stage, 1101));
     assert_eq!((a.node().seen.len(), b.node().seen.len()), (1, 1));
     stage.world.core().tracer().hash()
@@ -379,7 +380,7 @@ fn break_protocol(seed: u64, bidirectional: bool, bytes: &'static [u8]) -> (Vec<
             };
             send.write_all(bytes).await.unwrap();
             send.finish().unwrap();
-            *tell.lock().unwrap() = connection.closed().await.to_string();
+            *tell.lock() = connection.closed().await.to_string();
         });
     });
     stage.run(5 * SECOND);
@@ -390,7 +391,7 @@ fn break_protocol(seed: u64, bidirectional: bool, bytes: &'static [u8]) -> (Vec<
     stage.run(5 * SECOND);
     assert!(good.saw("connected"));
     let seen = node.node().seen.clone();
-    let closed = closed.lock().unwrap().clone();
+    let closed = closed.lock().clone();
     (seen, closed)
 }
 

@@ -1,6 +1,6 @@
 //! Nodes of two sites: who is answered, and that a connection between sites is good for nothing else.
 
-use std::{collections::BTreeSet, sync::MutexGuard};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use millpond_cluster::{
@@ -8,6 +8,7 @@ use millpond_cluster::{
     transport::{Event, Options, OtherSite, SiteLink, Transport},
 };
 use millpond_core::ids::Origin;
+use parking_lot::MutexGuard;
 
 use super::*;
 
@@ -31,7 +32,7 @@ struct Handle {
 
 impl Handle {
     fn node(&self) -> MutexGuard<'_, Node> {
-        self.node.lock().unwrap()
+        self.node.lock()
     }
 
     fn transport(&self) -> Transport {

@@ -1,19 +1,20 @@
 //! A store as a program uses it, by the interface that real stores have.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream, stream::BoxStream};
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart, path::Path,
 };
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{Bucket, broken, objects::Objects};
@@ -153,7 +154,7 @@ impl MultipartUpload for Parts {
         self.begun += 1;
         Box::pin(async move {
             let keep = move |_: &mut Objects| {
-                let mut parts = parts.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut parts = parts.lock();
                 let count = parts.len().max(number + 1);
                 parts.resize_with(count, Bytes::new);
                 parts[number] = bytes.clone();
@@ -164,7 +165,7 @@ impl MultipartUpload for Parts {
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        let whole = self.parts.lock().unwrap_or_else(PoisonError::into_inner).concat();
+        let whole = self.parts.lock().concat();
         self.client.put(self.path.clone(), whole.into(), PutMode::Overwrite).await
     }
 

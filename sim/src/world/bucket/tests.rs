@@ -43,7 +43,7 @@ impl Bench {
                         Error::AlreadyExists { .. } => "exists".to_owned(),
                         error => error.to_string(),
                     });
-                    tells.lock().unwrap().push(said);
+                    tells.lock().push(said);
                 }
             });
         });
@@ -66,7 +66,7 @@ fn what_is_stored_is_listed_and_created_once() {
     let mut bench = bench(1);
     let heard = bench.create(3);
     bench.run(10);
-    assert_eq!(*heard.lock().unwrap(), vec![Ok(()); 3]);
+    assert_eq!(*heard.lock(), vec![Ok(()); 3]);
     let store = bench.bucket.at_rest();
     let again = at_once(store.put_opts(&Path::from("0"), "y".into(), PutMode::Create.into()));
     assert!(matches!(again, Err(Error::AlreadyExists { .. })));
@@ -84,7 +84,7 @@ fn a_refusal_did_nothing_and_a_lie_did() {
         bench.bucket.set(spec);
         let heard = bench.create(1);
         bench.run(10);
-        assert!(heard.lock().unwrap()[0].is_err());
+        assert!(heard.lock()[0].is_err());
         assert_eq!((bench.holds(0), bench.bucket.stats().failures()), (there, 1));
     }
 }
@@ -95,7 +95,7 @@ fn a_program_that_created_twice_may_hear_that_it_came_second() {
     bench.bucket.set(StoreSpec { duplicate: 1.0, ..StoreSpec::CALM });
     let heard = bench.create(20);
     bench.run(10);
-    let heard = heard.lock().unwrap();
+    let heard = heard.lock();
     let second = heard.iter().filter(|said| **said == Err("exists".to_owned())).count();
     assert!(heard.len() == 20 && (1..20).contains(&second), "{heard:?}");
 }
@@ -106,9 +106,9 @@ fn nothing_passes_a_cut_and_the_program_gives_up() {
     bench.world.network().cut_both(bench.user, bench.bucket.host());
     let heard = bench.create(1);
     bench.run(9);
-    assert!(heard.lock().unwrap().is_empty());
+    assert!(heard.lock().is_empty());
     bench.run(9);
-    assert!(heard.lock().unwrap()[0].is_err() && !bench.holds(0));
+    assert!(heard.lock()[0].is_err() && !bench.holds(0));
     assert_eq!(bench.bucket.stats().unanswered, 1);
 }
 

@@ -4,11 +4,11 @@ use std::{
     fmt,
     hash::{BuildHasher, Hasher},
     io,
-    sync::MutexGuard,
 };
 
 use foldhash::fast::FixedState;
 use millpond_env::{BlockDevice, DiskSpace};
+use parking_lot::MutexGuard;
 
 use super::{
     Disk,

@@ -1,11 +1,9 @@
 //! A file as it was at one moment, for checkers.
 
-use std::{
-    io,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::io;
 
 use millpond_env::BlockDevice;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::image::{FILE_BYTES_MAX, Image, Spare};
 
@@ -21,7 +19,7 @@ impl View {
     }
 
     fn lock(&self) -> MutexGuard<'_, (Image, Spare)> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -7,11 +7,12 @@ mod streams;
 use std::{
     future::Future,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use millpond_core::time::Span;
 use millpond_env::{Env, Stream};
+use parking_lot::Mutex;
 
 use super::LinkSpec;
 use crate::world::{HostSpec, World, core::HostId};
@@ -82,11 +83,11 @@ impl<T> Slot<T> {
     }
 
     fn set(&self, value: T) {
-        *self.0.lock().unwrap() = Some(value);
+        *self.0.lock() = Some(value);
     }
 
     fn take(&self) -> Option<T> {
-        self.0.lock().unwrap().take()
+        self.0.lock().take()
     }
 }
 

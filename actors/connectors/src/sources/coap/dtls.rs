@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fmt, io,
     net::{Ipv6Addr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
@@ -16,6 +16,7 @@ use anyhow::{Context as _, Error, Result};
 use dimpl::{Config, Dtls, Output, PskResolver};
 use millpond_client::configured_files;
 use millpond_env::{Datagrams, Env};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Beyond this number of unfinished handshakes, the oldest ends.
 const HANDSHAKES_MAX: usize = 256;
@@ -96,7 +97,7 @@ fn random_of(datagram: &[u8]) -> Option<&[u8]> {
 
 impl Secured {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn now(&self) -> Instant {

@@ -12,7 +12,7 @@ use opcua_types::{MessageSecurityMode, StatusCode};
 use crate::{address::CONNECT_TIMEOUT, login, unblock, within};
 
 /// The first client creates the certificate that all use.
-static CERTIFICATE: std::sync::Mutex<()> = std::sync::Mutex::new(());
+static CERTIFICATE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 /// Runs `work` until it returns or the connection is lost. `data` is the data directory.
 pub async fn with<T, F: Future<Output = Result<T>>>(

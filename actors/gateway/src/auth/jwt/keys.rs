@@ -3,12 +3,13 @@
 //! The node reads them when it needs them for the first time, at each reload, and then regularly: a file every two
 //! seconds, an address every minute. When that fails, the earlier keys stay, so that a site works without its uplink.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_client::http as webhook;
 use millpond_core::time::Span;
 use millpond_env::{Env, Mono};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
 use crate::auth::login::fingerprint;
@@ -96,7 +97,7 @@ impl KeySet {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

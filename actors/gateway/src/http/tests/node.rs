@@ -1,9 +1,6 @@
 //! A node in memory: it stores submissions and returns what the tests set.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_api::{
@@ -25,6 +22,7 @@ use millpond_query::{
     ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
     warnings::{Listed, Warnings},
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -63,8 +61,8 @@ impl MemoryBackend {
         Arc::new(MemoryBackend { credit: Arc::new(Semaphore::new(CREDIT)), seen: Arc::default() })
     }
 
-    pub fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
-        self.seen.lock().expect("no test panics while it holds this")
+    pub fn seen(&self) -> parking_lot::MutexGuard<'_, Seen> {
+        self.seen.lock()
     }
 
     pub fn credit_left(&self) -> usize {

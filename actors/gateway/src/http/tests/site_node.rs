@@ -1,6 +1,6 @@
 //! The site and the cloud of a node in memory. They record the requests that they get.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use millpond_api::{
@@ -14,6 +14,7 @@ use millpond_api::{
     twins::{Reported, Twin, TwinApi},
 };
 use millpond_query::ApiError;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::node::Seen;
@@ -22,7 +23,7 @@ pub(super) struct MemorySite(pub Arc<Mutex<Seen>>);
 
 impl MemorySite {
     fn called(&self, call: String) {
-        self.0.lock().expect("no test panics while it holds this").calls.push(call);
+        self.0.lock().calls.push(call);
     }
 
     fn changed(&self, what: &str, kind: &str, name: &str) -> Changed {

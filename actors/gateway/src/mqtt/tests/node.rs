@@ -1,9 +1,6 @@
 //! A node in memory: it stores submissions and responds when the test decides.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_api::{
@@ -25,6 +22,7 @@ use millpond_api::{
     windows::{LateEvent, Pane, PaneQuery},
 };
 use millpond_query::{ApiError, Query, QueryAnswer, warnings::Listed};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -56,8 +54,8 @@ impl FakeBackend {
         Arc::new(FakeBackend { credit: Arc::new(Semaphore::new(16 << 20)), seen: Arc::default() })
     }
 
-    pub(crate) fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
-        self.seen.lock().expect("no test panics while it holds it")
+    pub(crate) fn seen(&self) -> parking_lot::MutexGuard<'_, Seen> {
+        self.seen.lock()
     }
 
     /// Sends the receipt of the `at`-th held submission.
@@ -71,7 +69,7 @@ struct FakeSite(Arc<Mutex<Seen>>);
 
 impl FakeSite {
     fn told(&self, told: String) -> Result<(), ApiError> {
-        let mut seen = self.0.lock().expect("no test panics while it holds it");
+        let mut seen = self.0.lock();
         seen.told.push(told);
         seen.site.clone().unwrap_or(Err(ApiError::NoSite))
     }

@@ -15,7 +15,7 @@ fn sending(pair: &mut Pair, count: u32, bytes: usize, every: Span) -> Vec<u32> {
         loop {
             let (n, from) = poll_fn(|cx| socket.poll_receive(cx, &mut into)).await.unwrap();
             assert_eq!((n, from), (bytes, "10.0.0.1:6".parse().unwrap()));
-            list.lock().unwrap().push(u32::from_le_bytes(into[..4].try_into().unwrap()));
+            list.lock().push(u32::from_le_bytes(into[..4].try_into().unwrap()));
         }
     });
     let env = pair.a.clone();
@@ -29,7 +29,7 @@ fn sending(pair: &mut Pair, count: u32, bytes: usize, every: Span) -> Vec<u32> {
         }
     });
     pair.run(3600 * SECOND);
-    let heard = heard.lock().unwrap();
+    let heard = heard.lock();
     heard.clone()
 }
 

@@ -68,7 +68,7 @@ fn ticking(pair: &Pair, ticks: usize) -> Ticking {
                 match stream.read(&mut byte).await {
                     Ok(0) => return read.set(Ok(())),
                     Ok(_) => {
-                        let mut count = count.lock().unwrap();
+                        let mut count = count.lock();
                         assert_eq!(byte[0], *count as u8);
                         *count += 1;
                     }
@@ -86,7 +86,7 @@ fn a_partition_delays_and_loses_nothing() {
         let mut pair = pair(3, quick(5));
         let ticks = ticking(&pair, 1000);
         pair.run(10 * SECOND);
-        let before = *ticks.count.lock().unwrap();
+        let before = *ticks.count.lock();
         assert!((95..=101).contains(&before), "{before}");
         if one_way {
             pair.world.network().cut(A, B);
@@ -94,10 +94,10 @@ fn a_partition_delays_and_loses_nothing() {
             pair.world.network().cut_all_but_self(A);
         }
         pair.run(30 * SECOND);
-        assert_eq!(*ticks.count.lock().unwrap(), before);
+        assert_eq!(*ticks.count.lock(), before);
         pair.world.network().heal_all();
         pair.run(600 * SECOND);
-        assert_eq!(*ticks.count.lock().unwrap(), 1000);
+        assert_eq!(*ticks.count.lock(), 1000);
         assert!(matches!((ticks.written.take(), ticks.read.take()), (Some(Ok(())), Some(Ok(())))));
     }
 }
@@ -109,12 +109,12 @@ fn a_writer_gives_up_after_a_minute_without_an_answer() {
         let mut pair = pair(4, quick(5));
         let ticks = ticking(&pair, 2000);
         pair.run(10 * SECOND);
-        let before = *ticks.count.lock().unwrap();
+        let before = *ticks.count.lock();
         let (from, to) = if cut_back { (B, A) } else { (A, B) };
         pair.world.network().cut(from, to);
         pair.run(59 * SECOND);
         assert!(ticks.written.take().is_none());
-        assert_eq!(*ticks.count.lock().unwrap() > before, cut_back);
+        assert_eq!(*ticks.count.lock() > before, cut_back);
         pair.run(3 * SECOND);
         assert_eq!(ticks.written.take().unwrap().unwrap_err().kind(), ErrorKind::TimedOut);
         // The reader has nothing to send and thus never learns, as with TCP.
@@ -215,7 +215,7 @@ fn a_program_that_is_killed_leaves_what_it_wrote_and_an_end() {
     pair.world.kill(A);
     pair.run(20 * MS);
     assert!(matches!(ticks.read.take(), Some(Ok(()))));
-    assert_eq!(*ticks.count.lock().unwrap(), 101);
+    assert_eq!(*ticks.count.lock(), 101);
     assert_eq!(pair.world.network().open_streams(), 0);
 }
 

@@ -69,23 +69,23 @@ fn a_writer_waits_for_its_reader_at_the_window() {
         &pair,
         move |_, mut stream| async move {
             loop {
-                *writes.lock().unwrap() += stream.write(&[7; 10_000]).await.unwrap();
+                *writes.lock() += stream.write(&[7; 10_000]).await.unwrap();
             }
         },
         move |env, mut stream| async move {
             env.sleep(Span::from_secs(10)).await;
             let mut into = vec![0; 100_000];
             stream.read_exact(&mut into).await.unwrap();
-            *reads.lock().unwrap() += into.len();
+            *reads.lock() += into.len();
             std::future::pending::<()>().await;
         },
     );
     pair.run(9 * SECOND);
-    assert_eq!((*written.lock().unwrap(), *read.lock().unwrap()), (WINDOW, 0));
+    assert_eq!((*written.lock(), *read.lock()), (WINDOW, 0));
     assert_eq!(pair.world.network().buffered(B), WINDOW as u64);
     assert_eq!(pair.world.network().buffered(A), 0);
     pair.run(9 * SECOND);
-    assert_eq!((*written.lock().unwrap(), *read.lock().unwrap()), (WINDOW + 100_000, 100_000));
+    assert_eq!((*written.lock(), *read.lock()), (WINDOW + 100_000, 100_000));
 }
 
 #[test]
@@ -255,15 +255,15 @@ fn a_full_backlog_makes_others_wait() {
         let (env, count) = (pair.a.clone(), count.clone());
         pair.on(A, async move {
             let stream = env.net.connect("b", 7).await.unwrap();
-            *count.lock().unwrap() += 1;
+            *count.lock() += 1;
             env.sleep(Span::from_secs(60)).await;
             drop(stream);
         });
     }
     pair.run(400 * MS);
-    assert_eq!(*connected.lock().unwrap(), BACKLOG_MAX);
+    assert_eq!(*connected.lock(), BACKLOG_MAX);
     pair.run(2 * SECOND);
-    assert_eq!(*connected.lock().unwrap(), BACKLOG_MAX + 10);
+    assert_eq!(*connected.lock(), BACKLOG_MAX + 10);
     pair.run(100 * SECOND);
     assert_eq!(pair.world.network().open_streams(), 0);
 }

@@ -1,16 +1,13 @@
 //! Applies the bandwidth limit that the trust file sets for a cloud. Deliveries wait here until they may be sent.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::record;
-pub(super) use millpond_proto::uplink::bandwidth::{Bandwidth, at_once, lane_of, unhurried};
+pub(crate) use millpond_proto::uplink::bandwidth::{Bandwidth, at_once, lane_of, unhurried};
 use millpond_proto::uplink::budget;
+use parking_lot::{Mutex, MutexGuard};
 
-use super::Inner;
-use crate::{identity::Trusted, transport::SiteLink};
+use crate::{identity::Trusted, sites::Inner, transport::SiteLink};
 
 /// The folder of the daily counts on the node's disk.
 const FOLDER: &str = "uplink";
@@ -18,7 +15,7 @@ const FOLDER: &str = "uplink";
 const CALL_BYTES: u64 = 5_000;
 
 /// Counts the bytes of a connection until it closes.
-pub(super) struct Meter {
+pub(crate) struct Meter {
     sites: Arc<Inner>,
     trusted: Arc<Trusted>,
     link: Arc<SiteLink>,
@@ -36,7 +33,7 @@ impl Meter {
         if self.trusted.budget.is_none() {
             return;
         }
-        let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counted = self.counted.lock();
         let bytes = self.link.carried();
         self.sites.carried(&self.trusted, bytes.saturating_sub(*counted));
         *counted = bytes;
@@ -52,7 +49,7 @@ impl Drop for Meter {
 
 impl Inner {
     /// Waits until the limit permits this many bytes, and counts them.
-    pub(super) async fn afford(&self, trusted: &Trusted, lane: budget::Lane, bytes: usize) {
+    pub(crate) async fn afford(&self, trusted: &Trusted, lane: budget::Lane, bytes: usize) {
         let Some(spec) = &trusted.budget else { return };
         loop {
             let taken = {
@@ -67,7 +64,7 @@ impl Inner {
     }
 
     fn lines(&self) -> MutexGuard<'_, BTreeMap<String, Bandwidth>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lines.lock()
     }
 
     fn carried(&self, trusted: &Trusted, bytes: u64) {
@@ -78,12 +75,12 @@ impl Inner {
     }
 
     /// Counts a connection attempt without a response.
-    pub(super) fn called_in_vain(&self, trusted: &Trusted) {
+    pub(crate) fn called_in_vain(&self, trusted: &Trusted) {
         self.carried(trusted, CALL_BYTES);
     }
 
     /// Restores the daily count after a restart.
-    pub(super) async fn restore_budget(&self, trusted: &Trusted) {
+    pub(crate) async fn restore_budget(&self, trusted: &Trusted) {
         let Some(spec) = trusted.budget.clone() else { return };
         let (disk, path) = (self.env.disk.clone(), path_of(trusted));
         let Some(Ok(Some(bytes))) = self.env.unblock(move || disk.read(&path)).await else { return };
@@ -93,7 +90,7 @@ impl Inner {
     }
 
     /// Saves the daily count.
-    pub(super) async fn save_budget(&self, trusted: &Trusted) {
+    pub(crate) async fn save_budget(&self, trusted: &Trusted) {
         let saved = self.lines().get(&trusted.site).and_then(|line| line.budget.saved());
         let Some(saved) = saved.filter(|_| trusted.budget.as_ref().is_some_and(|spec| spec.per_day.is_some())) else {
             return;

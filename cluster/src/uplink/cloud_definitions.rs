@@ -1,7 +1,7 @@
 //! Applies a cloud's definitions, over the connection that also carries the deliveries.
 //! [`Applying`] decides.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millpond_api::other_sites::CloudDefinitions;
 use millpond_core::{record::Class, time::Span};
@@ -11,12 +11,14 @@ use millpond_proto::{
     wire,
 };
 use millpond_query::ApiError;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::{Inner, bandwidth};
+use super::bandwidth;
 use crate::{
     identity::Trusted,
+    sites::Inner,
     transport::{Replies, ReplyFrames, SiteLink},
 };
 
@@ -26,7 +28,7 @@ const LOOK_EVERY: Span = Span::from_millis(500);
 /// How often the result is reported while nothing changes.
 const SAY_EVERY: Span = Span::from_secs(5);
 
-pub(super) async fn obey(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<SiteLink>, ended: CancellationToken) {
+pub(crate) async fn obey(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<SiteLink>, ended: CancellationToken) {
     let Some(own) = sites.own.get() else { return };
     let mut applying = Applying::default();
     loop {
@@ -69,7 +71,7 @@ async fn hear(mut orders: ReplyFrames, heard: &Heard) {
             tracing::warn!(head = order.head, "ignoring malformed definitions from the cloud");
             continue;
         }
-        *heard.order.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(order));
+        *heard.order.lock() = Some(Arc::new(order));
         heard.news.notify_one();
     }
 }
@@ -78,7 +80,7 @@ async fn say(sites: &Inner, trusted: &Trusted, mut out: Replies, heard: &Heard, 
     let (cloud, say_every) = (trusted.site.as_str(), bandwidth::unhurried(trusted, SAY_EVERY));
     applying.requested();
     loop {
-        let order = heard.order.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let order = heard.order.lock().clone();
         if let Some(order) = order {
             // Receipt is reported before the definitions can do harm. From here on, the cloud counts the restarts of
             // the node.
@@ -144,7 +146,7 @@ fn outcome(sites: &Inner, applying: &Applying) -> Outcome {
     let tally = own.map(|own| own.site.tally());
     let (mut definitions, mut alerts, mut shadow) = (0, 0, Vec::new());
     if let Some(tally) = &tally {
-        let tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+        let tally = tally.lock();
         (definitions, alerts) = tally.under();
         let compared = tally.compared().take(PROBLEMS_MAX).map(|(rule, compared)| Shadow {
             rule: rule.to_owned(),
@@ -164,7 +166,7 @@ fn outcome(sites: &Inner, applying: &Applying) -> Outcome {
     }
 }
 
-pub(super) fn shown(outcome: &Outcome) -> CloudDefinitions {
+pub(crate) fn shown(outcome: &Outcome) -> CloudDefinitions {
     CloudDefinitions {
         number: outcome.number,
         head: outcome.head.clone(),
