@@ -4,6 +4,7 @@
 pub mod admission;
 pub mod age;
 pub mod alert;
+pub mod backoff;
 pub mod batch;
 pub mod block;
 pub mod budget;

@@ -98,10 +98,16 @@ pub enum Bug {
     CountEachSubscription,
     /// Makes events final without comparing them with the replicas of absent nodes.
     IgnoreAbsentJournals,
+    /// Offers firmware to all devices of a rollout, also to those of later waves.
+    IgnoreWaves,
+    /// Does not restart a connector that has failed.
+    NeverRestartConnector,
+    /// Treats a delivery to a sink as done although it has failed.
+    SkipFailedDelivery,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 46] = [
+    pub const ALL: [Bug; 49] = [
         Bug::AckBeforeCommit,
         Bug::CursorOutsideTransaction,
         Bug::ForgetCheckpoint,
@@ -148,6 +154,9 @@ impl Bug {
         Bug::ForgetReportedEvents,
         Bug::CountEachSubscription,
         Bug::IgnoreAbsentJournals,
+        Bug::IgnoreWaves,
+        Bug::NeverRestartConnector,
+        Bug::SkipFailedDelivery,
     ];
 }
 

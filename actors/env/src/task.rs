@@ -71,6 +71,9 @@ pub trait Trace: Debug + Send + Sync + 'static {
         false
     }
 
+    /// An actor of this branch of the supervision tree is about to work. A simulation may make it panic here.
+    fn panic_point(&self, _branch: &'static str) {}
+
     /// A device whose data must make `place` (`gate` or `windows` of a shard) panic. Called once when a shard starts. A
     /// simulation uses it to observe the effect on other devices.
     fn trips(&self, _place: &'static str) -> Option<String> {

@@ -1,0 +1,43 @@
+//! Pauses between retries: exponential backoff with jitter.
+
+use crate::time::Span;
+
+/// A pause that doubles with each failure in a row, from `first` up to `max`.
+#[derive(Clone, Copy, Debug)]
+pub struct Backoff {
+    pub first: Span,
+    pub max: Span,
+}
+
+impl Backoff {
+    /// The pause after a failure that followed `earlier` other ones. `random` takes up to half of it away, so that
+    /// clients which failed together do not retry together.
+    pub fn pause(self, earlier: u32, random: u64) -> Span {
+        let longest = self.first.0.saturating_mul(1 << earlier.min(32)).min(self.max.0);
+        Span(longest - (random % (longest.unsigned_abs() / 2 + 1)) as i64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const BACKOFF: Backoff = Backoff { first: Span::from_secs(1), max: Span::from_secs(30) };
+
+    #[test]
+    fn the_pause_doubles_up_to_its_limit() {
+        let pauses = [0, 1, 2, 4, 5, u32::MAX].map(|earlier| BACKOFF.pause(earlier, 0));
+        assert_eq!(pauses, [1, 2, 4, 16, 30, 30].map(Span::from_secs));
+        assert_eq!(BACKOFF.pause(0, 500_000_000), Span::from_millis(500));
+    }
+
+    proptest! {
+        #[test]
+        fn jitter_takes_at_most_half(earlier in 0..40u32, random: u64) {
+            let longest = BACKOFF.pause(earlier, 0).0;
+            prop_assert!((longest / 2..=longest).contains(&BACKOFF.pause(earlier, random).0));
+        }
+    }
+}
