@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::{commands, exit, world::onnx::worker};
 
@@ -16,6 +16,19 @@ pub struct Cli {
     #[command(subcommand)]
     command: Command,
 }
+
+/// The commands by task, as the help lists them.
+const GROUPS: [(&str, &[&str]); 9] = [
+    ("Run a node", &["demo", "setup", "edge", "cloud", "validate", "reload", "config"]),
+    ("Connect devices", &["device", "twin", "firmware", "browse", "clients", "topics", "deadletter"]),
+    ("Read and import data", &["query", "tap", "windows", "sql", "export", "import"]),
+    ("Rules and alerts", &["rules", "alerts", "notify", "replay"]),
+    ("Sites and the cloud", &["site", "node", "uplinks", "ledger", "apply", "rollout", "lake"]),
+    ("Logins and security", &["token", "hash-password", "certificate", "auth", "audit", "seal", "open"]),
+    ("Maintain and repair", &["doctor", "explain", "budget", "backup", "restore", "journal", "support"]),
+    ("Simulate and measure", &["sim", "bench"]),
+    ("This program", &["completions", "version"]),
+];
 
 const AFTER_HELP: &str = "Start here:
   millpond demo                         try two sites and a cloud with simulated machines
@@ -31,7 +44,7 @@ const EXAMPLES: &str = "Start here:
   millpond validate edge.toml           show all problems of a configuration file
   millpond import 2025.csv --dry-run    show what a node could store of last year's log
   millpond query press-1 temperature    show what a device measured
-  millpond members                      show the nodes of the site
+  millpond node list                    show the nodes of the site
   millpond twin set press-1 speed=5     set the desired state of a device
   millpond sim run crash_storm          simulate power losses every few seconds
   millpond explain MP0103               explain an error code
@@ -59,7 +72,6 @@ enum Command {
     Config(commands::config::Args),
     Query(commands::query::Args),
     Sql(commands::sql::Args),
-    Devices(commands::devices::Args),
     Device(commands::device::Args),
     Twin(commands::twin::Args),
     Firmware(commands::firmware::Args),
@@ -72,10 +84,8 @@ enum Command {
         memory_bytes: libc::rlim_t,
     },
     Rules(commands::rules::Args),
-    Members(commands::members::Args),
     Ledger(commands::ledger::Args),
     Uplinks(commands::uplinks::Args),
-    Sites(commands::sites::Args),
     Lake(commands::lake::Args),
     Apply(commands::apply::Args),
     Rollout(commands::rollout::Args),
@@ -105,9 +115,40 @@ enum Command {
     Reference(commands::reference::Args),
     Completions(commands::completions::Args),
     Version(commands::version::Args),
+    // Earlier names of `device list`, `node list` and `site list`.
+    #[command(hide = true)]
+    Devices(commands::devices::Args),
+    #[command(hide = true)]
+    Members(commands::members::Args),
+    #[command(hide = true)]
+    Sites(commands::sites::Args),
+}
+
+/// clap has a single heading for all commands, so each group is rendered as the help of a command of its own.
+fn with_groups(command: clap::Command) -> clap::Command {
+    let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
+    for (heading, names) in GROUPS {
+        let members = names.iter().filter_map(|name| command.find_subcommand(name)).cloned();
+        let mut group = clap::Command::new("millpond")
+            .subcommands(members.enumerate().map(|(at, member)| member.display_order(at)))
+            .subcommand_help_heading(heading)
+            .disable_help_flag(true)
+            .disable_help_subcommand(true)
+            .max_term_width(100)
+            .help_template("{all-args}");
+        template += &format!("{}\n", group.render_help().ansi());
+    }
+    let heading = *command.get_styles().get_header();
+    command.help_template(format!("{template}{heading}Options:{heading:#}\n{{options}}{{after-help}}"))
 }
 
 impl Cli {
+    /// Reads the arguments of the program. Exits when they are invalid, or ask for help.
+    pub fn from_arguments() -> Cli {
+        let matches = with_groups(Cli::command()).get_matches();
+        Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    }
+
     pub async fn run(self) -> anyhow::Result<ExitCode> {
         match self.command {
             Command::Demo(args) => commands::demo::run(args).await,
@@ -170,13 +211,26 @@ impl Cli {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn the_command_line_is_well_formed() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_lists_each_visible_command_once_under_a_task() {
+        let command = Cli::command();
+        let mut visible =
+            Vec::from_iter(command.get_subcommands().filter(|of| !of.is_hide_set()).map(|of| of.get_name()));
+        let mut grouped = GROUPS.map(|(_, names)| names).concat();
+        let help = with_groups(Cli::command()).render_help().to_string();
+        let listed = help.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        assert_eq!(Vec::from_iter(listed.filter(|name| command.find_subcommand(name).is_some())), grouped);
+        assert!(help.contains("\nConnect devices:\n  device "), "{help}");
+        visible.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(visible, grouped);
     }
 
     #[test]

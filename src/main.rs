@@ -13,12 +13,10 @@ mod world;
 
 use std::process::ExitCode;
 
-use clap::Parser;
-
 fn main() -> ExitCode {
     world::os::return_large_buffers();
     roles::log::hide_damage();
-    let cli = cli::Cli::parse();
+    let cli = cli::Cli::from_arguments();
     let runtime = match world::runtime() {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -5,6 +5,7 @@ mod audit;
 mod care;
 mod clients;
 mod cloud;
+mod commands;
 mod connectors;
 mod console;
 mod control;

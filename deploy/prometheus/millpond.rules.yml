@@ -68,7 +68,7 @@ groups:
         expr: max by (job) (millpond_site_troubles{kind="node_down"}) > 0
         for: 1m
         annotations:
-          summary: "a node of the site is down; see millpond members"
+          summary: "a node of the site is down; see millpond node list"
       - alert: MillpondCannotAcknowledge
         expr: sum by (instance) (millpond_site_troubles{kind=~"too_few_peers|stalled_peers"}) > 0
         for: 1m

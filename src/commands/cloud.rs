@@ -22,12 +22,12 @@ use crate::{
 /// to stdout when all listeners are open.
 ///
 /// Sites and the cloud trust each other by their certificates, DATA_DIR/identity/site.crt; see the example below. From then on everything that the
-/// nodes of the site acknowledge arrives here once, even if the connection fails. `millpond sites` and `millpond ledger SITE` show the progress.
+/// nodes of the site acknowledge arrives here once, even if the connection fails. `millpond site list` and `millpond ledger SITE` show the progress.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond cloud --config cloud.toml
   millpond cloud --set node.data=cloud-data --set http.listen=127.0.0.1:9080
-  millpond sites --url http://127.0.0.1:9080 --data cloud-data
+  millpond site list --url http://127.0.0.1:9080 --data cloud-data
 
 Connect the site plant-7, whose certificate is in the file plant-7.crt:
   millpond site trust plant-7.crt --data cloud-data       on the cloud node

@@ -17,8 +17,11 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
+    // The generator would also offer hidden commands.
+    let visible = Vec::from_iter(Cli::command().get_subcommands().filter(|of| !of.is_hide_set()).cloned());
+    let mut command = clap::Command::new("millpond").version(env!("CARGO_PKG_VERSION")).subcommands(visible);
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "millpond", &mut script);
+    clap_complete::generate(args.shell, &mut command, "millpond", &mut script);
     out(script)?;
     Ok(exit::OK)
 }

@@ -1,4 +1,4 @@
-//! `millpond devices`.
+//! `millpond device list`.
 
 use std::process::ExitCode;
 
@@ -18,9 +18,9 @@ use crate::{
 /// A cloud node shows the devices of its sites, including those that exist only in the archive.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  millpond devices
-  millpond devices press-1
-  millpond devices --json --limit 1000")]
+  millpond device list
+  millpond device show press-1
+  millpond device list --json --limit 1000")]
 pub struct Args {
     /// Show everything that the node knows about this device
     device: Option<String>,

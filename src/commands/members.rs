@@ -1,4 +1,4 @@
-//! `millpond members`.
+//! `millpond node list`.
 
 use std::process::ExitCode;
 
@@ -17,9 +17,9 @@ use crate::{
 /// CLOCK MS is how far a node's wall clock is ahead of that of the queried node.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  millpond members
-  millpond members --url http://10.0.0.6:8080      as another node sees it
-  millpond members --json")]
+  millpond node list
+  millpond node list --url http://10.0.0.6:8080    as another node sees it
+  millpond node list --json")]
 pub struct Args {
     #[command(flatten)]
     remote: Remote,

@@ -26,7 +26,7 @@ use crate::{
     world::World,
 };
 
-/// Join or leave a site, invite or revoke nodes
+/// Join or leave a site; list, invite or revoke its nodes
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond node invite --address 10.0.0.5:7800             on the founder, while it runs
@@ -42,6 +42,7 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
+    List(super::members::Args),
     /// Print an invitation: one line with which a single node can join, once
     Invite {
         /// Address at which the new node reaches this one (`site.listen`); may be repeated. Default: the address that the running node listens on or
@@ -73,7 +74,7 @@ enum What {
     ///
     /// Use it for a node that was stolen, or will not return. Its records stay in the replicas.
     Revoke {
-        /// Origin of the node to revoke, as `millpond members` prints it
+        /// Origin of the node to revoke, as `millpond node list` prints it
         #[arg(value_parser = origin)]
         origin: Origin,
         #[command(flatten)]
@@ -98,6 +99,7 @@ struct Place {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
+        What::List(args) => return super::members::run(args).await,
         What::Invite { addresses, expires, place } => invite(&place.data, addresses, expires)?,
         What::Join { token, name, place } => join(&place.data, &token, name).await?,
         What::Leave { place } => leave(&place.data)?,

@@ -13,7 +13,7 @@ use crate::{
     world::World,
 };
 
-/// Create a site, or share records with another one
+/// Create a site, share records with another one, or list the sites of a cloud
 ///
 /// The nodes of a site authenticate each other with certificates of one authority. The key of the authority stays on the founder, the node on which
 /// the site was created, and new nodes join through it. Store a copy of DATA_DIR/identity in a safe place: without the key, no further node can join.
@@ -54,6 +54,7 @@ enum What {
     Trusts(trust::Trusts),
     /// Stop sharing records with another site, and fetching them
     Distrust(trust::Distrust),
+    List(super::sites::Args),
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -74,6 +75,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             );
             eprintln!("Next: start the node, then run `millpond node invite` for each further node.");
         }
+        What::List(args) => return super::sites::run(args).await,
         What::Trust(args) => trust::trust(args)?,
         What::Trusts(args) => trust::trusts(&args)?,
         What::Distrust(args) => trust::distrust(&args)?,

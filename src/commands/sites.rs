@@ -1,4 +1,4 @@
-//! `millpond sites`.
+//! `millpond site list`.
 
 use std::process::ExitCode;
 
@@ -23,7 +23,7 @@ use crate::{
              or MISSING in both places, which indicates a fault
 
 Examples:
-  millpond sites --data cloud-data
+  millpond site list --data cloud-data
   millpond ledger plant-7 --data cloud-data")]
 pub struct Args {
     #[command(flatten)]

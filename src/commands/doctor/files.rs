@@ -103,7 +103,7 @@ fn identity(subject: &Subject, data: &Path, report: &mut Report) {
             // The node renews it by itself when it reaches the founder.
             let late = Span(me.expires.since(me.renew_at()).0 / 2);
             let why = "Other nodes then refuse the connection. The founder of the site must be reachable to renew it.";
-            expiring(subject, "the node's certificate", me.expires, late, why, "millpond members", report);
+            expiring(subject, "the node's certificate", me.expires, late, why, "millpond node list", report);
         }
         Err(error) => {
             let why = "The node does not start.";

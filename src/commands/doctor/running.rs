@@ -80,7 +80,7 @@ fn peer(member: &Value, report: &mut Report) {
     if state != "up" || member["linked"] == false {
         let what = format!("{name} is {}", if state == "up" { "up, but not connected" } else { state });
         let why = "Its records are not replicated, and its devices must use other nodes.";
-        report.find("peers", what, why, "millpond members");
+        report.find("peers", what, why, "millpond node list");
     }
     let ahead = member["clock_ahead_ms"].as_i64().unwrap_or(0);
     if ahead.abs() > CLOCKS_MS_MAX {

@@ -191,7 +191,7 @@ impl Code {
                 "MP0222",
                 503,
                 "the node could not confirm in time that the events are stored",
-                "resend them: the node recognizes events that it has. With `ack = \"site\"`, see `millpond members`",
+                "resend them: the node recognizes events that it has. With `ack = \"site\"`, see `millpond node list`",
             ),
             Code::ShareReached => (
                 "MP0223",
