@@ -203,7 +203,7 @@ fn revoke(data: &Path, origin: Origin) -> anyhow::Result<()> {
 
 fn show(data: &Path, json: bool) -> anyhow::Result<()> {
     let (_, me) = member(data)?;
-    let authority: String = me.authority().iter().map(|byte| format!("{byte:02x}")).collect();
+    let authority = hex::encode(me.authority());
     if json {
         let shown = serde_json::json!({
             "origin": me.origin.to_string(), "node": me.node, "site": me.site, "founder": me.founder,

@@ -12,16 +12,7 @@ pub struct Origin(pub [u8; 16]);
 impl Origin {
     /// Reads the 32 hexadecimal digits that [`Display`](fmt::Display) writes.
     pub fn from_hex(text: &str) -> Option<Origin> {
-        let digits: Vec<u8> =
-            text.chars().map(|digit| digit.to_digit(16).map(|digit| digit as u8)).collect::<Option<_>>()?;
-        let mut origin = Origin::default();
-        if digits.len() != 32 {
-            return None;
-        }
-        for (byte, pair) in origin.0.iter_mut().zip(digits.chunks(2)) {
-            *byte = (pair[0] << 4) | pair[1];
-        }
-        Some(origin)
+        hex::FromHex::from_hex(text).ok().map(Origin)
     }
 
     /// The first characters, which are enough for people to distinguish nodes.
@@ -32,7 +23,7 @@ impl Origin {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use hex::FromHex;
 use serde::{Deserialize, Serialize};
 
 /// Name of the HTTP header and of the MQTT user property.
@@ -19,8 +20,10 @@ impl TraceContext {
     /// Reads a `traceparent`; `None` when it is malformed.
     pub fn parse(text: &str) -> Option<TraceContext> {
         let mut fields = text.trim().split('-');
-        let [version] = hex(fields.next()?)?;
-        let (trace_id, span_id, [flags]) = (hex(fields.next()?)?, hex(fields.next()?)?, hex(fields.next()?)?);
+        let [version]: [u8; 1] = FromHex::from_hex(fields.next()?).ok()?;
+        let trace_id: [u8; 16] = FromHex::from_hex(fields.next()?).ok()?;
+        let span_id: [u8; 8] = FromHex::from_hex(fields.next()?).ok()?;
+        let [flags]: [u8; 1] = FromHex::from_hex(fields.next()?).ok()?;
         // Later versions may add fields.
         let is_known = version != 0xff && (version > 0 || fields.next().is_none());
         let context = TraceContext { trace_id, span_id, sampled: flags & 1 == 1 };
@@ -28,11 +31,11 @@ impl TraceContext {
     }
 
     pub fn trace_hex(&self) -> String {
-        format!("{:032x}", u128::from_be_bytes(self.trace_id))
+        hex::encode(self.trace_id)
     }
 
     pub fn span_hex(&self) -> String {
-        format!("{:016x}", u64::from_be_bytes(self.span_id))
+        hex::encode(self.span_id)
     }
 }
 
@@ -40,13 +43,6 @@ impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "00-{}-{}-0{}", self.trace_hex(), self.span_hex(), u8::from(self.sampled))
     }
-}
-
-fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    if text.len() != 2 * N || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    u128::from_str_radix(text, 16).ok()?.to_be_bytes().last_chunk().copied()
 }
 
 #[cfg(test)]

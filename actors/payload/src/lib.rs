@@ -40,8 +40,6 @@ mod text;
 mod time;
 mod unit;
 
-use std::fmt::Write;
-
 use bytes::Bytes;
 pub use conventions::Conventions;
 use documents::Documents;
@@ -253,11 +251,7 @@ fn unreadable(payload: &[u8]) -> PayloadError {
     if payload.is_empty() {
         return PayloadError::malformed("the payload is empty");
     }
-    let mut bytes = String::new();
-    for byte in payload.iter().take(8) {
-        // Writing to a string does not fail.
-        let _ = write!(bytes, " {byte:02x}");
-    }
+    let bytes: String = payload.iter().take(8).map(|byte| format!(" {}", hex::encode([*byte]))).collect();
     let kind = match payload {
         [0x1f, 0x8b, ..] => "data compressed by gzip",
         _ => "binary data, but neither MessagePack nor a block",

@@ -110,7 +110,7 @@ fn json(view: View<'_>, out: &mut Vec<u8>) {
 }
 
 fn digits(payload: &[u8]) -> String {
-    payload.iter().take(BYTES_MAX / 2 + 1).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&payload[..payload.len().min(BYTES_MAX / 2 + 1)])
 }
 
 #[cfg(test)]

@@ -471,7 +471,7 @@ pub fn json_of(value: Value<'_>) -> Json {
         Value::I64(v) => json!(v),
         Value::Bool(v) => json!(v),
         Value::Text(v) => json!(v),
-        Value::Bytes(v) => json!(v.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
+        Value::Bytes(v) => json!(hex::encode(v)),
     }
 }
 

@@ -1,6 +1,7 @@
 //! The names of objects and columns.
 
 use millpond_core::{ids::device_hash, time::Timestamp};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The columns of every file. No metric can have one of these names, or those in the folder names.
 pub const FIXED_COLUMNS: [&str; 8] = ["device", "time", "seq", "site", "origin", "incarnation", "record", "quality"];
@@ -46,14 +47,8 @@ pub fn folder_value(value: &str) -> String {
     if value.is_empty() {
         return "__HIVE_DEFAULT_PARTITION__".to_owned();
     }
-    let mut text = String::new();
-    for byte in value.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => text.push(byte as char),
-            _ => text.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    text
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+    utf8_percent_encode(value, ESCAPED).to_string()
 }
 
 /// `number` is the number of the manifest for which the file is written.

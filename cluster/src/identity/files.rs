@@ -28,6 +28,7 @@ use std::{
     net::SocketAddr,
 };
 
+use hex::FromHex;
 use millpond_core::{
     ids::{Incarnation, Origin},
     time::Timestamp,
@@ -194,7 +195,7 @@ fn load_invitations(disk: &dyn Disk) -> Result<BTreeMap<[u8; 32], Timestamp>, Id
     let mut invitations = BTreeMap::new();
     for name in disk.list(INVITES).map_err(failed(INVITES))? {
         // Ignores other files, such as temporary files of an interrupted write.
-        let Some(hash) = hex(&name) else { continue };
+        let Ok(hash) = <[u8; 32]>::from_hex(&name) else { continue };
         let Some(text) = disk.read(&invitation(&hash)).map_err(failed(INVITES))? else { continue };
         let expires = std::str::from_utf8(&text).ok().and_then(|text| text.trim().parse().ok());
         invitations.insert(hash, Timestamp::from_millis(expires.ok_or_else(|| damaged(INVITES, "not a time"))?));
@@ -203,7 +204,7 @@ fn load_invitations(disk: &dyn Disk) -> Result<BTreeMap<[u8; 32], Timestamp>, Id
 }
 
 fn invitation(hash: &[u8; 32]) -> String {
-    format!("{INVITES}/{}", to_hex(hash))
+    format!("{INVITES}/{}", hex::encode(hash))
 }
 
 /// The nodes that this one has admitted. Empty unless it has founded the site. Blocks.
@@ -216,14 +217,14 @@ fn load_members(disk: &dyn Disk) -> Result<BTreeMap<Origin, Member>, IdentityErr
     let member = |line: &str| {
         let (origin, rest) = line.split_once(' ')?;
         let (public_key, node) = rest.split_once(' ')?;
-        Some((read_origin(origin)?, Member { public_key: hex(public_key)?, node: node.to_owned() }))
+        Some((read_origin(origin)?, Member { public_key: FromHex::from_hex(public_key).ok()?, node: node.to_owned() }))
     };
     text.lines().map(|line| member(line).ok_or_else(|| damaged(MEMBERS, "not origin, key and name"))).collect()
 }
 
 fn save_members(disk: &dyn Disk, members: &BTreeMap<Origin, Member>) -> Result<(), IdentityError> {
     let line =
-        |(origin, member): (&Origin, &Member)| format!("{origin} {} {}\n", to_hex(&member.public_key), member.node);
+        |(origin, member): (&Origin, &Member)| format!("{origin} {} {}\n", hex::encode(member.public_key), member.node);
     let text: String = members.iter().map(line).collect();
     disk.write(MEMBERS, text.as_bytes()).map_err(failed(MEMBERS))
 }
@@ -375,16 +376,4 @@ fn read(disk: &dyn Disk, path: &'static str) -> Result<Option<Vec<u8>>, Identity
 fn text(disk: &dyn Disk, path: &'static str) -> Result<Option<String>, IdentityError> {
     let Some(bytes) = read(disk, path)? else { return Ok(None) };
     String::from_utf8(bytes).map(Some).map_err(|_| damaged(path, "not text"))
-}
-
-fn to_hex(bytes: &[u8; 32]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn hex(text: &str) -> Option<[u8; 32]> {
-    let (high, low) = (read_origin(text.get(..32)?)?, read_origin(text.get(32..)?)?);
-    let mut bytes = [0; 32];
-    bytes[..16].copy_from_slice(&high.0);
-    bytes[16..].copy_from_slice(&low.0);
-    Some(bytes)
 }

@@ -3,7 +3,6 @@
 use std::{
     backtrace::Backtrace,
     collections::VecDeque,
-    fmt::Write,
     hash::{BuildHasher, Hasher},
     sync::Arc,
 };
@@ -152,11 +151,7 @@ fn readable(detail: &[u8]) -> String {
     match std::str::from_utf8(cut) {
         Ok(text) if !text.chars().any(char::is_control) => format!("{text}{more}"),
         _ => {
-            let mut hex = String::with_capacity(2 * cut.len());
-            for byte in &cut[..cut.len().min(48)] {
-                let _ = write!(hex, "{byte:02x}");
-            }
-            format!("{} bytes {hex}{more}", detail.len())
+            format!("{} bytes {}{more}", detail.len(), hex::encode(&cut[..cut.len().min(48)]))
         }
     }
 }

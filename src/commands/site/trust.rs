@@ -240,7 +240,7 @@ pub fn trusts(args: &Trusts) -> anyhow::Result<()> {
     let all = identity::load_trusted(env.disk.as_ref()).map_err(files_told)?;
     let classes = |classes: &[Class]| -> Vec<&str> { classes.iter().map(|class| class.name()).collect() };
     let shown = |trusted: &Trusted| {
-        let fingerprint: String = fingerprint(&trusted.authority).iter().map(|byte| format!("{byte:02x}")).collect();
+        let fingerprint = hex::encode(fingerprint(&trusted.authority));
         json!({
             "site": trusted.site,
             "classes": classes(&trusted.terms.classes),

@@ -126,5 +126,5 @@ impl Remembered {
 }
 /// A token to log in with: 256 random bits in hexadecimal.
 pub fn new_token(env: &Env) -> String {
-    env.entropy.seed("token").iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(env.entropy.seed("token"))
 }

@@ -39,7 +39,7 @@ impl ClientCertificate {
         let issued_ms = marked.and_then(|rest| rest.first_chunk()).map(|time| i64::from_be_bytes(*time));
         Some(ClientCertificate {
             name: name.into(),
-            fingerprint: digest(&SHA256, der).as_ref().iter().map(|byte| format!("{byte:02x}")).collect(),
+            fingerprint: hex::encode(digest(&SHA256, der)),
             issued_ms: issued_ms.unwrap_or(parsed.validity().not_before.timestamp().saturating_mul(1000)),
             expires_ms: parsed.validity().not_after.timestamp().saturating_add(1).saturating_mul(1000),
         })

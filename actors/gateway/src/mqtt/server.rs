@@ -63,7 +63,7 @@ impl Server {
         metrics: MqttMetrics,
         stop: CancellationToken,
     ) -> Server {
-        let boot = env.entropy.seed("mqtt.names")[..6].iter().map(|byte| format!("{byte:02x}")).collect();
+        let boot = hex::encode(&env.entropy.seed("mqtt.names")[..6]);
         let (topics, logged) = (Topics::new(&settings.topics), AtomicU64::new(0));
         let (connected, named) = (Connected::default(), AtomicU64::new(0));
         Server { env, node, broker, auth, settings, metrics, connected, topics, logged, stop, boot, named }

@@ -105,11 +105,7 @@ fn public_key(certificate: &X509Certificate<'_>) -> Result<[u8; 32], BadCertific
 
 /// Reads 32 lower-case hex digits.
 pub fn read_origin(hex: &str) -> Option<Origin> {
-    let digits = hex.as_bytes();
-    if digits.len() != 32 || !digits.iter().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f')) {
-        return None;
-    }
-    u128::from_str_radix(hex, 16).ok().map(|number| Origin(number.to_be_bytes()))
+    Origin::from_hex(hex).filter(|_| !hex.bytes().any(|digit| digit.is_ascii_uppercase()))
 }
 
 fn common_name(name: &X509Name<'_>) -> String {

@@ -127,7 +127,7 @@ impl Trusted {
         let Trusted { site, authority, terms, addresses, take, uplink, budget } = self.clone();
         let authority = pem::encode(pem::CERTIFICATE, &authority);
         let SharingPolicy { classes, devices, masks: Masks { masks: mask, secret } } = terms;
-        let secret = (secret != NO_SECRET).then(|| secret.iter().map(|byte| format!("{byte:02x}")).collect());
+        let secret = (secret != NO_SECRET).then(|| hex::encode(secret));
         let file = File { classes, devices, addresses, take, uplink, authority, site, secret, budget, mask };
         toml::to_string(&file).map_err(|error| BadTrust(error.to_string()))
     }
@@ -144,7 +144,9 @@ impl Trusted {
             return Err(wrong(problem));
         }
         let secret = match &file.secret {
-            Some(text) => secret_of(text).ok_or_else(|| wrong("`secret` is not 64 hexadecimal digits".to_owned()))?,
+            Some(text) => <[u8; 32] as hex::FromHex>::from_hex(text)
+                .ok()
+                .ok_or_else(|| wrong("`secret` is not 64 hexadecimal digits".to_owned()))?,
             None => NO_SECRET,
         };
         let masks = Masks { masks: file.mask, secret };
@@ -191,14 +193,6 @@ pub fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && !host.contains(char::is_whitespace) && port.parse::<u16>().is_ok_and(|port| port > 0)
     })
-}
-
-fn secret_of(text: &str) -> Option<[u8; 32]> {
-    if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    let bytes = text.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
-    bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()
 }
 
 #[cfg(test)]

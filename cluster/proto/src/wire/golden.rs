@@ -85,19 +85,10 @@ fn version_2() -> Vec<(&'static str, Bytes)> {
     ]
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    let digits: Vec<u8> = text.chars().filter_map(|digit| digit.to_digit(16)).map(|digit| digit as u8).collect();
-    digits.chunks(2).map(|pair| (pair[0] << 4) | pair[1]).collect()
-}
-
 #[test]
 fn each_version_is_said_as_it_was_recorded() {
     for (version, said, recorded) in [(1, version_1(), V1), (2, version_2(), V2)] {
-        let said: Vec<String> = said.iter().map(|(name, bytes)| format!("{name} {}", hex(bytes))).collect();
+        let said: Vec<String> = said.iter().map(|(name, bytes)| format!("{name} {}", hex::encode(bytes))).collect();
         let recorded: Vec<&str> = recorded.lines().collect();
         assert_eq!(
             said,
@@ -112,7 +103,7 @@ fn each_version_is_said_as_it_was_recorded() {
 fn recordings_are_understood() {
     for line in V1.lines().chain(V2.lines()) {
         let (name, bytes) = line.rsplit_once(' ').expect("a name and bytes");
-        let bytes = unhex(bytes);
+        let bytes = hex::decode(bytes.trim()).unwrap();
         match name.split_once(' ').expect("a lane and a name").0 {
             "message" => drop(decode::<Message>(&bytes).expect(name)),
             "request" => drop(decode::<Request>(&bytes).expect(name)),

@@ -85,7 +85,7 @@ impl Rows {
                 Column::Value(values) => values.append_option(reading.value.as_f64()),
                 Column::Text(texts) => match reading.value {
                     Value::Text(text) => texts.append_value(text),
-                    Value::Bytes(bytes) => texts.append_value(hex(bytes)),
+                    Value::Bytes(bytes) => texts.append_value(hex::encode(bytes)),
                     Value::F64(_) | Value::I64(_) | Value::Bool(_) => texts.append_null(),
                 },
                 Column::Quality(names) => names.append_value(match reading.quality {
@@ -118,8 +118,4 @@ impl Column {
             | Column::Site(texts) => Arc::new(texts.finish()),
         }
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -66,8 +66,7 @@ impl Masking {
 
     pub fn token(&self, value: &[u8]) -> String {
         let digest = blake3::keyed_hash(&self.key, value);
-        let hex = digest.as_bytes()[..TOKEN_BYTES].iter().map(|byte| format!("{byte:02x}"));
-        ["t-".to_owned()].into_iter().chain(hex).collect()
+        format!("t-{}", hex::encode(&digest.as_bytes()[..TOKEN_BYTES]))
     }
 }
 
