@@ -51,6 +51,7 @@ impl World {
             spawner: Arc::new(tasks::Executors { foreground: runtime.clone() }),
             blocking: Arc::new(blocking::Threads::new(runtime)),
             trace: Arc::new(Untraced),
+            state_files: Default::default(),
         }
     }
 }

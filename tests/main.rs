@@ -29,6 +29,7 @@ mod setup;
 mod sim;
 mod site;
 mod sites;
+mod state_files;
 mod support;
 mod systemd;
 mod traces;

@@ -418,6 +418,7 @@ impl Backend for Api {
         }
         health.reasons.extend(self.backups.get().and_then(|backups| backups.problem()));
         health.reasons.extend(self.audit.get().and_then(Trail::problem));
+        health.reasons.extend(self.env.state_file_problems().await);
         if health.status == "ok" && !health.reasons.is_empty() {
             health.status = "degraded";
         }

@@ -32,9 +32,9 @@ use parking_lot::RwLock;
 pub use self::{
     manifest::{Manifest, manifests},
     restore::{RestoreError, Restored, restore},
-    schedule::{Backups, LAST_FILE, Last, Metrics, last_of},
+    schedule::{Backups, LAST_FILE, Last, Metrics, last_of, save_last},
     verify::{Checked, verify},
-    write::{Source, Written, save_last, write},
+    write::{Source, Written, write},
 };
 
 /// Files of the data directory that a backup contains. Everything else is a journal, is replicated again, or describes
@@ -48,7 +48,8 @@ pub const FILES: [&str; 6] = [
     LAST_FILE,
 ];
 /// The same for directories, with everything in them except journals.
-pub const FOLDERS: [&str; 8] = ["identity", "models", "control", "uplink", "sinks", "sources", "opcua", "sites"];
+pub const FOLDERS: [&str; 9] =
+    [millpond_env::DAMAGED_FOLDER, "identity", "models", "control", "uplink", "sinks", "sources", "opcua", "sites"];
 /// Where a backup has the configuration.
 pub const CONFIGURATION: &str = "configuration";
 

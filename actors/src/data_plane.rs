@@ -3,8 +3,6 @@
 pub(crate) mod root;
 pub(crate) mod supervision;
 #[cfg(test)]
-pub(crate) mod testing;
-#[cfg(test)]
 pub(crate) mod tests;
 
 use std::{
@@ -472,7 +470,7 @@ fn note_schemas(env: &Env, store: &mut Store, settings: &mut Settings) -> Result
         }
     }
     if !settings.schemas.is_empty() {
-        schemas::show(&*env.disk, &store.reader()).map_err(unreadable)?;
+        schemas::show(&env, &store.reader()).map_err(unreadable)?;
     }
     Ok(problems)
 }

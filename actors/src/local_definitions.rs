@@ -7,7 +7,6 @@
 
 use std::{
     collections::BTreeMap,
-    io,
     sync::{Arc, OnceLock},
 };
 
@@ -17,7 +16,7 @@ use millpond_core::{
     definitions::{DefinitionKind, DefinitionSet},
     problem::{SpecProblem, did_you_mean},
 };
-use millpond_env::{Disk, Env};
+use millpond_env::{Encoding, Env, StateFile};
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, oneshot};
@@ -143,12 +142,8 @@ impl LocalDefinitions {
             name: name.clone(),
             text: text.clone(),
         };
-        let all: Vec<Stored> = texts.iter().map(stored).collect();
-        let failed = |error: String| ApiError::Failed(format!("cannot write {FILE}: {error}"));
-        let content = serde_json::to_vec_pretty(&all).map_err(|error| failed(error.to_string()))?;
-        let disk = self.env.disk.clone();
-        let written = self.env.unblock(move || disk.write(FILE, &content)).await;
-        written.unwrap_or_else(|| Err(io::Error::other("the worker failed"))).map_err(|error| failed(error.to_string()))
+        let saved = file(&self.env).save(texts.iter().map(stored).collect()).await;
+        saved.map_err(|error| ApiError::Failed(error.to_string()))
     }
 }
 
@@ -270,22 +265,14 @@ fn combined(configured: &DefinitionSet, texts: &Texts) -> DefinitionSet {
     set
 }
 
-async fn read(env: &Env) -> Texts {
-    let disk = env.disk.clone();
-    let stored = env.unblock(move || load(disk.as_ref())).await;
-    stored.unwrap_or_else(|| Err("the worker failed".into())).unwrap_or_else(|error| {
-        tracing::error!(file = FILE, error, "cannot read the definitions that were written on this node");
-        Texts::new()
-    })
+fn file(env: &Env) -> StateFile<Vec<Stored>> {
+    StateFile::new(env, FILE, Encoding::PrettyJson)
 }
 
-fn load(disk: &dyn Disk) -> Result<Texts, String> {
-    let Some(content) = disk.read(FILE).map_err(|error| error.to_string())? else { return Ok(Texts::new()) };
-    let stored: Vec<Stored> = serde_json::from_slice(&content).map_err(|error| error.to_string())?;
-    let known = stored
-        .into_iter()
-        .filter_map(|Stored { kind, name, text }| Some(((DefinitionKind::named(&kind)?, name), text)));
-    Ok(known.collect())
+/// Empty when the file is damaged or cannot be read, which health reports.
+async fn read(env: &Env) -> Texts {
+    let known = |Stored { kind, name, text }| Some(((DefinitionKind::named(&kind)?, name), text));
+    file(env).load().await.into_iter().flatten().flatten().filter_map(known).collect()
 }
 
 #[cfg(test)]
@@ -294,6 +281,7 @@ mod tests {
 
     use millpond_api::alerts::AlertQuery;
     use millpond_core::time::Span;
+    use millpond_env::testing::{self, Memory};
     use millpond_gateway::broker::Broker;
     use millpond_payload::tap::Tap;
     use prometheus::Registry;
@@ -301,10 +289,7 @@ mod tests {
     use super::*;
     use crate::{
         DataPlane,
-        data_plane::{
-            testing::{self, Memory},
-            tests::{publish, settings, until},
-        },
+        data_plane::tests::{publish, settings, until},
     };
 
     const HIGH: &str = "when = { type = \"threshold\", metric = \"v\", op = \">\", value = 30.0 }";
@@ -391,5 +376,14 @@ mod tests {
         definitions.remove_definition("rules", "hot").await.expect("first the rule");
         definitions.remove_definition("windows", "ten").await.expect("then the window");
         node.stop().await;
+    }
+
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::file(&env),
+            include_bytes!("../../tests/golden/state/definitions.json"),
+        );
     }
 }

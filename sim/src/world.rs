@@ -153,6 +153,7 @@ impl World {
             spawner: Arc::new(RuntimeSpawner(runtime.handle())),
             blocking: Arc::new(HostBlocking::new(self.core.clone(), place, disk, behind)),
             trace: Arc::new(HostTrace { core: self.core.clone(), place, mishaps: host.mishaps.clone() }),
+            state_files: Default::default(),
         };
         host.up = Some(Up { place, runtime });
         env

@@ -195,9 +195,14 @@ class Access(Case):
         for headers in [*cookies, {"Authorization": f"Bearer {token}"}]:
             self.assertRaisesRegex(OSError, ": 401", request, f"{node.url}/v1/session", headers=headers)
         (node.data / "revoked.json").write_text("{")
-        node.restart()
-        assert Client(self, mqtts, "press-1", tls=self.tls("press-1")).code != 0
-        assert "revoked.json is damaged" in str(node.call("/healthz")["reasons"])
+        # The second start finds the file set aside.
+        for _ in range(2):
+            node.restart()
+            assert Client(self, mqtts, "press-1", tls=self.tls("press-1")).code != 0
+            self.assertRaisesRegex(OSError, ": (401|503)", request, f"{node.url}/v1/session", headers=cookies[0])
+            assert "revoked.json is damaged" in str(node.call("/healthz")["reasons"])
+        (node.data / "damaged/revoked.json.1").unlink()
+        assert Client(self, mqtts, "press-1", tls=self.tls("press-1")).code == 0
 
     def test_a_replaced_or_deleted_device_loses_access_at_every_node(self) -> None:
         ports, configs = zip(*(self.listener("mqtt") for _ in range(3)), strict=True)

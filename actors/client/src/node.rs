@@ -284,7 +284,7 @@ mod tests {
     }
 
     async fn client(token: Option<&str>) -> (Box<dyn Listener>, HttpClient) {
-        let env = testing::env();
+        let env = testing::blank_env();
         let listener = env.net.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
         let url = format!("http://{}", listener.local_addr());
         let client = HttpClient::new(env, &url, token).unwrap();

@@ -7,6 +7,7 @@ mod clock;
 mod disk;
 mod entropy;
 mod net;
+mod state_file;
 mod task;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -18,6 +19,7 @@ pub use disk::{BlockDevice, Disk, DiskSpace};
 pub use entropy::Entropy;
 pub use net::{Datagrams, Listener, Marks, Neighbours, Net, SerialMode, Stream};
 pub use rand::rngs::StdRng;
+pub use state_file::{DAMAGED_FOLDER, Encoding, StateFile, StateFileError, StateFiles};
 pub use task::{Blocking, Placement, Spawner, Trace, Worker, yield_now};
 
 /// The environment of one node. Cheap to clone.
@@ -30,4 +32,5 @@ pub struct Env {
     pub spawner: Arc<dyn Spawner>,
     pub blocking: Arc<dyn Blocking>,
     pub trace: Arc<dyn Trace>,
+    pub state_files: StateFiles,
 }

@@ -1,5 +1,6 @@
 use millpond_api::audit::Author;
 use millpond_core::{schema::Pattern, time::Timestamp};
+use millpond_env::testing::{self, Memory};
 use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
 use prometheus::Registry;
@@ -10,7 +11,6 @@ use super::{
     streams::Excess,
     *,
 };
-use crate::data_plane::testing::{self, Memory};
 
 const NOON: Timestamp = Timestamp(1_760_000_000_000_000_000);
 

@@ -14,6 +14,7 @@ use millpond_core::{
     record::{Class, DropRange, DropReason, Hlc, RecordKind},
     time::Timestamp,
 };
+use millpond_env::testing::{self, Memory};
 use millpond_gateway::broker::Broker;
 use millpond_payload::{Conventions, Delivery, PayloadDecoder, tap::Tap};
 use millpond_query::ApiError;
@@ -24,10 +25,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     DataPlane, Settings,
-    data_plane::{
-        testing::{self, Memory},
-        tests::{publish, settings, until},
-    },
+    data_plane::tests::{publish, settings, until},
 };
 
 /// The text of an answer, with `_` for the values that differ from run to run.

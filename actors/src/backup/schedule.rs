@@ -9,14 +9,14 @@ use async_trait::async_trait;
 pub use millpond_api::backup::LastBackup as Last;
 use millpond_api::backup::{BackupApi, BackupState, NewBackup};
 use millpond_core::time::{Span, Timestamp};
-use millpond_env::{Env, catalog::Register};
+use millpond_env::{Encoding, Env, StateFile, StateFileError, catalog::Register};
 use millpond_query::ApiError;
 use millpond_store::ReadError;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounter, IntGauge};
 use tokio_util::sync::CancellationToken;
 
-use super::{BackupError, Journals, Progress, Source, Written, save_last, settings::BackupSettings, write};
+use super::{BackupError, Journals, Progress, Source, Written, settings::BackupSettings, write};
 
 /// Describes the last good backup of a node, in its data directory.
 pub const LAST_FILE: &str = "backup.json";
@@ -88,9 +88,7 @@ impl Backups {
         journals: Journals,
         metrics: Metrics,
     ) -> Arc<Backups> {
-        let disk = env.disk.clone();
-        let read = env.unblock(move || disk.read(LAST_FILE)).await.and_then(Result::ok).flatten();
-        let last: Option<Last> = read.and_then(|content| serde_json::from_slice(&content).ok());
+        let last = last_file(&env).load().await.ok().flatten();
         metrics.last.set(last.as_ref().map_or(0, |last| last.at / 1000));
         let state = Mutex::new(State { last, ..State::default() });
         let started = env.wall();
@@ -172,7 +170,7 @@ impl Backups {
         let progress = self.state().running.clone().unwrap_or_default();
         let (disk, journals, node, now) =
             (self.env.disk.clone(), self.journals.all(), self.node.clone(), self.env.wall());
-        let target = wanted.target.clone();
+        let (env, target) = (self.env.clone(), wanted.target.clone());
         let work = move || {
             let folder = disk.elsewhere(&wanted.target).map_err(BackupError::Target)?;
             let source = Source { node: &node, disk: disk.as_ref(), journals, more: wanted.more };
@@ -182,7 +180,7 @@ impl Backups {
                 |written: &Result<_, BackupError>| matches!(written, Err(BackupError::Journal(ReadError::Closed)));
             let written = (1..ATTEMPTS).map(|_| write()).find(|written| !reopened(written)).unwrap_or_else(write)?;
             let last = last_of(&written, wanted.target);
-            if let Err(error) = save_last(disk.as_ref(), &last) {
+            if let Err(error) = save_last(&env, &last) {
                 tracing::warn!(%error, "the time of the backup could not be saved");
             }
             Ok::<_, BackupError>(last)
@@ -211,6 +209,16 @@ impl Backups {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
+}
+
+fn last_file(env: &Env) -> StateFile<Last> {
+    StateFile::new(env, LAST_FILE, Encoding::Json)
+}
+
+/// Notes in the data directory that the node has a good backup. Blocks.
+pub fn save_last(env: &Env, last: &Last) -> Result<(), StateFileError> {
+    // Reading sets a damaged file aside.
+    last_file(env).read().and_then(|_| last_file(env).write(last))
 }
 
 /// The path of a file from elsewhere in a backup.
@@ -272,5 +280,17 @@ impl BackupApi for Api {
             backups.make(wanted).await;
         });
         Ok(self.state())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::last_file(&env),
+            include_bytes!("../../../tests/golden/state/backup.json"),
+        );
     }
 }

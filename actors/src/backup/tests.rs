@@ -8,12 +8,12 @@ use millpond_core::{
     record::{Class, Hlc, RecordKind},
     time::Timestamp,
 };
-use millpond_env::{BlockDevice, Disk, DiskSpace};
+use millpond_env::{BlockDevice, Disk, DiskSpace, testing::Memory};
 use millpond_store::{Append, Commit, Opened, Options, Put, Reader, Retention, Store, Table};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::*;
-use crate::{STORE_FILE, data_plane::testing::Memory};
+use crate::STORE_FILE;
 
 /// A folder in memory, which fails after some writes.
 #[derive(Clone, Debug, Default)]

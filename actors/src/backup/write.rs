@@ -11,7 +11,7 @@ use millpond_env::Disk;
 use millpond_store::{Reader, backup::Cut};
 
 use super::{
-    BackupError, CONFIGURATION, FILES, FOLDERS, LAST_FILE, Last, Progress,
+    BackupError, CONFIGURATION, FILES, FOLDERS, Progress,
     manifest::{self, FORMAT, File, Journal, Manifest, PIECES, Piece, Values, hash, manifests, path_of},
 };
 
@@ -302,12 +302,4 @@ fn below(disk: &dyn Disk, folder: &str, depth: usize, found: &mut Vec<String>) -
 
 fn file_error(path: &str, source: io::Error) -> BackupError {
     BackupError::File { path: path.to_owned(), source }
-}
-
-/// Notes in the data directory that the node has a good backup.
-///
-/// # Errors
-/// When the file cannot be written.
-pub fn save_last(disk: &dyn Disk, last: &Last) -> io::Result<()> {
-    disk.write(LAST_FILE, &serde_json::to_vec(last)?)
 }

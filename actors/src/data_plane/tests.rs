@@ -20,6 +20,7 @@ use millpond_core::{
     value::Value,
     window::{Pane, PaneMetric, WindowSpec},
 };
+use millpond_env::testing::{self, IN_APPLY, IN_GATE, Memory};
 use millpond_gateway::broker::Broker;
 use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder, tap::Tap};
 use millpond_query::{Json, Query, QueryAggregate};
@@ -28,7 +29,6 @@ use prometheus::Registry;
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use super::testing::{self, IN_APPLY, IN_GATE, Memory};
 use crate::{
     DataPlane, Settings,
     settings::{CheckpointSettings, RetentionSettings, StoreSettings},

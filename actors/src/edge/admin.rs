@@ -39,8 +39,9 @@ pub(super) fn user(token: &str) -> UserSettings {
 
 #[cfg(test)]
 mod tests {
+    use millpond_env::testing::{self, Memory};
+
     use super::*;
-    use crate::data_plane::testing::{self, Memory};
 
     #[tokio::test]
     async fn a_fresh_node_makes_a_token_once() {

@@ -8,24 +8,27 @@ use millpond_core::{
     record,
     schema::{SchemaSpec, compatible},
 };
-use millpond_env::Disk;
+use millpond_env::{Encoding, Env, StateFile};
 use millpond_store::{Put, ReadError, Reader, Table};
 
 const PREFIX: &str = "schema/";
 /// The file in the data directory with the present schemas, as a JSON array.
 pub const FILE: &str = "schemas.json";
 
+fn file(env: &Env) -> StateFile<Vec<SchemaSpec>> {
+    StateFile::new(env, FILE, Encoding::PrettyJson)
+}
+
 /// Writes [`FILE`].
 ///
 /// # Errors
 /// When the store cannot be read. A disk that accepts no file is no error, because the node does not need it.
-pub fn show(disk: &dyn Disk, reader: &Reader) -> Result<(), ReadError> {
+pub fn show(env: &Env, reader: &Reader) -> Result<(), ReadError> {
     let rows = reader.list(Table::Meta, PREFIX.as_bytes(), usize::MAX)?;
     let rows = rows.into_iter().take_while(|(key, _)| key.starts_with(PREFIX.as_bytes()));
     let schemas: Vec<SchemaSpec> = rows.filter_map(|(_, bytes)| record::decode(&bytes).ok()).collect();
-    let text = serde_json::to_vec_pretty(&schemas).unwrap_or_default();
-    if disk.read(FILE).ok().flatten().is_none_or(|old| old != text)
-        && let Err(error) = disk.write(FILE, &text)
+    if file(env).read().ok().flatten().is_none_or(|old| old != schemas)
+        && let Err(error) = file(env).write(&schemas)
     {
         tracing::warn!(%error, "cannot write {FILE}, with which `millpond validate` checks changes of schemas");
     }
@@ -64,4 +67,16 @@ pub fn compare(reader: &Reader, schemas: &mut [SchemaSpec]) -> Result<Compared, 
         compared.puts.push(Put { table: Table::Meta, key, value: Some(Bytes::from(record::encode(schema))) });
     }
     Ok(compared)
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::file(&env),
+            include_bytes!("../../../tests/golden/state/schemas.json"),
+        );
+    }
 }

@@ -11,7 +11,10 @@ use millpond_core::{
     rule::{Operator, Severity},
     time::{Span, Timestamp},
 };
-use millpond_env::{Datagrams, Env, Listener, Net, Stream};
+use millpond_env::{
+    Datagrams, Env, Listener, Net, Stream,
+    testing::{self, Memory},
+};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,7 +25,6 @@ use super::{
     settings::WebhookSettings,
     webhook,
 };
-use crate::data_plane::testing::{self, Memory};
 
 /// A name that breaks every text in which it is not encoded.
 const DEVICE: &str = "press \"7\" <b>&\\ 🔥\n{value}";

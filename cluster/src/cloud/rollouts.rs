@@ -8,6 +8,7 @@
 //!
 //! Invariants
 //! 1. Sites are sent only what is on disk, so that after a crash the cloud wants the same definitions as before.
+//! 2. While the state of the rollouts is damaged, sites are sent nothing and keep their definitions.
 
 mod api;
 mod site_stream;
@@ -21,7 +22,7 @@ use std::{
 use millpond_actors::config::CloudSettings;
 use millpond_api::cloud::AppliedDefinitions;
 use millpond_core::time::Span;
-use millpond_env::{Disk, Env};
+use millpond_env::{Encoding, Env, StateFile, StateFileError};
 use millpond_proto::uplink::{
     cloud_definitions::{Order, Text},
     rollout::{Effect, Rollouts},
@@ -44,6 +45,8 @@ pub(super) struct Control {
     state: Mutex<State>,
     wake: Notify,
     ended: CancellationToken,
+    /// The state was damaged at the start (invariant 2).
+    is_damaged: bool,
 }
 
 struct State {
@@ -63,9 +66,11 @@ impl Control {
     /// # Errors
     /// When the state cannot be read.
     pub async fn start(env: Env, settings: CloudSettings, metrics: Metrics) -> io::Result<Arc<Control>> {
-        let disk = env.disk.clone();
-        let loaded = env.unblock(move || load(disk.as_ref())).await;
-        let (mut rollouts, heads) = loaded.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into()))?;
+        let (mut rollouts, is_damaged) = match rollouts_file(&env).load_intact().await {
+            Err(StateFileError::Damaged(_)) => (Rollouts::default(), true),
+            loaded => (loaded.map_err(io::Error::other)?.unwrap_or_default(), false),
+        };
+        let heads = load_heads(&env).await?;
         rollouts.wake(env.wall().as_millis());
         for site in &settings.sites {
             rollouts.site(&site.site, &site.tenant);
@@ -78,9 +83,12 @@ impl Control {
             state: Mutex::new(State { rollouts, heads, changed: 0, kept: 0, listeners: Vec::new() }),
             wake: Notify::new(),
             ended: CancellationToken::new(),
+            is_damaged,
         });
         control.measure();
-        control.env.spawn(control.clone().until_ended(Control::keep));
+        if !is_damaged {
+            control.env.spawn(control.clone().until_ended(Control::keep));
+        }
         control.env.spawn(control.clone().until_ended(Control::pass));
         Ok(control)
     }
@@ -124,22 +132,15 @@ impl Control {
         loop {
             let (changed, unkept) = {
                 let state = self.state();
-                let unkept =
-                    (state.changed > state.kept).then(|| serde_json::to_vec(&state.rollouts).unwrap_or_default());
-                (state.changed, unkept)
+                (state.changed, (state.changed > state.kept).then(|| state.rollouts.clone()))
             };
             if let Some(rollouts) = unkept {
-                let disk = self.env.disk.clone();
-                match self.env.unblock(move || disk.write(ROLLOUTS, &rollouts)).await {
-                    Some(Ok(())) => {
-                        self.told_kept(changed);
-                        self.measure();
-                    }
-                    Some(Err(error)) => {
-                        tracing::error!(%error, "the rollouts could not be saved; retrying before sites get them");
-                        self.env.sleep(RETRY).await;
-                    }
-                    None => return,
+                if let Err(error) = rollouts_file(&self.env).save(rollouts).await {
+                    tracing::error!(%error, "the rollouts could not be saved; retrying before sites get them");
+                    self.env.sleep(RETRY).await;
+                } else {
+                    self.told_kept(changed);
+                    self.measure();
                 }
                 continue;
             }
@@ -178,7 +179,7 @@ impl Control {
     /// The definitions for a node of a site. `None` while they are not on disk.
     fn order(&self, site: &str, node: &str) -> Option<Order> {
         let state = self.state();
-        if state.changed > state.kept {
+        if self.is_damaged || state.changed > state.kept {
             return None;
         }
         let (number, head) = state.rollouts.wanted(site);
@@ -238,21 +239,36 @@ fn state_of(rollouts: &Rollouts, site: &str) -> &'static str {
     }
 }
 
-type Loaded = (Rollouts, BTreeMap<String, Arc<Vec<Text>>>);
+fn rollouts_file(env: &Env) -> StateFile<Rollouts> {
+    StateFile::new(env, ROLLOUTS, Encoding::Json)
+}
 
-fn load(disk: &dyn Disk) -> io::Result<Loaded> {
-    let rollouts = match disk.read(ROLLOUTS)? {
-        Some(bytes) => serde_json::from_slice(&bytes)?,
-        None => Rollouts::default(),
-    };
-    let mut heads = BTreeMap::new();
-    for name in disk.list(FOLDER)? {
-        let head = name.strip_prefix("head-").and_then(|name| name.strip_suffix(".json"));
-        if let Some(head) = head
-            && let Some(bytes) = disk.read(&format!("{FOLDER}/{name}"))?
-        {
-            heads.insert(head.to_owned(), Arc::new(serde_json::from_slice(&bytes)?));
-        }
+fn head_file(env: &Env, head: &str) -> StateFile<Vec<Text>> {
+    StateFile::new(env, format!("{FOLDER}/head-{head}.json"), Encoding::Json)
+}
+
+async fn load_heads(env: &Env) -> io::Result<BTreeMap<String, Arc<Vec<Text>>>> {
+    let (disk, mut heads) = (env.disk.clone(), BTreeMap::new());
+    let names = env.unblock(move || disk.list(FOLDER)).await.ok_or(io::ErrorKind::Interrupted)??;
+    for head in names.iter().filter_map(|name| name.strip_prefix("head-")?.strip_suffix(".json")) {
+        let texts = head_file(env, head).load().await.map_err(io::Error::other)?;
+        heads.extend(texts.map(|texts| (head.to_owned(), Arc::new(texts))));
     }
-    Ok((rollouts, heads))
+    Ok(heads)
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::rollouts_file(&env),
+            include_bytes!("../../../tests/golden/state/rollouts.json"),
+        );
+        millpond_env::testing::assert_keeps_bytes(
+            &super::head_file(&env, "1"),
+            include_bytes!("../../../tests/golden/state/head.json"),
+        );
+    }
 }

@@ -6,8 +6,8 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use millpond_actors::{journal::ages::Ages, site::Replica};
-use millpond_core::{record, window::WindowSpec};
-use millpond_env::Env;
+use millpond_core::window::WindowSpec;
+use millpond_env::{Encoding, Env, StateFile};
 use millpond_proto::{
     RangeSet,
     replication::{JournalId, RunKey},
@@ -56,8 +56,7 @@ impl SiteReplicas {
                     }
                 }
             }
-            let windows = env.disk.read(&format!("{FOLDER}/{site}/{WINDOWS}"))?;
-            held.windows = windows.and_then(|bytes| record::decode(&bytes).ok()).unwrap_or_default();
+            held.windows = windows_file(&env, &site).read().map_err(io::Error::other)?.unwrap_or_default();
             sites.insert(site, held);
         }
         Ok(SiteReplicas { env, ages, retention, sites: Mutex::new(sites) })
@@ -147,7 +146,7 @@ impl SiteReplicas {
         if self.sites().get(site).is_some_and(|held| held.windows == windows) {
             return Ok(());
         }
-        self.env.disk.write(&format!("{FOLDER}/{site}/{WINDOWS}"), &record::encode(&windows))?;
+        windows_file(&self.env, site).write(&windows).map_err(io::Error::other)?;
         self.sites().entry(site.to_owned()).or_default().windows = windows;
         Ok(())
     }
@@ -159,4 +158,20 @@ impl SiteReplicas {
 
 fn path_of(site: &str, journal_id: JournalId) -> String {
     format!("{FOLDER}/{site}/{}-{}.redb", journal_id.origin, journal_id.incarnation.0)
+}
+
+fn windows_file(env: &Env, site: &str) -> StateFile<Vec<WindowSpec>> {
+    StateFile::new(env, format!("{FOLDER}/{site}/{WINDOWS}"), Encoding::MessagePack)
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::windows_file(&env, "mill"),
+            include_bytes!("../../../tests/golden/state/windows.bin"),
+        );
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::record;
+use millpond_env::{Encoding, Env, StateFile};
 pub(crate) use millpond_proto::uplink::bandwidth::{Bandwidth, at_once, lane_of, unhurried};
 use millpond_proto::uplink::budget;
 use parking_lot::{Mutex, MutexGuard};
@@ -82,9 +82,7 @@ impl Inner {
     /// Restores the daily count after a restart.
     pub(crate) async fn restore_budget(&self, trusted: &Trusted) {
         let Some(spec) = trusted.budget.clone() else { return };
-        let (disk, path) = (self.env.disk.clone(), path_of(trusted));
-        let Some(Ok(Some(bytes))) = self.env.unblock(move || disk.read(&path)).await else { return };
-        let Ok(saved) = record::decode::<budget::Saved>(&bytes) else { return };
+        let Ok(Some(saved)) = file(&self.env, &trusted.site).load().await else { return };
         let mut lines = self.lines();
         lines.entry(trusted.site.clone()).or_insert_with(|| Bandwidth::new(&spec)).budget.restore(saved);
     }
@@ -95,14 +93,24 @@ impl Inner {
         let Some(saved) = saved.filter(|_| trusted.budget.as_ref().is_some_and(|spec| spec.per_day.is_some())) else {
             return;
         };
-        let (disk, path) = (self.env.disk.clone(), path_of(trusted));
-        let written = self.env.unblock(move || disk.write(&path, &record::encode(&saved))).await;
-        if let Some(Err(error)) = written {
+        if let Err(error) = file(&self.env, &trusted.site).save(saved).await {
             tracing::warn!(cloud = trusted.site, %error, "the daily count of bytes sent could not be saved");
         }
     }
 }
 
-fn path_of(trusted: &Trusted) -> String {
-    format!("{FOLDER}/{}", trusted.site)
+fn file(env: &Env, cloud: &str) -> StateFile<budget::Saved> {
+    StateFile::new(env, format!("{FOLDER}/{cloud}"), Encoding::MessagePack)
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::file(&env, "cloud"),
+            include_bytes!("../../../tests/golden/state/bandwidth.bin"),
+        );
+    }
 }

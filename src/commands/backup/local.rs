@@ -59,7 +59,7 @@ impl Stopped {
         let (folder, disk, now) = (folder(target)?, self.env.disk.clone(), self.env.wall());
         let journals: Vec<(String, Reader)> =
             self.stores.iter().map(|(path, store)| (path.clone(), store.reader())).collect();
-        let name = target.display().to_string();
+        let (env, name) = (self.env.clone(), target.display().to_string());
         let work = move |progress: &backup::Progress| {
             // Its name is in the configuration, which a stopped node does not have.
             let node = backup::manifests(folder.as_ref())?;
@@ -68,7 +68,7 @@ impl Stopped {
             let source = Source { node: &node, disk: disk.as_ref(), journals, more };
             let written = backup::write(&source, folder.as_ref(), now, keep.map(|keep| keep as usize), progress)?;
             let last = backup::last_of(&written, name);
-            if let Err(error) = backup::save_last(disk.as_ref(), &last) {
+            if let Err(error) = backup::save_last(&env, &last) {
                 eprintln!("warning: the data directory does not show this backup: {error}");
             }
             Ok::<_, BackupError>(last)

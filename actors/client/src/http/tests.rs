@@ -1,4 +1,4 @@
-use millpond_env::testing::env;
+use millpond_env::testing::blank_env;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
@@ -31,7 +31,7 @@ async fn send(env: &Env, url: &str, timeout: Span) -> Result<Answer, WebhookErro
 
 #[tokio::test]
 async fn a_post_arrives_and_its_status_comes_back() {
-    let env = env();
+    let env = blank_env();
     let (url, told) = server(&env, "HTTP/1.1 202 Accepted\r\ncontent-length: 2\r\n\r\nok").await;
     assert_eq!(send(&env, &url, Span::from_secs(5)).await.expect("an answer").status, 202);
     let request = told.await.expect("a request");
@@ -43,7 +43,7 @@ async fn a_post_arrives_and_its_status_comes_back() {
 
 #[tokio::test]
 async fn a_server_says_when_it_wants_to_be_asked_again() {
-    let env = env();
+    let env = blank_env();
     let (url, _told) = server(&env, "HTTP/1.1 429 Slow down\r\nretry-after: 120\r\ncontent-length: 0\r\n\r\n").await;
     let answer = send(&env, &url, Span::from_secs(5)).await.expect("an answer");
     assert_eq!(answer, Answer { status: 429, retry_after: Some(Span::from_secs(120)) });
@@ -55,7 +55,7 @@ async fn a_server_says_when_it_wants_to_be_asked_again() {
 
 #[tokio::test]
 async fn a_server_that_does_not_answer_is_given_up() {
-    let env = env();
+    let env = blank_env();
     let (url, _told) = server(&env, "").await;
     let error = send(&env, &url, Span::from_millis(50)).await.expect_err("no answer");
     assert!(matches!(error, WebhookError::TimedOut(_)), "{error}");
@@ -63,7 +63,7 @@ async fn a_server_that_does_not_answer_is_given_up() {
 
 #[tokio::test]
 async fn a_server_that_speaks_no_http_is_an_error() {
-    let env = env();
+    let env = blank_env();
     let (url, _told) = server(&env, "hello there\r\n\r\n").await;
     let error = send(&env, &url, Span::from_secs(5)).await.expect_err("no answer");
     assert!(matches!(error, WebhookError::Http(_)), "{error}");
@@ -71,7 +71,7 @@ async fn a_server_that_speaks_no_http_is_an_error() {
 
 #[tokio::test]
 async fn https_needs_a_server_that_speaks_tls() {
-    let env = env();
+    let env = blank_env();
     let (url, _told) = server(&env, "").await;
     let url = url.replace("http://", "https://");
     let error = send(&env, &url, Span::from_millis(200)).await.expect_err("no trust");
@@ -81,7 +81,7 @@ async fn https_needs_a_server_that_speaks_tls() {
 /// The authority and the certificate for 127.0.0.1 that it signed are valid for a hundred years, and only used here.
 #[tokio::test]
 async fn https_trusts_the_authority_that_it_is_given_and_no_other() {
-    let env = env();
+    let env = blank_env();
     let trust = Trust::new(&env, Some(include_bytes!("tests/authority.pem"))).expect("a certificate");
     let body = || Bytes::from_static(b"{}");
     let url = tls_server(&env).await;
@@ -131,7 +131,7 @@ async fn tls_server(env: &Env) -> String {
 
 #[tokio::test]
 async fn own_roots_must_be_certificates() {
-    let env = env();
+    let env = blank_env();
     assert!(Trust::new(&env, None).is_ok());
     let error = Trust::new(&env, Some(b"hello")).expect_err("no certificate");
     assert!(error.to_string().contains("no PEM certificate"), "{error}");
@@ -152,7 +152,7 @@ fn addresses_are_checked() {
 
 #[tokio::test]
 async fn headers_cannot_break_the_framing() {
-    let env = env();
+    let env = blank_env();
     for (name, value) in [("content-length", "1"), ("x y", "1"), ("x", "a\r\nb: c"), ("Transfer-Encoding", "chunked")] {
         let headers = [(name.to_owned(), value.to_owned())];
         let error = post(&env, "http://127.0.0.1:1/", &headers, Bytes::new(), Span::from_secs(1)).await;

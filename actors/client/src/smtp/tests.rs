@@ -1,4 +1,4 @@
-use millpond_env::{Listener, testing::env};
+use millpond_env::{Listener, testing::blank_env};
 
 use super::*;
 
@@ -26,7 +26,7 @@ async fn server(env: &Env, responses: &'static [&'static str]) -> (u16, tokio::s
 }
 
 async fn try_to_send(responses: &'static [&'static str], security: Security) -> (Result<String, MailError>, String) {
-    let env = env();
+    let env = blank_env();
     let (port, told) = server(&env, responses).await;
     let server = MailServer { host: "127.0.0.1", port, security, login: Some(("edge", "secret")) };
     let mail = Written { from: "a@x".into(), to: "b@x".into(), content: b"Subject: hot\r\n\r\n.\r\n".into() };

@@ -4,13 +4,10 @@ use anyhow::{Context, Error, Result, ensure};
 use bytes::Bytes;
 use millpond_api::firmware::{FirmwareReport, FirmwareStep, Offered, signature};
 use millpond_client::configured_files;
-use millpond_core::{
-    record,
-    time::{Mono, Span},
-};
+use millpond_core::time::{Mono, Span};
+use millpond_env::{Encoding, StateFile};
 
 use super::Model;
-use crate::unblock;
 
 /// The version of the configured file.
 const CONFIGURED: &str = "file";
@@ -32,15 +29,17 @@ impl Updates<'_> {
         Ok(updates)
     }
 
-    fn path(&self) -> String {
-        format!("models/{}", self.model.settings.name)
+    /// The version and the content of the model that a rollout has installed.
+    fn file(&self) -> StateFile<(String, Bytes)> {
+        StateFile::new(
+            &self.model.setup.node.env,
+            format!("models/{}", self.model.settings.name),
+            Encoding::MessagePack,
+        )
     }
 
     async fn installed(&self) -> Result<Option<(String, Bytes)>> {
-        let (env, path) = (&self.model.setup.node.env, self.path());
-        let disk = env.disk.clone();
-        let found: Option<(String, Bytes)> =
-            unblock(env, move || Ok(disk.read(&path)?.and_then(|bytes| record::decode(&bytes).ok()))).await?;
+        let found = self.file().load().await?;
         Ok(found.filter(|(version, _)| version != CONFIGURED && self.model.settings.public_key.is_some()))
     }
 
@@ -109,9 +108,7 @@ impl Updates<'_> {
                 offered.version
             }
         };
-        let (disk, path, saved) =
-            (node.env.disk.clone(), self.path(), record::encode(&(&version, Bytes::from(content))));
-        unblock(&node.env, move || Ok(disk.write(&path, &saved)?)).await?;
+        self.file().save((version.clone(), content.into())).await?;
         self.version = version;
         Ok(true)
     }

@@ -2,15 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
-use millpond_core::{
-    ids::{Incarnation, Origin, RecordId, Seq},
-    record,
-};
-use millpond_env::Env;
+use anyhow::Result;
+use millpond_core::ids::{Incarnation, Origin, RecordId, Seq};
+use millpond_env::{Encoding, Env, StateFile};
 use millpond_query::feed::Ready;
-
-use crate::unblock;
 
 /// By journal the last records that were processed: of results, and of events.
 pub type Cursors = BTreeMap<(Origin, Incarnation), [Seq; 2]>;
@@ -29,22 +24,33 @@ pub fn limit(mut journals: Vec<Ready>, ends: &Cursors) -> Vec<Ready> {
     journals
 }
 
+/// Each row has the last result and the last event of a journal.
+fn file(env: &Env, path: &str) -> StateFile<Vec<(RecordId, RecordId)>> {
+    StateFile::new(env, path, Encoding::MessagePack)
+}
+
+/// After damage they are empty, so that all records are resent.
 pub async fn load(env: &Env, path: &str) -> Result<Cursors> {
-    let (disk, from) = (env.disk.clone(), path.to_owned());
-    let bytes = unblock(env, move || disk.read(&from).context("the cursor file could not be read")).await?;
-    let rows: Vec<(RecordId, RecordId)> =
-        bytes.map_or(Ok(Vec::new()), |bytes| record::decode(&bytes)).unwrap_or_else(|error| {
-            tracing::error!(path, %error, "the cursor file is damaged; resending all records");
-            Vec::new()
-        });
+    let rows = file(env, path).load().await?.unwrap_or_default();
     Ok(rows.iter().map(|(results, raw)| ((results.origin, results.incarnation), [results.seq, raw.seq])).collect())
 }
 
 pub async fn save(env: &Env, path: &str, cursors: &Cursors) -> Result<()> {
-    let rows: Vec<(RecordId, RecordId)> = cursors
+    let rows = cursors
         .iter()
         .map(|(&(origin, incarnation), seqs)| seqs.map(|seq| RecordId { origin, incarnation, seq }).into())
         .collect();
-    let (disk, path) = (env.disk.clone(), path.to_owned());
-    unblock(env, move || disk.write(&path, &record::encode(&rows)).context("the cursor could not be saved")).await
+    Ok(file(env, path).save(rows).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::file(&env, "sinks/out"),
+            include_bytes!("../../../../tests/golden/state/cursors.bin"),
+        );
+    }
 }

@@ -3,13 +3,17 @@
 //! A site shares revoked certificates in its documents. A node without a site saves them in [`FILE`], which still holds
 //! after it has joined one. Sessions are valid at one node only, so they are always in that file.
 //!
-//! When the file is damaged, the node refuses certificates and cookies, and leaves the file as it is.
+//! When the file is damaged, the node refuses certificates and cookies until the operator restores the file or deletes
+//! the damaged one.
 
-use std::{collections::BTreeMap, sync::OnceLock};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use millpond_api::devices::Revocation;
 use millpond_core::time::Timestamp;
-use millpond_env::Env;
+use millpond_env::{Encoding, Env, StateFile};
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
@@ -26,17 +30,18 @@ const ENDED_MAX: usize = 256;
 pub(super) struct Revocations {
     /// `None` until the file was read.
     saved: Mutex<Option<Saved>>,
-    damage: OnceLock<String>,
+    /// The last attempt to read the file failed.
+    is_unreadable: AtomicBool,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Saved {
     certificates: BTreeMap<String, Revocation>,
     /// By the identifier of the login.
     sessions: BTreeMap<String, Ended>,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Ended {
     /// All sessions with a lower number have ended.
     below: u64,
@@ -47,41 +52,32 @@ struct Ended {
 impl Revocations {
     async fn open(&self, env: &Env) -> Result<MappedMutexGuard<'_, Saved>, Reason> {
         let mut saved = self.saved.lock().await;
-        if saved.is_none() && self.damage.get().is_none() {
-            let disk = env.disk.clone();
-            match env.unblock(move || disk.read(FILE)).await.ok_or(Reason::Unavailable)? {
-                Ok(None) => *saved = Some(Saved::default()),
-                Ok(Some(json)) => match serde_json::from_slice(&json) {
-                    Ok(read) => *saved = Some(read),
-                    Err(error) => {
-                        let damage = format!(
-                            "{FILE} is damaged ({error}), so certificates and cookies are refused: restore it from a \
-                            backup, or remove it and revoke again; then restart the node"
-                        );
-                        tracing::error!("{}", self.damage.get_or_init(|| damage));
-                    }
-                },
-                Err(error) => tracing::warn!(%error, "cannot read {FILE}"),
-            }
+        if saved.is_none() {
+            *saved = file(env).load_intact().await.ok().map(Option::unwrap_or_default);
+            self.is_unreadable.store(saved.is_none(), Ordering::Relaxed);
         }
         MutexGuard::try_map(saved, Option::as_mut).map_err(|_| Reason::Unavailable)
     }
 
     /// A change that cannot be saved holds until the node stops.
     async fn change(&self, env: &Env, change: impl FnOnce(&mut Saved)) -> Result<(), ApiError> {
-        let failed = |why: &dyn std::fmt::Display| ApiError::Failed(format!("cannot save {FILE}: {why}"));
-        let mut saved = self.open(env).await.map_err(|why| failed(&why))?;
+        let mut saved = self.open(env).await.map_err(|why| ApiError::Failed(format!("cannot save {FILE}: {why}")))?;
         change(&mut saved);
-        let (disk, json) = (env.disk.clone(), serde_json::to_vec(&*saved).map_err(|why| failed(&why))?);
-        let written = env.unblock(move || disk.write(FILE, &json)).await;
-        written.ok_or(ApiError::Unavailable)?.map_err(|why| failed(&why))
+        file(env).save(saved.clone()).await.map_err(|error| ApiError::Failed(error.to_string()))
     }
+}
+
+fn file(env: &Env) -> StateFile<Saved> {
+    StateFile::new(env, FILE, Encoding::Json)
 }
 
 impl Auth {
     /// Why certificates and cookies are refused, if they are.
     pub fn damage(&self) -> Option<&str> {
-        self.revocations.damage.get().map(String::as_str)
+        self.revocations.is_unreadable.load(Ordering::Relaxed).then_some(
+            "certificates and cookies are refused, because the revocations cannot be read; without a backup of \
+            revoked.json, revoke again after you delete the damaged file",
+        )
     }
 
     /// Revokes the certificates of a name that were issued until now, except those whose fingerprints are in `keep`,
@@ -160,4 +156,16 @@ impl Auth {
 
 fn covers(revocation: &Revocation, certificate: &ClientCertificate) -> bool {
     certificate.issued_ms <= revocation.issued_until && !revocation.keep.contains(&certificate.fingerprint)
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::file(&env),
+            include_bytes!("../../../../tests/golden/state/revoked.json"),
+        );
+    }
 }

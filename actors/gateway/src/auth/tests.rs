@@ -26,7 +26,7 @@ fn certificate(name: &str, issued_ms: i64) -> ClientCertificate {
 }
 
 fn auth(users: Vec<UserSettings>) -> Result<Auth, Vec<SpecProblem>> {
-    Auth::new(&testing::env(), &AuthSettings { users, ..AuthSettings::default() }, Vec::new())
+    Auth::new(&testing::blank_env(), &AuthSettings { users, ..AuthSettings::default() }, Vec::new())
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,7 +50,7 @@ async fn a_user_comes_in_with_the_right_password_only() {
 
 #[tokio::test(start_paused = true)]
 async fn refusals_come_later_and_later() {
-    let env = testing::env();
+    let env = testing::blank_env();
     let auth = Auth::new(&env, &AuthSettings::default(), Vec::new()).expect("nobody is fine");
     let mut took = Vec::new();
     for _ in 0..5 {
@@ -160,7 +160,7 @@ async fn roles_open_their_topics() {
         own("line-1", "lead"),
     ];
     let settings = AuthSettings { users, roles: vec![lead], ..AuthSettings::default() };
-    let auth = Auth::new(&testing::env(), &settings, Vec::new()).expect("users are fine");
+    let auth = Auth::new(&testing::blank_env(), &settings, Vec::new()).expect("users are fine");
     let login = |name: &str| auth.user(name).expect("it is there");
     let check = |name: &str, topic: &str, publish: bool, subscribe: bool| {
         assert_eq!(login(name).may_publish("client", topic), publish, "{name} {topic}");

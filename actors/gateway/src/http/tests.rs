@@ -19,7 +19,7 @@ use millpond_core::{
     limits::PAYLOAD_BYTES_MAX,
     value::Value as Metric,
 };
-use millpond_env::{Listener, testing::env};
+use millpond_env::{Listener, testing::blank_env};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
@@ -43,7 +43,7 @@ struct Opened {
 }
 
 async fn open(settings: HttpSettings) -> Opened {
-    let env = env();
+    let env = blank_env();
     let listener = env.net.listen(([127, 0, 0, 1], 0).into()).await.expect("a free port");
     open_on(env, listener, settings).await
 }

@@ -8,6 +8,7 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::{Quality, Value},
 };
+use millpond_env::testing::{self, Memory};
 use millpond_gateway::broker::Broker;
 use millpond_payload::{Inbound, tap::Tap};
 use millpond_query::{
@@ -20,10 +21,7 @@ use prometheus::Registry;
 use tokio::sync::oneshot;
 
 use super::settings;
-use crate::{
-    DataPlane, Settings,
-    data_plane::testing::{self, Memory},
-};
+use crate::{DataPlane, Settings};
 
 const BASE: Timestamp = Timestamp::from_millis(1_760_000_000_000);
 const ALL: [QueryAggregate; 7] = [

@@ -1,7 +1,7 @@
+use millpond_env::testing::{self, Memory};
 use prometheus::Registry;
 
 use super::*;
-use crate::data_plane::testing::{self, Memory};
 
 const PARENT: TraceContext = TraceContext { trace_id: [1; 16], span_id: [2; 8], sampled: true };
 

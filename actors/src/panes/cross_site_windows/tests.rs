@@ -7,11 +7,12 @@ use millpond_core::{
     value::Value,
     window::{Change, PaneMetric, Panes, Slicer, Whose, WindowEffect},
 };
+use millpond_env::testing::Memory;
 use millpond_store::{Append, Commit, Options, Reader};
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
-use crate::{data_plane::testing::Memory, panes::site_windows::of_site, pipeline::firing::pane_record};
+use crate::{panes::site_windows::of_site, pipeline::firing::pane_record};
 
 const S: i64 = 1_000_000_000;
 const KEEP: Span = Span::from_secs(1_000_000);

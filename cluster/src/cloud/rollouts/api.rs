@@ -14,7 +14,7 @@ use millpond_proto::uplink::{
 };
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
-use super::{Control, FOLDER};
+use super::{Control, ROLLOUTS, head_file};
 use crate::cloud::Cloud;
 
 /// Maximum number of site patterns in one rollout.
@@ -23,26 +23,31 @@ const PATTERNS_MAX: usize = 64;
 #[async_trait]
 impl RolloutApi for Cloud {
     async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError> {
-        Ok(self.0.control.heads(tenant))
+        Ok(self.0.control.intact()?.heads(tenant))
     }
 
     async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, ApiError> {
-        self.0.control.put(wanted).await
+        self.0.control.intact()?.put(wanted).await
     }
 
     async fn rollouts(&self, tenant: Option<&str>) -> Result<api::Rollouts, ApiError> {
-        let state = self.0.control.state();
+        let state = self.0.control.intact()?.state();
         let of_tenant = |one: &&Rollout| tenant.is_none_or(|tenant| tenant == one.plan.tenant);
         let all = state.rollouts.all().rev().filter(of_tenant);
         Ok(api::Rollouts { rollouts: all.map(|one| shown(&state.rollouts, one)).collect() })
     }
 
     async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
-        self.0.control.undo(tenant, number).await
+        self.0.control.intact()?.undo(tenant, number).await
     }
 }
 
 impl Control {
+    fn intact(&self) -> Result<&Control, ApiError> {
+        let damaged = || format!("{ROLLOUTS} is damaged: fix it as `/healthz` describes, and restart the node");
+        if self.is_damaged { Err(ApiError::Failed(damaged())) } else { Ok(self) }
+    }
+
     async fn undo(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
         let unknown = || ApiError::Invalid(UndoError::Unknown(number).to_string());
         let is_others = |one: &Rollout| one.number == number && tenant.is_some_and(|own| own != one.plan.tenant);
@@ -138,15 +143,9 @@ impl Control {
 
     /// Writes a definition set to disk before a rollout refers to it.
     async fn put_head(&self, head: &str, texts: Vec<Text>) -> Result<(), ApiError> {
-        let (disk, path) = (self.env.disk.clone(), format!("{FOLDER}/head-{head}.json"));
-        let bytes = serde_json::to_vec(&texts).unwrap_or_default();
-        match self.env.unblock(move || disk.write(&path, &bytes)).await {
-            Some(Ok(())) => {}
-            Some(Err(error)) => {
-                tracing::error!(%error, "a definition set could not be saved");
-                return Err(ApiError::Unavailable);
-            }
-            None => return Err(ApiError::Unavailable),
+        if let Err(error) = head_file(&self.env, head).save(texts.clone()).await {
+            tracing::error!(%error, "a definition set could not be saved");
+            return Err(ApiError::Unavailable);
         }
         self.state().heads.insert(head.to_owned(), Arc::new(texts));
         Ok(())

@@ -5,16 +5,16 @@ use std::{collections::BTreeMap, sync::Arc};
 use anyhow::{Result, bail};
 use millpond_core::{
     limits::QUERY_POINTS_MAX,
-    record,
     time::{Span, Timestamp},
 };
+use millpond_env::{Encoding, Env, StateFile};
 use millpond_payload::Reading;
 use millpond_query::{ApiError, Query};
 use opcua_client::{HistoryReadAction, Session};
 use opcua_types::{DataValue, HistoryData, HistoryReadValueId, ReadRawModifiedDetails, StatusCode, TimestampsToReturn};
 
 use super::{nodes::Variable, values};
-use crate::{Node, sources::intake::Intake, unblock};
+use crate::{Node, sources::intake::Intake};
 
 /// Times in the response to a query are this exact.
 const TOLERANCE: Span = Span(500);
@@ -28,21 +28,18 @@ pub struct Marks {
     has_history: bool,
 }
 
+fn file(env: &Env, device: &str) -> StateFile<BTreeMap<String, Timestamp>> {
+    StateFile::new(env, format!("sources/{device}"), Encoding::MessagePack)
+}
+
 impl Marks {
     pub async fn load(node: &Arc<Node>, device: &str) -> Result<Marks> {
-        let (disk, path) = (node.env.disk.clone(), format!("sources/{device}"));
-        let saved = unblock(&node.env, move || Ok(disk.read(&path)?)).await?;
-        let times = saved.map_or(Ok(BTreeMap::new()), |bytes| record::decode(&bytes)).unwrap_or_else(|error| {
-            tracing::error!(name = device, %error, "the source's file is damaged; not reading the server's history");
-            BTreeMap::new()
-        });
+        let times = file(&node.env, device).load().await?.unwrap_or_default();
         Ok(Marks { node: node.clone(), device: device.to_owned(), times, has_history: true })
     }
 
     pub async fn save(&self) -> Result<()> {
-        let (disk, path, bytes) =
-            (self.node.env.disk.clone(), format!("sources/{}", self.device), record::encode(&self.times));
-        unblock(&self.node.env, move || Ok(disk.write(&path, &bytes)?)).await
+        Ok(file(&self.node.env, &self.device).save(self.times.clone()).await?)
     }
 
     pub fn len(&self) -> usize {

@@ -16,7 +16,7 @@ fn viewer(name: &str, token: &str) -> UserSettings {
 }
 
 fn shared(settings: &AuthSettings) -> Arc<Auth> {
-    Arc::new(Auth::new(&testing::env(), settings, Vec::new()).expect("users are fine"))
+    Arc::new(Auth::new(&testing::blank_env(), settings, Vec::new()).expect("users are fine"))
 }
 
 fn change(lease: &Lease) -> Option<Change> {

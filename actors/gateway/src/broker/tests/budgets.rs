@@ -9,7 +9,7 @@ async fn start(store: &MemoryStore, bytes_max: u64) -> Broker {
     let settings =
         MemorySettings { subscriptions_bytes_max: bytes_max, retained_bytes_max: bytes_max, ..Default::default() };
     let broker = Broker::with(Budgets::new(&settings));
-    broker.open(testing::env(), Arc::new(store.clone()), StoredMax { count: 100, bytes: 1 << 20 }).await;
+    broker.open(testing::blank_env(), Arc::new(store.clone()), StoredMax { count: 100, bytes: 1 << 20 }).await;
     broker
 }
 

@@ -28,7 +28,7 @@ impl MemoryStore {
     /// The topics and payloads of retained messages.
     pub(crate) fn retained(&self) -> Vec<(String, Bytes)> {
         let rows = lock(&self.0).rows.clone();
-        let storage = Storage { env: testing::env(), store: Arc::new(self.clone()) };
+        let storage = Storage { env: testing::blank_env(), store: Arc::new(self.clone()) };
         let rows = rows.into_iter().filter(|((table, _), _)| *table == BrokerTable::Retained);
         let messages = rows.filter_map(|((_, key), value)| storage.read_retained(&key, &value));
         messages.map(|message| (message.topic.to_string(), message.payload.clone())).collect()
@@ -80,7 +80,7 @@ const MAX: StoredMax = StoredMax { count: 20_000, bytes: 8 << 20 };
 
 async fn start(store: &MemoryStore) -> Broker {
     let broker = Broker::new();
-    broker.open(testing::env(), Arc::new(store.clone()), MAX).await;
+    broker.open(testing::blank_env(), Arc::new(store.clone()), MAX).await;
     broker
 }
 

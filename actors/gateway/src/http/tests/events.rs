@@ -66,7 +66,7 @@ impl Listener for One {
 async fn a_request_ends_when_its_events_are_not_confirmed() {
     let (mut client, server) = tokio::io::duplex(1 << 16);
     let settings = HttpSettings { anonymous: true, ..HttpSettings::default() };
-    let server = open_on(env(), Box::new(One(Some(server))), settings).await;
+    let server = open_on(blank_env(), Box::new(One(Some(server))), settings).await;
     server.node.seen().held = Some(Vec::new());
     let event = r#"{"device":"a","t":1.5}"#;
     let request = format!("POST /v1/telemetry HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{event}", event.len());

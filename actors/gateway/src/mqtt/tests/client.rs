@@ -53,7 +53,7 @@ pub(super) struct Served {
 
 impl Served {
     pub(super) fn start(settings: MqttSettings, users: Vec<UserSettings>) -> Served {
-        let env = testing::env();
+        let env = testing::blank_env();
         let (node, broker, store) = (FakeBackend::new(), Arc::new(Broker::new()), MemoryStore::default());
         let opened = broker.open(env.clone(), Arc::new(store.clone()), settings.stored_max());
         opened.now_or_never().expect("the store is in memory");
