@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use millpond_client::node::{escape, query_string};
+use millpond_client::http::{escape, query_string};
 use millpond_core::{
     definitions::{DefinitionKind, DefinitionSet},
     learned::NormalPeriod,

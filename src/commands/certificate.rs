@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Context;
-use millpond_client::node::{HttpError, escape};
+use millpond_client::http::{HttpError, escape};
 use millpond_cluster::identity::tls::{self, Certified, Holder, IssueError};
 use millpond_core::time::{Span, Timestamp};
 use millpond_gateway::listeners::ClientCertificate;

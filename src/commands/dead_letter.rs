@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use millpond_client::node::query_string;
+use millpond_client::http::query_string;
 use serde_json::json;
 
 use crate::{

@@ -6,7 +6,7 @@ mod sheet;
 use std::process::ExitCode;
 
 use hyper::StatusCode;
-use millpond_client::node::{HttpError, escape, query_string};
+use millpond_client::http::{HttpError, escape, query_string};
 use millpond_core::time::Span;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::{io::IsTerminal, process::ExitCode, sync::Arc};
 
 use indicatif::ProgressBar;
-use millpond_client::node::query_string;
+use millpond_client::http::query_string;
 use millpond_core::{limits::QUERY_POINTS_MAX, schema::Pattern, value::EXACT_MAX};
 use millpond_lake::export::{Export, Point};
 use millpond_query::warnings::Warnings;

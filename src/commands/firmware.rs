@@ -13,7 +13,7 @@ use millpond_api::firmware::{
     Signed,
     signature::{self, SigningKey},
 };
-use millpond_client::node::escape;
+use millpond_client::http::escape;
 use millpond_core::time::Span;
 use millpond_firmware::{FILE_BYTES_MAX, PIECE_BYTES};
 use serde::Serialize;

@@ -20,7 +20,7 @@ use columns::Role;
 use events::{Event, Survey};
 use indicatif::{ProgressBar, ProgressStyle};
 use known::Known;
-use millpond_client::node::{HttpClient, HttpError};
+use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_payload::tables::{Form, Input, Table};
 use sending::Counts;
 use serde_json::json;

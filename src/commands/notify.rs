@@ -3,7 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use millpond_actors::settings::{self, Current, Sender};
-use millpond_client::node::escape;
+use millpond_client::http::escape;
 use serde_json::{Value, json};
 
 use crate::{

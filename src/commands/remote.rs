@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use hyper::StatusCode;
 use millpond_actors::edge::admin;
-use millpond_client::node::{HttpClient, HttpError};
+use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_query::warnings::Warnings;
 use serde_json::Value;
 
@@ -72,9 +72,7 @@ impl Remote {
         let authorities = file.map(read).transpose()?;
         HttpClient::trusting(World::client(), &self.url, token.as_deref(), authorities.as_deref()).map_err(|error| {
             let hint = match error {
-                HttpError::BadAuthority(_) => {
-                    "pass a certificate in PEM format, for example --authority tls/authority.pem"
-                }
+                HttpError::BadTrust(_) => "pass a certificate in PEM format, for example --authority tls/authority.pem",
                 _ => "for example --url http://127.0.0.1:8080",
             };
             UserError::new(error.to_string()).hint(hint).into()
@@ -85,10 +83,10 @@ impl Remote {
     pub fn told(&self, error: HttpError) -> anyhow::Error {
         let told = UserError::new(format!("the request to {} failed", self.url));
         let told = match &error {
-            HttpError::Connect { .. } | HttpError::TimedOut { .. } | HttpError::Broken(_) => told
+            HttpError::Connect { .. } | HttpError::TimedOut(_) | HttpError::Broken(_) => told
                 .failure(Failure::Unavailable)
                 .hint("is the node running? It prints its HTTP address when it is ready; pass that with --url"),
-            HttpError::Handshake { .. } => told.failure(Failure::Unavailable).hint(
+            HttpError::Tls { .. } => told.failure(Failure::Unavailable).hint(
                 "pass the authority of the node's certificate with --authority; the URL needs a name that this \
                 certificate has, and the port of a listener with TLS",
             ),
@@ -123,7 +121,7 @@ impl Remote {
     }
 
     /// Any other method.
-    pub async fn ask(&self, method: &str, path: &str, body: Option<String>) -> anyhow::Result<Value> {
+    pub async fn ask(&self, method: &'static str, path: &str, body: Option<String>) -> anyhow::Result<Value> {
         self.client()?.ask(method, path, body.map(Into::into)).await.map_err(|error| self.told(error))
     }
 

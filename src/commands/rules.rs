@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use millpond_client::node::escape;
+use millpond_client::http::escape;
 use millpond_payload::tables;
 use serde_json::{Value, json};
 

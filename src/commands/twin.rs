@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use millpond_client::node::escape;
+use millpond_client::http::escape;
 use serde_json::{Value, json};
 
 use super::device::{assignments, show};

@@ -1,6 +1,6 @@
 //! Whether everything that was acknowledged at a site is there: asked of one living node, which answers for the whole site.
 
-use millpond_client::node::{self as http, HttpClient};
+use millpond_client::{http::query_string, node::HttpClient};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,7 @@ const FAR_MS: u64 = 4_102_444_800_000;
 pub async fn stored(client: &HttpClient, machines: &[Machine], since: Timestamp) -> anyhow::Result<Vec<u64>> {
     let mut counts = Vec::with_capacity(machines.len());
     for machine in machines {
-        let query = http::query_string(&[
+        let query = query_string(&[
             ("device_id", Some(machine.name.clone())),
             ("metric", Some(machine.metric.to_owned())),
             ("start", Some(since.as_millis().to_string())),

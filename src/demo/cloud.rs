@@ -3,7 +3,10 @@
 
 use std::collections::VecDeque;
 
-use millpond_client::node::{self as http, HttpClient, HttpError};
+use millpond_client::{
+    http::{HttpError, query_string},
+    node::HttpClient,
+};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Env, Mono};
 use tokio_util::sync::CancellationToken;
@@ -127,7 +130,7 @@ pub async fn ledger(client: &HttpClient, site: &str) -> Result<Ledger, HttpError
 
 /// When the newest value of a machine was measured, if there is one from `since` on.
 async fn newest_of(client: &HttpClient, machine: &Machine, since_ms: i64) -> Result<Option<i64>, HttpError> {
-    let query = http::query_string(&[
+    let query = query_string(&[
         ("device_id", Some(machine.name.clone())),
         ("metric", Some(machine.metric.to_owned())),
         ("start", Some(since_ms.to_string())),
@@ -144,7 +147,7 @@ async fn newest_of(client: &HttpClient, machine: &Machine, since_ms: i64) -> Res
 /// # Errors
 /// When the cloud does not answer.
 pub async fn count(client: &HttpClient, machine: &Machine, since: Timestamp) -> Result<u64, HttpError> {
-    let query = http::query_string(&[
+    let query = query_string(&[
         ("device_id", Some(machine.name.clone())),
         ("metric", Some(machine.metric.to_owned())),
         ("start", Some(since.as_millis().to_string())),

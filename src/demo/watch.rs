@@ -1,7 +1,7 @@
 //! What the view learns of each node, with a login as a user would, over HTTP once a second: the members that the node sees, its copies of
 //! the others, its journal, its alerts and its health; and from the first node of a site that lives the windows of the whole site.
 
-use millpond_client::node::{HttpClient, HttpError};
+use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use serde_json::Value;

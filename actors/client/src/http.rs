@@ -1,79 +1,62 @@
-//! Sends one HTTP request, or one [`mail`], to an external server.
+//! The HTTP/1.1 client, with or without TLS.
 //!
-//! Each call has its own connection: alerts are few, and their receivers are slow. Redirects are not followed: when a
-//! webhook moves, the configuration must change.
-
-use std::{io, pin::pin};
-
-use base64ct::{Base64, Encoding};
-use bytes::Bytes;
-use futures_util::future::{Either, select};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::{Request, Uri, header};
-use hyper_util::rt::TokioIo;
-use millpond_core::time::{Span, Timestamp};
-use millpond_env::{Env, Stream};
+//! Each request has its own connection, which ends when its response is dropped. Redirects are not followed: when a
+//! server moves, the configuration must change.
 
 #[cfg(test)]
 mod tests;
 
+use std::{
+    io,
+    pin::{Pin, pin},
+};
+
+use base64ct::{Base64, Encoding};
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use http_body_util::{BodyExt, Full};
+use hyper::{HeaderMap, Request, StatusCode, Uri, body::Incoming, client::conn::http1, header};
+use hyper_util::rt::TokioIo;
+use millpond_core::time::{Span, Timestamp};
+use millpond_env::{Env, Stream};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
 use crate::tls::Trust;
 
-/// Maximum size of a document that [`get`] returns.
-const DOCUMENT_BYTES_MAX: usize = 1 << 20;
-/// How much of a response [`send`] reads, for people, and how long it waits for that after the status.
-const REPLY_BYTES_MAX: usize = 4 << 10;
-const REPLY_WAIT: Span = Span::from_secs(1);
+/// How much of a body [`Client::send`] reads, for people, and how long it waits for that after the status.
+const BEGINNING_BYTES_MAX: usize = 4 << 10;
+const BEGINNING_WAIT: Span = Span::from_secs(1);
 
-/// Why a call got no response. The server may still have received the request, except where a variant says that nothing
-/// was sent.
+/// Why a request failed. After the first five nothing was sent; otherwise the server may have received the request.
 #[derive(Debug, thiserror::Error)]
-pub enum WebhookError {
-    /// Nothing was sent.
-    #[error("`{url}` is not a valid URL for a webhook: {why}")]
+pub enum HttpError {
+    #[error("`{url}` is not a valid URL: {why}")]
     BadUrl { url: String, why: &'static str },
-    /// Nothing was sent.
     #[error("the header `{0}` has a name or value that HTTP does not allow")]
     BadHeader(String),
-    /// Nothing was sent.
-    #[error("cannot connect to {host}:{port}: {cause}")]
-    Connect { host: String, port: u16, cause: io::Error },
-    /// Nothing was sent.
-    #[error("cannot establish a TLS connection to {host}: {cause}")]
-    Tls { host: String, cause: io::Error },
-    /// Nothing was sent.
     #[error("cannot read the trusted certificates: {0}")]
     BadTrust(String),
-    #[error("no response: {0}")]
-    Http(#[from] hyper::Error),
+    #[error("cannot connect to {host}:{port}: {cause}")]
+    Connect { host: String, port: u16, cause: io::Error },
+    #[error("cannot establish a TLS connection to {host}: {cause}")]
+    Tls { host: String, cause: io::Error },
+    #[error("no complete response: {0}")]
+    Broken(hyper::Error),
     #[error("no response within {0}")]
     TimedOut(Span),
-    #[error("the server responded with status {0}")]
-    Status(u16),
-    #[error("the response is incomplete or too long")]
-    BadBody,
+    #[error("the response is longer than {0} bytes")]
+    TooLong(usize),
+    #[error("the response is not JSON")]
+    NotJson(#[from] serde_json::Error),
+    /// With the text of [`Response::problem`].
+    #[error("{0}")]
+    Status(String),
+    /// A node returned an error: `{"code": …, "error": …, "hint": …}` unless the error comes from a proxy.
+    #[error("{}", crate::node::refusal_text(.status, .problem))]
+    Refused { status: StatusCode, problem: Value },
 }
 
-/// The response of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
-    pub status: u16,
-    /// How long the server wants the caller to wait before a retry.
-    pub retry_after: Option<Span>,
-}
-
-impl Answer {
-    pub fn is_success(self) -> bool {
-        (200..300).contains(&self.status)
-    }
-
-    /// Whether the server rejects the content of this request, so that a retry would fail too.
-    pub fn refuses_content(self) -> bool {
-        (400..500).contains(&self.status) && !matches!(self.status, 401 | 407 | 408 | 425 | 429)
-    }
-}
-
-/// A request with any method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     /// In capital letters.
@@ -83,134 +66,156 @@ pub struct Call {
     pub body: Bytes,
 }
 
-/// The response of a server, and the beginning of its text.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reply {
-    pub answer: Answer,
-    /// Empty when the server sent no text.
-    pub text: String,
+#[derive(Debug)]
+pub struct Response<B = Bytes> {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    pub body: B,
 }
 
-/// Makes a request and returns the response. Without `trust`, `https` servers need a certificate that one of Mozilla's
-/// root certificates confirms.
-///
-/// # Errors
-/// Like [`post`].
-pub async fn send(env: &Env, trust: Option<&Trust>, call: &Call, timeout: Span) -> Result<Reply, WebhookError> {
-    let target = Target::parse(&call.url)?;
-    let mut request = request(&target, &call.headers, call.body.clone())?;
-    *request.method_mut() = call.method.parse().unwrap_or(hyper::Method::POST);
-    let reply = async {
-        let stream = target.connect(env, trust).await?;
-        exchange(env, stream, request).await
-    };
-    env.timeout(timeout, reply).await.unwrap_or(Err(WebhookError::TimedOut(timeout)))
-}
+impl Response {
+    /// The body of a successful response.
+    pub fn ok(self) -> Result<Bytes, HttpError> {
+        if self.status.is_success() { Ok(self.body) } else { Err(HttpError::Status(self.problem())) }
+    }
 
-/// The value of `Authorization` for a name and a password.
-pub fn basic(user: &str, password: &str) -> String {
-    format!("Basic {}", Base64::encode_string(format!("{user}:{password}").as_bytes()))
-}
+    /// The status and the beginning of the body, in one line.
+    pub fn problem(&self) -> String {
+        let text = String::from_utf8_lossy(&self.body[..self.body.len().min(300)]).replace(char::is_control, " ");
+        format!("the server responded with status {} {text}", self.status.as_u16()).trim().to_owned()
+    }
 
-/// Posts `body` and returns the response. `https` servers must have a certificate that one of Mozilla's root
-/// certificates confirms.
-///
-/// # Errors
-/// When there was no response within `timeout`. A response with any status is not an error.
-pub async fn post(
-    env: &Env,
-    url: &str,
-    headers: &[(String, String)],
-    body: Bytes,
-    timeout: Span,
-) -> Result<Answer, WebhookError> {
-    call(env, None, url, headers, body, timeout).await
-}
-
-/// Like [`post`], with additional root certificates besides Mozilla's.
-///
-/// # Errors
-/// Like [`post`].
-pub async fn post_trusting(
-    env: &Env,
-    trust: &Trust,
-    url: &str,
-    headers: &[(String, String)],
-    body: Bytes,
-    timeout: Span,
-) -> Result<Answer, WebhookError> {
-    call(env, Some(trust), url, headers, body, timeout).await
-}
-
-/// Fetches a small document. The server's certificate is checked like that of [`post`].
-///
-/// # Errors
-/// When there was no successful response within `timeout`, or its body is longer than 1 MiB.
-pub async fn get(env: &Env, url: &str, timeout: Span) -> Result<Bytes, WebhookError> {
-    let call = Call { method: "GET", url: url.to_owned(), headers: Vec::new(), body: Bytes::new() };
-    match fetch(env, None, &call, timeout, DOCUMENT_BYTES_MAX).await? {
-        (200..300, document) => Ok(document),
-        (status, _) => Err(WebhookError::Status(status)),
+    /// How long the server wants the caller to wait before a retry.
+    pub fn retry_after(&self, now: Timestamp) -> Option<Span> {
+        let text = self.headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
+        if let Ok(seconds) = text.parse::<u32>() {
+            return Some(Span::from_secs(seconds.into()));
+        }
+        let date = jiff::fmt::rfc2822::parse(text).ok()?;
+        Some(Timestamp::from_millis(date.timestamp().as_millisecond()).since(now).max(Span::ZERO))
     }
 }
 
-/// Like [`send`], but returns the status and the whole body.
-///
-/// # Errors
-/// When there was no response within `timeout`, or its body is longer than `bytes_max`.
-pub async fn fetch(
-    env: &Env,
-    trust: Option<&Trust>,
-    call: &Call,
-    timeout: Span,
-    bytes_max: usize,
-) -> Result<(u16, Bytes), WebhookError> {
-    let target = Target::parse(&call.url)?;
-    let mut request = request(&target, &call.headers, call.body.clone())?;
-    *request.method_mut() = call.method.parse().unwrap_or(hyper::Method::POST);
-    let document = async {
-        let stream = target.connect(env, trust).await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let document = pin!(async {
-            let response = sender.send_request(request).await?;
-            let status = response.status().as_u16();
-            let body = Limited::new(response.into_body(), bytes_max).collect().await;
-            body.map(|body| (status, body.to_bytes())).map_err(|_| WebhookError::BadBody)
-        });
-        match select(document, pin!(connection)).await {
-            Either::Left((document, _)) => document,
-            Either::Right((_, document)) => document.await,
-        }
-    };
-    env.timeout(timeout, document).await.unwrap_or(Err(WebhookError::TimedOut(timeout)))
+/// In all its methods, a response with any status is not an error.
+#[derive(Clone, Debug)]
+pub struct Client {
+    pub env: Env,
+    /// Without it, `https` servers need a certificate that one of Mozilla's root certificates confirms.
+    pub trust: Option<Trust>,
+    pub timeout: Span,
 }
 
-async fn call(
-    env: &Env,
-    trust: Option<&Trust>,
-    url: &str,
-    headers: &[(String, String)],
-    body: Bytes,
-    timeout: Span,
-) -> Result<Answer, WebhookError> {
-    let call = Call { method: "POST", url: url.to_owned(), headers: headers.to_vec(), body };
-    Ok(send(env, trust, &call, timeout).await?.answer)
+impl Client {
+    /// Returns the whole response.
+    pub async fn fetch(&self, call: &Call, body_bytes_max: usize) -> Result<Response, HttpError> {
+        self.in_time(async {
+            let Response { status, headers, body } = self.exchange(call).await?;
+            Ok(Response { status, headers, body: body.collect(body_bytes_max).await? })
+        })
+        .await
+    }
+
+    /// Returns the beginning of the body. The status decides, so a body that breaks off or does not end is no error.
+    pub async fn send(&self, call: &Call) -> Result<Response, HttpError> {
+        let Response { status, headers, mut body } = self.open(call).await?;
+        let mut beginning = Vec::new();
+        let read = async {
+            while beginning.len() < BEGINNING_BYTES_MAX && matches!(body.read(&mut beginning).await, Ok(true)) {}
+        };
+        let _ = self.env.timeout(BEGINNING_WAIT, read).await;
+        beginning.truncate(BEGINNING_BYTES_MAX);
+        Ok(Response { status, headers, body: beginning.into() })
+    }
+
+    /// Returns when status and headers have arrived. The body has no time limit.
+    pub async fn open(&self, call: &Call) -> Result<Response<Body>, HttpError> {
+        self.in_time(self.exchange(call)).await
+    }
+
+    pub(crate) async fn in_time<T>(&self, work: impl Future<Output = Result<T, HttpError>>) -> Result<T, HttpError> {
+        self.env.timeout(self.timeout, work).await.unwrap_or(Err(HttpError::TimedOut(self.timeout)))
+    }
+
+    async fn exchange(&self, call: &Call) -> Result<Response<Body>, HttpError> {
+        let target = Target::parse(&call.url)?;
+        let request = target.request(call)?;
+        let (mut sender, connection) =
+            http1::handshake(TokioIo::new(self.connect(&target).await?)).await.map_err(HttpError::Broken)?;
+        let mut connection = Driver(Some(Box::pin(connection)));
+        let (head, incoming) =
+            connection.during(sender.send_request(request)).await.map_err(HttpError::Broken)?.into_parts();
+        Ok(Response { status: head.status, headers: head.headers, body: Body { incoming, connection } })
+    }
+
+    async fn connect(&self, Target { secure, host, port, .. }: &Target) -> Result<Box<dyn Stream>, HttpError> {
+        let connected = self.env.net.connect(host, *port).await;
+        let stream = connected.map_err(|cause| HttpError::Connect { host: host.clone(), port: *port, cause })?;
+        if !secure {
+            return Ok(stream);
+        }
+        let trust = self.trust.clone().map_or_else(|| Trust::new(&self.env, None), Ok)?;
+        trust.connect(host, stream).await.map_err(|cause| HttpError::Tls { host: host.clone(), cause })
+    }
+}
+
+/// The body of a response, while it arrives.
+#[derive(Debug)]
+pub struct Body {
+    incoming: Incoming,
+    connection: Driver,
+}
+
+impl Body {
+    /// Appends the next part; `false` at the end. Loses nothing when it is cancelled.
+    pub async fn read(&mut self, into: &mut Vec<u8>) -> Result<bool, HttpError> {
+        let Some(frame) = self.connection.during(self.incoming.frame()).await else { return Ok(false) };
+        into.extend_from_slice(&frame.map_err(HttpError::Broken)?.into_data().unwrap_or_default());
+        Ok(true)
+    }
+
+    pub async fn collect(mut self, bytes_max: usize) -> Result<Bytes, HttpError> {
+        let mut all = Vec::new();
+        while self.read(&mut all).await? {
+            if all.len() > bytes_max {
+                return Err(HttpError::TooLong(bytes_max));
+            }
+        }
+        Ok(all.into())
+    }
+}
+
+/// A connection until it ends. Its user drives it, and not a task, so that nothing outlives the response.
+#[derive(Debug)]
+struct Driver(Option<Pin<Box<http1::Connection<TokioIo<Box<dyn Stream>>, Full<Bytes>>>>>);
+
+impl Driver {
+    async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        // An error of the connection also appears as the error of its request or body.
+        if let Some(connection) = &mut self.0
+            && let Either::Left((done, _)) = select(work.as_mut(), connection).await
+        {
+            return done;
+        }
+        self.0 = None;
+        work.await
+    }
 }
 
 #[derive(Debug, PartialEq)]
-struct Target {
-    secure: bool,
+pub(crate) struct Target {
+    pub secure: bool,
     /// Without the brackets of an IPv6 address.
     host: String,
     port: u16,
     /// The value of the `Host` header.
-    authority: String,
+    pub authority: String,
     path: String,
 }
 
 impl Target {
-    fn parse(url: &str) -> Result<Target, WebhookError> {
-        let bad = |why| WebhookError::BadUrl { url: url.into(), why };
+    pub fn parse(url: &str) -> Result<Target, HttpError> {
+        let bad = |why| HttpError::BadUrl { url: url.into(), why };
         let uri: Uri = url.parse().map_err(|_| bad("it is not a URL"))?;
         let secure = match uri.scheme_str() {
             Some("http") => false,
@@ -237,82 +242,45 @@ impl Target {
         })
     }
 
-    async fn connect(&self, env: &Env, trust: Option<&Trust>) -> Result<Box<dyn Stream>, WebhookError> {
-        let connected = env.net.connect(&self.host, self.port).await;
-        let stream =
-            connected.map_err(|cause| WebhookError::Connect { host: self.host.clone(), port: self.port, cause })?;
-        if !self.secure {
-            return Ok(stream);
+    fn request(&self, call: &Call) -> Result<Request<Full<Bytes>>, HttpError> {
+        let mut request = Request::builder()
+            .method(call.method)
+            .uri(&self.path)
+            .header(header::HOST, &self.authority)
+            .header(header::USER_AGENT, concat!("millpond/", env!("CARGO_PKG_VERSION")))
+            .header(header::CONNECTION, "close")
+            .body(Full::new(call.body.clone()))
+            .map_err(|_| HttpError::BadUrl {
+                url: self.authority.clone(),
+                why: "HTTP does not allow its host or path",
+            })?;
+        for (name, value) in &call.headers {
+            let bad = || HttpError::BadHeader(name.clone());
+            let parsed: header::HeaderName = name.parse().map_err(|_| bad())?;
+            // The configuration must not set headers that define how the body is framed.
+            if [header::CONTENT_LENGTH, header::TRANSFER_ENCODING, header::CONNECTION].contains(&parsed) {
+                return Err(bad());
+            }
+            request.headers_mut().insert(parsed, value.as_bytes().try_into().map_err(|_| bad())?);
         }
-        let secured = match trust {
-            Some(trust) => trust.connect(&self.host, stream).await,
-            None => Trust::new(env, None)?.connect(&self.host, stream).await,
-        };
-        secured.map_err(|cause| WebhookError::Tls { host: self.host.clone(), cause })
+        Ok(request)
     }
 }
 
-fn request(target: &Target, headers: &[(String, String)], body: Bytes) -> Result<Request<Full<Bytes>>, WebhookError> {
-    let mut request = Request::new(Full::new(body));
-    *request.method_mut() = hyper::Method::POST;
-    let bad_url = |why| WebhookError::BadUrl { url: target.authority.clone(), why };
-    *request.uri_mut() = target.path.parse().map_err(|_| bad_url("its path is not allowed in HTTP"))?;
-    let own = [
-        (header::HOST, target.authority.as_str()),
-        (header::USER_AGENT, concat!("millpond/", env!("CARGO_PKG_VERSION"))),
-        (header::CONNECTION, "close"),
-    ];
-    for (name, value) in own {
-        let value = value.parse().map_err(|_| bad_url("its host is not allowed in HTTP"))?;
-        request.headers_mut().insert(name, value);
-    }
-    for (name, value) in headers {
-        let bad = || WebhookError::BadHeader(name.clone());
-        let parsed: header::HeaderName = name.parse().map_err(|_| bad())?;
-        // The configuration must not set headers that define how the body is framed.
-        if parsed == header::CONTENT_LENGTH || parsed == header::TRANSFER_ENCODING || parsed == header::CONNECTION {
-            return Err(bad());
-        }
-        let value = header::HeaderValue::from_bytes(value.as_bytes()).map_err(|_| bad())?;
-        request.headers_mut().insert(parsed, value);
-    }
-    Ok(request)
+/// The value of `Authorization` for a name and a password.
+pub fn basic(user: &str, password: &str) -> String {
+    format!("Basic {}", Base64::encode_string(format!("{user}:{password}").as_bytes()))
 }
 
-async fn exchange(env: &Env, stream: Box<dyn Stream>, request: Request<Full<Bytes>>) -> Result<Reply, WebhookError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let reply = pin!(async {
-        let response = sender.send_request(request).await?;
-        let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
-        let retry_after = retry_after.and_then(|text| wait(text, env.wall()));
-        let answer = Answer { status: response.status().as_u16(), retry_after };
-        let mut text = Vec::new();
-        // The status decides about the request, so a text that breaks off or does not end is no error.
-        let _ = env.timeout(REPLY_WAIT, read_beginning(response.into_body(), &mut text)).await;
-        text.truncate(REPLY_BYTES_MAX);
-        Ok(Reply { answer, text: String::from_utf8_lossy(&text).trim().to_owned() })
-    });
-    // The connection is driven here and not by a task, so that nothing outlives the call.
-    match select(reply, pin!(connection)).await {
-        Either::Left((reply, _)) => reply,
-        Either::Right((_, reply)) => reply.await,
-    }
+/// Escapes a part of a path or a query (RFC 3986).
+pub fn escape(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
-async fn read_beginning(mut body: hyper::body::Incoming, text: &mut Vec<u8>) {
-    while text.len() < REPLY_BYTES_MAX
-        && let Some(Ok(frame)) = body.frame().await
-    {
-        text.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
-    }
-}
-
-/// `Retry-After`: seconds, or a date.
-fn wait(text: &str, now: Timestamp) -> Option<Span> {
-    let seconds = text.trim().parse::<u32>().map(|seconds| Span::from_secs(seconds.into()));
-    let until = || {
-        let date = jiff::fmt::rfc2822::parse(text.trim()).ok()?;
-        Some(Timestamp::from_millis(date.timestamp().as_millisecond()).since(now).max(Span::ZERO))
-    };
-    seconds.ok().or_else(until)
+/// A query string of the values that are set: `?a=1&b=2`, or an empty string.
+pub fn query_string(pairs: &[(&str, Option<String>)]) -> String {
+    let pairs: Vec<String> =
+        pairs.iter().filter_map(|(key, value)| Some(format!("{key}={}", escape(value.as_deref()?)))).collect();
+    if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
 }

@@ -1,63 +1,36 @@
-//! A small HTTP/1.1 client for the API of a node: one connection per request, JSON in both directions.
+//! The API of a node, for commands and simulated devices: JSON in both directions.
+
+use std::fmt;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::{
-    Method, Request, Response, StatusCode, Uri,
-    body::Incoming,
-    client::conn::http1,
-    header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue},
-};
-use hyper_util::rt::TokioIo;
+use hyper::StatusCode;
 use millpond_core::time::Span;
 use millpond_env::Env;
 use serde_json::Value;
 
-use crate::{http::WebhookError, tls::Trust};
+use crate::{
+    http::{Body, Call, Client, HttpError, Response, Target},
+    tls::Trust,
+};
 
-/// Time limit for opening a connection, and for a response. After it the node counts as unreachable.
+/// Time limit until a response begins. After it the node counts as unreachable.
 const TIMEOUT: Span = Span::from_secs(30);
 /// Maximum size of a response. The API splits longer ones into pages.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const JSON: &str = "application/json";
+/// The header that carries the message of a warning, in responses that are not JSON.
+pub const WARNING_HEADER: &str = "millpond-warning";
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct HttpClient {
-    env: Env,
-    host: String,
-    port: u16,
-    /// `None` without TLS.
-    trust: Option<Trust>,
-    authorization: Option<HeaderValue>,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum HttpError {
-    #[error("{0} is not the URL of a node: expected http://HOST:PORT or https://HOST:PORT")]
-    BadUrl(String),
-    #[error("the token has characters that are not allowed in a header")]
-    BadToken,
-    #[error("cannot reach {host}:{port}")]
-    Connect { host: String, port: u16, source: std::io::Error },
-    #[error(transparent)]
-    BadAuthority(WebhookError),
-    #[error("the TLS handshake with {host}:{port} failed")]
-    Handshake { host: String, port: u16, source: std::io::Error },
-    #[error("{host}:{port} did not respond within {TIMEOUT}")]
-    TimedOut { host: String, port: u16 },
-    #[error("the connection was lost")]
-    Broken(#[from] hyper::Error),
-    #[error("the response is longer than {ANSWER_BYTES_MAX} bytes")]
-    TooLong,
-    #[error("the response is not JSON")]
-    NotJson(#[from] serde_json::Error),
-    /// The node returned an error: `{"code": …, "error": …, "hint": …}` unless the error comes from a proxy.
-    #[error("{}", refusal_text(.status, .problem))]
-    Refused { status: StatusCode, problem: Value },
+    client: Client,
+    /// Scheme, host and port.
+    origin: String,
+    token: Option<String>,
 }
 
 impl HttpClient {
-    /// `url` is `http://HOST[:PORT]` or `https://HOST[:PORT]`; a path in it is ignored.
+    /// `url` is `[http://]HOST[:PORT]` or `https://HOST[:PORT]`; a path in it is ignored.
     pub fn new(env: Env, url: &str, token: Option<&str>) -> Result<HttpClient, HttpError> {
         HttpClient::trusting(env, url, token, None)
     }
@@ -69,29 +42,15 @@ impl HttpClient {
         token: Option<&str>,
         authorities: Option<&[u8]>,
     ) -> Result<HttpClient, HttpError> {
-        let bad = || HttpError::BadUrl(url.to_owned());
-        let uri: Uri = url.parse().map_err(|_| bad())?;
-        let (trust, usual_port) = match uri.scheme_str() {
-            None | Some("http") => (None, 80),
-            Some("https") => (Some(Trust::new(&env, authorities).map_err(HttpError::BadAuthority)?), 443),
-            Some(_) => return Err(bad()),
-        };
-        let host = uri.host().ok_or_else(bad)?.trim_matches(['[', ']']).to_owned();
-        let authorization = match token {
-            None => None,
-            Some(token) => {
-                let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| HttpError::BadToken)?;
-                value.set_sensitive(true);
-                Some(value)
-            }
-        };
-        Ok(HttpClient { env, host, port: uri.port_u16().unwrap_or(usual_port), trust, authorization })
+        let target = if url.contains("://") { Target::parse(url)? } else { Target::parse(&format!("http://{url}"))? };
+        let trust = target.secure.then(|| Trust::new(&env, authorities)).transpose()?;
+        let origin = format!("{}://{}", if target.secure { "https" } else { "http" }, target.authority);
+        Ok(HttpClient { client: Client { env, trust, timeout: TIMEOUT }, origin, token: token.map(str::to_owned) })
     }
 
-    /// `path` contains the query string, already escaped: see [`escape`].
+    /// `path` contains the query string, already escaped: see [`escape`](crate::http::escape).
     pub async fn get(&self, path: &str) -> Result<Value, HttpError> {
-        let response = self.send(Method::GET, path, JSON, None).await?;
-        Ok(parse(&read_all(response).await?)?)
+        Ok(parse(&self.open("GET", path, JSON, None).await?.body.collect(RESPONSE_BYTES_MAX).await?)?)
     }
 
     pub async fn post(&self, path: &str, body: &Value) -> Result<Value, HttpError> {
@@ -99,86 +58,48 @@ impl HttpClient {
     }
 
     /// Sends a request with any other method, with or without a JSON body.
-    pub async fn ask(&self, method: &str, path: &str, body: Option<Bytes>) -> Result<Value, HttpError> {
-        let method = Method::from_bytes(method.as_bytes()).map_err(|_| HttpError::BadUrl(method.to_owned()))?;
-        let answer = read_all(self.send(method, path, JSON, body).await?).await?;
-        if answer.is_empty() { Ok(Value::Null) } else { Ok(parse(&answer)?) }
+    pub async fn ask(&self, method: &'static str, path: &str, body: Option<Bytes>) -> Result<Value, HttpError> {
+        json_or_null(self.open(method, path, JSON, body).await?).await
     }
 
     /// Posts a body with another media type, such as `application/x-ndjson`.
-    pub async fn post_bytes(&self, path: &str, content_type: &'static str, body: Bytes) -> Result<Value, HttpError> {
-        let response = self.send(Method::POST, path, content_type, Some(body)).await?;
-        let answer = read_all(response).await?;
-        if answer.is_empty() {
-            return Ok(Value::Null);
-        }
-        Ok(parse(&answer)?)
+    pub async fn post_bytes(&self, path: &str, content_type: &str, body: Bytes) -> Result<Value, HttpError> {
+        json_or_null(self.open("POST", path, content_type, Some(body)).await?).await
     }
 
     /// Opens a stream of lines that stays open.
     pub async fn lines(&self, path: &str) -> Result<Lines, HttpError> {
-        let response = self.send(Method::GET, path, JSON, None).await?;
-        let warnings = response.headers().get_all(WARNING_HEADER).iter();
+        let Response { headers, body, .. } = self.open("GET", path, JSON, None).await?;
+        let warnings = headers.get_all(WARNING_HEADER).iter();
         let warnings = warnings.map(|message| String::from_utf8_lossy(message.as_bytes()).into_owned()).collect();
-        Ok(Lines { warnings, body: response.into_body(), buffer: Vec::new(), ended: false })
+        Ok(Lines { warnings, body, buffer: Vec::new() })
     }
 
-    async fn send(
+    /// Returns only successful responses.
+    async fn open(
         &self,
-        method: Method,
+        method: &'static str,
         path: &str,
-        content_type: &'static str,
+        content_type: &str,
         body: Option<Bytes>,
-    ) -> Result<Response<Incoming>, HttpError> {
-        let timed_out = |_| HttpError::TimedOut { host: self.host.clone(), port: self.port };
-        let response =
-            self.env.timeout(TIMEOUT, self.exchange(method, path, content_type, body)).await.map_err(timed_out)??;
-        if response.status().is_success() {
+    ) -> Result<Response<Body>, HttpError> {
+        let mut headers = Vec::from_iter(body.is_some().then(|| ("content-type".into(), content_type.into())));
+        headers.extend(self.token.iter().map(|token| ("authorization".into(), format!("Bearer {token}"))));
+        let call = Call { method, url: format!("{}{path}", self.origin), headers, body: body.unwrap_or_default() };
+        let response = self.client.open(&call).await?;
+        if response.status.is_success() {
             return Ok(response);
         }
-        let status = response.status();
-        let text = self.env.timeout(TIMEOUT, read_all(response)).await.map_err(timed_out)??;
-        let problem = serde_json::from_slice(&text).unwrap_or_else(|_| String::from_utf8_lossy(&text).into());
-        Err(HttpError::Refused { status, problem })
+        let text = self.client.in_time(response.body.collect(RESPONSE_BYTES_MAX)).await?;
+        let problem = parse(&text).unwrap_or_else(|_| String::from_utf8_lossy(&text).into());
+        Err(HttpError::Refused { status: response.status, problem })
     }
+}
 
-    async fn exchange(
-        &self,
-        method: Method,
-        path: &str,
-        content_type: &'static str,
-        body: Option<Bytes>,
-    ) -> Result<Response<Incoming>, HttpError> {
-        let connect = |source| HttpError::Connect { host: self.host.clone(), port: self.port, source };
-        let mut stream = self.env.net.connect(&self.host, self.port).await.map_err(connect)?;
-        if let Some(trust) = &self.trust {
-            let failed = |source| HttpError::Handshake { host: self.host.clone(), port: self.port, source };
-            stream = trust.connect(&self.host, stream).await.map_err(failed)?;
-        }
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        self.env.spawn(async move {
-            // An error of the connection also appears as the error of its request.
-            let _ = connection.await;
-        });
-        let mut request = Request::builder().method(method).uri(path).header(HOST, self.authority());
-        if let Some(authorization) = &self.authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
-        if body.is_some() {
-            request = request.header(CONTENT_TYPE, content_type);
-        }
-        let request = request
-            .body(Full::new(body.unwrap_or_default()))
-            .map_err(|_| HttpError::BadUrl(format!("http://{}{path}", self.authority())))?;
-        Ok(sender.send_request(request).await?)
-    }
-
-    fn authority(&self) -> String {
-        if self.host.contains(':') {
-            format!("[{}]:{}", self.host, self.port)
-        } else {
-            format!("{}:{}", self.host, self.port)
-        }
+/// Without the token.
+impl fmt::Debug for HttpClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("HttpClient").field(&self.origin).finish()
     }
 }
 
@@ -187,9 +108,8 @@ impl HttpClient {
 pub struct Lines {
     /// What the response may lack.
     pub warnings: Vec<String>,
-    body: Incoming,
+    body: Body,
     buffer: Vec<u8>,
-    ended: bool,
 }
 
 impl Lines {
@@ -200,19 +120,20 @@ impl Lines {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();
                 return Ok(Some(String::from_utf8_lossy(&line).trim_end().to_owned()));
             }
-            if self.ended {
+            if self.buffer.len() > RESPONSE_BYTES_MAX {
+                return Err(HttpError::TooLong(RESPONSE_BYTES_MAX));
+            }
+            if !self.body.read(&mut self.buffer).await? {
                 let rest = std::mem::take(&mut self.buffer);
                 return Ok((!rest.is_empty()).then(|| String::from_utf8_lossy(&rest).into_owned()));
             }
-            if self.buffer.len() > ANSWER_BYTES_MAX {
-                return Err(HttpError::TooLong);
-            }
-            match self.body.frame().await {
-                Some(frame) => self.buffer.extend_from_slice(&frame?.into_data().unwrap_or_default()),
-                None => self.ended = true,
-            }
         }
     }
+}
+
+async fn json_or_null(response: Response<Body>) -> Result<Value, HttpError> {
+    let body = response.body.collect(RESPONSE_BYTES_MAX).await?;
+    Ok(if body.is_empty() { Value::Null } else { parse(&body)? })
 }
 
 /// The body of an `async fn` is compiled in the crate that calls it, which may be optimized for size.
@@ -221,48 +142,13 @@ fn parse(json: &[u8]) -> serde_json::Result<Value> {
     serde_json::from_slice(json)
 }
 
-async fn read_all(response: Response<Incoming>) -> Result<Vec<u8>, HttpError> {
-    let mut body = response.into_body();
-    let mut all = Vec::new();
-    while let Some(frame) = body.frame().await {
-        all.extend_from_slice(&frame?.into_data().unwrap_or_default());
-        if all.len() > ANSWER_BYTES_MAX {
-            return Err(HttpError::TooLong);
-        }
-    }
-    Ok(all)
-}
-
-fn refusal_text(status: &StatusCode, problem: &Value) -> String {
-    let said = problem.get("error").unwrap_or(problem).as_str().unwrap_or_default();
+pub(crate) fn refusal_text(status: &StatusCode, problem: &Value) -> String {
+    let message = problem.get("error").unwrap_or(problem).as_str().unwrap_or_default();
     match problem.get("code").and_then(Value::as_str) {
-        Some(code) => format!("the node returned {} {code}: {said}", status.as_u16()),
-        None => format!("the node returned {status} {said}").trim_end().to_owned(),
+        Some(code) => format!("the node returned {} {code}: {message}", status.as_u16()),
+        None => format!("the node returned {status} {message}").trim_end().to_owned(),
     }
 }
-
-/// Escapes a part of a path or a query (RFC 3986).
-pub fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
-}
-
-/// A query string of the values that are set: `?a=1&b=2`, or an empty string.
-pub fn query_string(pairs: &[(&str, Option<String>)]) -> String {
-    let pairs: Vec<String> =
-        pairs.iter().filter_map(|(key, value)| Some(format!("{key}={}", escape(value.as_deref()?)))).collect();
-    if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
-}
-
-/// The header that carries the message of a warning, in responses that are not JSON.
-pub const WARNING_HEADER: &str = "millpond-warning";
 
 #[cfg(test)]
 mod tests {
@@ -270,6 +156,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+    use crate::http::query_string;
 
     /// Serves one connection: reads a request's head, sends `answer`, and returns the head.
     async fn serve(mut listener: Box<dyn Listener>, answer: &'static str) -> String {

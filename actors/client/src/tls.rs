@@ -17,7 +17,7 @@ use tokio_rustls::{
     },
 };
 
-use crate::http::WebhookError;
+use crate::http::HttpError;
 
 /// Trusted root certificates. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ impl Trust {
     ///
     /// # Errors
     /// When `pem` contains no certificate, or an invalid one.
-    pub fn new(env: &Env, pem: Option<&[u8]>) -> Result<Trust, WebhookError> {
+    pub fn new(env: &Env, pem: Option<&[u8]>) -> Result<Trust, HttpError> {
         Trust::with_identity(env, pem, None)
     }
 
@@ -37,21 +37,21 @@ impl Trust {
     ///
     /// # Errors
     /// When a certificate or the key is missing or invalid.
-    pub fn with_identity(env: &Env, pem: Option<&[u8]>, identity: Option<&[u8]>) -> Result<Trust, WebhookError> {
+    pub fn with_identity(env: &Env, pem: Option<&[u8]>, identity: Option<&[u8]>) -> Result<Trust, HttpError> {
         let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
         let mut known = Vec::new();
         if let Some(pem) = pem {
             let before = roots.len();
             for certificate in CertificateDer::pem_slice_iter(pem) {
-                let certificate = certificate.map_err(|error| WebhookError::BadTrust(error.to_string()))?;
+                let certificate = certificate.map_err(|error| HttpError::BadTrust(error.to_string()))?;
                 known.push(certificate.clone());
-                roots.add(certificate).map_err(|error| WebhookError::BadTrust(error.to_string()))?;
+                roots.add(certificate).map_err(|error| HttpError::BadTrust(error.to_string()))?;
             }
             if roots.len() == before {
-                return Err(WebhookError::BadTrust("the file contains no PEM certificate".into()));
+                return Err(HttpError::BadTrust("the file contains no PEM certificate".into()));
             }
         }
-        let bad = |error: &dyn std::fmt::Display| WebhookError::BadTrust(error.to_string());
+        let bad = |error: &dyn std::fmt::Display| HttpError::BadTrust(error.to_string());
         let (now, provider) = (Arc::new(WallTime(env.clock.clone())), Arc::new(ring::default_provider()));
         let signed = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
         let verifier = Verifier { signed: signed.map_err(|error| bad(&error))?, known };

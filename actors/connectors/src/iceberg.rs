@@ -5,10 +5,7 @@ use std::{convert::Infallible, sync::Arc};
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use millpond_actors::config::sinks::IcebergSettings;
-use millpond_client::{
-    http::Call,
-    node::{escape, query_string},
-};
+use millpond_client::http::{Call, Client, Response, escape, query_string};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_lake::iceberg::{self, Table};
@@ -16,8 +13,7 @@ use millpond_query::Json;
 use serde_json::json;
 
 use crate::{
-    Cloud, Connectors, Node,
-    login::{self, Response},
+    Cloud, Connectors, Node, login,
     supervisor::{Connector, Role, Status},
 };
 
@@ -56,16 +52,17 @@ impl Connector for Publisher {
 }
 
 struct Catalog<'a> {
-    env: &'a Env,
+    client: Client,
     settings: &'a IcebergSettings,
     base: String,
     token: Option<String>,
 }
 
 impl<'a> Catalog<'a> {
-    async fn open(env: &'a Env, settings: &'a IcebergSettings, url: &str) -> Result<Catalog<'a>> {
+    async fn open(env: &Env, settings: &'a IcebergSettings, url: &str) -> Result<Catalog<'a>> {
         let (base, token) = (format!("{}/v1", url.trim_end_matches('/')), login::password(env, &settings.login).await?);
-        let mut catalog = Catalog { env, settings, base, token };
+        let client = login::http_client(env, &settings.login, url, TIMEOUT).await?;
+        let mut catalog = Catalog { client, settings, base, token };
         if let Some(client) = &settings.login.user {
             let (client, secret) = (escape(client), escape(&catalog.token.take().unwrap_or_default()));
             let form = format!("grant_type=client_credentials&scope=catalog&client_id={client}&client_secret={secret}");
@@ -86,7 +83,7 @@ impl<'a> Catalog<'a> {
         let mut headers = vec![("Content-Type".to_owned(), content.to_owned())];
         headers.extend(self.token.iter().map(|token| ("Authorization".to_owned(), format!("Bearer {token}"))));
         let call = Call { method, url: format!("{}/{path}", self.base), headers, body: body.into() };
-        login::fetch(self.env, &self.settings.login, &call, TIMEOUT).await
+        Ok(self.client.fetch(&call, login::RESPONSE_BYTES_MAX).await?)
     }
 
     async fn get(&self, path: &str) -> Result<Response> {
@@ -119,7 +116,8 @@ impl<'a> Catalog<'a> {
         }
         let (mut snapshot, mut schema) = (ours["snapshots"][0].clone(), ours["schemas"][0].clone());
         // Catalogs reject snapshots that are older than their last change.
-        snapshot["timestamp-ms"] = theirs["last-updated-ms"].as_i64().max(Some(self.env.wall().as_millis())).into();
+        snapshot["timestamp-ms"] =
+            theirs["last-updated-ms"].as_i64().max(Some(self.client.env.wall().as_millis())).into();
         let (schemas, mut updates) = (theirs["schemas"].as_array().map_or(&[][..], Vec::as_slice), Vec::new());
         if let Some(same) = schemas.iter().find(|known| known["fields"] == schema["fields"]) {
             updates.push(json!({ "action": "set-current-schema", "schema-id": same["schema-id"] }));
@@ -137,7 +135,8 @@ impl<'a> Catalog<'a> {
             earlier.iter().map(|old| json!({ "action": "remove-snapshots", "snapshot-ids": [old["snapshot-id"]] })),
         );
         let unchanged = json!({ "type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": theirs["refs"]["main"]["snapshot-id"] });
-        self.post(&path, json!({ "requirements": [unchanged], "updates": updates })).await?.ok().map(drop)
+        self.post(&path, json!({ "requirements": [unchanged], "updates": updates })).await?.ok()?;
+        Ok(())
     }
 }
 

@@ -1,18 +1,17 @@
 //! Applies the table `login` of a connector.
 
 use anyhow::{Error, Result};
-use bytes::Bytes;
 use millpond_actors::config::sources::Login;
 use millpond_client::{
     configured_files,
-    http::{self as webhook, Call},
+    http::{Client, basic},
     tls::Trust,
 };
 use millpond_core::time::Span;
 use millpond_env::Env;
 
 /// Maximum size of an HTTP response.
-const RESPONSE_BYTES_MAX: usize = 16 << 20;
+pub const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 pub async fn password(env: &Env, login: &Login) -> Result<Option<String>> {
     match &login.password_file {
@@ -35,33 +34,15 @@ async fn read(env: &Env, path: &Option<String>) -> Result<Option<Vec<u8>>> {
 /// The HTTP header for the login. `scheme` precedes a token.
 pub async fn authorization(env: &Env, login: &Login, scheme: &str) -> Result<Option<(String, String)>> {
     let value = match (&login.user, password(env, login).await?) {
-        (Some(user), password) => webhook::basic(user, &password.unwrap_or_default()),
+        (Some(user), password) => basic(user, &password.unwrap_or_default()),
         (None, Some(token)) => format!("{scheme} {token}"),
         (None, None) => return Ok(None),
     };
     Ok(Some(("Authorization".to_owned(), value)))
 }
 
-pub struct Response {
-    pub status: u16,
-    pub body: Bytes,
-}
-
-impl Response {
-    /// The body of a successful response.
-    pub fn ok(self) -> Result<Bytes> {
-        if (200..300).contains(&self.status) { Ok(self.body) } else { Err(Error::msg(self.problem())) }
-    }
-
-    pub fn problem(&self) -> String {
-        let text = String::from_utf8_lossy(&self.body[..self.body.len().min(300)]).replace(char::is_control, " ");
-        format!("the server responded with status {} {text}", self.status).trim().to_owned()
-    }
-}
-
-/// Makes an HTTP request with the certificates of the login.
-pub async fn fetch(env: &Env, login: &Login, call: &Call, timeout: Span) -> Result<Response> {
-    let trust = if call.url.starts_with("https") { Some(trust(env, login).await?) } else { None };
-    let fetched = webhook::fetch(env, trust.as_ref(), call, timeout, RESPONSE_BYTES_MAX).await;
-    fetched.map(|(status, body)| Response { status, body }).map_err(|error| Error::msg(error.to_string()))
+/// A client for `url` with the certificates of the login.
+pub async fn http_client(env: &Env, login: &Login, url: &str, timeout: Span) -> Result<Client> {
+    let trust = if url.starts_with("https") { Some(trust(env, login).await?) } else { None };
+    Ok(Client { env: env.clone(), trust, timeout })
 }

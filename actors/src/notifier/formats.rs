@@ -1,6 +1,6 @@
 //! Requests in the formats of other services. Each function follows the documentation of its service.
 
-use millpond_client::{http as webhook, node::escape};
+use millpond_client::http::{basic, escape};
 use millpond_core::{
     alert::NotificationKind,
     rule::Severity,
@@ -88,7 +88,7 @@ pub fn login(user: &str, token: &str) -> Option<(&'static str, String)> {
     match (user, token) {
         (_, "") => None,
         ("", token) => Some(("authorization", format!("Bearer {token}"))),
-        (user, token) => Some(("authorization", webhook::basic(user, token))),
+        (user, token) => Some(("authorization", basic(user, token))),
     }
 }
 

@@ -3,7 +3,7 @@
 //! A name in braces, such as `{message}`, is a placeholder. All other braces belong to the text, so that JSON can be
 //! written as usual.
 
-use millpond_client::node::escape;
+use millpond_client::http::escape;
 use millpond_core::problem::did_you_mean;
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use millpond_api as api;
 use millpond_client::{
     configured_files,
-    http::{self as webhook, Call, WebhookError},
+    http::{Call, Client, HttpError},
     tls::Trust,
 };
 use millpond_core::{
@@ -125,26 +125,29 @@ pub async fn deliver(env: &Env, settings: &WebhookSettings, notification: &Notif
         key.push_str(&env.now().0.to_string());
     }
     call.headers.push(("idempotency-key".into(), key));
-    let reply = match webhook::send(env, trust.as_ref(), &call, settings.timeout).await {
+    let reply = match (Client { env: env.clone(), trust, timeout: settings.timeout }).send(&call).await {
         Ok(reply) => reply,
         Err(error) => return Outcome::Failed(Failure::new(&without(&token, error.to_string()), hint_about(&error))),
     };
-    let said = format!("status {}", reply.answer.status);
-    let said = if reply.text.is_empty() { said } else { format!("{said}: {}", reply.text) };
-    if reply.answer.is_success() {
+    let (status, text) = (reply.status.as_u16(), String::from_utf8_lossy(&reply.body));
+    let said =
+        if text.trim().is_empty() { format!("status {status}") } else { format!("status {status}: {}", text.trim()) };
+    if reply.status.is_success() {
         return Outcome::Delivered(Sent::new(&said));
     }
-    let hint = match reply.answer.status {
+    let hint = match status {
         301 | 302 | 307 | 308 => Some("the service has moved: change `url`"),
         400 | 415 | 422 => Some("the service wants another content: set `format` or `body`"),
         401 | 403 => Some("check the secret: `token`, `token_file`, or the address if it contains one"),
         404 | 405 | 410 => Some("check `url`: the service does not know this address"),
         _ => None,
     };
-    let retry_after = reply.answer.retry_after;
+    let retry_after = reply.retry_after(env.wall());
     let detail = without(&token, format!("the webhook returned {said}"));
     let failure = Failure { retry_after, ..Failure::new(&detail, hint) };
-    if reply.answer.refuses_content() { Outcome::Refused(failure) } else { Outcome::Failed(failure) }
+    // The server rejects the content of this request, so a retry would fail too.
+    let is_final = reply.status.is_client_error() && !matches!(status, 401 | 407 | 408 | 425 | 429);
+    if is_final { Outcome::Refused(failure) } else { Outcome::Failed(failure) }
 }
 
 /// Errors are stored and shown, and some contain the address, of which the secret may be a part.
@@ -152,15 +155,13 @@ fn without(token: &str, text: String) -> String {
     if token.is_empty() { text } else { text.replace(token, "…") }
 }
 
-fn hint_about(error: &WebhookError) -> Option<&'static str> {
+fn hint_about(error: &HttpError) -> Option<&'static str> {
     match error {
-        WebhookError::Connect { .. } | WebhookError::TimedOut(_) => {
-            Some("check `url`, and whether a firewall is between")
-        }
-        WebhookError::Tls { .. } => {
+        HttpError::Connect { .. } | HttpError::TimedOut(_) => Some("check `url`, and whether a firewall is between"),
+        HttpError::Tls { .. } => {
             Some("if no public authority has signed the server's certificate, save it to a file and set `ca`")
         }
-        WebhookError::Http(_) => Some("check whether `url` should begin with https://"),
+        HttpError::Broken(_) => Some("check whether `url` should begin with https://"),
         _ => None,
     }
 }

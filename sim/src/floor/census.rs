@@ -1,6 +1,9 @@
 //! Someone who asks a node of a cloud, once and near the end, how many readings of each device it counts.
 
-use millpond_client::node::{HttpClient, HttpError, escape};
+use millpond_client::{
+    http::{HttpError, escape},
+    node::HttpClient,
+};
 use millpond_core::time::Span;
 use millpond_env::Env;
 

@@ -7,8 +7,9 @@ use std::{
 
 use bytes::Bytes;
 use millpond_client::{
+    http::HttpError,
     mqtt::{Connection, MqttError, Options, Session},
-    node::{HttpClient, HttpError},
+    node::HttpClient,
 };
 use millpond_core::time::Span;
 use millpond_env::{Env, StdRng};

@@ -1,6 +1,6 @@
 //! Someone who asks a node, again and again, whether it is ready.
 
-use millpond_client::node::{HttpClient, HttpError};
+use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_core::time::Span;
 use millpond_env::Env;
 

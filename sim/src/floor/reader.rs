@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millpond_client::node::{HttpClient, escape};
+use millpond_client::{http::escape, node::HttpClient};
 use millpond_env::Env;
 use millpond_query::warnings::Warnings;
 use rand::RngExt;

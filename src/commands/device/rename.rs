@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use hyper::StatusCode;
 use indicatif::ProgressBar;
-use millpond_client::node::{HttpClient, HttpError, query_string};
+use millpond_client::{
+    http::{HttpError, query_string},
+    node::HttpClient,
+};
 use millpond_core::{
     batch::{Batch, BatchBuilder},
     limits::QUERY_POINTS_MAX,

@@ -9,7 +9,7 @@ use anyhow::Result;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
 use millpond_api::devices::Fields;
-use millpond_client::node::query_string;
+use millpond_client::http::query_string;
 use millpond_gateway::http::put_csv_text;
 use millpond_payload::tables::{Form, Problem};
 use serde_json::{Value, json};

@@ -8,7 +8,10 @@ use std::{
     sync::Once,
 };
 
-use millpond_client::node::{HttpClient, HttpError, query_string};
+use millpond_client::{
+    http::{HttpError, query_string},
+    node::HttpClient,
+};
 use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp, value::Value};
 use millpond_query::warnings::Warnings;
 use serde_json::Value as Json;

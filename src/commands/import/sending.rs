@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use hyper::StatusCode;
-use millpond_client::node::{HttpClient, HttpError, query_string};
+use millpond_client::{
+    http::{HttpError, query_string},
+    node::HttpClient,
+};
 use millpond_core::{
     batch::{Batch, Metric, Shape},
     block,

@@ -24,9 +24,33 @@ async fn server(env: &Env, answer: &'static str) -> (String, tokio::sync::onesho
     (url, told)
 }
 
-async fn send(env: &Env, url: &str, timeout: Span) -> Result<Answer, WebhookError> {
+async fn send(env: &Env, url: &str, timeout: Span) -> Result<Response, HttpError> {
     let headers = [("content-type".to_owned(), "application/json".to_owned())];
     post(env, url, &headers, Bytes::from_static(b"{\"a\":1}"), timeout).await
+}
+
+async fn post(
+    env: &Env,
+    url: &str,
+    headers: &[(String, String)],
+    body: Bytes,
+    timeout: Span,
+) -> Result<Response, HttpError> {
+    let call = Call { method: "POST", url: url.to_owned(), headers: headers.to_vec(), body };
+    Client { env: env.clone(), trust: None, timeout }.send(&call).await
+}
+
+#[tokio::test]
+async fn a_body_that_is_cut_off_or_too_long_fails_only_those_who_need_all_of_it() {
+    let env = blank_env();
+    let client = Client { env: env.clone(), trust: None, timeout: Span::from_secs(60) };
+    let call = |url| Call { method: "PUT", url, headers: Vec::new(), body: Bytes::from_static(b"{\"a\":1}") };
+    let whole = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello";
+    assert_eq!(client.fetch(&call(server(&env, whole).await.0), 5).await.unwrap().body, "hello");
+    assert!(matches!(client.fetch(&call(server(&env, whole).await.0), 4).await, Err(HttpError::TooLong(4))));
+    let broken = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nhe\r\nno size\r\n";
+    assert!(matches!(client.fetch(&call(server(&env, broken).await.0), 5).await, Err(HttpError::Broken(_))));
+    assert_eq!(client.send(&call(server(&env, broken).await.0)).await.unwrap().status, 200);
 }
 
 #[tokio::test]
@@ -46,7 +70,11 @@ async fn a_server_says_when_it_wants_to_be_asked_again() {
     let env = blank_env();
     let (url, _told) = server(&env, "HTTP/1.1 429 Slow down\r\nretry-after: 120\r\ncontent-length: 0\r\n\r\n").await;
     let answer = send(&env, &url, Span::from_secs(5)).await.expect("an answer");
-    assert_eq!(answer, Answer { status: 429, retry_after: Some(Span::from_secs(120)) });
+    assert_eq!(answer.retry_after(env.wall()), Some(Span::from_secs(120)));
+    let wait = |text: &str, now| {
+        let headers = HeaderMap::from_iter([(header::RETRY_AFTER, text.parse().unwrap())]);
+        Response { status: answer.status, headers, body: Bytes::new() }.retry_after(now)
+    };
     let now: Timestamp = "2026-11-20T08:15:00Z".parse().expect("a time");
     assert_eq!(wait("Fri, 20 Nov 2026 08:16:30 GMT", now), Some(Span::from_secs(90)));
     assert_eq!(wait("Fri, 20 Nov 2026 08:10:00 GMT", now), Some(Span::ZERO));
@@ -58,7 +86,7 @@ async fn a_server_that_does_not_answer_is_given_up() {
     let env = blank_env();
     let (url, _told) = server(&env, "").await;
     let error = send(&env, &url, Span::from_millis(50)).await.expect_err("no answer");
-    assert!(matches!(error, WebhookError::TimedOut(_)), "{error}");
+    assert!(matches!(error, HttpError::TimedOut(_)), "{error}");
 }
 
 #[tokio::test]
@@ -66,7 +94,7 @@ async fn a_server_that_speaks_no_http_is_an_error() {
     let env = blank_env();
     let (url, _told) = server(&env, "hello there\r\n\r\n").await;
     let error = send(&env, &url, Span::from_secs(5)).await.expect_err("no answer");
-    assert!(matches!(error, WebhookError::Http(_)), "{error}");
+    assert!(matches!(error, HttpError::Broken(_)), "{error}");
 }
 
 #[tokio::test]
@@ -75,7 +103,7 @@ async fn https_needs_a_server_that_speaks_tls() {
     let (url, _told) = server(&env, "").await;
     let url = url.replace("http://", "https://");
     let error = send(&env, &url, Span::from_millis(200)).await.expect_err("no trust");
-    assert!(matches!(error, WebhookError::Tls { .. } | WebhookError::TimedOut(_)), "{error}");
+    assert!(matches!(error, HttpError::Tls { .. } | HttpError::TimedOut(_)), "{error}");
 }
 
 /// The authority and the certificate for 127.0.0.1 that it signed are valid for a hundred years, and only used here.
@@ -85,11 +113,15 @@ async fn https_trusts_the_authority_that_it_is_given_and_no_other() {
     let trust = Trust::new(&env, Some(include_bytes!("tests/authority.pem"))).expect("a certificate");
     let body = || Bytes::from_static(b"{}");
     let url = tls_server(&env).await;
-    let status = post_trusting(&env, &trust, &url, &[], body(), Span::from_secs(5)).await.expect("an answer");
+    let call = Call { method: "POST", url, headers: Vec::new(), body: body() };
+    let status = Client { env: env.clone(), trust: Some(trust), timeout: Span::from_secs(5) }
+        .send(&call)
+        .await
+        .expect("an answer");
     assert_eq!(status.status, 204);
     let url = tls_server(&env).await;
     let error = post(&env, &url, &[], body(), Span::from_secs(5)).await.expect_err("a stranger's certificate");
-    assert!(matches!(&error, WebhookError::Tls { .. }) && error.to_string().contains("UnknownIssuer"), "{error}");
+    assert!(matches!(&error, HttpError::Tls { .. }) && error.to_string().contains("UnknownIssuer"), "{error}");
 }
 
 /// Responds to one connection with 204, over TLS.
@@ -146,7 +178,7 @@ fn addresses_are_checked() {
     for bad in
         ["", "example.com", "ftp://x/", "http://", "http:///x", "http://me:pw@x/", "http://x:99999/", "http://x y/"]
     {
-        assert!(matches!(Target::parse(bad), Err(WebhookError::BadUrl { .. })), "{bad}");
+        assert!(matches!(Target::parse(bad), Err(HttpError::BadUrl { .. })), "{bad}");
     }
 }
 
@@ -156,6 +188,6 @@ async fn headers_cannot_break_the_framing() {
     for (name, value) in [("content-length", "1"), ("x y", "1"), ("x", "a\r\nb: c"), ("Transfer-Encoding", "chunked")] {
         let headers = [(name.to_owned(), value.to_owned())];
         let error = post(&env, "http://127.0.0.1:1/", &headers, Bytes::new(), Span::from_secs(1)).await;
-        assert!(matches!(error, Err(WebhookError::BadHeader(_))), "{name}: {value}");
+        assert!(matches!(error, Err(HttpError::BadHeader(_))), "{name}: {value}");
     }
 }

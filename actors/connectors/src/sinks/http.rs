@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use millpond_actors::config::sinks::SinkKind;
-use millpond_client::http::Call;
+use millpond_client::http::{Call, Response};
 
 use super::{Load, Rejected, Setup, Sink};
-use crate::login::{self, Response};
+use crate::login;
 
 pub struct Webhook(pub Setup);
 
@@ -20,7 +20,8 @@ impl Sink for Webhook {
         let record = |at| load.message(at).key.rsplit_once('/').unwrap_or_default().0;
         let key = format!("{}..{}", record(0), record(load.len() - 1));
         let headers = [("Content-Type", "application/x-ndjson"), ("Idempotency-Key", &key)];
-        post(&self.0, load, &headers, load.bodies.clone()).await?.ok().map(|_| Rejected::default())
+        post(&self.0, load, &headers, load.bodies.clone()).await?.ok()?;
+        Ok(Rejected::default())
     }
 }
 
@@ -46,7 +47,7 @@ impl Sink for TimeSeries {
         let (mut parts, mut rejected) = (Vec::from_iter(Some(0..load.len())), Rejected::default());
         while let Some(part) = parts.pop() {
             let response = send(load.bodies_of(&part)).await?;
-            if !matches!(response.status, 400 | 409 | 413 | 422) {
+            if !matches!(response.status.as_u16(), 400 | 409 | 413 | 422) {
                 response.ok()?;
                 continue;
             }
@@ -76,5 +77,6 @@ async fn post(Setup { node, settings }: &Setup, load: &Load, own: &[(&str, &str)
     headers.extend(login::authorization(&node.env, &settings.login, scheme).await?);
     headers.extend(own.iter().map(|(name, value)| (name.to_string(), value.to_string())));
     let call = Call { method: "POST", url: settings.target.clone(), headers, body };
-    login::fetch(&node.env, &settings.login, &call, load.timeout()).await
+    let client = login::http_client(&node.env, &settings.login, &call.url, load.timeout()).await?;
+    Ok(client.fetch(&call, login::RESPONSE_BYTES_MAX).await?)
 }

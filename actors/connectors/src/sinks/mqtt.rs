@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use anyhow::Result;
 use async_trait::async_trait;
 use millpond_actors::config::sinks::{Format, MqttService};
-use millpond_client::{mqtt::codec::Packet, node::escape};
+use millpond_client::{http::escape, mqtt::codec::Packet};
 
 use super::{Load, Rejected, Setup, Sink, arrays, load::Message};
 use crate::{

@@ -43,7 +43,9 @@ impl Sink for S3 {
         let url =
             put.sign_with_time(Duration::from_secs(3600), &jiff::Timestamp::from_millisecond(env.wall().as_millis())?);
         let call = Call { method: "PUT", url: url.into(), headers: Vec::from_iter(settings.headers.clone()), body };
-        login::fetch(env, &settings.login, &call, load.timeout()).await?.ok().map(|_| Rejected::default())
+        let client = login::http_client(env, &settings.login, &call.url, load.timeout()).await?;
+        client.fetch(&call, login::RESPONSE_BYTES_MAX).await?.ok()?;
+        Ok(Rejected::default())
     }
 }
 

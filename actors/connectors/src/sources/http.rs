@@ -52,7 +52,8 @@ pub async fn get(env: &Env, settings: &HttpSource, accept: &str) -> Result<Bytes
     headers.extend(settings.headers.clone());
     headers.extend(login::authorization(env, &settings.login, "Bearer").await?);
     let call = Call { method: "GET", url: settings.url.clone(), headers, body: Bytes::new() };
-    login::fetch(env, &settings.login, &call, settings.timeout).await?.ok()
+    let client = login::http_client(env, &settings.login, &call.url, settings.timeout).await?;
+    Ok(client.fetch(&call, login::RESPONSE_BYTES_MAX).await?.ok()?)
 }
 
 fn add_samples(intake: &mut Intake, settings: &HttpSource, body: &[u8]) -> Result<()> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millpond_client::{
     configured_files,
-    http::{self as webhook, Call},
+    http::{Call, Client},
 };
 use millpond_core::time::Span;
 
@@ -90,11 +90,13 @@ impl Tracer {
         let mut headers: Vec<(String, String)> = self.settings.headers.clone().into_iter().collect();
         headers.push(("content-type".into(), "application/x-protobuf".into()));
         let call = Call { method: "POST", url: self.endpoint.clone(), headers, body: batch.body.clone() };
-        let reply = webhook::send(&self.env, trust.as_ref(), &call, timeout).await;
-        let answer = reply.map_err(|error| unavailable(error.to_string()))?.answer;
-        match answer.status {
+        let reply = Client { env: self.env.clone(), trust, timeout }.send(&call).await;
+        let answer = reply.map_err(|error| unavailable(error.to_string()))?;
+        match answer.status.as_u16() {
             200..300 => Ok(()),
-            status @ (429 | 502..=504) => Err(Failure::Unavailable(format!("status {status}"), answer.retry_after)),
+            status @ (429 | 502..=504) => {
+                Err(Failure::Unavailable(format!("status {status}"), answer.retry_after(self.env.wall())))
+            }
             status => Err(Failure::Rejected(status)),
         }
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use base64ct::{Base64UrlUnpadded, Encoding};
-use millpond_client::http as webhook;
+use millpond_client::http::{Call, Client, Response};
 use millpond_core::time::Span;
 use millpond_env::{Env, Mono};
 use parking_lot::{Mutex, MutexGuard};
@@ -17,6 +17,7 @@ use crate::auth::login::fingerprint;
 const READ_FILE_EVERY: Span = Span::from_secs(2);
 const FETCH_EVERY: Span = Span::from_secs(60);
 const FETCH_WAIT: Span = Span::from_secs(10);
+const SET_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(in crate::auth) struct KeySet {
@@ -107,10 +108,9 @@ fn is_address(source: &str) -> bool {
 
 async fn fetch(env: &Env, source: &str) -> Result<Vec<u8>, String> {
     if is_address(source) {
-        return webhook::get(env, source, FETCH_WAIT)
-            .await
-            .map(|body| body.to_vec())
-            .map_err(|error| error.to_string());
+        let call = Call { method: "GET", url: source.to_owned(), headers: Vec::new(), body: Default::default() };
+        let response = Client { env: env.clone(), trust: None, timeout: FETCH_WAIT }.fetch(&call, SET_BYTES_MAX).await;
+        return response.and_then(Response::ok).map(Vec::from).map_err(|error| error.to_string());
     }
     let (disk, path) = (env.disk.clone(), source.to_owned());
     match env.unblock(move || disk.read_configured(&path)).await {
