@@ -178,13 +178,14 @@ impl Thread {
 
     fn options(&self, number: usize) -> Options {
         Options {
-            keep_session: false,
             trust: self.plan.trust.clone(),
             host: self.peer.0.clone(),
             port: self.peer.1,
             client_id: format!("bench-{number}"),
-            login: self.plan.login.clone(),
+            user: self.plan.login.as_ref().map(|(user, _)| user.clone()),
+            password: self.plan.login.as_ref().map(|(_, password)| password.clone()),
             in_flight: self.plan.in_flight,
+            ..Default::default()
         }
     }
 

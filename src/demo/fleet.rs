@@ -115,13 +115,13 @@ pub async fn open(
         for home in nodes_of(site) {
             let (host, port) = addresses[home].clone();
             let login = mqtt::Options {
-                keep_session: false,
-                trust: None,
                 host,
                 port,
                 client_id: format!("{}-{}", config::FLEET_USER, NAMES[home]),
-                login: Some((config::FLEET_USER.to_owned(), token.to_owned())),
+                user: Some(config::FLEET_USER.to_owned()),
+                password: Some(token.to_owned()),
                 in_flight: IN_FLIGHT,
+                ..Default::default()
             };
             let connection = Connection::open(env, login).await?;
             let (sender, source) = mpsc::unbounded_channel();
@@ -276,7 +276,7 @@ impl Line {
         self.at = to;
         let (host, port) = &self.addresses[to];
         self.connection.turn_to(host, *port);
-        if self.connection.reopen(env).await.is_ok() {
+        if self.connection.reopen().await.is_ok() {
             let again = self.connection.session().in_flight();
             let mut status = self.status.lock();
             status.lines[self.home] = Some(to);

@@ -1,74 +1,92 @@
-//! A small and fast MQTT 3.1.1 client for `bench` and `demo`: QoS 1, many publishes in flight, subscriptions, and
-//! reconnects that resend unacknowledged messages. It is not a general client: it cannot publish at QoS 0 and 2, and
-//! has no wills and no MQTT 5.
+//! The MQTT 3.1.1 client of connectors, `bench`, `demo` and simulated devices: QoS 0 and 1, many publishes in flight,
+//! subscriptions, and reconnects that resend unacknowledged messages.
 //!
 //! [`Session`] decides and owns all buffers; [`Connection`] moves bytes between it and a stream.
 
 pub mod codec;
-mod packet;
 mod session;
 #[cfg(test)]
 mod tests;
 
 use std::{
     future::poll_fn,
-    io,
-    pin::Pin,
+    io, mem,
+    pin::{Pin, pin},
     task::{Context, Poll},
 };
 
+use bytes::Buf;
 use millpond_core::time::Span;
-use millpond_env::{Env, Stream};
-pub use packet::Malformed;
-pub use session::Session;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use millpond_env::{Env, Mono, Stream};
+use tokio::io::{AsyncReadExt, AsyncWrite};
 
+use self::codec::{DecodeError, Publish, Will};
+pub use self::session::Session;
 use crate::tls::Trust;
 
-/// Time limit for connecting and logging in.
+/// Time limit for connecting, and for logging in.
 const CONNECT_TIMEOUT: Span = Span::from_secs(10);
 /// Bytes requested per read.
 const READ_BYTES: usize = 64 << 10;
+const PING_EVERY: Span = Span::from_secs(20);
+/// After this many intervals of pings without a byte, the server counts as down. It is told the same time.
+const SILENCES_MAX: u16 = 3;
 
 /// The server and the login.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     pub host: String,
     pub port: u16,
+    /// Connects with TLS, to a server with one of these certificates.
+    pub trust: Option<Trust>,
     pub client_id: String,
-    /// User and password; a token is a password (its user may be anything).
-    pub login: Option<(String, String)>,
-    /// Maximum number of unacknowledged QoS 1 publishes, from 1 to 65535.
+    pub user: Option<String>,
+    /// A password or a token.
+    pub password: Option<String>,
+    /// Maximum number of unacknowledged QoS 1 publishes; 0 counts as 1.
     pub in_flight: u16,
     /// The server keeps the subscriptions, and messages for them, while the client is away.
     pub keep_session: bool,
-    /// Connects with TLS, to a server with one of these certificates.
-    pub trust: Option<Trust>,
+    pub will: Option<Will>,
+    /// Sends pings, and ends the connection when the server is silent for a minute.
+    pub keep_alive: bool,
+    /// The caller acknowledges messages by [`Session::acknowledge`]. Otherwise they are acknowledged when they arrive.
+    pub manual_acks: bool,
 }
 
 /// Why a connection ended or could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum MqttError {
-    #[error("{host}:{port}: {source}")]
-    Unreachable { host: String, port: u16, source: io::Error },
-    #[error("{host}:{port} did not respond within {CONNECT_TIMEOUT}")]
-    TimedOut { host: String, port: u16 },
-    #[error("the server refused the login: {0}")]
+    #[error("cannot connect to {host}:{port}: {cause}")]
+    Unreachable { host: String, port: u16, cause: io::Error },
+    #[error("cannot establish a TLS connection to {host}: {cause}")]
+    Tls { host: String, cause: io::Error },
+    #[error("the broker does not respond")]
+    TimedOut,
+    #[error("the broker rejected the login: {0}")]
     Refused(&'static str),
+    #[error("the broker rejected a subscription")]
+    Subscription,
+    #[error("the broker closed the connection")]
+    Closed,
     #[error("the connection was lost: {0}")]
-    Lost(#[from] io::Error),
+    Lost(io::Error),
     #[error("the server sent {0}")]
-    Malformed(#[from] Malformed),
+    Malformed(DecodeError),
+    #[error("the server sent a packet that an MQTT broker must not send to this client")]
+    Unexpected,
 }
 
 /// A session on a stream.
 #[derive(Debug)]
 pub struct Connection {
+    env: Env,
     options: Options,
     stream: Box<dyn Stream>,
     session: Session,
-    /// Bytes from the stream that the session has not processed yet.
-    incoming: Vec<u8>,
+    ping_at: Mono,
+    /// Intervals of pings since bytes last arrived.
+    silences: u16,
 }
 
 impl Connection {
@@ -77,19 +95,20 @@ impl Connection {
     /// # Errors
     /// Nothing was published.
     pub async fn open(env: &Env, options: Options) -> Result<Connection, MqttError> {
-        let mut session = Session::new(options.in_flight);
-        let stream = connect(env, &options, &mut session).await?;
-        Ok(Connection { options, stream, session, incoming: vec![0; READ_BYTES] })
+        let (stream, session) = (connect(env, &options).await?, Session::new(&options));
+        let mut connection = Connection { env: env.clone(), options, stream, session, ping_at: Mono(0), silences: 0 };
+        connection.log_in().await?;
+        Ok(connection)
     }
 
     /// Reconnects after an error. Unacknowledged messages are resent in order, and subscriptions are renewed.
     ///
     /// # Errors
     /// The session keeps everything, so the call can be retried later.
-    pub async fn reopen(&mut self, env: &Env) -> Result<(), MqttError> {
-        self.session.disconnected();
-        self.stream = connect(env, &self.options, &mut self.session).await?;
-        Ok(())
+    pub async fn reopen(&mut self) -> Result<(), MqttError> {
+        self.session.restart();
+        self.stream = connect(&self.env, &self.options).await?;
+        self.log_in().await
     }
 
     /// Makes the next [`reopen`](Self::reopen) connect to another server, with the same session.
@@ -107,87 +126,81 @@ impl Connection {
     /// # Errors
     /// The stream cannot be used any more: call [`reopen`](Self::reopen).
     pub async fn pump(&mut self) -> Result<(), MqttError> {
-        poll_fn(|cx| self.poll_pump(cx)).await
+        if !self.options.keep_alive {
+            return poll_fn(|cx| self.poll_pump(cx)).await;
+        }
+        let (env, now) = (self.env.clone(), self.env.now());
+        if now >= self.ping_at {
+            if self.silences >= SILENCES_MAX {
+                return Err(MqttError::TimedOut);
+            }
+            (self.silences, self.ping_at) = (self.silences + 1, now.after(PING_EVERY));
+            self.session.ping();
+        }
+        env.timeout(self.ping_at.since(now), poll_fn(|cx| self.poll_pump(cx))).await.unwrap_or(Ok(()))
+    }
+
+    /// Pumps until the server has sent any packet, and returns the messages, which may be none. It discards the
+    /// acknowledgements of publishes.
+    pub async fn receive(&mut self) -> Result<Vec<Publish>, MqttError> {
+        while !mem::take(&mut self.session.has_received) {
+            self.pump().await?;
+        }
+        self.session.acks();
+        Ok(self.session.messages().collect())
     }
 
     /// Writes everything that the session has to send, and a DISCONNECT packet. Does not wait for acknowledgements.
     pub async fn close(mut self) -> Result<(), MqttError> {
         self.session.disconnect();
-        while !self.session.outgoing().is_empty() {
+        while !self.session.outgoing.is_empty() {
             self.pump().await?;
         }
         Ok(())
     }
 
+    async fn log_in(&mut self) -> Result<(), MqttError> {
+        let env = self.env.clone();
+        (self.silences, self.ping_at) = (0, env.now().after(PING_EVERY));
+        self.session.connect(&self.options);
+        let login = async {
+            while !self.session.is_open() {
+                self.pump().await?;
+            }
+            Ok(())
+        };
+        env.timeout(CONNECT_TIMEOUT, login).await.unwrap_or(Err(MqttError::TimedOut))
+    }
+
     fn poll_pump(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), MqttError>> {
-        let mut moved = false;
-        while !self.session.outgoing().is_empty() {
-            match Pin::new(&mut self.stream).poll_write(cx, self.session.outgoing()) {
-                Poll::Ready(written) => self.session.sent(written?),
-                Poll::Pending => break,
-            }
+        let (session, mut moved) = (&mut self.session, false);
+        while !session.outgoing.is_empty()
+            && let Poll::Ready(written) = Pin::new(&mut self.stream).poll_write(cx, &session.outgoing)
+        {
+            session.outgoing.advance(written.map_err(MqttError::Lost)?);
             moved = true;
         }
-        let mut room = ReadBuf::new(&mut self.incoming);
-        if let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, &mut room) {
-            read?;
-            if room.filled().is_empty() {
-                return Poll::Ready(Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()));
+        // TLS has a buffer of its own.
+        let _ = Pin::new(&mut self.stream).poll_flush(cx).map_err(MqttError::Lost)?;
+        session.incoming.reserve(READ_BYTES);
+        let read = pin!(self.stream.read_buf(&mut session.incoming)).poll(cx).map_err(MqttError::Lost)?;
+        match read {
+            Poll::Ready(0) => Poll::Ready(Err(MqttError::Closed)),
+            Poll::Ready(_) => {
+                self.silences = 0;
+                Poll::Ready(session.handle_incoming())
             }
-            self.session.received(room.filled())?;
-            moved = true;
+            Poll::Pending if moved => Poll::Ready(Ok(())),
+            Poll::Pending => Poll::Pending,
         }
-        if moved { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 }
 
-async fn connect(env: &Env, options: &Options, session: &mut Session) -> Result<Box<dyn Stream>, MqttError> {
-    let (host, port) = (options.host.clone(), options.port);
-    let login = async {
-        let mut stream = env
-            .net
-            .connect(&options.host, options.port)
-            .await
-            .map_err(|source| MqttError::Unreachable { host: host.clone(), port, source })?;
-        if let Some(trust) = &options.trust {
-            stream = trust.connect(&options.host, stream).await?;
-        }
-        session.connect(&options.client_id, options.keep_session, options.login.as_ref());
-        let mut incoming = [0; 512];
-        while !session.is_open() {
-            poll_fn(|cx| exchange(&mut stream, session, &mut incoming, cx)).await?;
-        }
-        Ok(stream)
-    };
-    env.timeout(CONNECT_TIMEOUT, login).await.unwrap_or(Err(MqttError::TimedOut { host: host.clone(), port }))
-}
-
-/// One step of the login: writes everything pending, then reads once.
-fn exchange(
-    stream: &mut Box<dyn Stream>,
-    session: &mut Session,
-    incoming: &mut [u8],
-    cx: &mut Context<'_>,
-) -> Poll<Result<(), MqttError>> {
-    while !session.outgoing().is_empty() {
-        match Pin::new(&mut *stream).poll_write(cx, session.outgoing()) {
-            Poll::Ready(written) => session.sent(written?),
-            Poll::Pending => return Poll::Pending,
-        }
-    }
-    let mut room = ReadBuf::new(incoming);
-    match Pin::new(stream).poll_read(cx, &mut room) {
-        Poll::Ready(read) => {
-            read?;
-            if room.filled().is_empty() {
-                return Poll::Ready(Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()));
-            }
-            session.received(room.filled())?;
-            match session.refusal() {
-                Some(reason) => Poll::Ready(Err(MqttError::Refused(reason))),
-                None => Poll::Ready(Ok(())),
-            }
-        }
-        Poll::Pending => Poll::Pending,
-    }
+async fn connect(env: &Env, Options { host, port, trust, .. }: &Options) -> Result<Box<dyn Stream>, MqttError> {
+    let timed_out = |_| Err(io::ErrorKind::TimedOut.into());
+    let stream = env.timeout(CONNECT_TIMEOUT, env.net.connect(host, *port)).await.unwrap_or_else(timed_out);
+    let stream = stream.map_err(|cause| MqttError::Unreachable { host: host.clone(), port: *port, cause })?;
+    let Some(trust) = trust else { return Ok(stream) };
+    let secured = env.timeout(CONNECT_TIMEOUT, trust.connect(host, stream)).await.unwrap_or_else(timed_out);
+    secured.map_err(|cause| MqttError::Tls { host: host.clone(), cause })
 }

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use millpond_actors::config::sources::Login;
+use millpond_client::mqtt::{Connection, MqttError, Options};
 use millpond_core::time::Span;
 use millpond_env::{Env, Stream};
 
@@ -83,6 +84,20 @@ impl Address {
     }
 }
 
+/// Logs in at the first broker of `url` that accepts a connection. `options` describes the session.
+pub async fn connect_mqtt(env: &Env, url: &str, login: &Login, options: Options) -> Result<Connection> {
+    let (address, password) = (Address::parse(url, MQTT)?, login::password(env, login).await?);
+    let trust = if address.has_tls { Some(login::trust(env, login).await?) } else { None };
+    let (options, mut failures) =
+        (Options { user: login.user.clone(), password, trust, keep_alive: true, ..options }, Vec::new());
+    for (host, port) in address.servers {
+        match Connection::open(env, Options { host, port, ..options.clone() }).await {
+            Err(error @ MqttError::Unreachable { .. }) => failures.push(error.to_string()),
+            opened => return Ok(opened?),
+        }
+    }
+    bail!(failures.join("; "))
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,8 +30,6 @@ mod iceberg;
 mod login;
 mod metrics;
 pub mod models;
-#[cfg(feature = "mqtt")]
-mod mqtt;
 mod sinks;
 pub mod sources;
 #[cfg(feature = "sparkplug")]

@@ -1,5 +1,6 @@
 //! The parts of Sparkplug B's payload that the node uses. Data sets and templates are ignored.
 
+use millpond_client::mqtt::codec::Will;
 use millpond_core::value::Quality;
 use millpond_payload::Datum;
 use prost::Message;
@@ -154,4 +155,9 @@ impl Metric {
         let set = self.properties.as_ref()?;
         set.values.get(set.keys.iter().position(|name| name.eq_ignore_ascii_case(key))?)
     }
+}
+
+/// The will of a host application or an edge node.
+pub fn will(topic: &str, payload: Vec<u8>, retain: bool) -> Option<Will> {
+    Some(Will { topic: topic.into(), payload: payload.into(), qos: 1, retain, properties: Default::default() })
 }

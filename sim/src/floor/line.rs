@@ -47,13 +47,13 @@ impl Line {
     async fn run_mqtt(self) {
         let mut rng = self.env.rng(&format!("line/{}/{}", self.spec.name, self.number));
         let options = Options {
-            keep_session: false,
-            trust: None,
             host: self.doors[0].host.clone(),
             port: self.doors[0].mqtt,
             client_id: format!("{}-{}", self.spec.name, self.number),
-            login: Some((crate::site::USER.to_owned(), self.doors[0].token.clone())),
+            user: Some(crate::site::USER.to_owned()),
+            password: Some(self.doors[0].token.clone()),
             in_flight: self.spec.in_flight,
+            ..Default::default()
         };
         let mut backoff = Backoff::new(&mut rng);
         let mut connection = loop {
@@ -63,9 +63,9 @@ impl Line {
             }
         };
         if let Some(costume) = self.queue.costume.get().filter(|_| self.spec.commands_every.is_some()) {
-            for topic in ["twin/delta", "commands/+"] {
-                connection.session().subscribe(&format!("devices/{}/{topic}", costume.names[self.number]), 1);
-            }
+            connection.session().subscribe(
+                &["twin/delta", "commands/+"].map(|topic| format!("devices/{}/{topic}", costume.names[self.number])),
+            );
         }
         let mut flying: BTreeMap<u64, Content> = BTreeMap::new();
         let (mut tag, mut at) = (0, 0);
@@ -84,7 +84,7 @@ impl Line {
                 at = (at + 1) % self.doors.len();
                 connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
             }
-            while connection.reopen(&self.env).await.is_err() {
+            while connection.reopen().await.is_err() {
                 at = (at + 1) % self.doors.len();
                 connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
                 // Who has tried all waits before it tries them again.

@@ -46,10 +46,11 @@ impl Chatting {
             host: self.doors.host.clone(),
             port: self.doors.mqtt,
             client_id: format!("{name}-of-{}", self.number),
-            login: Some((USER.to_owned(), self.doors.token.clone())),
+            user: Some(USER.to_owned()),
+            password: Some(self.doors.token.clone()),
             in_flight: 64,
             keep_session,
-            trust: None,
+            ..Default::default()
         }
     }
 
@@ -69,7 +70,7 @@ impl Chatting {
         while !self.floor.is_closed() {
             let pause = self.spec.every.draw(&mut rng);
             if let Ok(Err(_)) = self.env.timeout(pause, self.note_acks(&mut connection)).await {
-                while connection.reopen(&self.env).await.is_err() && !self.floor.is_closed() {
+                while connection.reopen().await.is_err() && !self.floor.is_closed() {
                     self.env.sleep(PAUSE).await;
                 }
             } else if !self.floor.is_quiet() && connection.session().has_room() {
@@ -103,7 +104,7 @@ impl Chatting {
             if let Ok(mut connection) =
                 Connection::open(&self.env, self.options(&format!("subscriber-{at}"), true)).await
             {
-                connection.session().subscribe(&self.topic(), 1);
+                connection.session().subscribe(&[self.topic()]);
                 let connected = self.spec.connected.draw(&mut rng);
                 let lost = self.env.timeout(connected, self.note_messages(&mut connection, at)).await.is_ok();
                 if !lost && rng.random_bool(0.5) {

@@ -118,17 +118,16 @@ impl Town {
 /// A device that does what it is told: it reports its delta, and answers commands with their names.
 async fn device(env: Env, node: &str, name: &str, heard: Arc<Mutex<Vec<(String, Value)>>>) {
     let options = Options {
-        keep_session: false,
-        trust: None,
         host: node.to_owned(),
         port: 1883,
         client_id: name.to_owned(),
-        login: Some((USER.to_owned(), TOKEN.to_owned())),
+        user: Some(USER.to_owned()),
+        password: Some(TOKEN.to_owned()),
         in_flight: 16,
+        ..Options::default()
     };
     let mut connection = Connection::open(&env, options).await.expect("a door");
-    connection.session().subscribe(&format!("devices/{name}/twin/delta"), 1);
-    connection.session().subscribe(&format!("devices/{name}/commands/+"), 1);
+    connection.session().subscribe(&["twin/delta", "commands/+"].map(|topic| format!("devices/{name}/{topic}")));
     let telemetry: Arc<str> = format!("devices/{name}/telemetry").into();
     let reported: Arc<str> = format!("devices/{name}/twin/reported").into();
     connection.session().publish(&telemetry, Bytes::from_static(b"{\"t\":1}"), 0, env.now());
@@ -137,7 +136,7 @@ async fn device(env: Env, node: &str, name: &str, heard: Arc<Mutex<Vec<(String, 
         connection.session().acks();
         for message in messages {
             let said: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
-            heard.lock().push((message.topic.clone(), said.clone()));
+            heard.lock().push((message.topic.to_string(), said.clone()));
             let now = env.now();
             if message.topic.ends_with("/twin/delta") {
                 if said.as_object().is_some_and(|todo| !todo.is_empty()) {
@@ -145,7 +144,7 @@ async fn device(env: Env, node: &str, name: &str, heard: Arc<Mutex<Vec<(String, 
                 }
             } else {
                 let answer = json!({ "did": said["name"] }).to_string();
-                connection.session().publish(&format!("{}/result", message.topic).into(), answer.into(), 0, now);
+                connection.session().publish(&format!("{}/result", &*message.topic).into(), answer.into(), 0, now);
             }
         }
     }

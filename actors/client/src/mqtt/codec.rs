@@ -22,6 +22,7 @@ use std::{fmt, ops};
 use bytes::Bytes;
 
 pub use decode::{DecodeError, Split, decode, split};
+pub(crate) use encode::PublishHead;
 pub use encode::{Extra, acknowledge, encode, publish};
 pub use property::{Properties, Property, Value, id};
 pub use reason::Reason;

@@ -1,14 +1,19 @@
 //! The state of a session: publishes in flight, bytes to write, and received packets. Uses no socket and no clock.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc, vec::Drain};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes, BytesMut};
 use millpond_env::Mono;
 
-use super::packet::{self, Malformed, Packet};
+use super::{
+    MqttError, Options, PING_EVERY, SILENCES_MAX,
+    codec::{self, Connect, Disconnect, Packet, Properties, Publish, PublishHead, Split, SubscribeOptions, Version},
+};
 
-/// Written bytes are removed from `outgoing` when they exceed this size and outnumber the rest.
-const COMPACT_BYTES: usize = 256 << 10;
+const VERSION: Version = Version::V311;
+const PACKET_BYTES_MAX: usize = 16 << 20;
+/// Publishes take the identifiers below it in turn, so that a repeated acknowledgement confirms no later publish.
+const SUBSCRIPTION_ID: u16 = u16::MAX;
 
 /// A publish that the server has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,249 +24,223 @@ pub struct Ack {
     pub tag: u64,
 }
 
-/// A message of a subscription.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Message {
-    pub topic: String,
-    pub payload: Bytes,
-}
-
-/// Packet identifiers are 1 + the position in `slots`; a subscription uses the one after the last slot.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Session {
-    slots: Vec<Option<Publish>>,
-    free: Vec<u16>,
-    /// Number of publishes so far, which determines their order.
-    published: u64,
-    filters: Vec<(String, u8)>,
-    open: bool,
+    /// Oldest first.
+    in_flight: VecDeque<InFlight>,
+    in_flight_max: usize,
+    last_id: u16,
+    filters: Vec<String>,
+    manual_acks: bool,
+    is_open: bool,
     /// The server has accepted the subscriptions of this connection.
-    subscribed: bool,
-    refusal: Option<&'static str>,
-    outgoing: Vec<u8>,
-    /// Bytes of `outgoing` that are written already.
-    written: usize,
-    /// The start of a packet that has not arrived completely.
-    partial: Vec<u8>,
+    is_subscribed: bool,
+    /// Pings without a response.
+    pings: u32,
     acks: Vec<Ack>,
-    messages: Vec<Message>,
+    messages: Vec<Publish>,
+    /// Set by each packet after CONNACK.
+    pub(super) has_received: bool,
+    pub(super) outgoing: BytesMut,
+    pub(super) incoming: BytesMut,
 }
 
 #[derive(Debug)]
-struct Publish {
-    order: u64,
+struct InFlight {
+    id: u16,
     /// Topic and payload, to be resent after a reconnect.
     kept: Option<(Arc<str>, Bytes)>,
     ack: Ack,
 }
 
 impl Session {
-    pub fn new(in_flight: u16) -> Session {
-        let in_flight = in_flight.clamp(1, u16::MAX - 1);
+    pub(super) fn new(options: &Options) -> Session {
         Session {
-            slots: (0..in_flight).map(|_| None).collect(),
-            free: (0..in_flight).rev().collect(),
-            published: 0,
-            filters: Vec::new(),
-            open: false,
-            subscribed: false,
-            refusal: None,
-            outgoing: Vec::new(),
-            written: 0,
-            partial: Vec::new(),
-            acks: Vec::new(),
-            messages: Vec::new(),
+            in_flight_max: options.in_flight.max(1).into(),
+            manual_acks: options.manual_acks,
+            ..Session::default()
         }
     }
 
     /// Whether another QoS 1 publish may be sent now.
     pub fn has_room(&self) -> bool {
-        !self.free.is_empty()
+        self.in_flight.len() < self.in_flight_max
+            && self.in_flight.front().is_none_or(|oldest| oldest.id != self.next_id())
     }
 
     /// Number of unacknowledged publishes.
     pub fn in_flight(&self) -> usize {
-        self.slots.len() - self.free.len()
+        self.in_flight.len()
     }
 
     /// Publishes at QoS 1 and keeps the payload until it is acknowledged. Returns `false`, and sends nothing, when too
     /// many are in flight.
     pub fn publish(&mut self, topic: &Arc<str>, payload: Bytes, tag: u64, now: Mono) -> bool {
-        let Some(slot) = self.free.pop() else { return false };
-        packet::publish(&mut self.outgoing, topic, &payload, Some(slot + 1), false);
-        self.fly(slot, Some((topic.clone(), payload)), Ack { published: now, tag });
-        true
+        let in_flight = self.send(topic, &payload, false, Ack { published: now, tag });
+        in_flight.map(|in_flight| in_flight.kept = Some((topic.clone(), payload))).is_some()
     }
 
-    /// Publishes at QoS 1 without keeping the payload, which is lost with the connection. For callers that stop when
-    /// the connection is lost.
+    /// The same without keeping the payload, which is lost with the connection.
     pub fn publish_unkept(&mut self, topic: &str, payload: &[u8], tag: u64, now: Mono) -> bool {
-        let Some(slot) = self.free.pop() else { return false };
-        packet::publish(&mut self.outgoing, topic, payload, Some(slot + 1), false);
-        self.fly(slot, None, Ack { published: now, tag });
-        true
+        self.send(topic, payload, false, Ack { published: now, tag }).is_some()
     }
 
-    fn fly(&mut self, slot: u16, kept: Option<(Arc<str>, Bytes)>, ack: Ack) {
-        self.slots[usize::from(slot)] = Some(Publish { order: self.published, kept, ack });
-        self.published += 1;
+    /// The same for a message that the server retains.
+    pub fn publish_retained(&mut self, topic: &str, payload: &[u8], now: Mono) -> bool {
+        self.send(topic, payload, true, Ack { published: now, tag: 0 }).is_some()
     }
 
-    /// Subscribes now and after each reconnect; `qos` is 0 or 1.
-    pub fn subscribe(&mut self, filter: &str, qos: u8) {
-        let filter = (filter.to_owned(), qos.min(1));
-        packet::subscribe(&mut self.outgoing, self.slots.len() as u16 + 1, std::slice::from_ref(&filter));
-        self.filters.push(filter);
+    pub fn publish_at_most_once(&mut self, topic: &str, payload: &[u8]) {
+        write_publish(&mut self.outgoing, PublishHead { topic: topic.as_bytes(), ..PublishHead::default() }, payload);
+    }
+
+    /// Subscribes at QoS 1, now and after each reconnect.
+    pub fn subscribe(&mut self, filters: &[String]) {
+        write_subscribe(&mut self.outgoing, filters);
+        self.filters.extend_from_slice(filters);
+    }
+
+    /// See [`Options::manual_acks`].
+    pub fn acknowledge(&mut self, message: &Publish) {
+        if let Some(id) = message.id {
+            codec::acknowledge(VERSION, 1, id, 0, &mut self.outgoing);
+        }
+    }
+
+    pub fn ping(&mut self) {
+        self.pings += 1;
+        codec::encode(VERSION, &Packet::PingReq, &mut self.outgoing);
+    }
+
+    /// Whether the server has read everything up to the last ping.
+    pub fn is_confirmed(&self) -> bool {
+        self.pings == 0
     }
 
     /// Acknowledgements since the last call.
-    pub fn acks(&mut self) -> std::vec::Drain<'_, Ack> {
+    pub fn acks(&mut self) -> Drain<'_, Ack> {
         self.acks.drain(..)
     }
 
     /// Messages since the last call, in order.
-    pub fn messages(&mut self) -> std::vec::Drain<'_, Message> {
+    pub fn messages(&mut self) -> Drain<'_, Publish> {
         self.messages.drain(..)
     }
 
     /// Whether the server has accepted a subscription on this connection.
     pub fn is_subscribed(&self) -> bool {
-        self.subscribed
+        self.is_subscribed
     }
 
     pub(super) fn is_open(&self) -> bool {
-        self.open
-    }
-
-    /// Why the server refused the login.
-    pub(super) fn refusal(&self) -> Option<&'static str> {
-        self.refusal
-    }
-
-    /// Starts a connection. Only the login is sent until the server has responded.
-    pub(super) fn connect(&mut self, client_id: &str, keep_session: bool, login: Option<&(String, String)>) {
-        self.disconnected();
-        packet::connect(&mut self.outgoing, client_id, keep_session, login);
-    }
-
-    pub(super) fn disconnect(&mut self) {
-        packet::disconnect(&mut self.outgoing);
+        self.is_open
     }
 
     /// The stream is closed, and everything in transit on it is lost.
-    pub(super) fn disconnected(&mut self) {
-        (self.open, self.subscribed) = (false, false);
-        self.refusal = None;
+    pub(super) fn restart(&mut self) {
+        (self.is_open, self.is_subscribed, self.pings) = (false, false, 0);
         self.outgoing.clear();
-        self.written = 0;
-        self.partial.clear();
+        self.incoming.clear();
     }
 
-    /// The bytes to write next.
-    pub(super) fn outgoing(&self) -> &[u8] {
-        &self.outgoing[self.written..]
+    /// Only the login is sent until the server has responded.
+    pub(super) fn connect(&mut self, options: &Options) {
+        let connect = Connect {
+            version: VERSION,
+            is_bridge: false,
+            clean_start: !options.keep_session,
+            keep_alive: if options.keep_alive { SILENCES_MAX * (PING_EVERY.as_millis() / 1000) as u16 } else { 0 },
+            client_id: options.client_id.as_str().into(),
+            will: options.will.clone(),
+            // The protocol has no password without a user.
+            username: options.user.as_deref().or(options.password.as_ref().map(|_| "millpond")).map(Into::into),
+            password: options.password.clone().map(Bytes::from),
+            properties: Properties::default(),
+        };
+        codec::encode(VERSION, &Packet::Connect(Box::new(connect)), &mut self.outgoing);
     }
 
-    pub(super) fn sent(&mut self, bytes: usize) {
-        self.written += bytes;
-        if self.written == self.outgoing.len() {
-            self.outgoing.clear();
-            self.written = 0;
-        } else if self.written > COMPACT_BYTES && self.written > self.outgoing.len() / 2 {
-            self.outgoing.drain(..self.written);
-            self.written = 0;
-        }
+    pub(super) fn disconnect(&mut self) {
+        let packet = Packet::Disconnect(Disconnect { reason: 0, properties: Properties::default() });
+        codec::encode(VERSION, &packet, &mut self.outgoing);
     }
 
-    pub(super) fn received(&mut self, bytes: &[u8]) -> Result<(), Malformed> {
-        let mut partial = std::mem::take(&mut self.partial);
-        let mut rest = bytes;
-        if !partial.is_empty() {
-            partial.extend_from_slice(bytes);
-            rest = &partial;
+    /// Handles the complete packets in `incoming`.
+    pub(super) fn handle_incoming(&mut self) -> Result<(), MqttError> {
+        while let Split::Packet { first, body, len } =
+            codec::split(&self.incoming, PACKET_BYTES_MAX).map_err(MqttError::Malformed)?
+        {
+            let mut bytes = self.incoming.split_to(len).freeze();
+            bytes.advance(body);
+            self.has_received |= self.is_open;
+            self.handle(codec::decode(VERSION, first, bytes).map_err(MqttError::Malformed)?)?;
         }
-        while let Some(packet) = packet::split(rest)? {
-            rest = &rest[packet.len..];
-            self.take(packet)?;
-        }
-        self.partial = rest.to_vec();
         Ok(())
     }
 
-    fn take(&mut self, packet: Packet<'_>) -> Result<(), Malformed> {
-        match (packet.head & 0xf0, packet.body) {
-            (packet::PUBACK, [high, low, ..]) => self.acknowledged(u16::from_be_bytes([*high, *low])),
-            (packet::PUBLISH, body) => self.message(packet.head, body),
-            (packet::CONNACK, [_, 0, ..]) => {
-                self.opened();
-                Ok(())
+    fn handle(&mut self, packet: Packet) -> Result<(), MqttError> {
+        match packet {
+            Packet::ConnAck(ack) if ack.code != 0 => return Err(MqttError::Refused(refusal(ack.code))),
+            Packet::ConnAck(_) if !self.is_open => self.opened(),
+            _ if !self.is_open => return Err(MqttError::Unexpected),
+            Packet::PubAck(ack) => {
+                let at = self.in_flight.iter().position(|publish| publish.id == ack.id);
+                self.acks.extend(at.and_then(|at| self.in_flight.remove(at)).map(|publish| publish.ack));
             }
-            (packet::CONNACK, [_, code, ..]) => {
-                self.refusal = Some(reason(*code));
-                Ok(())
-            }
-            (packet::SUBACK, body) => {
-                if body.get(2..).is_none_or(|codes| codes.contains(&0x80)) {
-                    Err(Malformed::Subscription)
-                } else {
-                    self.subscribed = true;
-                    Ok(())
+            Packet::Publish(message) if message.qos < 2 => {
+                if !self.manual_acks {
+                    self.acknowledge(&message);
                 }
+                self.messages.push(message);
             }
-            (packet::PINGRESP, _) => Ok(()),
-            (packet::PUBACK | packet::CONNACK, _) => Err(Malformed::Short),
-            (other, _) => Err(Malformed::Type(other >> 4)),
+            Packet::SubAck(ack) if ack.codes.contains(&0x80) => return Err(MqttError::Subscription),
+            Packet::SubAck(_) => self.is_subscribed = true,
+            Packet::PingResp => self.pings = self.pings.saturating_sub(1),
+            _ => return Err(MqttError::Unexpected),
         }
+        Ok(())
     }
 
     fn opened(&mut self) {
-        self.open = true;
+        self.is_open = true;
         if !self.filters.is_empty() {
-            packet::subscribe(&mut self.outgoing, self.slots.len() as u16 + 1, &self.filters);
+            write_subscribe(&mut self.outgoing, &self.filters);
         }
-        let mut again: Vec<(u64, u16)> =
-            (1..).zip(&self.slots).filter_map(|(id, slot)| Some((slot.as_ref()?.order, id))).collect();
-        again.sort_unstable();
-        for (_, id) in again {
-            let slot = &mut self.slots[usize::from(id) - 1];
-            match slot.as_ref().and_then(|publish| publish.kept.as_ref()) {
-                Some((topic, payload)) => packet::publish(&mut self.outgoing, topic, payload, Some(id), true),
-                None => {
-                    *slot = None;
-                    self.free.push(id - 1);
-                }
-            }
-        }
+        self.in_flight.retain(|publish| {
+            let Some((topic, payload)) = &publish.kept else { return false };
+            let head = PublishHead { dup: true, qos: 1, retain: false, topic: topic.as_bytes(), id: Some(publish.id) };
+            write_publish(&mut self.outgoing, head, payload);
+            true
+        });
     }
 
-    fn acknowledged(&mut self, id: u16) -> Result<(), Malformed> {
-        let slot = usize::from(id).checked_sub(1).and_then(|at| self.slots.get_mut(at)).and_then(Option::take);
-        let publish = slot.ok_or(Malformed::Unasked(id))?;
-        self.free.push(id - 1);
-        self.acks.push(publish.ack);
-        Ok(())
+    fn next_id(&self) -> u16 {
+        self.last_id % (SUBSCRIPTION_ID - 1) + 1
     }
 
-    fn message(&mut self, head: u8, body: &[u8]) -> Result<(), Malformed> {
-        let [high, low, rest @ ..] = body else { return Err(Malformed::Short) };
-        let (topic, rest) =
-            rest.split_at_checked(usize::from(u16::from_be_bytes([*high, *low]))).ok_or(Malformed::Short)?;
-        let payload = match (head >> 1) & 0b11 {
-            0 => rest,
-            1 => {
-                let (id, payload) = rest.split_first_chunk::<2>().ok_or(Malformed::Short)?;
-                packet::puback(&mut self.outgoing, *id);
-                payload
-            }
-            _ => return Err(Malformed::Qos),
-        };
-        let topic = std::str::from_utf8(topic).map_err(|_| Malformed::Topic)?.to_owned();
-        self.messages.push(Message { topic, payload: Bytes::copy_from_slice(payload) });
-        Ok(())
+    fn send(&mut self, topic: &str, payload: &[u8], retain: bool, ack: Ack) -> Option<&mut InFlight> {
+        let id = self.has_room().then(|| self.next_id())?;
+        let head = PublishHead { dup: false, qos: 1, retain, topic: topic.as_bytes(), id: Some(id) };
+        write_publish(&mut self.outgoing, head, payload);
+        self.last_id = id;
+        self.in_flight.push_back(InFlight { id, kept: None, ack });
+        self.in_flight.back_mut()
     }
 }
 
-fn reason(code: u8) -> &'static str {
+fn write_publish(out: &mut BytesMut, head: PublishHead<'_>, payload: &[u8]) {
+    head.encode(payload.len(), out);
+    out.extend_from_slice(payload);
+}
+
+fn write_subscribe(out: &mut BytesMut, filters: &[String]) {
+    let options = SubscribeOptions { qos: 1, ..SubscribeOptions::default() };
+    let filters = filters.iter().map(|filter| (filter.as_str().into(), options)).collect();
+    let subscribe = codec::Subscribe { id: SUBSCRIPTION_ID, properties: Properties::default(), filters };
+    codec::encode(VERSION, &Packet::Subscribe(subscribe), out);
+}
+
+fn refusal(code: u8) -> &'static str {
     match code {
         1 => "it does not support MQTT 3.1.1",
         2 => "it does not accept the client identifier",

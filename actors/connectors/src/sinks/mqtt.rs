@@ -1,33 +1,33 @@
 //! Publishes to another broker with QoS 1.
 
-use std::collections::VecDeque;
-
 use anyhow::Result;
 use async_trait::async_trait;
 use millpond_actors::config::sinks::{Format, MqttService};
-use millpond_client::{http::escape, mqtt::codec::Packet};
+use millpond_client::{
+    http::escape,
+    mqtt::{Connection, Options},
+};
 
 use super::{Load, Rejected, Setup, Sink, arrays, load::Message};
 use crate::{
-    address::{Address, MQTT},
-    mqtt::{Client, Session},
+    address::{Address, MQTT, connect_mqtt},
     within,
 };
 
-pub struct Mqtt(pub Setup, pub Option<Client>);
+pub struct Mqtt(pub Setup, pub Option<Connection>);
 
 #[async_trait]
 impl Sink for Mqtt {
     async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
-        let mut client = match self.1.take() {
-            Some(client) => client,
-            None => connect(&self.0).await?,
-        };
         // Services close the connection of a client that exceeds their limits.
         let (in_flight_max, bytes_max) = match self.0.settings.preset {
             Some(MqttService::AwsIotCore) => (100, 128_000),
             Some(MqttService::AzureIotHub) => (16, 255_000),
             None => (2048, usize::MAX),
+        };
+        let mut connection = match self.1.take() {
+            Some(connection) => connection,
+            None => connect(&self.0, in_flight_max).await?,
         };
         let (setup, mut rejected) = (&self.0, Rejected::default());
         let fitting = load.messages().filter(|message| {
@@ -49,45 +49,40 @@ impl Sink for Mqtt {
             }
             None => fitting.map(|message| (topic(setup, &message), message.body)).collect(),
         };
-        let (mut messages, mut in_flight) = (messages.into_iter().enumerate(), VecDeque::new());
         let publish = async {
-            while messages.len() > 0 || !in_flight.is_empty() {
-                if in_flight.len() < in_flight_max
-                    && let Some((at, (topic, body))) = messages.next()
-                {
-                    let id = (at % 60_000 + 1) as u16;
-                    client.publish(&topic, body, Some(id), false);
-                    in_flight.push_back(id);
-                } else if let Packet::PubAck(ack) = client.next().await?
-                    && let Some(at) = in_flight.iter().position(|id| *id == ack.id)
-                {
-                    in_flight.remove(at);
+            let now = setup.node.env.now();
+            for (topic, body) in &messages {
+                while !connection.session().publish_unkept(topic, body, 0, now) {
+                    connection.receive().await?;
                 }
+            }
+            while connection.session().in_flight() > 0 {
+                connection.receive().await?;
             }
             Ok(())
         };
         within(&setup.node.env, load.timeout(), publish).await?;
-        self.1 = Some(client);
+        self.1 = Some(connection);
         Ok(rejected)
     }
 
     async fn idle(&mut self) {
-        while let Some(client) = &mut self.1 {
-            if client.next().await.is_err() {
+        while let Some(connection) = &mut self.1 {
+            if connection.receive().await.is_err() {
                 self.1 = None;
             }
         }
     }
 }
 
-async fn connect(setup: &Setup) -> Result<Client> {
+async fn connect(setup: &Setup, in_flight: u16) -> Result<Connection> {
     let (settings, client_id) = (&setup.settings, setup.client_id());
     let mut login = settings.login.clone();
     if settings.preset == Some(MqttService::AzureIotHub) {
         let hub = &Address::parse(&settings.target, MQTT)?.servers[0].0;
         login.user.get_or_insert_with(|| format!("{hub}/{client_id}/?api-version=2021-04-12"));
     }
-    Client::open(&setup.node.env, &settings.target, &login, Session { client_id, is_persistent: false, will: None })
+    connect_mqtt(&setup.node.env, &settings.target, &login, Options { client_id, in_flight, ..Options::default() })
         .await
 }
 

@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use async_trait::async_trait;
+use millpond_client::mqtt::{Connection, Options};
 use millpond_core::value::Value;
 use millpond_payload::Datum;
 use prost::Message;
 
 use super::{Load, Rejected, Setup, Sink, item::Item, mqtt::is_in_level};
 use crate::{
-    mqtt::{Client, Session, will},
-    sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, SESSION},
+    address::connect_mqtt,
+    sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, SESSION, will},
 };
 
 pub struct EdgeNode {
     setup: Setup,
-    client: Option<Client>,
+    client: Option<Connection>,
     session: u8,
     seq: u8,
     /// The last value of each metric of each device, for births.
@@ -66,10 +67,10 @@ impl EdgeNode {
         self.session = self.session.wrapping_add(1);
         let death = Payload { timestamp: Some(self.now()), metrics: vec![self.session_metric()], ..Payload::default() };
         let will = will(&self.topic("NDEATH"), death.encode_to_vec(), false);
-        let session = Session { client_id: self.setup.client_id(), is_persistent: false, will };
+        let options = Options { client_id: self.setup.client_id(), will, ..Options::default() };
         let (commands, Setup { node, settings }) = (self.topic("NCMD"), &self.setup);
-        let client = Client::open(&node.env, &settings.target, &settings.login, session).await?;
-        self.client.insert(client).subscribe(&[commands]);
+        let client = connect_mqtt(&node.env, &settings.target, &settings.login, options).await?;
+        self.client.insert(client).session().subscribe(&[commands]);
         self.publish_births();
         Ok(())
     }
@@ -78,7 +79,7 @@ impl EdgeNode {
         let payload = Payload { timestamp: Some(self.now()), metrics, seq: Some(self.seq.into()), uuid };
         self.seq = self.seq.wrapping_add(1);
         if let Some(client) = &mut self.client {
-            client.publish(topic, payload.encode_to_vec().into(), None, false);
+            client.session().publish_at_most_once(topic, &payload.encode_to_vec());
         }
     }
 
@@ -94,9 +95,7 @@ impl EdgeNode {
     /// Waits for the broker once, and follows requests for a rebirth.
     async fn serve(&mut self) -> Result<()> {
         let Some(client) = &mut self.client else { return Ok(()) };
-        let messages =
-            client.messages().await.inspect(|all| all.iter().for_each(|message| client.acknowledge(message)));
-        let messages = messages.inspect_err(|_| self.client = None)?;
+        let messages = client.receive().await.inspect_err(|_| self.client = None)?;
         let mut metrics = messages
             .into_iter()
             .flat_map(|message| Payload::decode(message.payload))
@@ -127,8 +126,8 @@ impl Sink for EdgeNode {
                 if is_new { ("DBIRTH", known.values().cloned().collect()) } else { ("DDATA", metrics) };
             self.publish(&format!("{}/{device}", self.topic(kind)), metrics, uuid);
         }
-        self.client.iter_mut().for_each(Client::ping);
-        while self.client.as_ref().is_some_and(|client| !client.is_confirmed()) {
+        self.client.iter_mut().for_each(|client| client.session().ping());
+        while self.client.as_mut().is_some_and(|client| !client.session().is_confirmed()) {
             self.serve().await?;
         }
         Ok(Rejected::default())

@@ -144,17 +144,17 @@ impl Browse {
 
     #[cfg(feature = "mqtt")]
     async fn mqtt(&self, env: &Env) -> Result<Offer> {
-        use crate::mqtt::{Client, Session};
+        use millpond_client::mqtt::Options;
         let client_id = format!("millpond-{}", &blake3::hash(&env.entropy.seed("browse")).to_hex()[..12]);
         let mut client =
-            Client::open(env, &self.url, &self.login, Session { client_id, is_persistent: false, will: None }).await?;
-        client.subscribe(&[self.below.clone().unwrap_or_else(|| "#".to_owned())]);
+            crate::address::connect_mqtt(env, &self.url, &self.login, Options { client_id, ..Options::default() })
+                .await?;
+        client.session().subscribe(&[self.below.clone().unwrap_or_else(|| "#".to_owned())]);
         let (end, mut topics) = (env.now().after(self.wait), BTreeMap::new());
         while env.now() < end
-            && let Ok(messages) = env.timeout(end.since(env.now()), client.messages()).await
+            && let Ok(messages) = env.timeout(end.since(env.now()), client.receive()).await
         {
             for message in messages? {
-                client.acknowledge(&message);
                 let text = str::from_utf8(&message.payload).map(|text| text.chars().take(80).collect());
                 topics.insert(
                     message.topic.to_string(),

@@ -5,13 +5,14 @@ use std::{convert::Infallible, sync::Arc};
 use anyhow::Result;
 use async_trait::async_trait;
 use millpond_actors::config::sources::MqttSource;
+use millpond_client::mqtt::Options;
 use millpond_core::admission::Sender;
 use millpond_gateway::mqtt::Topics;
 
 use super::intake::Intake;
 use crate::{
     Node,
-    mqtt::{Client, Session},
+    address::connect_mqtt,
     supervisor::{Connector, Status},
 };
 
@@ -22,13 +23,13 @@ impl Connector for Subscriber {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let Subscriber(node, MqttSource { name, url, login, client_id, topics }) = self;
         let client_id = client_id.clone().unwrap_or_else(|| format!("millpond-{}-{name}", node.config.node.name));
-        let mut client =
-            Client::open(&node.env, url, login, Session { client_id, is_persistent: true, will: None }).await?;
+        let options = Options { client_id, keep_session: true, manual_acks: true, ..Options::default() };
+        let mut client = connect_mqtt(&node.env, url, login, options).await?;
         let (topics, mut intake) = (Topics::new(topics), Intake::new(node, "mqtt", name));
         intake.source.sender = Some(Sender::default());
-        client.subscribe(&topics.filters());
+        client.session().subscribe(&topics.filters());
         loop {
-            let messages = client.messages().await?;
+            let messages = client.receive().await?;
             // Retained messages are old, and come again with each subscription.
             for message in messages.iter().filter(|message| !message.retain && !message.payload.is_empty()) {
                 if let Some(address) = topics.address(&message.topic, name, name) {
@@ -41,7 +42,7 @@ impl Connector for Subscriber {
                 }
             }
             intake.store().await?;
-            messages.iter().for_each(|message| client.acknowledge(message));
+            messages.iter().for_each(|message| client.session().acknowledge(message));
             status.up().await;
         }
     }

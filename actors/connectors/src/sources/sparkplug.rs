@@ -8,6 +8,7 @@ use std::{convert::Infallible, sync::Arc};
 use anyhow::Result;
 use async_trait::async_trait;
 use millpond_actors::config::sources::SparkplugSource;
+use millpond_client::mqtt::Options;
 use millpond_core::dead_letter::Reason;
 use millpond_payload::Datum;
 use millpond_query::Json;
@@ -21,8 +22,8 @@ use self::{
 use super::intake::Intake;
 use crate::{
     Node,
-    mqtt::{Client, Session, will},
-    sparkplug::{Metric, NAMESPACE, Payload, REBIRTH},
+    address::connect_mqtt,
+    sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, will},
     supervisor::{Connector, Status},
 };
 
@@ -37,19 +38,19 @@ impl Connector for Sparkplug {
         let state = |online: bool| json!({ "online": online, "timestamp": since }).to_string();
         let (client_id, will) =
             (format!("millpond-{}-{name}", node.config.node.name), will(&state_topic, state(false).into(), true));
-        let mut client = Client::open(env, url, login, Session { client_id, is_persistent: false, will }).await?;
-        client.subscribe(&match &groups[..] {
+        let options = Options { client_id, will, in_flight: u16::MAX, ..Options::default() };
+        let mut client = connect_mqtt(env, url, login, options).await?;
+        client.session().subscribe(&match &groups[..] {
             [] => vec![format!("{NAMESPACE}/#")],
             groups => {
                 groups.iter().map(|group| format!("{NAMESPACE}/{group}/#")).chain([state_topic.clone()]).collect()
             }
         });
-        client.publish(&state_topic, state(true).into(), Some(1), true);
+        client.session().publish_retained(&state_topic, state(true).as_bytes(), env.now());
         let (mut host, mut intake) = (Host::default(), Intake::new(node, "sparkplug", name));
         loop {
             let mut repeats = Repeats::default();
-            for message in client.messages().await? {
-                client.acknowledge(&message);
+            for message in client.receive().await? {
                 if message.retain {
                     continue;
                 }
@@ -57,7 +58,7 @@ impl Connector for Sparkplug {
                 if *message.topic == state_topic
                     && serde_json::from_slice(&message.payload).is_ok_and(|state: Json| state["online"] == false)
                 {
-                    client.publish(&state_topic, state(true).into(), Some(2), true);
+                    client.session().publish_retained(&state_topic, state(true).as_bytes(), env.now());
                 }
                 for effect in host.receive(&message.topic, &message.payload, env.now()) {
                     match effect {
@@ -70,7 +71,7 @@ impl Connector for Sparkplug {
                             let now = env.wall().as_millis() as u64;
                             let metrics = vec![Metric::new(REBIRTH, Datum::Bool(true), now)];
                             let request = Payload { timestamp: Some(now), metrics, ..Payload::default() };
-                            client.publish(&topic, request.encode_to_vec().into(), None, false);
+                            client.session().publish_at_most_once(&topic, &request.encode_to_vec());
                         }
                     }
                 }

@@ -104,23 +104,42 @@ pub fn publish(version: Version, packet: &Publish, more: &Extra<'_>, out: &mut B
     let properties = packet.properties.as_bytes();
     let properties_len = if version.is_5() { properties.len() + extra.len() } else { 0 };
     let prefix = if version.is_5() { varint_len(properties_len) } else { 0 };
-    let topic_len = packet.topic.len().min(usize::from(u16::MAX));
-    let id_len = if packet.id.is_some() { 2 } else { 0 };
-    let len = 2 + topic_len + id_len + prefix + properties_len + packet.payload.len();
-    debug_assert!(len <= REMAINING_MAX);
-    out.reserve(len + 5);
-    out.put_u8(0x30 | u8::from(packet.dup) << 3 | packet.qos << 1 | u8::from(packet.retain));
-    put_varint(out, len);
-    put_short(out, packet.topic.as_bytes());
-    if let Some(id) = packet.id {
-        out.put_u16(id);
-    }
+    let Publish { dup, qos, retain, ref topic, id, .. } = *packet;
+    PublishHead { dup, qos, retain, topic: topic.as_bytes(), id }
+        .encode(prefix + properties_len + packet.payload.len(), out);
     if version.is_5() {
         put_varint(out, properties_len);
         out.put_slice(properties);
         out.put_slice(&extra);
     }
     out.put_slice(&packet.payload);
+}
+
+/// What precedes the properties and the payload of a PUBLISH. See [`Publish`] for the fields.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PublishHead<'a> {
+    pub dup: bool,
+    pub qos: u8,
+    pub retain: bool,
+    pub topic: &'a [u8],
+    pub id: Option<u16>,
+}
+
+impl PublishHead<'_> {
+    /// The caller appends `rest_len` more bytes.
+    #[inline]
+    pub fn encode(self, rest_len: usize, out: &mut BytesMut) {
+        let id_len = if self.id.is_some() { 2 } else { 0 };
+        let len = 2 + self.topic.len().min(usize::from(u16::MAX)) + id_len + rest_len;
+        debug_assert!(len <= REMAINING_MAX);
+        out.reserve(len + 5);
+        out.put_u8(0x30 | u8::from(self.dup) << 3 | self.qos << 1 | u8::from(self.retain));
+        put_varint(out, len);
+        put_short(out, self.topic);
+        if let Some(id) = self.id {
+            out.put_u16(id);
+        }
+    }
 }
 
 pub(super) fn put_varint(out: &mut BytesMut, mut n: usize) {
