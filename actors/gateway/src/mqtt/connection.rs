@@ -7,20 +7,20 @@
 //! When the connection has to end it *drains*: it reads no more, but finishes what it has read; then it sends the
 //! reason and closes.
 
+mod encoder;
+mod output;
+
 use std::{
-    collections::BTreeMap,
     future::poll_fn,
     io,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use millpond_api::ingest::{Claimant, Keeper, Line, Receipt, Refusal, Source};
-use millpond_client::mqtt::codec::{
-    Ack, Disconnect, Extra, Packet, Properties, Publish, Reason, Text, Version, acknowledge, encode, publish,
-};
+use millpond_client::mqtt::codec::{Ack, Disconnect, Packet, Properties, Reason, Text, Version, acknowledge, encode};
 use millpond_core::{
     admission::Sender,
     limits,
@@ -29,10 +29,11 @@ use millpond_core::{
 };
 use millpond_env::{Mono, Stream, yield_now};
 use tokio::{
-    io::{AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWriteExt},
     sync::OwnedSemaphorePermit,
 };
 
+use self::{encoder::MessageEncoder, output::Output};
 use super::{
     answers::{Answer, Answers},
     connect::Admitted,
@@ -105,18 +106,13 @@ pub(super) struct Connection {
     pub listening: Listening,
     signal: Arc<Signal>,
     pub expiry_s: u32,
-    client_packet_bytes_max: usize,
+    encoder: MessageEncoder,
     /// The client is another broker: it gets no message back, and all with their original `retain` flag.
     pub is_bridge: bool,
-    /// Topics that the client knows by an alias, up to the number that it takes.
-    topic_aliases: BTreeMap<Arc<str>, u16>,
-    topic_aliases_max: u16,
 
     pub(super) traffic: Traffic,
     input: Input,
-    pub out: BytesMut,
-    /// The stream has sent everything that was written to it. TLS and WebSockets have buffers of their own.
-    is_flushed: bool,
+    pub out: Output,
     /// The session has more messages than fit into `out`.
     more: bool,
     sendings: Vec<Sending>,
@@ -143,8 +139,7 @@ pub(super) struct Connection {
     /// Exists as long as the client can receive acknowledgements, or after it has sent DISCONNECT.
     line: Option<Line>,
     keeper: Keeper,
-    /// Writing to the socket failed.
-    deaf: bool,
+
     /// Publishes after a refused one are no longer acknowledged.
     mute: bool,
 }
@@ -190,14 +185,11 @@ impl Connection {
             listening: Listening::new(server.node.clone()),
             signal,
             expiry_s,
-            client_packet_bytes_max: admitted.packet_bytes_max,
+            encoder: MessageEncoder::new(version, admitted.packet_bytes_max, admitted.aliases_max),
             is_bridge,
-            topic_aliases: BTreeMap::new(),
-            topic_aliases_max: admitted.aliases_max.min(limits::MQTT_ALIASES_MAX as u16),
             traffic,
             input: Input::new(buffer),
-            out,
-            is_flushed: true,
+            out: Output::new(out),
             more: false,
             sendings: Vec::new(),
             reading: None,
@@ -216,7 +208,7 @@ impl Connection {
             draining: None,
             keeper: line.keeper(),
             line: Some(line),
-            deaf: false,
+
             mute: false,
             server,
         }
@@ -266,8 +258,7 @@ impl Connection {
         if let Poll::Ready((answers, is_stored)) = self.answers.poll_front(cx) {
             return Poll::Ready(Event::Answered(answers, is_stored));
         }
-        let out_is_full = self.out.len() >= limits::MQTT_OUT_BYTES_MAX;
-        if self.draining.is_none() && !out_is_full {
+        if self.draining.is_none() && self.out.room() > 0 {
             if let Some(reading) = &mut self.reading
                 && reading.as_mut().poll(cx).is_ready()
             {
@@ -277,7 +268,7 @@ impl Connection {
                 return Poll::Ready(Event::Stirred);
             }
         }
-        if !(self.out.is_empty() && self.is_flushed) && self.poll_write(cx).is_ready() {
+        if !self.out.is_sent() && self.poll_write(cx).is_ready() {
             return Poll::Ready(Event::Wrote);
         }
         if let Some(credit) = &mut self.credit {
@@ -304,7 +295,7 @@ impl Connection {
 
     /// Back-pressure: more is read only when the data read before has been passed on.
     fn may_read(&self) -> bool {
-        self.draining.is_none() && !self.is_held_up() && self.out.len() < limits::MQTT_OUT_BYTES_MAX
+        self.draining.is_none() && !self.is_held_up() && self.out.room() > 0
     }
 
     /// Whether the node, not the client, is the reason why nothing is read.
@@ -314,28 +305,11 @@ impl Connection {
             || self.pending.bytes >= limits::MQTT_PENDING_BYTES_MAX
     }
 
-    /// Ready when everything is written. After a failed write nothing more is written; the next read reports the error.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        while !self.out.is_empty() && !self.deaf {
-            match Pin::new(&mut self.stream).poll_write(cx, &self.out) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(Ok(written)) if written > 0 => {
-                    self.server.metrics.sent_bytes.inc_by(written as u64);
-                    self.traffic.add(written);
-                    self.out.advance(written);
-                    self.is_flushed = false;
-                }
-                Poll::Ready(_) => self.deaf = true,
-            }
-        }
-        if !self.is_flushed && !self.deaf {
-            self.deaf = ready!(Pin::new(&mut self.stream).poll_flush(cx)).is_err();
-        }
-        self.is_flushed = true;
-        if self.deaf || self.out.capacity() > limits::MQTT_OUT_BYTES_MAX {
-            self.out = BytesMut::new();
-        }
-        Poll::Ready(())
+        self.out.poll_write(&mut self.stream, cx, |written| {
+            self.server.metrics.sent_bytes.inc_by(written as u64);
+            self.traffic.add(written);
+        })
     }
 
     fn drain(&mut self, ended: Ended) {
@@ -494,7 +468,7 @@ impl Connection {
                         outcome = Err(ended);
                     }
                 }
-                Answer::Packet(packet) => encode(self.version, &packet, &mut self.out),
+                Answer::Packet(packet) => encode(self.version, &packet, self.out.buffer()),
             }
         }
         self.server.metrics.acknowledged.inc_by(acknowledged);
@@ -502,10 +476,10 @@ impl Connection {
     }
 
     fn acknowledge(&mut self, id: u16, qos: u8, reason: Reason) -> u64 {
-        if id == 0 || self.mute || self.deaf {
+        if id == 0 || self.mute || self.out.has_failed() {
             return 0;
         }
-        acknowledge(self.version, qos, id, reason as u8, &mut self.out);
+        acknowledge(self.version, qos, id, reason as u8, self.out.buffer());
         1
     }
 
@@ -543,7 +517,7 @@ impl Connection {
         if self.session.is_lost(self.epoch) {
             return Err(Ended::told(Reason::SessionTakenOver));
         }
-        let room = limits::MQTT_OUT_BYTES_MAX.saturating_sub(self.out.len());
+        let room = self.out.room();
         let now = self.server.env.now();
         let mut sendings = std::mem::take(&mut self.sendings);
         self.server.broker.take(&self.session, self.epoch, now, room, &mut sendings);
@@ -554,11 +528,11 @@ impl Connection {
         for sending in sendings.drain(..) {
             match sending {
                 Sending::Publish { id, dup, outgoing } => self.send_one(id, dup, &outgoing, now),
-                Sending::Release(id) => encode(self.version, &release(id), &mut self.out),
+                Sending::Release(id) => encode(self.version, &release(id), self.out.buffer()),
             }
         }
         self.sendings = sendings;
-        if self.more && self.out.is_empty() {
+        if self.more && self.out.buffer().is_empty() {
             // All were dropped, so no write will ask for the next ones.
             self.signal.set();
         }
@@ -571,29 +545,9 @@ impl Connection {
             return self.drop_message(id, "no longer permitted for the subscriber");
         }
         self.traffic.listens_to(&message.topic);
-        let known_as = self.topic_aliases.get(&message.topic).copied();
-        let next = self.topic_aliases.len() as u16 + 1;
-        let topic_alias = known_as.or((next <= self.topic_aliases_max).then_some(next));
-        let packet = Publish {
-            dup,
-            qos: if id.is_some() { outgoing.qos } else { 0 },
-            retain: outgoing.retain,
-            topic: if known_as.is_some() { Text::default() } else { Text::from(&*message.topic) },
-            id,
-            properties: message.properties.clone(),
-            payload: message.payload.clone(),
-        };
-        let seconds_left = |at: Mono| (at.since(now).0 as u64).div_ceil(1_000_000_000).clamp(1, u32::MAX.into()) as u32;
-        let expires_s = message.expires.map(seconds_left);
-        let before = self.out.len();
-        let extra = Extra { expires_s, subscription_ids: &outgoing.subscription_ids, topic_alias };
-        publish(self.version, &packet, &extra, &mut self.out);
-        if self.out.len() - before > self.client_packet_bytes_max {
+        if !self.encoder.encode(id, dup, outgoing, now, self.out.buffer()) {
             // The protocol requires to drop the message as if it had been sent.
-            self.out.truncate(before);
             self.drop_message(id, "too large for the subscriber");
-        } else if let Some(alias) = topic_alias {
-            self.topic_aliases.insert(message.topic.clone(), alias);
         }
     }
 
@@ -630,7 +584,7 @@ impl Connection {
         }
         if let Some(reason) = ended.reason.filter(|_| self.version.is_5()) {
             let packet = Disconnect { reason: reason as u8, properties: Properties::default() };
-            encode(self.version, &Packet::Disconnect(packet), &mut self.out);
+            encode(self.version, &Packet::Disconnect(packet), self.out.buffer());
         }
         let _ = server
             .env

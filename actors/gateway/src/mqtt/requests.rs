@@ -154,7 +154,7 @@ impl Connection {
             Packet::Subscribe(packet) => self.subscribe(packet),
             Packet::Unsubscribe(packet) => self.unsubscribe(&packet),
             Packet::PingReq => {
-                encode(self.version, &Packet::PingResp, &mut self.out);
+                encode(self.version, &Packet::PingResp, self.out.buffer());
                 Ok(())
             }
             Packet::Disconnect(packet) => Err(self.disconnect(&packet)),
