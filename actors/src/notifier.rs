@@ -13,12 +13,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::{
     alert::{self, Alert, Notification, NotificationKind, Standing, Step},
+    backoff::Backoff,
     record::{self, Class},
     time::{Span, Timestamp},
 };
-use millpond_env::{Env, Mono};
+use millpond_env::{Env, Mono, StdRng};
 use millpond_store::{Put, Reader, Table};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use rand::RngExt;
 
 use self::{
     mutes::Mute,
@@ -49,8 +51,7 @@ pub mod trial;
 mod webhook;
 
 const TICK: Span = Span::from_secs(1);
-const RETRY_FIRST: Span = Span::from_secs(1);
-const RETRY_MAX: Span = Span::from_secs(300);
+const RETRY: Backoff = Backoff { first: Span::from_secs(1), max: Span::from_secs(300) };
 /// Notifications read from the outbox at once.
 const OUTBOX_PAGE: usize = 64;
 /// Removed notifications that are remembered until that is on disk.
@@ -95,6 +96,7 @@ pub struct Arguments {
 pub struct State {
     args: Arguments,
     sender: Sender,
+    jitter: StdRng,
     /// One queue per receiver: one that is down does not delay the others.
     lines: Vec<Line>,
 }
@@ -133,9 +135,9 @@ struct Pause {
 }
 
 impl Pause {
-    fn extend(&mut self, now: Mono, wanted: Option<Span>) -> Span {
-        let doubled = Span((RETRY_FIRST.0 << self.failures.min(16)).min(RETRY_MAX.0));
-        let wait = wanted.map_or(doubled, |wanted| wanted.clamp(RETRY_FIRST, RETRY_AFTER_MAX));
+    fn extend(&mut self, now: Mono, wanted: Option<Span>, random: u64) -> Span {
+        let wait =
+            wanted.map_or(RETRY.pause(self.failures, random), |wanted| wanted.clamp(RETRY.first, RETRY_AFTER_MAX));
         (self.failures, self.until) = (self.failures + 1, now.after(wait));
         wait
     }
@@ -157,7 +159,7 @@ impl Actor for Notifier {
         let lines = args.settings.webhooks.iter().map(line).collect();
         let node = Some((args.reader.clone(), args.site.clone()));
         let sender = Sender { env: args.env.clone(), settings: args.current.clone(), node };
-        Ok(State { args, sender, lines })
+        Ok(State { jitter: args.env.rng("notifier"), args, sender, lines })
     }
 
     async fn handle(
@@ -316,10 +318,10 @@ impl State {
         };
         if is_refused {
             line.pause.failures = 0;
-            let again_in = line.refused.entry(key).or_default().extend(now, retry_after);
+            let again_in = line.refused.entry(key).or_default().extend(now, retry_after, self.jitter.random());
             tracing::warn!(receiver = name, detail, %again_in, "notification refused; continuing with others");
         } else {
-            let again_in = line.pause.extend(now, retry_after);
+            let again_in = line.pause.extend(now, retry_after, self.jitter.random());
             tracing::warn!(receiver = name, detail, %again_in, "cannot deliver a notification; retrying");
         }
         self.args.metrics.failed.inc();

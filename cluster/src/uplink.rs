@@ -19,6 +19,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
+    backoff::Backoff,
     ids::Seq,
     planted::{self, Bug},
     record::{Class, Track},
@@ -44,6 +45,7 @@ use millpond_proto::{
 };
 use millpond_store::Reader;
 use parking_lot::{Mutex, MutexGuard};
+use rand::RngExt;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -65,8 +67,7 @@ const LOOK_EVERY: Span = Span::from_secs(2);
 const LOOK_SHARE: i64 = 20;
 /// How often the remaining time without the cloud is estimated.
 const WATCH_EVERY: Span = Span::from_secs(10);
-const BACK_OFF: Span = Span::from_millis(500);
-const BACK_OFF_MAX: Span = Span::from_secs(30);
+const RETRY: Backoff = Backoff { first: Span::from_millis(500), max: Span::from_secs(30) };
 /// How long a lane with nothing to send waits if nothing wakes it.
 const IDLE: Span = Span::from_secs(1);
 /// Maximum pause between live deliveries when the bandwidth is limited. Each delivery then has more events.
@@ -75,8 +76,9 @@ const LIVE_PAUSE_MAX: Span = Span::from_secs(5);
 const HEAD_EVERY: Span = Span::from_secs(5);
 
 pub(crate) async fn deliver(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: CancellationToken) {
-    let mut back_off = BACK_OFF;
-    let mut uplink = 0;
+    let retry = Backoff { max: bandwidth::unhurried(&trusted, RETRY.max), ..RETRY };
+    let mut jitter = sites.env.rng(&format!("uplink/{}", trusted.site));
+    let (mut uplink, mut failures) = (0, 0);
     loop {
         let begun = sites.env.now();
         let session = CancellationToken::new();
@@ -99,15 +101,15 @@ pub(crate) async fn deliver(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: Can
             sites.show_upward(&trusted.site, |upward| upward.why = why);
         }
         uplink = next;
-        if sites.env.now().since(begun) > BACK_OFF_MAX {
-            back_off = BACK_OFF;
+        if sites.env.now().since(begun) > RETRY.max {
+            failures = 0;
         }
         tokio::select! {
             biased;
             () = ended.cancelled() => return,
-            () = sites.env.sleep(back_off) => {}
+            () = sites.env.sleep(retry.pause(failures, jitter.random())) => {}
         }
-        back_off = Span(back_off.0 * 2).min(bandwidth::unhurried(&trusted, BACK_OFF_MAX));
+        failures += 1;
     }
 }
 

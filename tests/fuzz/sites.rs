@@ -93,7 +93,7 @@ fn left_of(record: Record, terms: &SharingPolicy, windows: &[WindowSpec]) {
 
 /// Takes what is offered from two addresses, the second of which has the lower half of it, until there is nothing more to be had.
 fn take(offers: &[Offer], choice: u8) {
-    let mut taking = Pull::new(2, []);
+    let mut taking = Pull::new(2, [], 0);
     let (mut now, mut got) = (Mono(1), std::collections::BTreeMap::<(JournalId, Track), RangeSet>::new());
     let halves = [offers, &offers[..offers.len() / 2]];
     for turn in 0..64u8 {

@@ -284,11 +284,12 @@ pub struct MeshCore<R> {
 impl<R: RngExt> MeshCore<R> {
     /// Starts with what is on disk. Then pass the records of the journal ([`Input::Own`]) and of each replica
     /// ([`Input::ReplicaOpened`], [`Input::Replica`]).
-    pub fn new(now: Mono, settings: Settings, saved: Saved, rng: R) -> MeshCore<R> {
+    pub fn new(now: Mono, settings: Settings, saved: Saved, mut rng: R) -> MeshCore<R> {
         let Settings { me, boots, name, links, has_seeds, replicas, .. } = settings;
         let boot = (u64::from(me.incarnation.0) << 32) | u64::from(boots);
         let member = Member::new(me.origin, links.addr, boot, &name);
         let documents = Documents::new(me.origin, settings.document_life, saved.documents);
+        let seed = rng.random();
         let mut twins = Twins::new(saved.twins);
         documents.with_desired().into_iter().for_each(|device| twins.touch(device));
         MeshCore {
@@ -303,7 +304,7 @@ impl<R: RngExt> MeshCore<R> {
             links: Links::new(now, links, saved.members.iter().map(|member| (member.origin, member.addr)).collect()),
             membership: Membership::new(member, rng, membership::Config::default()),
             replication: Replication::new(
-                replication::Settings { me, replicas, is_awaited: settings.copies > 0 },
+                replication::Settings { me, replicas, is_awaited: settings.copies > 0, seed },
                 saved.head,
                 saved.last,
                 saved.replicas,

@@ -40,6 +40,7 @@ use millpond_core::{
     record::Track,
     time::Mono,
 };
+use rand::{SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 
 use crate::wire::{Held, Run, Stored};
@@ -60,10 +61,9 @@ mod tests;
 
 pub use coverage::Coverage;
 pub use ledger::LedgerRow;
-pub use replicas::Copied;
-
 use peer::Peer;
 use repair::Fetching;
+pub use replicas::Copied;
 use replicas::Replicas;
 
 /// A journal: one incarnation of an origin.
@@ -199,6 +199,8 @@ pub struct Settings {
     pub replicas: usize,
     /// Whether acknowledgements of devices wait for [`Effect::Confirmed`].
     pub is_awaited: bool,
+    /// For the jitter of retries.
+    pub seed: u64,
 }
 
 /// One node's view of which nodes have which records. See the module's documentation.
@@ -222,6 +224,7 @@ pub struct Replication {
     newest: Incarnation,
     /// Nothing is fetched before this time, because a write to the disk has failed.
     rests_until: Mono,
+    jitter: StdRng,
 }
 
 impl Replication {
@@ -242,6 +245,7 @@ impl Replication {
             confirmed: head,
             newest: settings.me.incarnation,
             rests_until: Mono(0),
+            jitter: StdRng::seed_from_u64(settings.seed),
         }
     }
 

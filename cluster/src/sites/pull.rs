@@ -13,6 +13,7 @@ use millpond_proto::{
     },
     wire,
 };
+use rand::RngExt;
 use tokio_util::sync::CancellationToken;
 
 use super::{Inner, Row};
@@ -43,8 +44,8 @@ pub(super) async fn take(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: Cancel
     let addresses = trusted.addresses.len();
     let links = (0..addresses).map(|_| None).collect();
     let heard_at = env.now();
-    let mut taker =
-        Taker { sites, trusted, taking: Pull::new(addresses, held), links, names: BTreeMap::new(), heard_at };
+    let taking = Pull::new(addresses, held, env.rng(&format!("pull/{}", trusted.site)).random());
+    let mut taker = Taker { sites, trusted, taking, links, names: BTreeMap::new(), heard_at };
     taker.show();
     loop {
         tokio::select! {

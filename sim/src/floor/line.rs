@@ -11,15 +11,14 @@ use millpond_client::{
     mqtt::{Connection, MqttError, Options, Session},
     node::HttpClient,
 };
-use millpond_core::time::Span;
+use millpond_core::{backoff::Backoff, time::Span};
 use millpond_env::{Env, StdRng};
 use rand::RngExt;
 
 use super::{Doors, Floor, Item, Queue, true_time};
 use crate::scenario::{FleetSpec, Via};
 
-/// Pauses between tries of a connection: the first is drawn below the first, each is at most twice the last, none is longer than the second.
-const BACKOFF: (Span, Span) = (Span::from_millis(500), Span::from_secs(10));
+const RETRY: Backoff = Backoff { first: Span::from_millis(500), max: Span::from_secs(10) };
 /// Readings of one publish or request.
 const READINGS_MAX: usize = 500;
 
@@ -55,11 +54,11 @@ impl Line {
             in_flight: self.spec.in_flight,
             ..Default::default()
         };
-        let mut backoff = Backoff::new(&mut rng);
+        let mut failures = 0;
         let mut connection = loop {
             match Connection::open(&self.env, options.clone()).await {
                 Ok(connection) => break connection,
-                Err(_) => backoff.wait(&self.env, &mut rng).await,
+                Err(_) => self.back_off(&mut failures, &mut rng).await,
             }
         };
         if let Some(costume) = self.queue.costume.get().filter(|_| self.spec.commands_every.is_some()) {
@@ -79,7 +78,7 @@ impl Line {
                     witness.stranded.entry(*reading).or_default().insert(self.doors[at].host.clone());
                 }
             });
-            let mut backoff = Backoff::new(&mut rng);
+            let mut failures = 0;
             if self.spec.roams {
                 at = (at + 1) % self.doors.len();
                 connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
@@ -89,7 +88,7 @@ impl Line {
                 connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
                 // Who has tried all waits before it tries them again.
                 if at == 0 {
-                    backoff.wait(&self.env, &mut rng).await;
+                    self.back_off(&mut failures, &mut rng).await;
                 }
             }
         }
@@ -206,7 +205,7 @@ impl Line {
 
     /// Posts until it is taken.
     async fn post(&self, client: &HttpClient, body: Bytes, content: &Content, rng: &mut StdRng) {
-        let mut backoff = Backoff::new(rng);
+        let mut failures = 0;
         loop {
             let posted = tokio::select! {
                 biased;
@@ -222,15 +221,20 @@ impl Line {
                 }
                 Some(Err(HttpError::Refused { .. })) => {
                     self.floor.with_witness(|witness| witness.refusals += 1);
-                    backoff.wait(&self.env, rng).await;
+                    self.back_off(&mut failures, rng).await;
                 }
                 Some(Err(_)) => {
                     self.floor.with_witness(|witness| witness.reconnects += 1);
-                    backoff.wait(&self.env, rng).await;
+                    self.back_off(&mut failures, rng).await;
                 }
                 None => {}
             }
         }
+    }
+
+    async fn back_off(&self, failures: &mut u32, rng: &mut StdRng) {
+        self.env.sleep(RETRY.pause(*failures, rng.random())).await;
+        *failures += 1;
     }
 
     fn note_taken(&self, content: &Content, at: crate::world::core::Instant) {
@@ -263,18 +267,4 @@ impl Line {
 
 fn pop_if(waiting: &mut VecDeque<Item>, wanted: impl FnOnce(&Item) -> bool) -> Option<Item> {
     if waiting.front().is_some_and(wanted) { waiting.pop_front() } else { None }
-}
-
-/// Pauses between tries.
-struct Backoff(Span);
-
-impl Backoff {
-    fn new(rng: &mut StdRng) -> Backoff {
-        Backoff(Span(rng.random_range(1_000_000..BACKOFF.0.0)))
-    }
-
-    async fn wait(&mut self, env: &Env, rng: &mut StdRng) {
-        env.sleep(self.0).await;
-        self.0 = Span((self.0.0 + rng.random_range(0..=self.0.0)).min(BACKOFF.1.0));
-    }
 }

@@ -8,6 +8,7 @@ use millpond_client::{
     node::HttpClient,
 };
 use millpond_core::{
+    backoff::Backoff,
     batch::{Batch, Metric, Shape},
     block,
     limits::{BLOCK_BYTES_TARGET, METRICS_PER_EVENT_MAX},
@@ -15,6 +16,7 @@ use millpond_core::{
     value::Quality,
 };
 use millpond_env::Env;
+use rand::RngExt;
 
 use super::events::{Event, Metrics};
 
@@ -35,8 +37,9 @@ impl std::ops::AddAssign for Counts {
     }
 }
 
-/// Pauses before a block is sent again that the node could not take yet: two minutes together.
-const PAUSES_S: [i64; 7] = [1, 2, 4, 8, 15, 30, 60];
+/// Pause before a block is resent that the node could not accept yet. All retries together take two to four minutes.
+const RETRY: Backoff = Backoff { first: Span::from_secs(1), max: Span::from_secs(60) };
+const RETRIES_MAX: u32 = 9;
 
 /// Sends events, and returns when they are on disk or rejected.
 ///
@@ -61,7 +64,7 @@ pub async fn send_batches(env: &Env, client: &HttpClient, batches: &[Batch]) -> 
 }
 
 async fn send_block(env: &Env, client: &HttpClient, block: bytes::Bytes) -> Result<Counts, HttpError> {
-    let mut pauses = PAUSES_S.iter();
+    let mut failures = 0;
     loop {
         let answer = client.post_bytes("/v1/telemetry", "application/x-millpond-block", block.clone()).await;
         let counts = match answer {
@@ -72,13 +75,11 @@ async fn send_block(env: &Env, client: &HttpClient, block: bytes::Bytes) -> Resu
                 problem
             }
             // Nothing was kept, so that the same block can be sent again.
-            Err(HttpError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, problem }) => match pauses.next() {
-                Some(pause) => {
-                    env.sleep(Span::from_secs(*pause)).await;
-                    continue;
-                }
-                None => return Err(HttpError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, problem }),
-            },
+            Err(HttpError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) if failures < RETRIES_MAX => {
+                env.sleep(RETRY.pause(failures, env.rng("import").random())).await;
+                failures += 1;
+                continue;
+            }
             Err(error) => return Err(error),
         };
         let count = |name: &str| counts[name].as_u64().unwrap_or_default();

@@ -7,12 +7,13 @@ use millpond_client::{
     configured_files,
     http::{Call, Client},
 };
-use millpond_core::time::Span;
+use millpond_core::{backoff::Backoff, time::Span};
+use rand::RngExt;
 
 use super::{Tracer, otlp};
 
 const EVERY: Span = Span::from_secs(1);
-const RETRY_MAX: Span = Span::from_secs(30);
+const RETRY: Backoff = Backoff { first: EVERY, max: Span::from_secs(30) };
 const TIMEOUT: Span = Span::from_secs(10);
 /// How long a node that stops waits for the collector.
 const LAST_TIMEOUT: Span = Span::from_secs(1);
@@ -58,7 +59,7 @@ impl Tracer {
 
     /// Retries until the collector accepts or rejects the batch. Only the first failure in a row is logged.
     async fn deliver(&self, batch: &Batch, has_warned: &mut bool) {
-        let mut pause = EVERY;
+        let mut failures = 0;
         while let Err(failure) = self.post(batch, TIMEOUT).await {
             let is_first = !std::mem::replace(has_warned, true);
             match failure {
@@ -75,8 +76,9 @@ impl Tracer {
                             "cannot send spans to `traces.url`, which must accept OTLP over HTTP; retrying"
                         );
                     }
-                    self.env.sleep(retry_after.unwrap_or(pause).clamp(EVERY, RETRY_MAX)).await;
-                    pause = Span(pause.0 * 2).min(RETRY_MAX);
+                    let pause = RETRY.pause(failures, self.state().rng.random());
+                    self.env.sleep(retry_after.unwrap_or(pause).clamp(EVERY, RETRY.max)).await;
+                    failures += 1;
                 }
             }
         }

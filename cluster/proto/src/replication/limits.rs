@@ -1,6 +1,6 @@
 //! Limits and delays of replication.
 
-use millpond_core::time::Span;
+use millpond_core::{backoff::Backoff, time::Span};
 
 use crate::wire;
 
@@ -38,9 +38,8 @@ pub const PUSH_LOST_AFTER: Span = Span::from_millis(10_000);
 pub const COPY_AGAIN_AFTER: Span = Span::from_millis(10_000);
 /// Pause of all fetches after a run could not be stored.
 pub const DISK_PAUSE: Span = Span::from_millis(5_000);
-/// Pause after a failed fetch from a peer. It doubles with each failure in a row.
-pub const BACK_OFF: Span = Span::from_millis(500);
-pub const BACK_OFF_MAX: Span = Span::from_millis(30_000);
+/// Pause after a failed fetch from a peer.
+pub const RETRY: Backoff = Backoff { first: Span::from_millis(500), max: Span::from_millis(30_000) };
 
 const _: () = {
     assert!(RAW_FETCHES_MAX < FETCHES_MAX, "results must not wait behind raw events");

@@ -99,7 +99,7 @@ impl Replication {
             pushes.skip_to(self.head);
             pushes.forget();
             pushes.is_stalled |= self.settings.is_awaited;
-            pushes.rests_until = now.after(BACK_OFF);
+            pushes.rests_until = now.after(RETRY.first);
             peer.changed.insert((me, track), now.after(ANNOUNCE_SOON));
         }
     }

@@ -8,6 +8,7 @@ use millpond_core::{
     record::Track,
     time::{Mono, Span},
 };
+use rand::RngExt;
 
 use super::{Effect, FetchEnd, FetchId, JournalId, Replication, RunKey, limits::*};
 use crate::placement;
@@ -123,11 +124,11 @@ impl Replication {
             FetchEnd::Done => (peer.failures, has_it) = (0, fetch.progress),
             FetchEnd::Unknown => has_it = false,
             FetchEnd::Busy { retry_ms } => {
-                let pause = Span::from_millis(retry_ms.into()).clamp(ANNOUNCE_SOON, BACK_OFF_MAX);
+                let pause = Span::from_millis(retry_ms.into()).clamp(ANNOUNCE_SOON, RETRY.max);
                 peer.rests_until = peer.rests_until.max(now.after(pause));
             }
             FetchEnd::Failed => {
-                let pause = Span(BACK_OFF.0 << peer.failures.min(16)).min(BACK_OFF_MAX);
+                let pause = RETRY.pause(peer.failures, self.jitter.random());
                 peer.failures = peer.failures.saturating_add(1);
                 peer.rests_until = peer.rests_until.max(now.after(pause));
             }

@@ -18,10 +18,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
+    backoff::Backoff,
     ids::Seq,
     record::Track,
     time::{Mono, Span},
 };
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{JOURNALS_MAX, Offer};
 use crate::{
@@ -31,13 +33,12 @@ use crate::{
 
 /// How often an address is queried for its offers.
 pub const LOOK_EVERY: Span = Span::from_millis(5_000);
-/// Pause after a failure of an address. It doubles with each failure in a row.
-pub const BACK_OFF: Span = Span::from_millis(1_000);
-pub const BACK_OFF_MAX: Span = Span::from_millis(60_000);
+/// Pause after a failure of an address.
+pub const RETRY: Backoff = Backoff { first: Span::from_secs(1), max: Span::from_secs(60) };
 /// Pause of all requests after a run could not be stored.
 pub const DISK_PAUSE: Span = Span::from_millis(5_000);
 
-const _: () = assert!(BACK_OFF.0 <= BACK_OFF_MAX.0 && LOOK_EVERY.0 < BACK_OFF_MAX.0);
+const _: () = assert!(LOOK_EVERY.0 < RETRY.max.0);
 
 /// The next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,17 +74,19 @@ pub struct Pull {
     last: Option<Lane>,
     paused_until: Mono,
     progress: bool,
+    jitter: StdRng,
 }
 
 impl Pull {
-    /// Starts with the ranges that are on disk.
-    pub fn new(addresses: usize, held: impl IntoIterator<Item = (JournalId, Track, RangeSet)>) -> Pull {
+    /// Starts with the ranges that are on disk. `seed` is for the jitter of retries.
+    pub fn new(addresses: usize, held: impl IntoIterator<Item = (JournalId, Track, RangeSet)>, seed: u64) -> Pull {
         Pull {
             held: held.into_iter().map(|(journal_id, track, ranges)| ((track, journal_id), ranges)).collect(),
             addresses: (0..addresses).map(|_| Address::default()).collect(),
             last: None,
             paused_until: Mono(0),
             progress: false,
+            jitter: StdRng::seed_from_u64(seed),
         }
     }
 
@@ -104,7 +107,7 @@ impl Pull {
             }
             None => {
                 let next = self.addresses.iter().map(|address| address.look_at.max(address.again_at)).min();
-                Step::Wait { until: next.unwrap_or(now.after(BACK_OFF_MAX)) }
+                Step::Wait { until: next.unwrap_or(now.after(RETRY.max)) }
             }
         }
     }
@@ -152,7 +155,7 @@ impl Pull {
                 }
             }
             FetchEnd::Busy { retry_ms } => {
-                at.again_at = now.after(Span::from_millis(retry_ms.max(1).into()).min(BACK_OFF_MAX))
+                at.again_at = now.after(Span::from_millis(retry_ms.max(1).into()).min(RETRY.max))
             }
             FetchEnd::Failed => self.failed(address, now),
         }
@@ -161,7 +164,7 @@ impl Pull {
     /// An address cannot be reached, or its response was invalid.
     pub fn failed(&mut self, address: usize, now: Mono) {
         let Some(address) = self.addresses.get_mut(address) else { return };
-        let pause = Span(BACK_OFF.0 << address.failures.min(16)).min(BACK_OFF_MAX);
+        let pause = RETRY.pause(address.failures, self.jitter.random());
         address.failures = address.failures.saturating_add(1);
         // When it is back, it may belong to another node, or have fewer records.
         address.offers.clear();

@@ -19,7 +19,7 @@ use proptest::{collection::vec, prelude::*};
 use super::{
     mask::Masks,
     policy::{ByDevice, Filter, SharingPolicy},
-    pull::{BACK_OFF_MAX, DISK_PAUSE, LOOK_EVERY, Pull, Step},
+    pull::{DISK_PAUSE, LOOK_EVERY, Pull, Step},
     *,
 };
 use crate::{
@@ -263,7 +263,7 @@ proptest! {
         let mut wanted: BTreeMap<(JournalId, Track), RangeSet> = BTreeMap::new();
         offers.iter().for_each(|o| wanted.entry((o.journal_id(), o.track)).or_default().merge(&o.numbers()));
         let mut got: BTreeMap<(JournalId, Track), RangeSet> = BTreeMap::new();
-        let mut taking = Pull::new(addresses, []);
+        let mut taking = Pull::new(addresses, [], 0);
         let (mut now, mut luck) = (Mono(0), luck.into_iter());
         for _ in 0..5_000 {
             match taking.step(now) {
@@ -282,7 +282,7 @@ proptest! {
                     let how = luck.next().unwrap_or(11);
                     // A crash loses everything that is not on disk.
                     if how == 4 {
-                        taking = Pull::new(addresses, got.iter().map(|((journal_id, track), held)| (*journal_id, *track, held.clone())));
+                        taking = Pull::new(addresses, got.iter().map(|((journal_id, track), held)| (*journal_id, *track, held.clone())), 0);
                         continue;
                     }
                     let last = Seq(if how < 8 { asked.first.0 } else { asked.last.0 });
@@ -352,7 +352,7 @@ fn at(ms: u64) -> Mono {
 
 #[test]
 fn results_go_before_events_and_lives_take_turns() {
-    let mut taking = Pull::new(1, []);
+    let mut taking = Pull::new(1, [], 0);
     assert_eq!(taking.step(at(0)), Step::Look { address: 0 });
     let all = [(1, Track::Raw), (1, Track::Results), (2, Track::Results)];
     taking.offered(0, at(0), &all.map(|(origin, track)| offer(journal_id(origin), track, &[(1, 4)])));
@@ -370,7 +370,7 @@ fn results_go_before_events_and_lives_take_turns() {
 
 #[test]
 fn a_door_that_fails_does_not_hold_up_the_other() {
-    let mut taking = Pull::new(2, []);
+    let mut taking = Pull::new(2, [], 0);
     taking.failed(0, at(0));
     assert_eq!(taking.step(at(0)), Step::Look { address: 1 });
     taking.offered(1, at(0), &[offer(journal_id(1), Track::Raw, &[(1, 4)])]);
@@ -379,7 +379,7 @@ fn a_door_that_fails_does_not_hold_up_the_other() {
 
 #[test]
 fn a_door_is_tried_again_after_longer_and_longer_pauses() {
-    let (mut now, mut taking, mut pauses) = (at(0), Pull::new(1, []), Vec::new());
+    let (mut now, mut taking, mut pauses) = (at(0), Pull::new(1, [], 0), Vec::new());
     for _ in 0..8 {
         assert_eq!(taking.step(now), Step::Look { address: 0 });
         taking.failed(0, now);
@@ -387,13 +387,16 @@ fn a_door_is_tried_again_after_longer_and_longer_pauses() {
         pauses.push(until.since(now));
         now = until;
     }
-    let doubled = [1, 2, 4, 8, 16, 32].map(Span::from_secs);
-    assert_eq!(pauses, [&doubled[..], &[BACK_OFF_MAX; 2]].concat());
+    let longest = [1, 2, 4, 8, 16, 32, 60, 60].map(Span::from_secs);
+    assert!(
+        pauses.iter().zip(longest).all(|(pause, longest)| (longest.0 / 2..longest.0).contains(&pause.0)),
+        "{pauses:?}"
+    );
 }
 
 #[test]
 fn a_full_disk_is_given_time() {
-    let mut taking = Pull::new(1, []);
+    let mut taking = Pull::new(1, [], 0);
     taking.offered(0, at(0), &[offer(journal_id(1), Track::Raw, &[(1, 4)])]);
     assert!(matches!(taking.step(at(0)), Step::Fetch { .. }));
     taking.not_stored(at(0));
@@ -404,7 +407,7 @@ fn a_full_disk_is_given_time() {
 
 #[test]
 fn what_brings_nothing_is_not_asked_for_again_before_the_next_offer() {
-    let mut taking = Pull::new(1, []);
+    let mut taking = Pull::new(1, [], 0);
     taking.offered(0, at(0), &[offer(journal_id(1), Track::Raw, &[(1, 4)])]);
     assert!(matches!(taking.step(at(0)), Step::Fetch { .. }));
     taking.ended(0, at(0), FetchEnd::Done);
@@ -413,7 +416,7 @@ fn what_brings_nothing_is_not_asked_for_again_before_the_next_offer() {
 
 #[test]
 fn lives_are_bounded() {
-    let mut taking = Pull::new(1, []);
+    let mut taking = Pull::new(1, [], 0);
     let offers: Vec<Offer> = (0..200).map(|origin| offer(journal_id(origin), Track::Raw, &[(1, 4)])).collect();
     taking.offered(0, at(0), &offers);
     let journal_ids: BTreeSet<JournalId> = taking.lanes().map(|(journal_id, ..)| journal_id).collect();

@@ -37,7 +37,7 @@ fn held(of: JournalId, track: Track, ranges: &[(u64, u64)]) -> Held {
 
 impl Bench {
     fn new(replicas: usize) -> Bench {
-        let settings = Settings { me: journal_id(0), replicas, is_awaited: true };
+        let settings = Settings { me: journal_id(0), replicas, is_awaited: true, seed: 0 };
         let machine = Replication::new(settings, Seq(0), [Seq(0); 2], []);
         let mut bench = Bench { machine, now: Mono(0) };
         bench.tell(Input::Members((0..4).map(node).collect()));
@@ -181,7 +181,7 @@ fn a_fetch_that_failed_goes_to_somebody_else_or_waits() {
     let (third, id) = from(&bench.later(2)).expect("after the pause");
     assert_eq!(third, second);
     // When a peer disconnects, its fetches end.
-    bench.now = bench.now.after(BACK_OFF);
+    bench.now = bench.now.after(RETRY.first);
     assert_eq!(from(&bench.tell(Input::PeerDown(third))).map(|(from, _)| from), Some(first));
     assert_eq!(bench.tell(Input::FetchEnded { id, how: FetchEnd::Failed }), []);
 }
@@ -373,7 +373,7 @@ fn the_ledger_says_what_is_here_and_what_is_missing() {
 fn what_was_found_on_disk_is_not_fetched_again() {
     let covered: RangeSet = [(1, 50)].into_iter().collect();
     let copied = Copied { journal_id: journal_id(2), track: Track::Results, covered, floor: Seq(0) };
-    let settings = Settings { me: journal_id(0), replicas: 1, is_awaited: true };
+    let settings = Settings { me: journal_id(0), replicas: 1, is_awaited: true, seed: 0 };
     let machine = Replication::new(settings, Seq(0), [Seq(0); 2], [copied]);
     let mut bench = Bench { machine, now: Mono(0) };
     bench.tell(Input::PeerUp(node(1)));

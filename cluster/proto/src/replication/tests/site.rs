@@ -282,7 +282,7 @@ impl Site {
         let (head, last) = ends(&node.journal);
         node.confirmed = head.0;
         node.machine =
-            Some(Replication::new(Settings { me, replicas: REPLICAS, is_awaited: true }, head, last, copies));
+            Some(Replication::new(Settings { me, replicas: REPLICAS, is_awaited: true, seed: 0 }, head, last, copies));
         self.join();
         self.network.after(300, Event::Members);
     }
