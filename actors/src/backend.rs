@@ -138,7 +138,7 @@ impl Backend for Api {
     }
 
     fn presence(&self, device: &str, connected: bool) {
-        let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Presence { connected }));
+        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Presence { connected }));
     }
 
     async fn reload(&self, by: Author) -> Result<Reloaded, ApiError> {
@@ -269,7 +269,7 @@ impl Backend for Api {
             return Err(self.unknown_device(device).await);
         }
         let reason = on.then(|| "by an operator".to_string());
-        let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Quarantine(reason)));
+        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Quarantine(reason)));
         self.device_here(device).await
     }
 

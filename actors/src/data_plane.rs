@@ -1,7 +1,7 @@
 //! Starts and stops the data plane of a node.
 
 pub(crate) mod root;
-pub(crate) mod supervision;
+pub mod supervision;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -57,6 +57,7 @@ use crate::{
     pipeline::{shard::ShardMsg, window::WindowMsg},
     settings::{Ack, Current, Settings},
     site::Site,
+    supervision::Supervisor,
 };
 
 /// Name of the store's file in the data directory.
@@ -68,6 +69,7 @@ const MERGE_AGAIN_AFTER: Span = Span::from_millis(50);
 
 /// A node that has recovered and is running. The caller opens its listeners.
 pub struct DataPlane {
+    pub supervisor: Supervisor,
     pub node: Arc<dyn Backend>,
     api: Arc<Api>,
     pub broker: Arc<Broker>,
@@ -157,7 +159,9 @@ impl DataPlane {
         let (ended_tx, ended) = oneshot::channel();
         let store = Arc::new(Mutex::new(store));
         let weak_store = Arc::downgrade(&store);
+        let supervisor = Supervisor::new(env.clone(), health.clone(), metrics.restarts.clone());
         let arguments = root::Arguments {
+            supervisor: supervisor.clone(),
             env: env.clone(),
             settings: settings.clone(),
             current: current.clone(),
@@ -215,6 +219,7 @@ impl DataPlane {
         let (journals, own) = (Journals::default(), reader.clone());
         journals.add(move || vec![(STORE_FILE.to_owned(), own.clone())]);
         Ok(DataPlane {
+            supervisor,
             node: api.clone(),
             api,
             broker,

@@ -14,13 +14,14 @@ use millpond_core::{
 };
 use millpond_env::{Env, Mono};
 use millpond_store::{Put, Reader, Table};
-use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::{
     journal::{JournalMsg, Unit, Work},
     monitoring::metrics::DeviceMetrics,
+    supervision::{Address, Child, Mailbox},
 };
 
 /// A device actor without work is passivated after this time.
@@ -61,7 +62,13 @@ pub enum DeviceMsg {
 }
 
 /// Finds, starts and passivates device actors.
-pub struct Directory;
+pub struct Directory {
+    args: Arguments,
+    me: Address<DirectoryMsg>,
+    messages: Mailbox<DirectoryMsg>,
+    /// Outlasts a restart, because listeners report a connection only once.
+    connected: BTreeSet<Arc<str>>,
+}
 
 pub enum DirectoryMsg {
     /// Forwards a message to the actor of this device, and starts it if necessary.
@@ -70,7 +77,6 @@ pub enum DirectoryMsg {
     Connected(Vec<String>, oneshot::Sender<Vec<bool>>),
     /// The state of this device is on disk, as it was after so many messages to its actor.
     Saved(Arc<str>, u64),
-    Tick,
 }
 
 #[derive(Clone)]
@@ -81,12 +87,7 @@ pub struct Arguments {
     pub metrics: DeviceMetrics,
 }
 
-pub struct DirectoryState {
-    args: Arguments,
-    active: BTreeMap<Arc<str>, Active>,
-    connected: BTreeSet<Arc<str>>,
-}
-
+/// The actor of a device. When this is dropped, it handles its remaining messages and stops.
 struct Active {
     actor: ActorRef<DeviceMsg>,
     used: Mono,
@@ -94,91 +95,67 @@ struct Active {
     messages: u64,
 }
 
-#[async_trait]
-impl Actor for Directory {
-    type Msg = DirectoryMsg;
-    type State = DirectoryState;
-    type Arguments = Arguments;
+impl Drop for Active {
+    fn drop(&mut self) {
+        let _ = self.actor.drain();
+    }
+}
 
-    async fn pre_start(
-        &self,
-        me: ActorRef<DirectoryMsg>,
-        args: Arguments,
-    ) -> Result<DirectoryState, ActorProcessingErr> {
-        crate::every(&args.env, TICK, me, || DirectoryMsg::Tick);
-        Ok(DirectoryState { args, active: BTreeMap::new(), connected: BTreeSet::new() })
+#[async_trait]
+impl Child for Directory {
+    async fn run(&mut self, env: Env) {
+        let (mut active, mut tick) = (BTreeMap::<Arc<str>, Active>::new(), env.sleep(TICK));
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut tick => {
+                    active.retain(|_, active| env.now().since(active.used) < PASSIVATE_AFTER);
+                    tick = env.sleep(TICK);
+                }
+                Some(msg) = self.messages.recv() => self.handle(msg, &mut active).await,
+            }
+            self.args.metrics.active.set(active.len() as i64);
+            env.schedule_point().await;
+        }
+    }
+}
+
+impl Directory {
+    pub fn new(args: Arguments, me: Address<DirectoryMsg>, messages: Mailbox<DirectoryMsg>) -> Directory {
+        Directory { args, me, messages, connected: BTreeSet::new() }
     }
 
-    async fn handle(
-        &self,
-        me: ActorRef<DirectoryMsg>,
-        msg: DirectoryMsg,
-        state: &mut DirectoryState,
-    ) -> Result<(), ActorProcessingErr> {
-        state.args.env.schedule_point().await;
+    async fn handle(&mut self, msg: DirectoryMsg, active: &mut BTreeMap<Arc<str>, Active>) {
         match msg {
             DirectoryMsg::To(device, msg) => {
-                let device = Arc::<str>::from(device);
-                let now = state.args.env.now();
-                if !state.active.contains_key(&device) {
-                    let is_connected = state.connected.contains(&device);
-                    let arguments = (device.clone(), is_connected, me.clone(), state.args.clone());
-                    let (actor, _) = me.spawn_linked(None, Device, arguments).await?;
-                    state.active.insert(device.clone(), Active { actor, used: now, messages: 0 });
+                let (device, now) = (Arc::<str>::from(device), self.args.env.now());
+                let was_connected = match msg {
+                    DeviceMsg::Presence { connected: true } => !self.connected.insert(device.clone()),
+                    DeviceMsg::Presence { connected: false } => self.connected.remove(&device),
+                    _ => self.connected.contains(&device),
+                };
+                // An actor that has failed restarts from its row.
+                if active.get(&device).is_none_or(|active| active.actor.get_status() >= ActorStatus::Stopping) {
+                    let arguments = (device.clone(), was_connected, self.me.clone(), self.args.clone());
+                    let (actor, _) =
+                        Actor::spawn(None, Device, arguments).await.expect("starting a device does not fail");
+                    active.insert(device.clone(), Active { actor, used: now, messages: 0 });
                 }
-                if let Some(active) = state.active.get_mut(&device) {
+                if let Some(active) = active.get_mut(&device) {
                     active.used = now;
                     active.messages += 1;
-                    match msg {
-                        DeviceMsg::Presence { connected: true } => _ = state.connected.insert(device),
-                        DeviceMsg::Presence { connected: false } => _ = state.connected.remove(&device),
-                        _ => {}
-                    }
                     let _ = active.actor.cast(msg);
                 }
             }
             DirectoryMsg::Connected(devices, reply) => {
-                let _ = reply.send(devices.iter().map(|device| state.connected.contains(&**device)).collect());
+                let _ = reply.send(devices.iter().map(|device| self.connected.contains(&**device)).collect());
             }
             DirectoryMsg::Saved(device, messages) => {
-                if let Some(active) = state.active.get(&device)
-                    && active.messages == messages
-                {
-                    active.actor.stop(None);
-                    state.active.remove(&device);
+                if active.get(&device).is_some_and(|active| active.messages == messages) {
+                    active.remove(&device);
                 }
             }
-            DirectoryMsg::Tick => state.passivate(),
         }
-        state.args.metrics.active.set(state.active.len() as i64);
-        Ok(())
-    }
-
-    async fn handle_supervisor_evt(
-        &self,
-        _: ActorRef<DirectoryMsg>,
-        event: SupervisionEvent,
-        state: &mut DirectoryState,
-    ) -> Result<(), ActorProcessingErr> {
-        if let SupervisionEvent::ActorFailed(cell, error) = event {
-            // It restarts from its row when it is needed again.
-            tracing::warn!(%error, "device actor failed");
-            state.active.retain(|_, active| active.actor.get_id() != cell.get_id());
-        }
-        Ok(())
-    }
-}
-
-impl DirectoryState {
-    fn passivate(&mut self) {
-        let now = self.args.env.now();
-        self.active.retain(|_, active| {
-            let keep = now.since(active.used) < PASSIVATE_AFTER;
-            if !keep {
-                active.actor.stop(None);
-            }
-            keep
-        });
     }
 }
 
@@ -186,7 +163,7 @@ struct Device;
 
 struct DeviceState {
     name: Arc<str>,
-    directory: ActorRef<DirectoryMsg>,
+    directory: Address<DirectoryMsg>,
     args: Arguments,
     row: DeviceRow,
     is_connected: bool,
@@ -199,7 +176,7 @@ impl Actor for Device {
     type Msg = DeviceMsg;
     type State = DeviceState;
     /// The device's name, and whether it is connected.
-    type Arguments = (Arc<str>, bool, ActorRef<DirectoryMsg>, Arguments);
+    type Arguments = (Arc<str>, bool, Address<DirectoryMsg>, Arguments);
 
     async fn pre_start(
         &self,
@@ -256,7 +233,7 @@ impl DeviceState {
         let (directory, name, messages) = (self.directory.clone(), self.name.clone(), self.messages);
         self.args.env.spawn(async move {
             if let Ok(true) = saved.await {
-                let _ = directory.cast(DirectoryMsg::Saved(name, messages));
+                directory.cast(DirectoryMsg::Saved(name, messages));
             }
         });
     }

@@ -24,6 +24,7 @@ pub mod pipeline;
 pub use backend::Reloading;
 pub use data_plane::{
     DataPlane, DeviceQuery, Fill, Found, LOG_FILE, Merging, STORE_FILE, StartError, device, stopped_journal,
+    supervision,
 };
 pub use journal::writer::JournalWriter;
 use millpond_core::{

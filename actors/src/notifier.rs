@@ -19,7 +19,7 @@ use millpond_core::{
 };
 use millpond_env::{Env, Mono, StdRng};
 use millpond_store::{Put, Reader, Table};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorRef;
 use rand::RngExt;
 
 use self::{
@@ -33,6 +33,7 @@ use crate::{
     monitoring::metrics::NotifierMetrics,
     settings::{Current, Settings},
     site::Site,
+    supervision::{Address, Child, Mailbox},
 };
 
 mod facts;
@@ -72,16 +73,16 @@ pub enum NotifierMsg {
     /// The outbox may have new notifications.
     Wake,
     /// An attempt has ended.
-    Tried {
-        hook: usize,
-        key: Vec<u8>,
-        outcome: Outcome,
-    },
-    Tick,
+    Tried { hook: usize, key: Vec<u8>, outcome: Outcome },
 }
 
-pub struct Notifier;
+pub struct Notifier {
+    pub args: Arguments,
+    pub me: Address<NotifierMsg>,
+    pub messages: Mailbox<NotifierMsg>,
+}
 
+#[derive(Clone)]
 pub struct Arguments {
     pub env: Env,
     pub settings: Arc<Settings>,
@@ -93,7 +94,7 @@ pub struct Arguments {
     pub ages: Arc<Ages>,
 }
 
-pub struct State {
+struct State {
     args: Arguments,
     sender: Sender,
     jitter: StdRng,
@@ -144,13 +145,9 @@ impl Pause {
 }
 
 #[async_trait]
-impl Actor for Notifier {
-    type Msg = NotifierMsg;
-    type State = State;
-    type Arguments = Arguments;
-
-    async fn pre_start(&self, me: ActorRef<NotifierMsg>, args: Arguments) -> Result<State, ActorProcessingErr> {
-        crate::every(&args.env, TICK, me, || NotifierMsg::Tick);
+impl Child for Notifier {
+    async fn run(&mut self, env: Env) {
+        let args = Arguments { env: env.clone(), ..self.args.clone() };
         let line = |Receiver { queue, .. }: &Receiver| Line {
             untold: untold(&args.reader, queue),
             status: Status::read(&args.reader, queue),
@@ -159,31 +156,25 @@ impl Actor for Notifier {
         let lines = args.settings.webhooks.iter().map(line).collect();
         let node = Some((args.reader.clone(), args.site.clone()));
         let sender = Sender { env: args.env.clone(), settings: args.current.clone(), node };
-        Ok(State { jitter: args.env.rng("notifier"), args, sender, lines })
-    }
-
-    async fn handle(
-        &self,
-        me: ActorRef<NotifierMsg>,
-        msg: NotifierMsg,
-        state: &mut State,
-    ) -> Result<(), ActorProcessingErr> {
-        state.args.env.schedule_point().await;
-        match msg {
-            NotifierMsg::Tried { hook, key, outcome } => state.tried(hook, key, outcome),
-            NotifierMsg::Wake => state.lines.iter_mut().for_each(|line| line.rest = Mono::default()),
-            NotifierMsg::Tick => {}
+        let mut state = State { jitter: env.rng("notifier"), args, sender, lines };
+        loop {
+            let message = env.timeout(TICK, self.messages.recv()).await;
+            env.schedule_point().await;
+            match message.ok().flatten() {
+                Some(NotifierMsg::Tried { hook, key, outcome }) => state.tried(hook, key, outcome),
+                Some(NotifierMsg::Wake) => state.lines.iter_mut().for_each(|line| line.rest = Mono::default()),
+                None => {}
+            }
+            for hook in 0..state.lines.len() {
+                state.advance(hook, &self.me);
+            }
         }
-        for hook in 0..state.lines.len() {
-            state.advance(hook, &me);
-        }
-        Ok(())
     }
 }
 
 impl State {
     /// Starts the next attempt for a receiver if it is due.
-    fn advance(&mut self, hook: usize, me: &ActorRef<NotifierMsg>) {
+    fn advance(&mut self, hook: usize, me: &Address<NotifierMsg>) {
         let line = &self.lines[hook];
         if line.trying || self.args.env.now() < line.pause.until.max(line.rest) {
             return;
@@ -194,7 +185,7 @@ impl State {
         let (sender, me) = (self.sender.clone(), me.clone());
         self.args.env.spawn(async move {
             let outcome = sender.send(&receiver, &notification).await;
-            let _ = me.cast(NotifierMsg::Tried { hook, key, outcome });
+            me.cast(NotifierMsg::Tried { hook, key, outcome });
         });
     }
 

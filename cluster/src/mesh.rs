@@ -1,12 +1,12 @@
 //! The mesh connects this node with the other nodes of its site.
 //!
 //! [`MeshCore`](millpond_proto::mesh::MeshCore) makes all decisions. One actor owns it, passes it what happens and
-//! carries out its effects. Separate tasks do what takes time: one per peer pushes the node's own records, one per fetch
-//! requests missing records, and one worker per replica writes. None of them blocks the data plane, except for
+//! carries out its effects. Each peer has an actor that pushes, fetches and serves records, and
+//! each replica has a worker that writes. None of them blocks the data plane, except for
 //! acknowledgements that must wait for the site (`ack = "site"`).
 //!
 //! ```text
-//! transport ── links ─────────┐                   ┌─ links, replication ── peers
+//! transport ── links ─────────┐                   ┌─ links ── peer (one actor each) ── replication
 //! journal ────────────────────┤                   ├─ replicas ── files
 //! replicas ── workers ────────┼─ actor ─ MeshCore ┼─ journal_writer ── the node's own journal and tables
 //! operators, devices ─────────┤         effects   ├─ definitions, failover, dedup ── data plane
@@ -36,6 +36,7 @@ mod members;
 mod metrics;
 mod outdated;
 mod panes;
+mod peer;
 pub(crate) mod peer_requests;
 mod query_plan;
 pub(crate) mod record_reader;

@@ -465,7 +465,7 @@ impl Shared {
         }
         for class in Class::ALL {
             let (shared, link) = (self.clone(), link.clone());
-            self.env.spawn(async move {
+            link.clone().spawn(&self.env, async move {
                 link.lanes().write(&shared.env, link.connection(), class, link.retired()).await;
             });
         }

@@ -41,7 +41,7 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow};
 pub use check::problems;
 pub use metrics::Metrics;
-use millpond_actors::{config::Config, edge::Edge, settings::Current};
+use millpond_actors::{config::Config, edge::Edge, settings::Current, supervision::Supervisor};
 use millpond_api::backend::Backend;
 use millpond_core::time::Span;
 use millpond_env::Env;
@@ -59,6 +59,7 @@ struct Node {
     auth: Arc<Auth>,
     definitions: Current,
     metrics: Metrics,
+    supervisor: Supervisor,
 }
 
 /// What a cloud node has in addition.
@@ -89,6 +90,7 @@ pub fn start(
         broker: running.broker.clone(),
         auth: edge.auth.clone(),
         definitions: running.settings.clone(),
+        supervisor: running.supervisor.clone(),
         metrics: Metrics::new(&running.registry)?,
     }));
     for settings in &config.sinks {

@@ -1,22 +1,22 @@
-//! Runs connectors, restarts them after a failure, and raises one alert for each outage.
+//! Runs connectors under the node's supervisor, measures their outages, and raises one alert for each.
 
-use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc};
+use std::{convert::Infallible, sync::Arc};
 
 use anyhow::Result;
 use async_trait::async_trait;
-use futures_util::FutureExt;
+use millpond_actors::supervision::{Branch, Child};
 use millpond_api::built_in_alerts;
-use millpond_core::time::Span;
-use millpond_env::{Mono, StdRng};
+use millpond_core::{
+    planted::{self, Bug},
+    time::Span,
+};
+use millpond_env::{Env, Mono};
 use prometheus::{IntCounter, IntGauge};
-use rand::Rng;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::Node;
 
-const PAUSE_MIN: Span = Span::from_millis(250);
-const PAUSE_MAX: Span = Span::from_secs(30);
 /// Shorter outages raise no alert.
 const ALERT_AFTER: Span = Span::from_secs(5);
 
@@ -33,8 +33,12 @@ pub(crate) enum Role {
 }
 
 impl Role {
+    fn branch(self) -> Branch {
+        [Branch::Source, Branch::Sink][self as usize]
+    }
+
     fn name(self) -> &'static str {
-        ["source", "sink"][self as usize]
+        self.branch().name()
     }
 
     fn rule(self) -> String {
@@ -54,23 +58,10 @@ impl Connectors {
         Connectors { node, stop: CancellationToken::new(), started: Vec::new() }
     }
 
-    pub(crate) fn start(&mut self, role: Role, name: &str, mut connector: Box<dyn Connector>) {
-        let (mut status, stop) = (Status::new(&self.node, role, name), self.stop.clone());
-        let (running, ended) = oneshot::channel();
+    pub(crate) fn start(&mut self, role: Role, name: &str, connector: Box<dyn Connector>) {
+        let child = Supervised { connector, status: Status::new(&self.node, role, name) };
+        let ended = self.node.supervisor.spawn(role.branch(), name, &self.stop, child);
         self.started.push((role, name.to_owned(), ended));
-        self.node.env.spawn(async move {
-            stop.run_until_cancelled(async move {
-                loop {
-                    let why = match AssertUnwindSafe(connector.run(&mut status)).catch_unwind().await {
-                        Ok(Err(error)) => format!("{error:#}"),
-                        Err(_) => "internal error".to_owned(),
-                    };
-                    status.failed(&why).await;
-                }
-            })
-            .await;
-            drop(running);
-        });
     }
 
     /// Ends the alerts of connectors that are no longer configured.
@@ -100,6 +91,28 @@ impl Drop for Connectors {
     }
 }
 
+struct Supervised {
+    connector: Box<dyn Connector>,
+    status: Status,
+}
+
+#[async_trait]
+impl Child for Supervised {
+    async fn run(&mut self, _: Env) {
+        loop {
+            let Err(error) = self.connector.run(&mut self.status).await;
+            self.status.failed(&format!("{error:#}")).await;
+            if planted::is(Bug::NeverRestartConnector) {
+                return;
+            }
+        }
+    }
+
+    async fn panicked(&mut self) {
+        self.status.report("internal error").await;
+    }
+}
+
 /// Whether a connector works.
 pub(crate) struct Status {
     node: Arc<Node>,
@@ -107,7 +120,7 @@ pub(crate) struct Status {
     name: String,
     up: IntGauge,
     failures: IntCounter,
-    jitter: StdRng,
+
     outage: Option<Outage>,
     /// An alert may fire, possibly since before the node started.
     may_fire: bool,
@@ -115,7 +128,7 @@ pub(crate) struct Status {
 
 struct Outage {
     since: Mono,
-    pause: Span,
+
     why: String,
     is_reported: bool,
 }
@@ -127,13 +140,13 @@ impl Status {
             Role::Sink => (&node.metrics.sink_up, &node.metrics.sink_failures),
         };
         let (up, failures) = (up.with_label_values(&[name]), failures.with_label_values(&[name]));
-        let jitter = node.env.rng(&format!("{}/{name}", role.name()));
-        Status { node: node.clone(), role, name: name.to_owned(), up, failures, jitter, outage: None, may_fire: true }
+        Status { node: node.clone(), role, name: name.to_owned(), up, failures, outage: None, may_fire: true }
     }
 
     pub async fn up(&mut self) {
         self.up.set(1);
         if self.outage.take().is_some() {
+            self.node.supervisor.works(self.role.branch(), &self.name);
             tracing::info!(name = self.name, "the {} works again", self.role.name());
         }
         if self.may_fire {
@@ -144,11 +157,15 @@ impl Status {
 
     /// Reports a failure, and waits until the next attempt is due.
     pub async fn failed(&mut self, why: &str) {
+        self.report(why).await;
+        self.node.supervisor.back_off(self.role.branch(), &self.name).await;
+    }
+
+    async fn report(&mut self, why: &str) {
         self.up.set(0);
         self.failures.inc();
         let (now, role, name) = (self.node.env.now(), self.role.name(), &self.name);
-        let outage =
-            self.outage.get_or_insert(Outage { since: now, pause: PAUSE_MIN, why: String::new(), is_reported: false });
+        let outage = self.outage.get_or_insert(Outage { since: now, why: String::new(), is_reported: false });
         if outage.why != why {
             tracing::warn!(name, why, "the {role} failed; retrying");
             why.clone_into(&mut outage.why);
@@ -158,8 +175,5 @@ impl Status {
             self.may_fire = true;
             outage.is_reported = built_in_alerts::raise(&*self.node.backend, &rule, name, &message).await.is_ok();
         }
-        let half = outage.pause.0 / 2;
-        outage.pause = (outage.pause + outage.pause).min(PAUSE_MAX);
-        self.node.env.sleep(Span(half + (self.jitter.next_u64() % half as u64) as i64)).await;
     }
 }

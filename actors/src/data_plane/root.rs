@@ -1,4 +1,4 @@
-//! The root supervisor: starts the supervision tree and applies its strategies.
+//! The root supervisor: starts the data plane, and rebuilds it after a failure.
 
 use std::sync::Arc;
 
@@ -17,8 +17,9 @@ use millpond_store::{Put, Reader, Store};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::oneshot;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::supervision::{Branch, Failures, Strategy, TREE};
+use super::supervision::{Address, Branch, Rebuilds, Supervisor, mailbox};
 use crate::{
     device::{self, Directory, DirectoryMsg, quarantine_put},
     ingest::ingress::Ingress,
@@ -63,6 +64,7 @@ pub struct Arguments {
     pub health: Arc<HealthState>,
     pub site: Arc<Site>,
     pub ages: Arc<Ages>,
+    pub supervisor: Supervisor,
 }
 
 pub enum RootMsg {
@@ -82,18 +84,20 @@ pub enum RootMsg {
 #[derive(Clone)]
 pub struct Refs {
     pub journal: ActorRef<JournalMsg>,
-    pub directory: ActorRef<DirectoryMsg>,
+    pub directory: Address<DirectoryMsg>,
 }
 
 pub struct State {
     args: Arguments,
     ended: Option<oneshot::Sender<String>>,
     journal: ActorRef<JournalMsg>,
-    directory: ActorRef<DirectoryMsg>,
-    notifier: ActorRef<NotifierMsg>,
+    directory: Address<DirectoryMsg>,
+    notifier: Address<NotifierMsg>,
+    /// Stops the directory and the notifier.
+    _children: DropGuard,
     plane: Option<Arc<Pipeline>>,
     members: Vec<(ActorId, Branch, ActorCell)>,
-    failures: [Failures; TREE.len()],
+    rebuilds: Rebuilds,
     generation: u64,
     /// Whether the definitions are those that the site agreed on.
     agreed: bool,
@@ -116,13 +120,14 @@ impl Actor for Root {
     ) -> Result<State, ActorProcessingErr> {
         let recovered = recover(&args, None, None).await?;
         let (journal, _) = me.spawn_linked(None, Journal, journal_arguments(&args, &recovered)).await?;
-        let (directory, _) = me.spawn_linked(None, Directory, directory_arguments(&args, &journal)).await?;
-        let (notifier, _) = me.spawn_linked(None, Notifier, notifier_arguments(&args, &journal)).await?;
-        let members = vec![
-            (journal.get_id(), Branch::Journal, journal.get_cell()),
-            (directory.get_id(), Branch::Directory, directory.get_cell()),
-            (notifier.get_id(), Branch::Notifier, notifier.get_cell()),
-        ];
+        let children = CancellationToken::new();
+        let (directory, messages) = mailbox();
+        let child = Directory::new(directory_arguments(&args, &journal), directory.clone(), messages);
+        args.supervisor.spawn(Branch::Directory, "of devices", &children, child);
+        let (notifier, messages) = mailbox();
+        let child = Notifier { args: notifier_arguments(&args, &journal), me: notifier.clone(), messages };
+        args.supervisor.spawn(Branch::Notifier, "of alerts", &children, child);
+        let members = vec![(journal.get_id(), Branch::Journal, journal.get_cell())];
         let mut state = State {
             args,
             ended: Some(ended),
@@ -131,7 +136,8 @@ impl Actor for Root {
             notifier,
             plane: None,
             members,
-            failures: Default::default(),
+            rebuilds: Rebuilds::default(),
+            _children: children.drop_guard(),
             generation: 0,
             agreed: false,
             has_resumed: false,
@@ -178,35 +184,17 @@ impl Actor for Root {
             return Ok(());
         }
         tracing::error!(?branch, %error, "actor failed");
-        state.args.metrics.restarts(branch).inc();
-        match state.failures[branch as usize].judge(branch, state.args.env.now()) {
-            Strategy::NodeEnds => state.end(format!("{branch:?} failed: {error}")),
-            Strategy::OneForOne => state.restart(branch, &me).await?,
-            Strategy::OneForAll => state.rebuild_or_end(&me, None).await,
+        state.args.metrics.restarts.with_label_values(&[branch.name()]).inc();
+        if branch == Branch::Pipeline && state.rebuilds.allow(state.args.env.now()) {
+            state.rebuild_or_end(&me, None).await;
+        } else {
+            state.end(format!("{branch:?} failed: {error}"));
         }
         Ok(())
     }
 }
 
 impl State {
-    async fn restart(&mut self, branch: Branch, me: &ActorRef<RootMsg>) -> Result<(), ActorProcessingErr> {
-        let member = match branch {
-            Branch::Directory => {
-                let arguments = directory_arguments(&self.args, &self.journal);
-                self.directory = me.spawn_linked(None, Directory, arguments).await?.0;
-                (self.directory.get_id(), branch, self.directory.get_cell())
-            }
-            Branch::Notifier => {
-                let arguments = notifier_arguments(&self.args, &self.journal);
-                self.notifier = me.spawn_linked(None, Notifier, arguments).await?.0;
-                (self.notifier.get_id(), branch, self.notifier.get_cell())
-            }
-            Branch::Journal | Branch::Pipeline => return Ok(()),
-        };
-        self.members.push(member);
-        Ok(())
-    }
-
     async fn rebuild_or_end(&mut self, me: &ActorRef<RootMsg>, before: Option<Arc<Settings>>) {
         if let Err(error) = self.rebuild_plane(me, before).await {
             self.end(format!("cannot rebuild the data plane: {error}"));

@@ -3,64 +3,73 @@
 //! ```text
 //! root
 //! ├─ journal               fails → the node ends: without it nothing can be acknowledged
-//! ├─ directory             fails → only it restarts
-//! │   └─ device …          on demand, passivated when idle; fails → restarts when needed
-//! ├─ notifier              fails → only it restarts, and continues from the outbox
 //! └─ pipeline              one actor fails → all are rebuilt from the checkpoint and the journal
 //!     ├─ alerts
 //!     ├─ window …          one per definition
 //!     └─ shard …           one per `node.shards`
+//!
+//! supervisor               a child fails → only it restarts, after a pause
+//! ├─ directory
+//! │   └─ device …          on demand, passivated when idle; fails → restarts when needed
+//! ├─ notifier              continues from the outbox
+//! ├─ peer …                one per peer; its link is opened again
+//! ├─ uplink …              one per cloud; continues with what the cloud lacks
+//! ├─ site …                one per site from which records are fetched
+//! ├─ firmware …            its rollouts, exchanges and downloads
+//! └─ source …, sink …      also restart when the other system fails
+//!
+//! mesh                     fails → the node ends: only a start reads the state of the mesh from disk
 //! ```
 //!
-//! Children start in this order. When the node stops, shards stop first and the journal last.
+//! When the node stops, shards stop first and the journal last.
+
+mod outages;
+mod supervisor;
 
 use millpond_core::time::Span;
 use millpond_env::Mono;
 
-/// What happens when an actor fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Strategy {
-    /// Only the failed actor restarts.
-    OneForOne,
-    /// All actors of the branch are replaced.
-    OneForAll,
-    /// The node ends, and its supervisor (such as systemd) must restart it.
-    NodeEnds,
-}
+pub(crate) use self::outages::Outages;
+pub use self::supervisor::{Address, Child, Mailbox, Supervisor, mailbox};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The node ends after more failures of the pipeline than this within the time, because further rebuilds would not help.
+const REBUILDS_MAX: usize = 8;
+const REBUILDS_WITHIN: Span = Span::from_secs(60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Branch {
     Journal,
+    Pipeline,
     Directory,
     Notifier,
-    Pipeline,
+    Peer,
+    Uplink,
+    Site,
+    Firmware,
+    Source,
+    Sink,
 }
 
-/// The node ends after more failures than this within the time, because further restarts would not help.
-#[derive(Clone, Copy, Debug)]
-pub struct Intensity {
-    pub failures: usize,
-    pub within: Span,
+impl Branch {
+    /// In the order of the variants.
+    pub const NAMES: [&str; 10] =
+        ["journal", "pipeline", "directory", "notifier", "peer", "uplink", "site", "firmware", "source", "sink"];
+
+    pub fn name(self) -> &'static str {
+        Branch::NAMES[self as usize]
+    }
 }
 
-pub const TREE: [(Branch, Strategy, Intensity); 4] = [
-    (Branch::Journal, Strategy::NodeEnds, Intensity { failures: 0, within: Span::ZERO }),
-    (Branch::Directory, Strategy::OneForOne, Intensity { failures: 5, within: Span::from_secs(60) }),
-    (Branch::Notifier, Strategy::OneForOne, Intensity { failures: 5, within: Span::from_secs(60) }),
-    (Branch::Pipeline, Strategy::OneForAll, Intensity { failures: 8, within: Span::from_secs(60) }),
-];
-
-/// Recent failures of one branch.
+/// Recent failures of the pipeline.
 #[derive(Debug, Default)]
-pub struct Failures(Vec<Mono>);
+pub(crate) struct Rebuilds(Vec<Mono>);
 
-impl Failures {
-    /// Decides how to handle a failure of `branch` now.
-    pub fn judge(&mut self, branch: Branch, now: Mono) -> Strategy {
-        let (_, strategy, intensity) = TREE[branch as usize];
-        self.0.retain(|at| now.since(*at) < intensity.within);
+impl Rebuilds {
+    /// Notes a failure, and returns whether the pipeline is rebuilt.
+    pub fn allow(&mut self, now: Mono) -> bool {
+        self.0.retain(|at| now.since(*at) < REBUILDS_WITHIN);
         self.0.push(now);
-        if self.0.len() > intensity.failures { Strategy::NodeEnds } else { strategy }
+        self.0.len() <= REBUILDS_MAX
     }
 }
 
@@ -69,21 +78,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_branch_that_fails_too_often_ends_the_node() {
-        let mut failures = Failures::default();
-        for n in 0..8 {
-            assert_eq!(failures.judge(Branch::Pipeline, Mono(n)), Strategy::OneForAll);
-        }
-        assert_eq!(failures.judge(Branch::Pipeline, Mono(9)), Strategy::NodeEnds);
-        let later = Mono(0).after(Span::from_secs(120));
-        assert_eq!(failures.judge(Branch::Pipeline, later), Strategy::OneForAll);
-        assert_eq!(failures.judge(Branch::Journal, Mono(0)), Strategy::NodeEnds);
-    }
-
-    #[test]
-    fn the_tree_lists_its_branches_in_order() {
-        for (index, (branch, _, _)) in TREE.iter().enumerate() {
-            assert_eq!(*branch as usize, index);
-        }
+    fn a_pipeline_that_fails_too_often_ends_the_node() {
+        let mut rebuilds = Rebuilds::default();
+        assert!((0..8).all(|n| rebuilds.allow(Mono(n))));
+        assert!(!rebuilds.allow(Mono(9)));
+        assert!(rebuilds.allow(Mono(0).after(Span::from_secs(120))));
     }
 }

@@ -9,7 +9,7 @@ use millpond_core::{
 use millpond_env::Mono;
 use parking_lot::Mutex;
 
-use crate::journal::group::Room;
+use crate::{journal::group::Room, supervision::Outages};
 
 /// A journal without progress for this time counts as stalled.
 const STALLED_AFTER: Span = Span::from_secs(10);
@@ -18,7 +18,10 @@ const BRIEF: Span = Span::from_secs(1);
 
 /// The node's progress. Its actors write it, and `/healthz` reads it.
 #[derive(Debug)]
-pub struct HealthState(Mutex<State>);
+pub struct HealthState {
+    beats: Mutex<State>,
+    pub(crate) outages: Mutex<Outages>,
+}
 
 #[derive(Debug)]
 struct State {
@@ -36,7 +39,7 @@ struct State {
 
 impl HealthState {
     pub fn new(now: Mono) -> HealthState {
-        HealthState(Mutex::new(State {
+        let beats = State {
             beat: now,
             room: Room::Enough,
             failure: None,
@@ -45,7 +48,8 @@ impl HealthState {
             schema_problems: Vec::new(),
             site_problems: Vec::new(),
             is_held_up: false,
-        }))
+        };
+        HealthState { beats: Mutex::new(beats), outages: Mutex::default() }
     }
 
     /// Reports that the journal made progress or had nothing to do.
@@ -112,6 +116,7 @@ impl HealthState {
                 Room::Failing { .. } => reasons.push("the disk reports errors: new events are refused (MP0405)".into()),
             }
             reasons.extend(beats.schema_problems.iter().chain(&beats.site_problems).cloned());
+            reasons.extend(self.outages.lock().reasons(now));
             let disk_fails = matches!(beats.room, Room::Failing { .. });
             let failing = stalled || disk_fails || beats.ended.is_some() || beats.failure.is_some();
             let status = match (failing, reasons.is_empty()) {
@@ -127,7 +132,7 @@ impl HealthState {
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
-        f(&mut self.0.lock())
+        f(&mut self.beats.lock())
     }
 }
 

@@ -17,7 +17,7 @@ use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector,
 };
 
-use crate::data_plane::supervision::{Branch, TREE};
+use crate::data_plane::supervision::Branch;
 
 #[derive(Debug)]
 pub struct Metrics {
@@ -29,7 +29,7 @@ pub struct Metrics {
     pub summaries: SummaryMetrics,
     fired: IntCounterVec,
     late: IntCounterVec,
-    restarts: IntCounterVec,
+    pub restarts: IntCounterVec,
     pub clock: ClockMetrics,
     pub store_bytes: IntGauge,
     pub in_flight_bytes: IntGauge,
@@ -254,17 +254,13 @@ impl Metrics {
         for state in [AlertState::Pending, AlertState::Firing, AlertState::Resolved] {
             self.alerts.changes(state);
         }
-        for (branch, ..) in TREE {
-            self.restarts(branch);
+        for branch in Branch::NAMES {
+            self.restarts.with_label_values(&[branch]);
         }
     }
 
     pub fn window(&self, name: &str) -> WindowMetrics {
         WindowMetrics { fired: self.fired.with_label_values(&[name]), late: self.late.with_label_values(&[name]) }
-    }
-
-    pub fn restarts(&self, branch: Branch) -> IntCounter {
-        self.restarts.with_label_values(&[format!("{branch:?}").to_lowercase().as_str()])
     }
 }
 
@@ -358,6 +354,6 @@ mod tests {
         assert_eq!(series("millpond_journal_dropped_events_total"), Some(Class::ALL.len()));
         assert_eq!(series("millpond_events_rejected_total"), Some(Reason::ALL.len()));
         assert_eq!(series("millpond_alert_changes_total"), Some(3));
-        assert_eq!(series("millpond_actor_failures_total"), Some(TREE.len()));
+        assert_eq!(series("millpond_actor_failures_total"), Some(Branch::NAMES.len()));
     }
 }

@@ -28,6 +28,7 @@ use crate::{
     monitoring::metrics::AlertMetrics,
     notifier::{NotifierMsg, outbox_key},
     settings::Settings,
+    supervision::Address,
 };
 
 const TICK: Span = Span::from_millis(500);
@@ -61,7 +62,7 @@ pub struct Arguments {
     /// Signals from the recovery. Those that are already known change nothing.
     pub backlog: Vec<Signal>,
     pub journal: ActorRef<JournalMsg>,
-    pub notifier: ActorRef<NotifierMsg>,
+    pub notifier: Address<NotifierMsg>,
     pub broker: Arc<Broker>,
     pub metrics: AlertMetrics,
     /// Counts how often rules fire; outlives the actor.
@@ -228,7 +229,7 @@ impl State {
             }
             changed.iter().for_each(|alert| self.show(alert));
             if notified {
-                let _ = self.args.notifier.cast(NotifierMsg::Wake);
+                self.args.notifier.cast(NotifierMsg::Wake);
             }
         }
     }

@@ -49,12 +49,13 @@ pub use self::{
 pub async fn start(env: &Env, config: &Config, node: &Node) -> Result<DropGuard, ApiError> {
     let service = Arc::new(Service::open(env, config, node).await?);
     node.edge.running.serve_firmware(&(service.clone() as _));
-    service.spawn(service.clone().run());
+    service.spawn("rollout", Service::run);
     if let Some(mesh) = &node.mesh {
         mesh.firmware_links().serve(Arc::downgrade(&service) as _);
-        service.spawn(exchange::with_peers(service.clone(), mesh.firmware_links()));
-        service.spawn(exchange::with_clouds(service.clone(), mesh.firmware_links()));
-        service.spawn(fetch::run(service.clone(), mesh.firmware_links()));
+        let [peers, clouds, files] = [(); 3].map(|()| mesh.firmware_links());
+        service.spawn("exchange with peers", move |service| exchange::with_peers(service, peers.clone()));
+        service.spawn("exchange with clouds", move |service| exchange::with_clouds(service, clouds.clone()));
+        service.spawn("download", move |service| fetch::run(service, files.clone()));
     }
     Ok(service.stop.clone().drop_guard())
 }

@@ -7,7 +7,11 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_actors::{JournalWriter, config::Config};
+use millpond_actors::{
+    JournalWriter,
+    config::Config,
+    supervision::{Branch, Supervisor},
+};
 use millpond_api::{
     backend::Backend,
     devices::Fields,
@@ -56,6 +60,7 @@ pub struct Service {
     backend: Arc<dyn Backend>,
     broker: Arc<Broker>,
     writer: JournalWriter,
+    supervisor: Supervisor,
     state: Mutex<State>,
     offers_changed: Notify,
 }
@@ -95,6 +100,7 @@ impl Service {
             backend: running.node.clone(),
             broker: running.broker.clone(),
             writer: running.writer.clone(),
+            supervisor: running.supervisor.clone(),
             state: Mutex::new(state),
             offers_changed: Notify::new(),
         };
@@ -103,9 +109,13 @@ impl Service {
         Ok(service)
     }
 
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.stop.clone();
-        self.env.spawn(async move { stop.run_until_cancelled(task).await.unwrap_or_default() });
+    /// Runs a task under the supervisor until the service stops.
+    pub fn spawn<Run>(self: &Arc<Self>, name: &str, task: impl Fn(Arc<Service>) -> Run + Send + 'static)
+    where
+        Run: Future<Output = ()> + Send,
+    {
+        let service = self.clone();
+        self.supervisor.spawn(Branch::Firmware, name, &self.stop, move || task(service.clone()));
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {

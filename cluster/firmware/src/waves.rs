@@ -1,7 +1,10 @@
 //! Starts a rollout, opens its waves, and rolls it back.
 
 use millpond_api::firmware::{FirmwarePhase as Phase, FirmwareStep as Step, NewFirmwareRollout};
-use millpond_core::schema::Pattern;
+use millpond_core::{
+    planted::{self, Bug},
+    schema::Pattern,
+};
 use millpond_query::ApiError;
 
 use crate::{
@@ -33,7 +36,7 @@ impl Rollout {
     }
 
     pub fn has_reached(&self, device: &Device) -> bool {
-        self.rank(device) <= self.through
+        self.rank(device) <= self.through || planted::is(Bug::IgnoreWaves)
     }
 
     pub fn step_of(&self, device: &Device) -> Step {

@@ -233,12 +233,13 @@ impl Mesh {
         }
     }
 
-    /// Called after a panic. The state may no longer match what the peers were sent, so all links are closed and opened
-    /// again.
-    fn recover(&mut self) {
-        tracing::error!("the mesh panicked on a message; reconnecting to all peers");
+    /// Called after a panic. The state may be half changed, and only a start reads it from disk, so the node ends. Its
+    /// peers take over at once, because the links close.
+    fn fail(&self) {
         self.context.metrics.panics.inc();
-        self.connections.close_all("mesh restarted");
+        self.connections.close_all("internal error");
+        (self.context.node.end)("the mesh panicked".to_owned());
+        self.context.actor.stop(None);
     }
 
     fn event(&mut self, event: Event) {
@@ -369,9 +370,12 @@ impl Actor for MeshActor {
     async fn handle(&self, _: ActorRef<MeshMsg>, msg: MeshMsg, mesh: &mut Mesh) -> Result<(), ActorProcessingErr> {
         let env = mesh.context.env.clone();
         env.schedule_point().await;
-        // The data plane works without the mesh, and the mesh continues without the message that made it panic.
-        if catch_unwind(AssertUnwindSafe(|| mesh.handle(msg))).is_err() {
-            mesh.recover();
+        let handle = || {
+            env.trace.panic_point("mesh");
+            mesh.handle(msg);
+        };
+        if catch_unwind(AssertUnwindSafe(handle)).is_err() {
+            mesh.fail();
         }
         Ok(())
     }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use millpond_actors::{DataPlane, DeviceQuery, Fill, Found, JournalWriter, Settings, journal::ages::Ages, site::Site};
+use millpond_actors::{
+    DataPlane, DeviceQuery, Fill, Found, JournalWriter, Settings, journal::ages::Ages, site::Site,
+    supervision::Supervisor,
+};
 use millpond_api::backend::Backend;
 use millpond_core::{admission::Known, ids::Incarnation, problem::SpecProblem};
 use millpond_gateway::broker::Broker;
@@ -33,6 +36,7 @@ pub(super) struct DataPlaneAccess {
     pub incarnation: Incarnation,
     pub boots: u32,
     pub registry: Registry,
+    pub supervisor: Supervisor,
 }
 
 impl DataPlaneAccess {
@@ -55,6 +59,7 @@ impl DataPlaneAccess {
             incarnation: running.opened.incarnation,
             boots: running.opened.boots,
             registry: running.registry.clone(),
+            supervisor: running.supervisor.clone(),
         }
     }
 }

@@ -11,6 +11,7 @@ use super::{
     MeshMsg,
     actor::Mesh,
     journal_writer::{Job, Then},
+    peer::PeerMsg,
     replication::Push,
     roster,
     twins::Part,
@@ -46,16 +47,18 @@ impl Mesh {
             }
 
             Effect::Push { to, track, first, last, version } => {
-                self.connections.push(to, Push { track, first, last, version });
+                self.connections.cast(to, PeerMsg::Push(Push { track, first, last, version }));
             }
-            Effect::Fetch { id, from, run, bytes_max } => self.fetch(id, from, run, bytes_max),
+            Effect::Fetch { id, from, run, bytes_max } => {
+                self.connections.cast(from, PeerMsg::Fetch { id, wanted: run, bytes_max });
+            }
             Effect::Store(run) => {
                 self.context.metrics.kept(&run);
                 self.publish_alerts(&run);
                 self.replicas.keep(run);
             }
             Effect::StoreCheckpoint(checkpoint) => self.replicas.keep_checkpoint(checkpoint),
-            Effect::Compare { with } => self.compare(with),
+            Effect::Compare { with } => self.connections.cast(with, PeerMsg::Compare),
             Effect::Succeed { common, newest } => {
                 self.succeed(common.unwrap_or(self.context.node.site.head()), newest);
             }

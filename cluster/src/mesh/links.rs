@@ -3,44 +3,41 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use bytes::Bytes;
-use millpond_actors::{config::Config, settings::SiteSettings};
-use millpond_core::{
-    ids::Origin,
-    record::{Class, Track},
-    time::Span,
+use millpond_actors::{
+    config::Config,
+    settings::SiteSettings,
+    supervision::{Address, Branch, mailbox},
 };
+use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::{Marks, catalog::Register};
 use millpond_proto::{
     mesh::Input,
     paths::Paths,
     wire::{self, Message, Reply},
 };
-use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     MeshMsg,
-    actor::Mesh,
+    actor::{Context, Mesh},
     metrics,
-    replication::{self, Push},
+    peer::{PeerActor, PeerMsg},
 };
 use crate::transport::{Link, LinkId, Network};
 
 /// Timeout of a request that only tests how a peer responds to unknown requests.
 const TIMEOUT: Span = Span::from_secs(5);
 
-/// The open connections, by peer.
+/// The open links and the actors of the peers. An actor starts with its peer's first link, and ends with the mesh.
 #[derive(Default)]
-pub(super) struct Connections(BTreeMap<Origin, Connection>);
-
-struct Connection {
-    link: Link,
-    /// By track, so that results do not wait while events are read.
-    pushes: [mpsc::UnboundedSender<Push>; 2],
+pub(super) struct Connections {
+    links: BTreeMap<Origin, Link>,
+    actors: BTreeMap<Origin, Address<PeerMsg>>,
 }
 
 impl Connections {
     pub fn link(&self, peer: Origin) -> Option<&Link> {
-        self.0.get(&peer).map(|connection| &connection.link)
+        self.links.get(&peer)
     }
 
     /// The links to those of the peers that are connected.
@@ -49,7 +46,7 @@ impl Connections {
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Link> {
-        self.0.values().map(|connection| &connection.link)
+        self.links.values()
     }
 
     pub fn addresses(&self) -> Vec<(Origin, SocketAddr)> {
@@ -68,10 +65,22 @@ impl Connections {
         }
     }
 
-    pub fn push(&self, to: Origin, push: Push) {
-        if let Some(connection) = self.0.get(&to) {
-            let _ = connection.pushes[push.track as usize].send(push);
+    pub fn cast(&self, to: Origin, message: PeerMsg) {
+        if let Some(actor) = self.actors.get(&to) {
+            actor.cast(message);
         }
+    }
+
+    fn open(&mut self, context: &Context, link: Link) {
+        let peer = link.peer();
+        let actor = self.actors.entry(peer).or_insert_with(|| {
+            let (actor, messages) = mailbox();
+            let child = PeerActor::new(context, peer, messages);
+            context.node.supervisor.spawn(Branch::Peer, &peer.short(), &CancellationToken::new(), child);
+            actor
+        });
+        actor.cast(PeerMsg::Link(Some(link.clone())));
+        self.links.insert(peer, link);
     }
 
     pub fn close(&self, peer: Origin, why: &str) {
@@ -92,20 +101,10 @@ impl Mesh {
             return;
         }
         tracing::info!(peer = %peer.short(), remote = %addr, "linked");
-        let pushes = Track::ALL.map(|_| {
-            let (push, pushes) = mpsc::unbounded_channel();
-            let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-            let failed = move |track| {
-                let _ = actor.cast(MeshMsg::Input(Input::PushFailed { to: peer, track }));
-            };
-            let reader = self.context.node.reader.clone();
-            self.context.env.spawn(replication::push(env, reader, self.context.me, link.clone(), pushes, failed));
-            push
-        });
         let id = link.id();
-        self.connections.0.insert(peer, Connection { link, pushes });
+        self.connections.open(&self.context, link);
         self.input(Input::Opened { peer, link: id, addr });
-        self.context.metrics.links.set(self.connections.0.len() as i64);
+        self.context.metrics.links.set(self.connections.links.len() as i64);
     }
 
     pub(super) fn closed(&mut self, peer: Origin, link: LinkId, why: &str) {
@@ -113,14 +112,15 @@ impl Mesh {
             return;
         }
         tracing::info!(peer = %peer.short(), why, "link closed");
-        self.connections.0.remove(&peer);
+        self.connections.links.remove(&peer);
+        self.connections.cast(peer, PeerMsg::Link(None));
         self.input(Input::Closed { peer, link });
-        self.context.metrics.links.set(self.connections.0.len() as i64);
+        self.context.metrics.links.set(self.connections.links.len() as i64);
     }
 
     pub(super) fn ping(&self) {
         let ping = Message::Ping { sent_ns: self.context.env.now().0 };
-        self.connections.0.keys().for_each(|peer| self.connections.send(*peer, Class::Alert, &ping));
+        self.connections.links.keys().for_each(|peer| self.connections.send(*peer, Class::Alert, &ping));
         self.send_unknown();
     }
 

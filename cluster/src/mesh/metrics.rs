@@ -59,10 +59,7 @@ impl MeshMetrics {
             )?,
             panics: register(
                 registry,
-                IntCounter::new(
-                    "millpond_site_panics_total",
-                    "Panics of the mesh, after which it reconnected to all peers",
-                )?,
+                IntCounter::new("millpond_site_panics_total", "Panics of the mesh, after which the node ends")?,
             )?,
             rejected_definitions: register(
                 registry,

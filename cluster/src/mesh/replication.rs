@@ -1,7 +1,8 @@
-//! Sends, fetches and serves records. Reading them takes time, so each peer and each fetch has its own task.
+//! Sends, fetches and serves records. These tasks belong to the actor of a peer.
 
 use std::{ops::ControlFlow, sync::Arc};
 
+use millpond_actors::supervision::Mailbox;
 use millpond_core::{
     ids::{Origin, Seq},
     planted::{self, Bug},
@@ -10,16 +11,15 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_proto::{
-    mesh::Input,
-    replication::{FetchEnd, FetchId, JournalId, RunKey},
+    replication::{FetchEnd, JournalId, RunKey},
     wire::{self, Message, RUN_BYTES_MAX, Reply, Request, Run},
 };
 use millpond_store::{ReadError, Reader};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 
 use super::{
-    MeshMsg,
     actor::Mesh,
+    peer::PeerMsg,
     record_reader::{self, Source},
     replicas,
 };
@@ -46,23 +46,6 @@ pub(super) struct Push {
 }
 
 impl Mesh {
-    pub(super) fn fetch(&self, id: FetchId, from: Origin, wanted: RunKey, bytes_max: u64) {
-        let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-        let link = self.connections.link(from).cloned();
-        self.context.env.spawn(async move {
-            let how = match link {
-                Some(link) => {
-                    let each = |run| {
-                        let _ = actor.cast(MeshMsg::Input(Input::Fetched { from, run }));
-                    };
-                    fetch(&env, &link, wanted, bytes_max, each).await
-                }
-                None => FetchEnd::Failed,
-            };
-            let _ = actor.cast(MeshMsg::Input(Input::FetchEnded { id, how }));
-        });
-    }
-
     /// Serves a range of records to a peer.
     pub(super) fn repair(&self, from: Origin, wanted: RunKey, bytes_max: u64, replies: Replies) {
         let RunKey { journal_id, track, first, last } = wanted;
@@ -72,8 +55,8 @@ impl Mesh {
         };
         let source = Source { journal_id, track, version };
         let ranges = self.core.replication().offered(journal_id, track, first, last);
-        let (env, permits, reader) = (self.context.env.clone(), self.permits.clone(), self.reader_of(journal_id));
-        self.context.env.spawn(repair(env, permits, reader, source, ranges, bytes_max, replies));
+        let (permits, reader) = (self.permits.clone(), self.reader_of(journal_id));
+        self.connections.cast(from, PeerMsg::Serve(Repair { permits, reader, source, ranges, bytes_max, replies }));
     }
 
     /// This node's journal, or its replica of another one.
@@ -120,8 +103,8 @@ pub(super) async fn push(
     reader: Reader,
     me: JournalId,
     link: Link,
-    mut queue: mpsc::UnboundedReceiver<Push>,
-    failed: impl Fn(Track),
+    mut queue: Mailbox<Push>,
+    failed: impl Fn(),
 ) {
     while let Some(push) = queue.recv().await {
         let (reader, source) = (reader.clone(), Source { journal_id: me, track: push.track, version: push.version });
@@ -136,14 +119,14 @@ pub(super) async fn push(
         match frames.await {
             Some(Ok(frames)) => {
                 if !frames.into_iter().all(|frame| link.send(class_of(push.track), frame)) {
-                    failed(push.track);
+                    failed();
                 }
             }
             Some(Err(error)) => {
                 tracing::debug!(%error, "reading records to push failed");
-                failed(push.track);
+                failed();
             }
-            None => return,
+            None => failed(),
         }
     }
 }
@@ -183,48 +166,52 @@ pub(super) async fn fetch(
     }
 }
 
-/// Sends the records of ranges that this node has. `ranges` must not include missing records, because a run claims to
-/// be complete.
-async fn repair(
-    env: Env,
+/// A peer's request for records.
+pub(super) struct Repair {
     permits: Arc<Semaphore>,
     reader: Option<Reader>,
     source: Source,
+    /// Without missing records, because a run claims to be complete.
     ranges: Vec<(u64, u64)>,
     bytes_max: u64,
-    mut replies: Replies,
-) {
-    let Some(reader) = reader.filter(|_| !ranges.is_empty()) else {
-        let _ = replies.send(wire::encode(&Reply::Unknown)).await;
-        return replies.finish();
-    };
-    let Ok(_permit) = permits.try_acquire_owned() else { return busy(replies).await };
-    let mut left = bytes_max.clamp(RUN_BYTES_MAX as u64, BYTES_MAX);
-    let frames = env.unblock(move || {
-        let mut frames = Vec::new();
-        for (first, last) in ranges {
-            record_reader::read(&reader, source, Seq(first), Seq(last), |run| {
-                left = left.saturating_sub(run.bytes() as u64);
-                frames.push(wire::encode(&Reply::Run(run)));
-                if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            })?;
-            if left == 0 {
-                break;
+    replies: Replies,
+}
+
+impl Repair {
+    pub async fn serve(self, env: Env) {
+        let Repair { permits, reader, source, ranges, bytes_max, mut replies } = self;
+        let Some(reader) = reader.filter(|_| !ranges.is_empty()) else {
+            let _ = replies.send(wire::encode(&Reply::Unknown)).await;
+            return replies.finish();
+        };
+        let Ok(_permit) = permits.try_acquire_owned() else { return busy(replies).await };
+        let mut left = bytes_max.clamp(RUN_BYTES_MAX as u64, BYTES_MAX);
+        let frames = env.unblock(move || {
+            let mut frames = Vec::new();
+            for (first, last) in ranges {
+                record_reader::read(&reader, source, Seq(first), Seq(last), |run| {
+                    left = left.saturating_sub(run.bytes() as u64);
+                    frames.push(wire::encode(&Reply::Run(run)));
+                    if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                })?;
+                if left == 0 {
+                    break;
+                }
+            }
+            Ok::<_, ReadError>(frames)
+        });
+        let frames = match frames.await {
+            Some(Ok(frames)) => frames,
+            // The replica was closed for a moment, or is damaged. Other nodes may have the records.
+            Some(Err(_)) | None => vec![wire::encode(&Reply::Unknown)],
+        };
+        for frame in frames {
+            if replies.send(frame).await.is_err() {
+                return;
             }
         }
-        Ok::<_, ReadError>(frames)
-    });
-    let frames = match frames.await {
-        Some(Ok(frames)) => frames,
-        // The replica was closed for a moment, or is damaged. Other nodes may have the records.
-        Some(Err(_)) | None => vec![wire::encode(&Reply::Unknown)],
-    };
-    for frame in frames {
-        if replies.send(frame).await.is_err() {
-            return;
-        }
+        replies.finish();
     }
-    replies.finish();
 }
 
 /// Asks the peer to repeat its request later.

@@ -6,52 +6,55 @@
 //! `sites/delivery.rs` does the same with a cloud. When they differ, the node stops accepting events and restarts with
 //! a new incarnation ([`Succession`]).
 
+use std::sync::Arc;
+
+use millpond_actors::site::Site;
 use millpond_core::{
-    ids::{Incarnation, Origin, Seq},
+    ids::{Incarnation, Seq},
     time::Span,
 };
+use millpond_env::Env;
 use millpond_proto::{
     mesh::Input,
     replication::JournalId,
     wire::{Reply, Request},
 };
+use millpond_store::Reader;
 
-use super::{MeshMsg, actor::Mesh, peer_requests::ask as request};
-use crate::{lineage, succession::Succession};
+use super::{actor::Mesh, peer_requests::ask as request};
+use crate::{lineage, succession::Succession, transport::Link};
 
 const TIMEOUT: Span = Span::from_secs(5);
 const AGAIN: Span = Span::from_secs(1);
 
-impl Mesh {
-    /// Compares the peer's replica of this node's journal with the journal, and retries until the peer responds or the
-    /// link closes.
-    pub(super) fn compare(&self, with: Origin) {
-        let Some(link) = self.connections.link(with).cloned() else { return };
-        let (env, actor, node) = (self.context.env.clone(), self.context.actor.clone(), &self.context.node);
-        let (reader, site, JournalId { origin, incarnation }) =
-            (node.reader.clone(), node.site.clone(), self.context.me);
-        self.context.env.spawn(async move {
-            let ask = async |at: Vec<Seq>| {
-                let count = at.len();
-                match request(&env, &link, TIMEOUT, &Request::Stamps { origin, incarnation, at }).await? {
-                    Reply::Stamps(stamps) => Some(stamps),
-                    // The peer's version does not support this request.
-                    _ => Some(vec![None; count]),
-                }
-            };
-            loop {
-                if let Some(common) = lineage::compare(&env, &reader, site.head(), ask).await {
-                    let _ = actor.cast(MeshMsg::Input(Input::Compared { with, link: link.id(), common }));
-                    return;
-                }
-                if link.is_closed() {
-                    return;
-                }
-                env.sleep(AGAIN).await;
-            }
-        });
+/// Compares the peer's replica of this node's journal with the journal, and retries until the peer responds or the link
+/// closes.
+pub(super) async fn compare(
+    env: Env,
+    reader: Reader,
+    site: Arc<Site>,
+    me: JournalId,
+    link: Link,
+    report: impl Fn(Input),
+) {
+    let JournalId { origin, incarnation } = me;
+    let ask = async |at: Vec<Seq>| {
+        let count = at.len();
+        match request(&env, &link, TIMEOUT, &Request::Stamps { origin, incarnation, at }).await? {
+            Reply::Stamps(stamps) => Some(stamps),
+            // The peer's version does not support this request.
+            _ => Some(vec![None; count]),
+        }
+    };
+    while !link.is_closed() {
+        if let Some(common) = lineage::compare(&env, &reader, site.head(), ask).await {
+            return report(Input::Compared { with: link.peer(), link: link.id(), common });
+        }
+        env.sleep(AGAIN).await;
     }
+}
 
+impl Mesh {
     /// The peers have the same records as this node only up to `common`. `newest` is the newest incarnation that they
     /// know.
     pub(crate) fn succeed(&mut self, common: Seq, newest: Incarnation) {

@@ -28,6 +28,7 @@ pub trait Responder: Send + Sync {
     async fn respond(&self, site: Option<&str>, request: &[u8]) -> Option<Bytes>;
 }
 
+#[derive(Clone)]
 pub struct FirmwareLinks(pub(crate) Sites);
 
 impl FirmwareLinks {

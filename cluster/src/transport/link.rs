@@ -4,6 +4,7 @@ use std::{fmt, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record::Class, time::Span};
+use millpond_env::Env;
 pub use millpond_proto::links::LinkId;
 use parking_lot::Mutex;
 use quinn::{Connection, VarInt};
@@ -106,6 +107,15 @@ impl Link {
         self.0.connection.close(VarInt::from_u32(GOODBYE), why.as_bytes());
     }
 
+    /// Starts a task that reads or writes the link. If it panics, the link closes instead of staying half open.
+    pub(super) fn spawn(&self, env: &Env, task: impl Future<Output = ()> + Send + 'static) {
+        let guard = CloseOnPanic(self.clone());
+        env.spawn(async move {
+            let _guard = guard;
+            task.await;
+        });
+    }
+
     pub(super) fn end(&self, code: u32, why: &str) {
         self.0.connection.close(VarInt::from_u32(code), why.as_bytes());
     }
@@ -147,5 +157,15 @@ impl fmt::Debug for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Inner { peer, id, .. } = &*self.0;
         f.debug_struct("Link").field("peer", peer).field("id", id).finish_non_exhaustive()
+    }
+}
+
+struct CloseOnPanic(Link);
+
+impl Drop for CloseOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.close("internal error");
+        }
     }
 }

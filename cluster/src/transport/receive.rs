@@ -48,9 +48,9 @@ async fn take(pool: &Arc<Semaphore>, length: usize) -> Result<OwnedSemaphorePerm
 /// Starts the readers of a connection. They stop when it closes.
 pub(super) fn start(shared: &Arc<Shared>, link: &Link) {
     let credits = Arc::new(Credits::new());
-    shared.env.spawn(accept_pushes(shared.clone(), link.clone(), credits.clone()));
-    shared.env.spawn(accept_requests(shared.clone(), link.clone(), credits));
-    shared.env.spawn(datagrams(shared.clone(), link.clone()));
+    link.spawn(&shared.env, accept_pushes(shared.clone(), link.clone(), credits.clone()));
+    link.spawn(&shared.env, accept_requests(shared.clone(), link.clone(), credits));
+    link.spawn(&shared.env, datagrams(shared.clone(), link.clone()));
 }
 
 /// Reads the one stream of a peer's express connection.
@@ -67,7 +67,7 @@ pub(super) async fn express(shared: &Shared, link: &Link, connection: Connection
 async fn accept_pushes(shared: Arc<Shared>, link: Link, credits: Arc<Credits>) {
     while let Ok(stream) = link.connection().accept_uni().await {
         let (events, link, credits) = (shared.clone(), link.clone(), credits.clone());
-        shared.env.spawn(async move {
+        link.clone().spawn(&shared.env, async move {
             let read = pushes(&events, &link, &credits, stream).await;
             end(&link, read);
         });
@@ -89,7 +89,7 @@ async fn pushes(shared: &Shared, link: &Link, credits: &Credits, mut stream: Rec
 async fn accept_requests(shared: Arc<Shared>, link: Link, credits: Arc<Credits>) {
     while let Ok((send, stream)) = link.connection().accept_bi().await {
         let (events, link, credits) = (shared.clone(), link.clone(), credits.clone());
-        shared.env.spawn(async move {
+        link.clone().spawn(&shared.env, async move {
             let read = request(&events, &link, &credits, send, stream).await;
             end(&link, read);
         });

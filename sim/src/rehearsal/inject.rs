@@ -136,9 +136,9 @@ impl Rehearsal {
                 self.world.core().note(host, "repair", outcome.as_bytes());
                 self.repairs[at].push((now, outcome));
             }
-            Fault::Panic { .. } => {
+            Fault::Panic { actor, .. } => {
                 let handlers = 1 + injection.at_ns % PANIC_WITHIN;
-                self.world.mishaps(host).panic_in(handlers);
+                self.world.mishaps(host).panic_in(handlers, actor);
             }
             Fault::Poison { device, place, .. } => {
                 if let Some(place) = known_trip(&place) {
@@ -247,7 +247,7 @@ impl Rehearsal {
                 disk.fail_syncs(0);
             });
             self.reset_disk_speed(host);
-            self.world.mishaps(host).panic_in(0);
+            self.world.mishaps(host).panic_in(0, None);
         }
         self.stores().for_each(|store| store.set(StoreSpec::CALM));
         self.under_way.clear();

@@ -144,7 +144,12 @@ pub enum Fault {
     /// An operator ends the program, repairs its journal and starts it again.
     Repair { node: String },
     /// An actor of the node panics.
-    Panic { node: String },
+    Panic {
+        node: String,
+        /// `mesh`, or a branch of the supervisor, such as `peer`. Default: any actor.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        actor: Option<String>,
+    },
     /// From the next start on, the data of a device makes its shard panic: in its `gate` or in its `windows`.
     Poison { node: String, device: String, place: String },
     /// A share of the devices sends nothing, and then everything it measured.
@@ -188,7 +193,7 @@ impl Fault {
             | Fault::FailingSyncs { node, .. }
             | Fault::PoorStore { node, .. }
             | Fault::Repair { node }
-            | Fault::Panic { node }
+            | Fault::Panic { node, .. }
             | Fault::Poison { node, .. } => Some(node),
             Fault::Silence { .. } | Fault::ReconnectStorm { .. } | Fault::FailingReceiver { .. } => None,
         }

@@ -26,14 +26,22 @@ pub const INJECTED: &str = "injected panic";
 pub struct Mishaps {
     /// Handlers that may still pass before one panics; 0: none will.
     countdown: AtomicU64,
+    /// The branch of the supervision tree whose next actor panics.
+    branch: Mutex<Option<String>>,
     /// Devices whose data makes a place in the node fail.
     trips: Mutex<BTreeMap<&'static str, String>>,
 }
 
 impl Mishaps {
-    /// The `handlers`-th handler of an actor from now on panics (from 1).
-    pub fn panic_in(&self, handlers: u64) {
-        self.countdown.store(handlers, Ordering::Relaxed);
+    /// The `handlers`-th handler of an actor from now on panics (from 1), or with `branch` the next actor of that.
+    pub fn panic_in(&self, handlers: u64, branch: Option<String>) {
+        self.countdown.store(if branch.is_some() { 0 } else { handlers }, Ordering::Relaxed);
+        *self.branch.lock() = branch;
+    }
+
+    pub(crate) fn strike_in(&self, branch: &str) {
+        let is_due = self.branch.lock().take_if(|wanted| wanted == branch).is_some();
+        assert!(!is_due, "{INJECTED}");
     }
 
     /// From the next start of an actor on, data of `device` makes `place` panic.

@@ -61,6 +61,10 @@ impl Trace for HostTrace {
         self.core.yields()
     }
 
+    fn panic_point(&self, branch: &'static str) {
+        self.mishaps.strike_in(branch);
+    }
+
     fn trips(&self, place: &'static str) -> Option<String> {
         self.mishaps.trips(place)
     }

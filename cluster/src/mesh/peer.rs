@@ -1,0 +1,120 @@
+//! The actor of one peer. It owns the link, and the tasks that push, fetch, serve and compare records over it.
+//!
+//! After a panic the link is closed. The core then handles that like any lost link: it dials again, and the two nodes
+//! exchange what each one lacks. The links to other peers stay as they are.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use millpond_actors::{
+    site::Site,
+    supervision::{Address, Child, Mailbox, mailbox},
+};
+use millpond_core::{ids::Origin, record::Track};
+use millpond_env::Env;
+use millpond_proto::{
+    mesh::Input,
+    replication::{FetchEnd, FetchId, JournalId, RunKey},
+};
+use millpond_store::Reader;
+use ractor::ActorRef;
+
+use super::{
+    MeshMsg,
+    actor::Context,
+    replication::{self, Push, Repair},
+    restored,
+};
+use crate::transport::Link;
+
+pub(super) enum PeerMsg {
+    /// A new link replaces the present one. `None` when that has closed.
+    Link(Option<Link>),
+    Push(Push),
+    Fetch {
+        id: FetchId,
+        wanted: RunKey,
+        bytes_max: u64,
+    },
+    Serve(Repair),
+    /// Compares the peer's replica of this node's journal with the journal.
+    Compare,
+}
+
+pub(super) struct PeerActor {
+    peer: Origin,
+    messages: Mailbox<PeerMsg>,
+    mesh: ActorRef<MeshMsg>,
+    /// This node's journal.
+    me: JournalId,
+    reader: Reader,
+    site: Arc<Site>,
+}
+
+struct Connection {
+    link: Link,
+    /// By track, so that results do not wait while events are read.
+    pushes: [Address<Push>; 2],
+}
+
+impl PeerActor {
+    pub fn new(context: &Context, peer: Origin, messages: Mailbox<PeerMsg>) -> PeerActor {
+        let Context { node, actor, me, .. } = context;
+        PeerActor { peer, messages, mesh: actor.clone(), me: *me, reader: node.reader.clone(), site: node.site.clone() }
+    }
+
+    /// Passes inputs to the core.
+    fn reporter(&self) -> impl Fn(Input) + use<> {
+        let mesh = self.mesh.clone();
+        move |input| drop(mesh.cast(MeshMsg::Input(input)))
+    }
+
+    fn connect(&self, env: &Env, link: Link) -> Connection {
+        let pushes = Track::ALL.map(|track| {
+            let ((pushes, queue), report, to) = (mailbox(), self.reporter(), self.peer);
+            let failed = move || report(Input::PushFailed { to, track });
+            env.spawn(replication::push(env.clone(), self.reader.clone(), self.me, link.clone(), queue, failed));
+            pushes
+        });
+        Connection { link, pushes }
+    }
+
+    fn fetch(&self, env: Env, link: Link, id: FetchId, wanted: RunKey, bytes_max: u64) {
+        let (report, from) = (self.reporter(), self.peer);
+        env.clone().spawn(async move {
+            let each = |run| report(Input::Fetched { from, run });
+            let how = replication::fetch(&env, &link, wanted, bytes_max, each).await;
+            report(Input::FetchEnded { id, how });
+        });
+    }
+}
+
+#[async_trait]
+impl Child for PeerActor {
+    async fn run(&mut self, env: Env) {
+        let mut connection = None;
+        while let Some(message) = self.messages.recv().await {
+            match (message, &connection) {
+                (PeerMsg::Link(link), _) => connection = link.map(|link| self.connect(&env, link)),
+                (PeerMsg::Serve(repair), _) => env.spawn(repair.serve(env.clone())),
+                (PeerMsg::Push(push), Some(Connection { pushes, .. })) => pushes[push.track as usize].cast(push),
+                (PeerMsg::Fetch { id, wanted, bytes_max }, Some(Connection { link, .. })) => {
+                    self.fetch(env.clone(), link.clone(), id, wanted, bytes_max);
+                }
+                (PeerMsg::Compare, Some(Connection { link, .. })) => {
+                    let (reader, site) = (self.reader.clone(), self.site.clone());
+                    env.spawn(restored::compare(env.clone(), reader, site, self.me, link.clone(), self.reporter()));
+                }
+                (PeerMsg::Fetch { id, .. }, None) => self.reporter()(Input::FetchEnded { id, how: FetchEnd::Failed }),
+                // The core repeats these over the next link.
+                (PeerMsg::Push(_) | PeerMsg::Compare, None) => {}
+            }
+        }
+    }
+
+    /// The mesh closes the link, because it may already have a newer one than this actor had.
+    async fn panicked(&mut self) {
+        let peer = self.peer;
+        let _ = self.mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.connections.close(peer, "internal error"))));
+    }
+}
