@@ -28,10 +28,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use millpond_api::audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded};
-use millpond_core::{
-    planted::{self, Bug},
-    time::Span,
-};
+use millpond_core::{planted::{self, Bug}, time::Span};
 use millpond_env::{Env, Mono, catalog::Register};
 use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
@@ -39,17 +36,11 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+use millpond_node::config::{CloudSettings, Config};
 
 use self::{pending::Pending, streams::Streams};
-pub use self::{
-    settings::AuditRetention,
-    streams::{Head, Run, Share, StreamId},
-};
-use crate::{
-    DataPlane, JournalWriter,
-    config::{CloudSettings, Config},
-    journal::{ages::Ages, read::read},
-};
+use crate::{DataPlane, JournalWriter, journal::{ages::Ages, read::read}};
+pub use self::{settings::AuditRetention, streams::{Head, Run, Share, StreamId}};
 
 /// How long a request waits until its record is on disk.
 const STORE_TIMEOUT: Span = Span::from_secs(3);

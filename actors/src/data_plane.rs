@@ -1,64 +1,34 @@
 //! Starts and stops the data plane of a node.
 
+mod alerts;
+mod dead_letters;
+mod devices;
+mod journal;
+mod notifications;
 pub(crate) mod root;
 pub mod supervision;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::{
-    collections::BTreeMap,
-    io,
-    pin::Pin,
-    sync::{Arc, OnceLock, Weak},
-};
+use std::{collections::BTreeMap, io, pin::Pin, sync::{Arc, OnceLock, Weak}};
 
 use async_trait::async_trait;
 use millpond_api::{audit::Author, backend::Backend, devices::Device};
-use millpond_core::{
-    admission::Known,
-    ids::{Origin, Seq},
-    problem::SpecProblem,
-    time::Span,
-    window::Pane,
-};
+use millpond_core::{admission::Known, ids::{Origin, Seq}, problem::SpecProblem, time::Span, window::Pane};
 use millpond_env::{Disk, Env};
 use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
-use millpond_query::{
-    ApiError,
-    feed::{Feed, Ready},
-};
-use millpond_store::{
-    Append, Commit, CommitError, Hole, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store, with_log,
-};
+use millpond_query::{ApiError, feed::{Feed, Ready}};
+use millpond_store::{Append, Commit, CommitError, Hole, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store, with_log};
 use parking_lot::Mutex;
 use prometheus::Registry;
 use ractor::{Actor, ActorRef};
 use rand::RngExt;
 use tokio::sync::oneshot;
+use millpond_node::{services::{Api, Reloading}, backup::{Backups, schedule::Journals}, local_definitions::LocalDefinitions};
 
 use self::root::{Root, RootMsg};
-use crate::{
-    backend::{Api, Reloading},
-    backup::{Backups, Journals},
-    ingest::{
-        handover::Handover,
-        ingress::{Ingress, shard_of},
-    },
-    journal::{
-        ages::Ages,
-        saved::Saved,
-        schemas::{self, Compared},
-        summarizer::Summarizer,
-        writer::JournalWriter,
-    },
-    local_definitions::LocalDefinitions,
-    monitoring::{health::HealthState, metrics::Metrics},
-    pipeline::{shard::ShardMsg, window::WindowMsg},
-    settings::{Ack, Current, Settings},
-    site::Site,
-    supervision::Supervisor,
-};
+use crate::{ingest::{handover::Handover, ingress::{Ingress, shard_of}}, journal::{ages::Ages, saved::Saved, schemas::{self, Compared}, summarizer::Summarizer, writer::JournalWriter}, monitoring::{health::HealthState, metrics::Metrics}, pipeline::{shard::ShardMsg, window::WindowMsg}, settings::{Ack, Current, Settings}, site::Site, supervision::Supervisor};
 
 /// Name of the store's file in the data directory.
 pub const STORE_FILE: &str = "millpond.redb";

@@ -2,5 +2,5 @@
 
 pub(crate) mod credits;
 pub(crate) mod fair_shares;
-pub(crate) mod handover;
+pub mod handover;
 pub(crate) mod ingress;

@@ -6,6 +6,7 @@
 //! Windows and alerts wait for the barrier from all their senders. When all parts have arrived, they are written in one
 //! commit, together with the cursor at which they are valid.
 
+pub mod replica;
 pub mod ages;
 mod delivered;
 pub mod group;

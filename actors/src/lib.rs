@@ -2,19 +2,12 @@
 //! decisions. An actor owns such a struct, passes input to it and carries out its effects.
 
 pub mod audit;
-pub mod backup;
-pub mod config;
-pub mod edge;
-mod ingest;
-pub mod local_definitions;
+pub mod ingest;
 pub mod monitoring;
-mod own;
 pub mod panes;
 pub mod settings;
 pub mod site;
 
-mod backend;
-mod broker_store;
 mod data_plane;
 mod device;
 pub mod journal;

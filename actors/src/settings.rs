@@ -1,29 +1,14 @@
 //! The settings of a node's actors, with their sections of the configuration file.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 
-use millpond_core::{
-    admission::Policy,
-    alert::AlertSettings,
-    ids::{Incarnation, Origin},
-    record::Class,
-    rule::RuleSpec,
-    schema::{DeviceTypeSpec, Importances, SchemaSpec},
-    summary::Limits,
-    time::Span,
-    window::WindowSpec,
-};
+use millpond_core::{admission::Policy, alert::AlertSettings, ids::{Incarnation, Origin}, record::Class, rule::RuleSpec, schema::{DeviceTypeSpec, Importances, SchemaSpec}, summary::Limits, time::Span, window::WindowSpec};
 use millpond_payload::Conventions;
 use parking_lot::RwLock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use crate::notifier::{
-    formats::Format,
-    receiver::{Receiver, Sender},
-    settings::{MailSettings, MailTls, Method, WebhookSettings},
-    trial::test as test_receiver,
-};
+pub use crate::notifier::{formats::Format, receiver::{Receiver, Sender}, settings::{MailSettings, MailTls, Method, WebhookSettings}, trial::test as test_receiver};
 
 /// All settings of a node except those of its listeners.
 #[derive(Clone, Debug)]
@@ -99,73 +84,8 @@ pub struct Membership {
     pub founds: Incarnation,
 }
 
-/// Connections to the other nodes of the site. The section takes effect once the node is enrolled (`millpond site
-/// init`, `millpond node join`).
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct SiteSettings {
-    /// UDP address for the other nodes of the site. Connections need a certificate of this site or of a trusted one, or
-    /// an invitation. Default: `0.0.0.0:7800`.
-    #[schemars(extend("format" = "address"))]
-    pub listen: SocketAddr,
-    /// Address at which other nodes reach this one, as `IP:port`, if it is not the one in `listen`. Default: unset.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub advertise: Option<String>,
-    /// Nodes from which this one gets the addresses of its peers, as `host:port`. `mdns` stands for all nodes that
-    /// announce themselves on the local network, and announces this one too. The node also remembers every peer it has
-    /// connected to. Default: empty.
-    pub seeds: Vec<String>,
-    /// Number of other nodes that hold a replica of this node's events, from 0 to 8. Alerts, state and panes are
-    /// replicated to all nodes. Default: 1.
-    #[schemars(range(max = 8))]
-    pub replicas: u32,
-    /// When the node acknowledges events: `local`, when they are on its own disk; `site`, when they are also on the
-    /// disks of `replicas` other nodes. With `site`, a node that cannot reach that many peers acknowledges nothing
-    /// until it can. Default: `local`.
-    pub ack: Ack,
-    /// Maximum size in bytes of the replica of one other node's events; beyond it the oldest are deleted. At least
-    /// 1048576 (1 MiB). Default: 1073741824 (1 GiB).
-    pub replica_max_bytes: u64,
-    /// While nodes are missing, a node forwards its events to sinks and to the archive after ten seconds if it reaches a
-    /// majority of its site, and otherwise after this time. Events that a device sent to both sides of a longer
-    /// partition can reach a sink twice. Default: `5m`.
-    pub forward_alone_after: Span,
-    /// This node's addresses in two to four separate networks, such as `["10.1.0.5/24", "10.2.0.5/24"]`. The node sends
-    /// everything for its peers over all of them. Each node needs the same host number in each network, and the same order
-    /// of networks. Default: empty.
-    pub paths: Vec<String>,
-    /// DSCP from 1 to 63 for alerts to peers, which then also travel over a connection of their own. Default: unset.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 63))]
-    pub alert_dscp: Option<u8>,
-    /// The same with a socket priority (`SO_PRIORITY`) from 1 to 6, which `taprio` and VLAN interfaces map to a traffic
-    /// class. Default: unset.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 6))]
-    pub alert_priority: Option<u8>,
-}
 
-impl SiteSettings {
-    /// The seed that stands for all nodes on the local network.
-    pub const MDNS: &str = "mdns";
-}
 
-impl Default for SiteSettings {
-    fn default() -> SiteSettings {
-        SiteSettings {
-            listen: ([0, 0, 0, 0], 7800).into(),
-            advertise: None,
-            seeds: Vec::new(),
-            replicas: 1,
-            ack: Ack::Local,
-            replica_max_bytes: 1 << 30,
-            forward_alone_after: Span::from_secs(300),
-            paths: Vec::new(),
-            alert_dscp: None,
-            alert_priority: None,
-        }
-    }
-}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -2,53 +2,18 @@
 //! its journal, holds acknowledgements back until the mesh confirms that the site has the records, and requests other
 //! nodes' journals for queries. Without a mesh, nothing is held back and there are no other nodes.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::{
-        Arc, OnceLock, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-};
+use std::{collections::{BTreeSet, VecDeque}, sync::{Arc, OnceLock, Weak, atomic::{AtomicBool, AtomicU64, Ordering}}};
 
 use async_trait::async_trait;
 use millpond_api::{SiteApi, cloud::CloudApi, devices::DeviceQuery, windows::PaneQuery};
-use millpond_core::{
-    admission::Known,
-    ids::{Incarnation, Origin, Seq},
-    record::{Home, Track},
-    rule::Tally,
-    time::{Span, Timestamp},
-    window::{Pane, WindowSpec},
-};
-use millpond_query::{
-    ApiError, Found, Json, MetricUnits, Query,
-    warnings::{Listed, Warnings},
-};
-use millpond_store::Reader;
+use millpond_core::{ids::Seq, record::Track, rule::Tally, time::{Span, Timestamp}, window::{Pane, WindowSpec}};
+use millpond_query::{ApiError, Found, Json, MetricUnits, Query, warnings::{Listed, Warnings}};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use crate::{ingest::ingress::Ticket, monitoring::traces::Tracer, pipeline::shard::gather::Counts, settings::Ack};
+use crate::{ingest::{handover::Arrived, ingress::Ticket}, journal::replica::Replica, monitoring::traces::Tracer, pipeline::shard::gather::Counts, settings::Ack};
 
-/// A replica of another node's journal.
-#[derive(Clone, Debug)]
-pub struct Replica {
-    pub origin: Origin,
-    pub incarnation: Incarnation,
-    pub reader: Reader,
-    /// The journal's last record that excludes events from windows; 0 for none.
-    pub left_out: Seq,
-}
 
-/// Reports of other nodes about devices that move to this node.
-#[derive(Clone, Debug, Default)]
-pub struct Arrived {
-    pub known: Vec<Known>,
-    /// How often each device has moved, in the order of the request.
-    pub homes: Vec<Home>,
-    /// Number of devices for which a node that may know more did not respond in time.
-    pub unverified: usize,
-}
 
 /// The other nodes of the site, as the data plane uses them.
 #[async_trait]

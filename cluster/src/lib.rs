@@ -1,11 +1,10 @@
 //! The actors of a site and of a cloud: identities and connections of nodes, and everything that they exchange.
 
-pub mod cloud;
+pub mod settings;
 mod delivery_spans;
 pub mod identity;
 mod lineage;
 pub mod mesh;
-pub mod node;
 pub mod quic;
 pub mod rehearsal;
 pub mod rescue;

@@ -52,35 +52,20 @@ mod twins;
 
 use std::{net::SocketAddr, sync::Arc};
 
-use millpond_actors::{
-    DataPlane,
-    config::{CloudSettings, Config},
-    local_definitions,
-};
+use millpond_actors::DataPlane;
+use millpond_node::{config::{CloudSettings, Config}, local_definitions};
 use millpond_core::time::Span;
 use millpond_env::{Env, catalog::Register};
 use millpond_proto::replication::JournalId;
 use ractor::{Actor, ActorRef};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::oneshot;
+use millpond_cloud::{Cloud, CloudError, Parts};
 
+use self::{actor::{Arguments, MeshActor, SharedReplicas}, data_plane::DataPlaneAccess, data_plane_port::DataPlanePort};
+use crate::{identity::{IdentityError, NodeIdentity, files}, rehearsal::RehearsalOptions, sites::{FirmwareLinks, Own, SiteReplicas, Sites}, transport::{Event, OpenError, Options, Transport}};
 pub use self::replicas::{FOLDER, journal_of};
-use self::{
-    actor::{Arguments, MeshActor, SharedReplicas},
-    data_plane::DataPlaneAccess,
-    data_plane_port::DataPlanePort,
-};
-pub(crate) use self::{
-    actor::{Mesh, MeshMsg, call},
-    replicas::OnOffer,
-};
-use crate::{
-    cloud::{Cloud, CloudError, Parts},
-    identity::{IdentityError, NodeIdentity, files},
-    rehearsal::RehearsalOptions,
-    sites::{FirmwareLinks, Own, SiteReplicas, Sites},
-    transport::{Event, OpenError, Options, Transport},
-};
+pub(crate) use self::{actor::{Mesh, MeshMsg, call}, replicas::OnOffer};
 
 /// Registers all metrics of a node of a site, for the reference page.
 ///

@@ -25,26 +25,14 @@ mod pull;
 mod replica_store;
 mod serve;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, OnceLock, Weak},
-};
+use std::{collections::BTreeMap, sync::{Arc, OnceLock, Weak}};
 
 use bytes::Bytes;
 use millpond_actors::settings::Current;
-use millpond_api::{
-    members::LedgerRow,
-    other_sites::{Journal, Left, Uplink, Uplinks},
-};
+use millpond_api::{members::LedgerRow, other_sites::{Journal, Left, Uplink, Uplinks}};
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::{Env, catalog::Register};
-use millpond_proto::{
-    RangeSet,
-    replication::JournalId,
-    sites,
-    uplink::{cloud_definitions::Outcome, progress::Progress},
-    wire,
-};
+use millpond_proto::{RangeSet, replication::JournalId, sites, uplink::{cloud_definitions::Outcome, progress::Progress}, wire};
 use millpond_query::{ApiError, Json};
 use millpond_store::Reader;
 use parking_lot::{Mutex, MutexGuard};
@@ -52,23 +40,12 @@ use prometheus::Registry;
 use ractor::ActorRef;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
+use millpond_cloud::Cloud;
 
-use self::{
-    answer::{self as other_sites, Question},
-    metrics::Metrics,
-};
+use self::{answer::{self as other_sites, Question}, metrics::Metrics};
+use crate::{identity::{self, Revocations, Trusted}, mesh::{self, Mesh, MeshMsg, OnOffer}, transport::{OtherSite, Replies, ReplyFrames, SiteLink, Transport}, uplink::{self, bandwidth, cloud_definitions}};
 pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE, replica_store::SiteReplicas};
-pub use self::{
-    firmware_links::{FirmwareLinks, Responder},
-    replica_store::FOLDER,
-};
-use crate::{
-    cloud::Cloud,
-    identity::{self, Revocations, Trusted},
-    mesh::{self, Mesh, MeshMsg, OnOffer},
-    transport::{OtherSite, Replies, ReplyFrames, SiteLink, Transport},
-    uplink::{self, bandwidth, cloud_definitions},
-};
+pub use self::{firmware_links::{FirmwareLinks, Responder}, replica_store::FOLDER};
 
 /// Registers the metrics, for the reference page.
 pub(crate) fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error> {

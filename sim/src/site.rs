@@ -4,29 +4,17 @@ mod listener;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_actors::config::Config;
-use millpond_cluster::{
-    cloud::Parts,
-    identity::{Trusted, save_trusted},
-    node::Node as Program,
-    rehearsal::RehearsalOptions,
-};
+use millpond_node::{config::Config, Node as Program};
+use millpond_cloud::Parts;
+use millpond_cluster::{identity::{Trusted, save_trusted}, rehearsal::RehearsalOptions};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::{Registry, proto::MetricType};
 use tokio::sync::oneshot;
 
+use crate::{floor::Doors, tls::{self, Papers}, world::{World, bucket::Bucket, core::{HostId, Instant, Place}}};
 pub use self::listener::Listener;
-use crate::{
-    floor::Doors,
-    tls::{self, Papers},
-    world::{
-        World,
-        bucket::Bucket,
-        core::{HostId, Instant, Place},
-    },
-};
 
 /// The user that a rehearsal adds to each node's own, to log in with.
 pub const USER: &str = "rehearsal";

@@ -3,26 +3,11 @@
 use std::{path::PathBuf, process::ExitCode, sync::Arc};
 
 use anyhow::Context;
-use millpond_actors::edge::Reload;
-use millpond_api::{
-    audit::{AuditApi, AuditOutcome, AuditRecord, Author, RELOAD},
-    configuration::Reloaded,
-};
-use millpond_cluster::node::must_restart;
+use millpond_node::{listeners::Reload, must_restart};
+use millpond_api::{audit::{AuditApi, AuditOutcome, AuditRecord, Author, RELOAD}, configuration::Reloaded};
 use millpond_query::ApiError;
 
-use crate::{
-    commands::{out, styled},
-    config::{self, Loaded},
-    exit::{self, Failure, UserError},
-    priority::{Priority, complain},
-    roles::{
-        edge::Edge,
-        log, service,
-        signals::{Request, Signals},
-    },
-    world::{World, os},
-};
+use crate::{commands::{out, styled}, config::{self, Loaded}, exit::{self, Failure, UserError}, priority::{Priority, complain}, roles::{edge::Edge, log, service, signals::{Request, Signals}}, world::{World, os}};
 
 /// Run a node for real devices
 ///

@@ -48,7 +48,7 @@ fn metric_tables() -> anyhow::Result<[String; 2]> {
     millpond_actors::describe_metrics(&node)?;
     millpond_cluster::mesh::describe_metrics(&node)?;
     millpond_connectors::Metrics::new(&node)?;
-    millpond_cluster::cloud::describe_metrics(&cloud)?;
+    millpond_cloud::describe_metrics(&cloud)?;
     Ok([node.table(), cloud.table()])
 }
 

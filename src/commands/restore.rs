@@ -2,14 +2,10 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use millpond_actors::backup::{self, manifest};
+use millpond_node::backup::{self, manifest};
 use millpond_core::time::Timestamp;
 
-use crate::{
-    commands::backup::{backup_told, folder, none, restore_told, with_bar},
-    exit,
-    world::World,
-};
+use crate::{commands::backup::{backup_told, folder, none, restore_told, with_bar}, exit, world::World};
 
 /// Restore a node from a backup into an empty directory
 ///

@@ -3,14 +3,9 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use millpond_actors::settings::{Ack, ClassRetention, SiteSettings};
-use millpond_core::{
-    admission::Gate,
-    expr::Expr,
-    problem::{SpecProblem, is_name},
-    rule,
-    time::Span,
-};
+use millpond_actors::settings::{Ack, ClassRetention};
+use millpond_cluster::settings::SiteSettings;
+use millpond_core::{admission::Gate, expr::Expr, problem::{SpecProblem, is_name}, rule, time::Span};
 use millpond_env::Env;
 use millpond_gateway::auth::Auth;
 use millpond_payload::Zone;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use millpond_actors::config::schema;
+use millpond_node::config::schema;
 use schemars::generate::SchemaSettings;
 use serde_json::Value;
 

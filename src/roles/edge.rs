@@ -2,28 +2,17 @@
 
 use std::{io, ops::Deref, path::PathBuf, sync::Arc};
 
-use millpond_actors::{StartError, edge};
-use millpond_cluster::{
-    cloud::{ObjectStore, Parts, folder},
-    identity,
-    mesh::{MeshError, MeshHandle},
-    node::{self, Node},
-    rehearsal::RehearsalOptions,
-    transport,
-};
+use millpond_actors::StartError;
+use millpond_node::{listeners as edge, self as node, Node};
+use millpond_cloud::{ObjectStore, Parts, folder};
+use millpond_cluster::{identity, mesh::{MeshError, MeshHandle}, rehearsal::RehearsalOptions, transport};
 use millpond_connectors::{Cloud, Connectors};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_store::OpenError;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{
-    commands::edge::Role,
-    config::Config,
-    console,
-    exit::{Failure, UserError},
-    world::{World, os},
-};
+use crate::{commands::edge::Role, config::Config, console, exit::{Failure, UserError}, world::{World, os}};
 
 const TRIM_EVERY: Span = Span::from_secs(30);
 
@@ -161,7 +150,7 @@ fn lake_of(config: &Config) -> anyhow::Result<Arc<dyn ObjectStore>> {
         let told = |error: io::Error| {
             UserError::new(format!("cannot archive to {lake}")).failure(Failure::BadConfig).because(error)
         };
-        return Ok(millpond_cluster::cloud::bucket(lake).map_err(told)?);
+        return Ok(millpond_cloud::bucket(lake).map_err(told)?);
     }
     if lake.contains("://") {
         let told = UserError::new(format!("`cloud.lake` is {lake}, but this program can only archive to directories"));

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use millpond_query::{sql::SqlAnswer, ApiError, budget::Meter};
 use async_trait::async_trait;
-use millpond_query::{ApiError, budget::Meter};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::rollouts::RolloutApi;
 
@@ -134,19 +133,4 @@ pub struct SqlQuery {
     pub tenant: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
-pub struct SqlAnswer {
-    pub columns: Vec<SqlColumn>,
-    /// Times, and all other values that are neither numbers nor booleans, are text.
-    pub rows: Vec<Vec<Value>>,
-    /// Only present when there are more rows than `limit`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub truncated: bool,
-}
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
-pub struct SqlColumn {
-    pub name: String,
-    #[serde(rename = "type")]
-    pub data_type: String,
-}

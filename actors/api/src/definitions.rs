@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use millpond_core::definitions::{DefinitionKind, DefinitionSet};
 use async_trait::async_trait;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
@@ -131,3 +132,10 @@ pub struct Resolved {
     pub path: String,
     pub value: Option<Value>,
 }
+
+/// The definitions of a configuration as texts.
+pub fn texts_of(set: &DefinitionSet, kind: DefinitionKind) -> Vec<NamedText> {
+    set.texts(kind).into_iter().map(|(name, text)| NamedText { name, text }).collect()
+}
+
+

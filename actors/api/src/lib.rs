@@ -2,6 +2,7 @@
 //! site and a cloud also have the trait that the cluster implements; a node's operations are methods of
 //! [`Backend`](crate::backend::Backend).
 
+pub mod tenants;
 pub mod alerts;
 pub mod audit;
 pub mod backend;

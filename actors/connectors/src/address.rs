@@ -1,12 +1,11 @@
 //! Addresses such as `kafka+tls://one:9093,two:9093` or `postgres://db/plant`.
 
 use anyhow::{Context, Result, bail, ensure};
-use millpond_actors::config::sources::Login;
 use millpond_client::mqtt::{Connection, MqttError, Options};
 use millpond_core::time::Span;
 use millpond_env::{Env, Stream};
 
-use crate::{login, within};
+use crate::{login, within, sources::settings::Login};
 
 pub const CONNECT_TIMEOUT: Span = Span::from_secs(10);
 

@@ -2,26 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyper::{
-    Uri,
-    header::{HeaderName, HeaderValue},
-};
-use millpond_actors::config::{
-    Config,
-    sinks::{
-        Acks, Compression, Format, Sasl,
-        SinkKind::{self, *},
-        SinkSettings,
-    },
-    sources::{Login, Sources},
-};
-use millpond_core::{
-    problem::{SpecProblem, is_name},
-    record::Class,
-    time::Span,
-};
+use hyper::{Uri, header::{HeaderName, HeaderValue}};
+use millpond_node::config::Config;
+use millpond_core::{problem::{SpecProblem, is_name}, record::Class, time::Span};
 
-use crate::address::{self, Address, Scheme};
+use crate::{sinks::settings::{Acks, Compression, Format, Sasl, SinkKind::{self, *}, SinkSettings}, sources::settings::{Login, Sources}, address::{self, Address, Scheme}};
 
 /// A feature, and whether the program has it.
 macro_rules! feature {
@@ -226,13 +211,8 @@ impl Check {
     }
 
     #[cfg(feature = "modbus")]
-    fn modbus(&mut self, source: &millpond_actors::config::sources::ModbusSource) {
-        use millpond_actors::config::sources::RegisterTable::{Coil, Holding};
-
-        use crate::sources::modbus::{
-            bus::Port,
-            registers::{end, width},
-        };
+    fn modbus(&mut self, source: &crate::sources::settings::ModbusSource) {
+        use crate::sources::{settings::RegisterTable::{Coil, Holding}, modbus::{bus::Port, registers::{end, width}}};
         if let Err(error) = Port::of(source) {
             self.that(false, "url", &error.to_string(), "");
         }

@@ -4,7 +4,6 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
-use millpond_actors::config::sinks::IcebergSettings;
 use millpond_client::http::{Call, Client, Response, escape, query_string};
 use millpond_core::time::Span;
 use millpond_env::Env;
@@ -12,10 +11,7 @@ use millpond_lake::iceberg::{self, Table};
 use millpond_query::Json;
 use serde_json::json;
 
-use crate::{
-    Cloud, Connectors, Node, login,
-    supervisor::{Connector, Role, Status},
-};
+use crate::{Cloud, Connectors, Node, login, supervisor::{Connector, Role, Status}, sinks::settings::IcebergSettings};
 
 /// No configured sink can have this name.
 const NAME: &str = "cloud.iceberg";

@@ -30,7 +30,7 @@ mod iceberg;
 mod login;
 mod metrics;
 pub mod models;
-mod sinks;
+pub mod sinks;
 pub mod sources;
 #[cfg(feature = "sparkplug")]
 mod sparkplug;
@@ -39,15 +39,17 @@ mod supervisor;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
-pub use check::problems;
-pub use metrics::Metrics;
-use millpond_actors::{config::Config, edge::Edge, settings::Current, supervision::Supervisor};
+use millpond_actors::{settings::Current, supervision::Supervisor};
 use millpond_api::backend::Backend;
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_gateway::{auth::Auth, broker::Broker};
 use millpond_lake::Lake;
 use millpond_query::feed::Feed;
+use millpond_node::{config::Config, listeners::Edge};
+
+pub use check::problems;
+pub use metrics::Metrics;
 pub use supervisor::Connectors;
 
 /// What connectors use of their node.

@@ -1,14 +1,11 @@
 //! Applies the table `login` of a connector.
 
 use anyhow::{Error, Result};
-use millpond_actors::config::sources::Login;
-use millpond_client::{
-    configured_files,
-    http::{Client, basic},
-    tls::Trust,
-};
+use millpond_client::{configured_files, http::{Client, basic}, tls::Trust};
 use millpond_core::time::Span;
 use millpond_env::Env;
+
+use crate::sources::settings::Login;
 
 /// Maximum size of an HTTP response.
 pub const RESPONSE_BYTES_MAX: usize = 16 << 20;

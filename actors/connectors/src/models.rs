@@ -1,5 +1,6 @@
 //! Runs trained models on what the journal has, and stores their outputs as events. Ingest never waits for a model.
 
+pub mod settings;
 mod rows;
 mod updates;
 
@@ -7,21 +8,14 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
-use millpond_actors::config::models::ModelSettings;
 use millpond_core::time::Span;
 use millpond_payload::{Datum, Reading};
 use millpond_query::feed::Feed;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use self::{rows::Row, updates::Updates};
-use crate::{
-    Connectors,
-    sinks::{Scope, Setup, cursors, reader::Reader},
-    sources::intake::Intake,
-    supervisor::{Connector, Role, Status},
-    unblock, within,
-};
+use self::{settings::ModelSettings, rows::Row, updates::Updates};
+use crate::{Connectors, sinks::{Scope, Setup, cursors, reader::Reader}, sources::intake::Intake, supervisor::{Connector, Role, Status}, unblock, within};
 
 const POLL: Span = Span::from_millis(200);
 const LOAD_TIMEOUT: Span = Span::from_secs(60);

@@ -6,6 +6,7 @@
 //! 3. The cursor is saved after the other system has confirmed a load. What waits is in the journal, not in memory.
 //! 4. An item is skipped only when the other system can never accept it. That is counted and logged.
 
+pub mod settings;
 #[cfg(any(feature = "mqtt", feature = "nats"))]
 mod arrays;
 mod bench;
@@ -34,16 +35,11 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
-use millpond_actors::config::sinks::{SinkKind, SinkSettings};
 use millpond_core::time::Span;
 use millpond_query::feed::{Feed, Ready};
 
-use self::{load::Load, reader::Reader};
-use crate::{
-    Connectors, Node,
-    supervisor::{Connector, Role, Status},
-    unblock,
-};
+use self::{settings::{SinkKind, SinkSettings}, load::Load, reader::Reader};
+use crate::{Connectors, Node, supervisor::{Connector, Role, Status}, unblock};
 
 /// How often a sink looks for new records.
 const POLL: Span = Span::from_millis(100);

@@ -1,5 +1,6 @@
 //! Gets values from equipment and servers, and stores them as events of devices.
 
+pub mod settings;
 pub mod browse;
 #[cfg(feature = "coap")]
 mod coap;
@@ -18,10 +19,10 @@ mod opcua;
 #[cfg(feature = "sparkplug")]
 mod sparkplug;
 
-use millpond_actors::config::sources::Sources;
 use millpond_core::time::Span;
 use millpond_env::Mono;
 
+use self::settings::Sources;
 use crate::{Connectors, supervisor::Role::Source};
 
 pub(crate) fn start(connectors: &mut Connectors, sources: &Sources) {

@@ -3,6 +3,7 @@
 //! [`Found`] is the result from one node's journals. It is merged with those of other nodes before it becomes the
 //! response.
 
+pub mod sql;
 pub mod budget;
 mod earliest;
 mod error;

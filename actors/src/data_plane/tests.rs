@@ -1,6 +1,5 @@
 //! Tests of a whole node without listeners, in a small test environment.
 
-mod series;
 
 use std::sync::Arc;
 

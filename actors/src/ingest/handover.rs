@@ -19,31 +19,18 @@
 //! then be stored twice. To avoid this, a waiting submission is dropped when its sender has disconnected in the
 //! meantime and will resend it to another node: it was not acknowledged.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::{collections::{BTreeMap, BTreeSet, VecDeque}, sync::Arc};
 
 use bytes::Bytes;
 use millpond_api::ingest::Submission;
-use millpond_core::{
-    admission::Known,
-    ids::device_hash,
-    map::{FixedMap, FixedSet},
-    record::{self, Class, Hlc, Home, RecordKind},
-    time::{Span, Timestamp},
-};
+use millpond_core::{admission::Known, ids::device_hash, map::{FixedMap, FixedSet}, record::{self, Class, Hlc, Home, RecordKind}, time::{Span, Timestamp}};
 use millpond_env::Env;
 use millpond_store::{Append, Put, ReadError, Reader, Table};
 use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorRef;
 
 use super::ingress::Ingress;
-use crate::{
-    journal::{JournalMsg, Unit, Work},
-    pipeline::shard::ShardMsg,
-    site::{Arrived, Site},
-};
+use crate::{journal::{JournalMsg, Unit, Work}, pipeline::shard::ShardMsg, site::Site};
 
 /// How long a device's events wait for the responses of other nodes.
 pub const TIMEOUT: Span = Span::from_secs(5);
@@ -257,6 +244,18 @@ fn homes_record(homes: &[Home]) -> Append {
         payload: record::encode(&homes).into(),
     }
 }
+
+
+/// Reports of other nodes about devices that move to this node.
+#[derive(Clone, Debug, Default)]
+pub struct Arrived {
+    pub known: Vec<Known>,
+    /// How often each device has moved, in the order of the request.
+    pub homes: Vec<Home>,
+    /// Number of devices for which a node that may know more did not respond in time.
+    pub unverified: usize,
+}
+
 
 #[cfg(test)]
 mod tests {

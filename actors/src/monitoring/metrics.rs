@@ -270,7 +270,7 @@ impl Metrics {
 /// When a name is registered twice.
 pub fn describe(catalog: &dyn Register) -> prometheus::Result<()> {
     Metrics::new(catalog)?;
-    crate::backup::Metrics::new(catalog)?;
+    millpond_node::backup::Metrics::new(catalog)?;
     crate::audit::Metrics::new(catalog)?;
     super::traces::spans_counter(catalog)?;
     MqttMetrics::new(catalog)?;

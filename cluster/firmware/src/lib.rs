@@ -29,18 +29,14 @@ mod waves;
 
 use std::sync::Arc;
 
-use millpond_actors::config::Config;
+use millpond_node::{config::Config, Node};
 use millpond_api::firmware::signature;
-use millpond_cluster::node::Node;
 use millpond_env::Env;
 use millpond_query::ApiError;
 use tokio_util::sync::DropGuard;
 
 use self::service::Service;
-pub use self::{
-    exchange::exercise,
-    pieces::{FILE_BYTES_MAX, PIECE_BYTES},
-};
+pub use self::{exchange::exercise, pieces::{FILE_BYTES_MAX, PIECE_BYTES}};
 
 /// Runs until the guard is dropped.
 ///

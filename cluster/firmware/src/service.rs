@@ -1,32 +1,12 @@
 //! Serves operators and devices, and saves the catalog.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_actors::{
-    JournalWriter,
-    config::Config,
-    supervision::{Branch, Supervisor},
-};
-use millpond_api::{
-    backend::Backend,
-    devices::Fields,
-    firmware::{
-        Firmware, FirmwareApi, FirmwareImage, FirmwarePhase as Phase, FirmwareReport, FirmwareRollout,
-        NewFirmwareRollout, NewImage, Offered, Piece,
-    },
-    notifications::NewAlert,
-};
-use millpond_cluster::node::Node;
-use millpond_core::{
-    ids::device_hash,
-    record::{self, Class},
-    time::Span,
-};
+use millpond_actors::{JournalWriter, supervision::{Branch, Supervisor}};
+use millpond_api::{backend::Backend, devices::Fields, firmware::{Firmware, FirmwareApi, FirmwareImage, FirmwarePhase as Phase, FirmwareReport, FirmwareRollout, NewFirmwareRollout, NewImage, Offered, Piece}, notifications::NewAlert};
+use millpond_core::{ids::device_hash, record::{self, Class}, time::Span};
 use millpond_env::Env;
 use millpond_gateway::broker::Broker;
 use millpond_query::ApiError;
@@ -35,15 +15,9 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+use millpond_node::{config::Config, Node};
 
-use crate::{
-    catalog::{Catalog, Entry, Image, Rollout},
-    conditions,
-    exchange::Site,
-    pieces::{File, PIECE_BYTES, Pieces},
-    progress::{Target, Time},
-    require,
-};
+use crate::{catalog::{Catalog, Entry, Image, Rollout}, conditions, exchange::Site, pieces::{File, PIECE_BYTES, Pieces}, progress::{Target, Time}, require};
 
 pub const TICK: Span = Span::from_millis(500);
 /// How often offers are computed again although no rollout has changed, because hours begin and states change.

@@ -1,48 +1,21 @@
 //! The actor of the mesh. It passes what happens to [`MeshCore`], which decides, and carries out the effects.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
-};
+use std::{panic::{AssertUnwindSafe, catch_unwind}, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_actors::{config::Config, settings::Current, site::Replica};
+use millpond_node::config::Config;
+use millpond_actors::{settings::Current, journal::replica::Replica};
 use millpond_core::{definitions::DefinitionSet, ids::Seq, record::Track, time::Span};
 use millpond_env::{Env, StdRng};
-use millpond_proto::{
-    mesh::{Effect, Input, MeshCore, StateRecord, Time},
-    replication::JournalId,
-    wire::{self, Message},
-};
+use millpond_proto::{mesh::{Effect, Input, MeshCore, StateRecord, Time}, replication::JournalId, wire::{self, Message}};
 use millpond_store::{ReadError, Reader};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::{
-    MeshError,
-    alerts::Alerts,
-    commands::PendingCommands,
-    credentials::Credentials,
-    data_plane::DataPlaneAccess,
-    data_plane_port::Arriving,
-    documents::PendingEdits,
-    journal_writer::{JournalQueues, Then},
-    links::Connections,
-    metrics::MeshMetrics,
-    record_reader::{heads, state_records},
-    replicas::{Done, Open, Replicas},
-    replication, scrub, start,
-    troubles::Reports,
-    twins::TwinCharges,
-};
-use crate::{
-    identity::NodeIdentity,
-    rehearsal::RehearsalOptions,
-    sites::Sites,
-    transport::{Event, Transport},
-};
+use super::{MeshError, alerts::Alerts, commands::PendingCommands, credentials::Credentials, data_plane::DataPlaneAccess, data_plane_port::Arriving, documents::PendingEdits, journal_writer::{JournalQueues, Then}, links::Connections, metrics::MeshMetrics, record_reader::{heads, state_records}, replicas::{Done, Open, Replicas}, replication, scrub, start, troubles::Reports, twins::TwinCharges};
+use crate::{identity::NodeIdentity, rehearsal::RehearsalOptions, sites::Sites, transport::{Event, Transport}};
 
 const TICK: Span = Span::from_millis(100);
 

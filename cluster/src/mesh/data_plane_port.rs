@@ -4,43 +4,18 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_actors::site::{Arrived, ClusterPort, Replica};
-use millpond_api::{
-    cloud::CloudApi,
-    devices::DeviceQuery,
-    other_sites::{OtherSiteApi, Question, Uplinks},
-    windows::PaneQuery,
-};
-use millpond_core::{
-    admission::Known,
-    record::Track,
-    time::{Span, Timestamp},
-    window::{Pane, WindowSpec},
-};
+use millpond_actors::{ingest::handover::Arrived, site::ClusterPort, journal::replica::Replica};
+use millpond_api::{cloud::CloudApi, devices::DeviceQuery, other_sites::{OtherSiteApi, Question, Uplinks}, windows::PaneQuery};
+use millpond_core::{admission::Known, record::Track, time::{Span, Timestamp}, window::{Pane, WindowSpec}};
 use millpond_env::Env;
-use millpond_proto::{
-    mesh::{Arrival, Asked, Input},
-    wire::{self, Request},
-};
-use millpond_query::{
-    self as query, ApiError, DEFAULT_TENANT, Found, Json, MetricUnits, Query,
-    warnings::{Listed, Warnings},
-};
+use millpond_proto::{mesh::{Arrival, Asked, Input}, wire::{self, Request}};
+use millpond_query::{self as query, ApiError, DEFAULT_TENANT, Found, Json, MetricUnits, Query, warnings::{Listed, Warnings}};
 use ractor::ActorRef;
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{
-    MeshMsg, SharedReplicas,
-    actor::{Mesh, call},
-    journal_writer::Reply,
-    peer_requests::{ask, ask_all, ask_seen},
-    query_plan::TIMEOUT,
-};
-use crate::{
-    sites::{Sites, WeakSites},
-    transport::Link,
-};
+use super::{MeshMsg, SharedReplicas, actor::{Mesh, call}, journal_writer::Reply, peer_requests::{ask, ask_all, ask_seen}, query_plan::TIMEOUT};
+use crate::{sites::{Sites, WeakSites}, transport::Link};
 
 const AGAIN: Span = Span::from_millis(100);
 /// Timeout of the first node that is queried for what is known of devices.

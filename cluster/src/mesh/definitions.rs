@@ -3,15 +3,9 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_actors::local_definitions::texts_of;
-use millpond_api::definitions as api;
+use millpond_api::definitions::{texts_of, self as api};
 use millpond_core::definitions::DefinitionSet;
-use millpond_proto::{
-    definitions::{self, Heads, kind_of},
-    documents::Kind,
-    mesh::Input,
-    uplink::cloud_definitions::{CloudStatus, Order},
-};
+use millpond_proto::{definitions::{self, Heads, kind_of}, documents::Kind, mesh::Input, uplink::cloud_definitions::{CloudStatus, Order}};
 use millpond_query::ApiError;
 
 use super::{MeshMsg, actor::Mesh, data_plane_port::DataPlanePort, journal_writer::Reply};

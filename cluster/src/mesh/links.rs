@@ -3,27 +3,15 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use bytes::Bytes;
-use millpond_actors::{
-    config::Config,
-    settings::SiteSettings,
-    supervision::{Address, Branch, mailbox},
-};
+use millpond_actors::supervision::{Address, Branch, mailbox};
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::{Marks, catalog::Register};
-use millpond_proto::{
-    mesh::Input,
-    paths::Paths,
-    wire::{self, Message, Reply},
-};
+use millpond_proto::{mesh::Input, paths::Paths, wire::{self, Message, Reply}};
 use tokio_util::sync::CancellationToken;
+use millpond_node::config::Config;
 
-use super::{
-    MeshMsg,
-    actor::{Context, Mesh},
-    metrics,
-    peer::{PeerActor, PeerMsg},
-};
-use crate::transport::{Link, LinkId, Network};
+use super::{MeshMsg, actor::{Context, Mesh}, metrics, peer::{PeerActor, PeerMsg}};
+use crate::{transport::{Link, LinkId, Network}, settings::SiteSettings};
 
 /// Timeout of a request that only tests how a peer responds to unknown requests.
 const TIMEOUT: Span = Span::from_secs(5);

@@ -1,16 +1,10 @@
 //! What a window definition makes of a batch: which of its rows count, for which keys, and with which values.
 
-use millpond_core::{
-    batch::{Batch, DeviceRef},
-    expr::Expr,
-    schema::Pattern,
-    value::ValueType,
-    window::{GroupBy, WindowSpec},
-};
+use millpond_core::{batch::{Batch, DeviceRef}, expr::Expr, schema::Pattern, value::ValueType, window::{GroupBy, WindowSpec}};
+use millpond_node::config::Config;
 
 use super::{model::Rules, panes::Names};
 use crate::witness::Witness;
-use millpond_actors::config::Config;
 
 /// Devices' types, as the configuration tells them by name.
 pub struct Types {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_cluster::cloud::Consumer;
+use millpond_cloud::Consumer;
 use millpond_core::{record::RecordKind, window::decode_panes};
 use millpond_proto::{replication::JournalId, wire::Record};
 use parking_lot::Mutex;

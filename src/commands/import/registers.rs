@@ -2,18 +2,11 @@
 
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
 
-use millpond_actors::config::sources::RegisterTable;
+use millpond_connectors::sources::settings::RegisterTable;
 use millpond_payload::tables::{Numbers, Row};
 use toml::Value;
 
-use crate::{
-    commands::{
-        browse::word,
-        out,
-        table_file::{self, FileForm, count},
-    },
-    exit::{self, Failure, UserError},
-};
+use crate::{commands::{browse::word, out, table_file::{self, FileForm, count}}, exit::{self, Failure, UserError}};
 
 /// Print the `registers` of a Modbus source, from the manufacturer's list as CSV or xlsx
 ///

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use millpond_actors::config::models::ModelSettings;
 use millpond_api::backend::Backend;
 use millpond_core::time::Timestamp;
 use millpond_query::Json;
 
+use super::settings::ModelSettings;
 use crate::sinks::load::Message;
 
 #[derive(Default)]

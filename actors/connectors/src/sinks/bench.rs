@@ -3,15 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use millpond_actors::config::sinks::SinkSettings;
-use millpond_core::{
-    batch::Metric,
-    record::Class,
-    time::Span,
-    value::{Quality, Value, ValueType},
-};
+use millpond_core::{batch::Metric, record::Class, time::Span, value::{Quality, Value, ValueType}};
 
-use super::{Setup, format, item::Item, load::Load};
+use super::{settings::SinkSettings, Setup, format, item::Item, load::Load};
 use crate::Connectors;
 
 const DEVICES: usize = 10_000;

@@ -6,9 +6,7 @@ mod lines;
 mod protobuf;
 mod remote_write;
 
-use millpond_actors::config::sinks::{Format, SinkKind, SinkSettings};
-
-use super::item::Item;
+use super::{settings::{Format, SinkKind, SinkSettings}, item::Item};
 
 /// Appends an item, or nothing if the format can express none of its values.
 pub type Encode = fn(&Item<'_>, &mut Vec<u8>);

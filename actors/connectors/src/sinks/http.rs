@@ -6,10 +6,9 @@ use anyhow::Result;
 use async_trait::async_trait;
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
-use millpond_actors::config::sinks::SinkKind;
 use millpond_client::http::{Call, Response};
 
-use super::{Load, Rejected, Setup, Sink};
+use super::{Load, Rejected, Setup, Sink, settings::SinkKind};
 use crate::login;
 
 pub struct Webhook(pub Setup);

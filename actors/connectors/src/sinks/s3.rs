@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
-use millpond_actors::config::sinks::{Compression, Format};
 use millpond_client::http::Call;
 use millpond_lake::avro;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 
-use super::{Load, Rejected, Setup, Sink, format, http::gzip};
+use super::{settings::{Compression, Format}, Load, Rejected, Setup, Sink, format, http::gzip};
 use crate::{login, unblock};
 
 pub struct S3(pub Setup);

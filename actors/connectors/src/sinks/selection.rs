@@ -2,16 +2,10 @@
 
 use std::borrow::Cow;
 
-use millpond_actors::config::{
-    SiteOfCloud,
-    sinks::{SinkKind, SinkSettings},
-};
-use millpond_api::{alerts::Alert, windows::Pane};
-use millpond_core::{
-    record::Class,
-    schema::{DeviceTypeSpec, Pattern},
-    value::Value,
-};
+use millpond_api::{tenants::SiteOfCloud, alerts::Alert, windows::Pane};
+use millpond_core::{record::Class, schema::{DeviceTypeSpec, Pattern}, value::Value};
+
+use super::settings::{SinkKind, SinkSettings};
 
 /// In `mask`, it stands for the names of devices.
 const DEVICE: &str = "device";

@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Result, bail};
-use millpond_actors::config::sources::{Login, OpcuaSecurity, RegisterTable};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_query::Json;
 use serde_json::{from_value, json};
+
+use super::settings::{Login, OpcuaSecurity, RegisterTable};
 
 pub struct Browse {
     pub url: String,

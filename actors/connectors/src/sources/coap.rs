@@ -6,28 +6,19 @@ mod dtls;
 mod observe;
 mod resources;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    convert::Infallible,
-    future::poll_fn,
-    net::SocketAddr,
-    sync::Arc,
-};
+use std::{collections::{BTreeMap, VecDeque}, convert::Infallible, future::poll_fn, net::SocketAddr, sync::Arc};
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
 use coap_lite::{MessageClass, MessageType, Packet, ResponseType};
-use millpond_actors::config::sources::CoapSource;
 use millpond_core::time::Span;
 use millpond_env::{Datagrams, Mono};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    Node,
-    supervisor::{Connector, Status},
-};
+use super::settings::CoapSource;
+use crate::{Node, supervisor::{Connector, Status}};
 
 /// Maximum number of requests in progress. Further ones are ignored, and their devices resend them.
 const REQUESTS_MAX: usize = 1024;

@@ -5,17 +5,13 @@ use std::{convert::Infallible, sync::Arc};
 use anyhow::{Result, bail};
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_actors::config::sources::HttpSource;
 use millpond_client::http::Call;
 use millpond_core::{dead_letter::Reason, schema::Pattern};
 use millpond_env::Env;
 use millpond_payload::Reading;
 
-use super::{exposition, intake::Intake, next_due};
-use crate::{
-    Node, login,
-    supervisor::{Connector, Status},
-};
+use super::{settings::HttpSource, exposition, intake::Intake, next_due};
+use crate::{Node, login, supervisor::{Connector, Status}};
 
 pub struct Poller {
     pub node: Arc<Node>,

@@ -7,23 +7,15 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, bail, ensure};
 use async_trait::async_trait;
-use millpond_actors::config::sources::{ModbusSource, Register};
 use millpond_core::{dead_letter::Reason, time::Span};
 use millpond_env::Mono;
 use millpond_payload::Reading;
 use millpond_query::Json;
 
-pub use self::bus::SharedBus;
+use super::{settings::{ModbusSource, Register}, commands::{Command, Commands}, intake::Intake, next_due};
 use self::bus::{Device, Illegal};
-use super::{
-    commands::{Command, Commands},
-    intake::Intake,
-    next_due,
-};
-use crate::{
-    Node,
-    supervisor::{Connector, Status},
-};
+use crate::{Node, supervisor::{Connector, Status}};
+pub use self::bus::SharedBus;
 
 /// How long a register that the device rejected is not read.
 const REJECTED_PAUSE: Span = Span::from_secs(600);

@@ -4,17 +4,12 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::Result;
 use async_trait::async_trait;
-use millpond_actors::config::sources::MqttSource;
 use millpond_client::mqtt::Options;
 use millpond_core::admission::Sender;
 use millpond_gateway::mqtt::Topics;
 
-use super::intake::Intake;
-use crate::{
-    Node,
-    address::connect_mqtt,
-    supervisor::{Connector, Status},
-};
+use super::{intake::Intake, settings::MqttSource};
+use crate::{Node, address::connect_mqtt, supervisor::{Connector, Status}};
 
 pub struct Subscriber(pub Arc<Node>, pub MqttSource);
 

@@ -12,25 +12,16 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
-use millpond_actors::config::sources::OpcuaSource;
 use millpond_core::{dead_letter::Reason, time::Span};
 use millpond_query::Json;
 use opcua_client::{DataChangeCallback, Session};
-use opcua_types::{
-    CallMethodRequest, DataValue, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters, TimestampsToReturn,
-};
+use opcua_types::{CallMethodRequest, DataValue, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters, TimestampsToReturn};
 use serde_json::json;
 use tokio::sync::mpsc;
 
+use super::{settings::OpcuaSource, commands::{Command, Commands}, intake::Intake};
 use self::{history::Marks, nodes::Variable};
-use super::{
-    commands::{Command, Commands},
-    intake::Intake,
-};
-use crate::{
-    Node,
-    supervisor::{Connector, Status},
-};
+use crate::{Node, supervisor::{Connector, Status}};
 
 /// Maximum number of changes that wait in memory. Beyond that the source starts again, from the history.
 const WAITING_MAX: usize = 200_000;

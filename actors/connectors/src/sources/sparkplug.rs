@@ -7,7 +7,6 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::Result;
 use async_trait::async_trait;
-use millpond_actors::config::sources::SparkplugSource;
 use millpond_client::mqtt::Options;
 use millpond_core::dead_letter::Reason;
 use millpond_payload::Datum;
@@ -15,17 +14,9 @@ use millpond_query::Json;
 use prost::Message;
 use serde_json::json;
 
-use self::{
-    host::{Effect, Host},
-    repeats::Repeats,
-};
-use super::intake::Intake;
-use crate::{
-    Node,
-    address::connect_mqtt,
-    sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, will},
-    supervisor::{Connector, Status},
-};
+use self::{host::{Effect, Host}, repeats::Repeats};
+use super::{intake::Intake, settings::SparkplugSource};
+use crate::{Node, address::connect_mqtt, sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, will}, supervisor::{Connector, Status}};
 
 pub struct Sparkplug(pub Arc<Node>, pub SparkplugSource);
 

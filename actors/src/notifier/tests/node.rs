@@ -1,22 +1,16 @@
 //! Who gets what from a whole node, and when.
 
-use std::{
-    pin::Pin,
-    sync::atomic::{AtomicI64, Ordering},
-    time::Duration,
-};
+use std::{pin::Pin, sync::atomic::{AtomicI64, Ordering}, time::Duration};
 
-use millpond_api::{
-    alerts::{AlertAction, AlertQuery},
-    notifications::{NewAlert, NewMute},
-};
+use millpond_api::{alerts::{AlertAction, AlertQuery}, notifications::{NewAlert, NewMute}};
 use millpond_env::{Clock, Mono};
 use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
 use prometheus::Registry;
+use millpond_node::config::Config;
 
 use super::*;
-use crate::{DataPlane, config::Config, data_plane::tests::publish};
+use crate::{DataPlane, data_plane::tests::publish};
 
 /// A clock that tests can put forward.
 #[derive(Debug)]

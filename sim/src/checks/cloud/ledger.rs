@@ -1,16 +1,10 @@
 //! The cloud has every record of a site that a node which delivers has, as its origin wrote it, and its accounts say so.
 
-use millpond_cluster::cloud::account_of;
+use millpond_cloud::account_of;
 use millpond_core::record::{Class, Track};
 
 use super::{Delivered, short};
-use crate::{
-    checks::{
-        site::{Book, Replica},
-        tally::{Findings, Tally},
-    },
-    evidence::JournalId,
-};
+use crate::{checks::{site::{Book, Replica}, tally::{Findings, Tally}}, evidence::JournalId};
 
 #[derive(Default)]
 struct Tallies {

@@ -4,8 +4,9 @@ use std::num::NonZeroU32;
 
 use anyhow::{Context, Result, ensure};
 use base64ct::{Base64, Encoding};
-use millpond_actors::config::sinks::Sasl;
 use ring::{digest::digest, hmac, pbkdf2};
+
+use crate::sinks::settings::Sasl;
 
 pub struct Scram<'a> {
     pub sasl: Sasl,

@@ -1,18 +1,13 @@
 //! Finds variables and methods in the address space of a server.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    ops::RangeInclusive,
-};
+use std::{collections::{BTreeSet, VecDeque}, ops::RangeInclusive};
 
 use anyhow::{Context, Result, ensure};
-use millpond_actors::config::sources::OpcuaSource;
 use millpond_core::time::Timestamp;
 use opcua_client::Session;
-use opcua_types::{
-    Argument, BrowseDescription, BrowseDirection, EUInformation, NodeClass, NodeId, ObjectId, ReferenceDescription,
-    ReferenceTypeId, TimestampsToReturn, Variant,
-};
+use opcua_types::{Argument, BrowseDescription, BrowseDirection, EUInformation, NodeClass, NodeId, ObjectId, ReferenceDescription, ReferenceTypeId, TimestampsToReturn, Variant};
+
+use crate::sources::settings::OpcuaSource;
 
 /// Small servers accept no more nodes in a request.
 pub const PER_REQUEST: usize = 100;

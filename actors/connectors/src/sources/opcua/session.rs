@@ -3,13 +3,12 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
-use millpond_actors::config::sources::{OpcuaSecurity, OpcuaSource};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use opcua_client::{ClientBuilder, IdentityToken, Session};
 use opcua_types::{MessageSecurityMode, StatusCode};
 
-use crate::{address::CONNECT_TIMEOUT, login, unblock, within};
+use crate::{sources::settings::{OpcuaSecurity, OpcuaSource}, address::CONNECT_TIMEOUT, login, unblock, within};
 
 /// The first client creates the certificate that all use.
 static CERTIFICATE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());

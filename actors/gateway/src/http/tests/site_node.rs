@@ -3,17 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::{
-    cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlAnswer, SqlQuery},
-    commands::{CommandApi, CommandStatus, NewCommand, Status},
-    definitions::{Changed, Choice, Definition, DefinitionApi, Resolved},
-    devices::{Deleted, DeviceApi},
-    members::{MemberApi, Members},
-    other_sites::OtherSiteApi,
-    rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
-    twins::{Reported, Twin, TwinApi},
-};
-use millpond_query::ApiError;
+use millpond_api::{cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlQuery}, commands::{CommandApi, CommandStatus, NewCommand, Status}, definitions::{Changed, Choice, Definition, DefinitionApi, Resolved}, devices::{Deleted, DeviceApi}, members::{MemberApi, Members}, other_sites::OtherSiteApi, rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts}, twins::{Reported, Twin, TwinApi}};
+use millpond_query::{sql::SqlAnswer, ApiError};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

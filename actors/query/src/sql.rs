@@ -1,0 +1,23 @@
+//! The result of a query in SQL.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct SqlAnswer {
+    pub columns: Vec<SqlColumn>,
+    /// Times, and all other values that are neither numbers nor booleans, are text.
+    pub rows: Vec<Vec<Value>>,
+    /// Only present when there are more rows than `limit`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub truncated: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct SqlColumn {
+    pub name: String,
+    #[serde(rename = "type")]
+    pub data_type: String,
+}
+

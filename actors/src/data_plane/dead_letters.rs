@@ -1,0 +1,93 @@
+//! Dead letters: reads and resubmits them.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use millpond_api::{backend::Backend, dead_letters::MaySend, ingest::{Receipt, Source, Submission}};
+use millpond_core::{dead_letter::DeadLetter, record};
+use millpond_payload::{Delivery, PayloadDecoder};
+use millpond_query::{ApiError, unreadable};
+use millpond_store::{Reader, Table};
+use tokio::sync::oneshot;
+use millpond_node::services::Api;
+
+use crate::journal::Work;
+
+impl Api {
+    /// Resubmits a dead letter. It is deleted when everything in it was accepted. Events that are still rejected go
+    /// into a new dead letter with the new reason.
+    pub(super) async fn replay(&self, id: u64, may_send: MaySend<'_>) -> Result<Option<u64>, ApiError> {
+        let letter = self.read(move |reader| {
+            let mut wanted = None;
+            each_dead_letter(reader, id, |found, letter| {
+                wanted = (found == id).then_some(letter);
+                false
+            })?;
+            Ok(wanted)
+        });
+        // Retention or another replay may have deleted it.
+        let Some(letter) = letter.await? else { return Ok(None) };
+        let received = self.env.wall();
+        let mut decoder = PayloadDecoder::new();
+        let conventions = self.conventions();
+        let device = (!letter.device.is_empty()).then_some(letter.device.as_str());
+        let delivery = Delivery { format: letter.format, device, ..Delivery::new(&conventions, received) };
+        let decoded = decoder.decode(&delivery, &Bytes::from(letter.payload.clone()));
+        if decoded.rows == 0 {
+            return Ok(None);
+        }
+        let batches = decoder.finish();
+        let devices = batches.iter().flat_map(|one| one.batch.runs().iter().map(|run| one.batch.device(run)));
+        if let Some(device) = devices.into_iter().find(|device| !may_send(&letter, device)) {
+            tracing::warn!(
+                id,
+                login = letter.login,
+                device,
+                "a dead letter stays: its login may not send for the device"
+            );
+            return Ok(None);
+        }
+        let rejected = decoded.rejected.into_iter().map(|rejected| DeadLetter {
+            reason: rejected.error.reason,
+            detail: rejected.error.detail,
+            format: rejected.format,
+            payload: rejected.payload,
+            ..letter.clone()
+        });
+        let dead_letters = rejected.collect();
+        let (receipt, answer) = oneshot::channel();
+        self.ingress.submit(Submission {
+            batches,
+            dead_letters,
+            source: Source { login: letter.login.into(), listener: "replay", sender: None },
+            received,
+            credit: self.ingress.listeners().take(letter.payload.len()).await,
+            receipt,
+            keeper: None,
+            traces: Vec::new(),
+        });
+        match answer.await {
+            Ok(Receipt::Stored { accepted, duplicates, rejected }) => {
+                // Accepted events must not be replayed again, and rejected ones are in a new dead letter.
+                let work = Work { forget_dead_letters: vec![id], ..Work::default() };
+                self.commit_work(work).await;
+                Ok((rejected == 0 && accepted + duplicates > 0).then_some(accepted))
+            }
+            Ok(Receipt::Refused(_)) | Err(_) => Err(ApiError::Unavailable),
+        }
+    }
+}
+
+/// Calls `f` for dead letters from the number `from` on, until it returns `false`.
+pub(super) fn each_dead_letter(
+    reader: &Reader,
+    from: u64,
+    mut f: impl FnMut(u64, DeadLetter) -> bool,
+) -> Result<(), ApiError> {
+    let scanned = reader.range(Table::DeadLetters, &from.to_be_bytes(), |key, value| {
+        let id = key.try_into().map(u64::from_be_bytes).unwrap_or(u64::MAX);
+        let Ok(letter) = record::decode::<DeadLetter>(&value) else { return ControlFlow::Continue(()) };
+        if f(id, letter) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    scanned.map_err(unreadable)
+}

@@ -1,0 +1,134 @@
+//! The devices that this node itself knows.
+
+use millpond_api::{backend::Backend, devices::{Deleted, Device, DeviceQuery, Seen, Session}};
+use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean, time::Timestamp};
+use millpond_query::{ApiError, Json};
+use tokio::sync::oneshot;
+use millpond_node::services::{ASK_TIMEOUT, Api};
+
+use crate::{device::{DeviceMsg, DirectoryMsg}, ingest::ingress::shard_of, pipeline::shard::core::ShardCore, settings::Settings};
+
+impl Api {
+    /// Devices that this node itself knows, by name.
+    pub async fn devices_here(&self, asked: DeviceQuery) -> Result<Vec<Device>, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
+        let mut found: Vec<(String, Seen)> = Vec::new();
+        for shard in 0..shards {
+            let (asked, settings) = (asked.clone(), self.settings.now());
+            found.extend(self.ask_shard(shard, move |core| list_devices(core, &settings, &asked)).await?);
+        }
+        found.sort_by(|(a, _), (b, _)| a.cmp(b));
+        found.truncate(asked.limit);
+        let (reply, connected) = oneshot::channel();
+        let names = found.iter().map(|(name, _)| name.clone()).collect();
+        self.refs.directory.cast(DirectoryMsg::Connected(names, reply));
+        let connected = self.env.timeout(ASK_TIMEOUT, connected).await.ok().and_then(Result::ok).unwrap_or_default();
+        let device = |(seen, connected): (&Seen, Option<&bool>)| {
+            let mut device = Device::from(seen);
+            connected.into_iter().for_each(|connected| _ = device.0.insert("connected".into(), (*connected).into()));
+            device
+        };
+        let connected = connected.iter().map(Some).chain(std::iter::repeat(None));
+        Ok(found.iter().map(|(_, seen)| seen).zip(connected).map(device).collect())
+    }
+
+    /// Number of devices that this node itself knows.
+    pub(super) async fn count_devices(&self) -> Result<u64, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
+        let mut all = 0;
+        for shard in 0..shards {
+            all += self.ask_shard(shard, |core| core.gate.devices().filter(|device| !device.deleted).count()).await?;
+        }
+        Ok(all as u64)
+    }
+
+    pub async fn device_here(&self, device: &str) -> Result<Device, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
+        let (name, settings) = (device.to_string(), self.settings.now());
+        let found = self.ask_shard(shard_of(device, shards), move |core| {
+            let index = core.gate.find(&name).filter(|index| !core.gate.device(*index).deleted)?;
+            Some(seen(core, &settings, index))
+        });
+        let found = Device::from(&found.await?.ok_or_else(|| not_found(device))?);
+        let (tx, rx) = oneshot::channel();
+        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Status(tx)));
+        let Ok(Ok(status)) = self.env.timeout(ASK_TIMEOUT, rx).await else { return Ok(found) };
+        Ok(found.with_session(&Session {
+            connected: status.connected,
+            sessions: status.row.sessions,
+            connected_at: status.row.connected_at.map(Timestamp::as_millis),
+            disconnected_at: status.row.disconnected_at.map(Timestamp::as_millis),
+            quarantine_reason: status.row.quarantined,
+        }))
+    }
+
+    /// The error for a device that does not exist, with the name that was probably meant.
+    pub(super) async fn unknown_device(&self, device: &str) -> ApiError {
+        let asked = DeviceQuery { limit: LIST_LINES_MAX, ..DeviceQuery::default() };
+        let known = self.devices(asked).await.map(|known| known.items).unwrap_or_default();
+        match did_you_mean(device, known.iter().map(Device::name)) {
+            Some(meant) => ApiError::NotFound(format!("there is no device `{device}`: {meant}")),
+            None => not_found(device),
+        }
+    }
+
+    /// Deletes a device until it sends again.
+    pub(super) async fn delete_here(&self, device: &str) -> Result<Deleted, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
+        let name = device.to_owned();
+        let deleted = self.ask_shard(shard_of(device, shards), move |core| core.gate.delete(&name)).await?;
+        let accepted = deleted.ok_or_else(|| not_found(device))?;
+        let (reply, saved) = oneshot::channel();
+        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Delete(accepted, reply)));
+        match saved.await {
+            Ok(true) => Ok(Deleted { device_id: device.to_owned(), deleted: true }),
+            _ => Err(ApiError::Unavailable),
+        }
+    }
+}
+
+fn not_found(device: &str) -> ApiError {
+    ApiError::NotFound(format!("there is no device `{device}`"))
+}
+
+/// A device that other nodes have merged with what they know.
+pub(super) fn of_json(device: Json) -> Option<Device> {
+    match device {
+        Json::Object(fields) => Some(Device(fields)),
+        _ => None,
+    }
+}
+
+fn seen(core: &ShardCore, settings: &Settings, index: u32) -> Seen {
+    let device = core.gate.device(index);
+    Seen {
+        device_id: device.name.to_owned(),
+        device_type: type_of(settings, device.device_type).map(str::to_owned),
+        quarantined: device.quarantined,
+        has_clock: device.has_clock,
+        first_seen: device.first_seen.as_millis(),
+        last_seen: device.last_seen.as_millis(),
+        last_time: device.last_time.map(Timestamp::as_millis),
+        clock_skew_ms: device.skew.map(|skew| skew.0 as f64 / 1e6),
+        accepted: device.accepted,
+        duplicates: device.duplicates,
+        rejected: device.rejected,
+    }
+}
+
+fn list_devices(core: &ShardCore, settings: &Settings, asked: &DeviceQuery) -> Vec<(String, Seen)> {
+    let DeviceQuery { after, only, limit, .. } = asked;
+    let known = core.gate.devices().filter(|device| !device.deleted);
+    let wanted = known.filter(|device| {
+        after.as_deref().is_none_or(|after| device.name > after)
+            && only.matches(device.name, type_of(settings, device.device_type), device.last_seen.as_millis())
+    });
+    let mut names: Vec<(&str, u32)> = wanted.map(|device| (device.name, device.index)).collect();
+    names.sort_unstable();
+    names.into_iter().take(*limit).map(|(name, index)| (name.to_string(), seen(core, settings, index))).collect()
+}
+
+/// The name of a device type.
+fn type_of(settings: &Settings, at: Option<u32>) -> Option<&str> {
+    settings.device_types.get(at? as usize).map(|spec| spec.name.as_str())
+}

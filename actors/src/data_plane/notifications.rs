@@ -1,0 +1,120 @@
+//! What this node does about notifications.
+
+use std::ops::ControlFlow;
+
+use async_trait::async_trait;
+use millpond_api::{alerts::Alert, notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test}};
+use millpond_core::{alert::Reported, problem::did_you_mean, time::Timestamp};
+use millpond_query::{ApiError, unreadable};
+use millpond_store::{Reader, Table};
+use rand::RngExt;
+use millpond_node::services::Api;
+
+use crate::{journal::Work, notifier::{mutes, receiver, status::Status, trial}};
+
+/// Maximum number of mutes.
+const MUTES_MAX: usize = 1000;
+
+#[async_trait]
+impl NotificationApi for Api {
+    async fn receivers(&self) -> Result<Vec<Receiver>, ApiError> {
+        let settings = self.settings.now();
+        self.read(move |reader| settings.webhooks.iter().map(|receiver| describe(reader, receiver)).collect()).await
+    }
+
+    async fn test_receiver(&self, name: &str) -> Result<Vec<Test>, ApiError> {
+        let node = Some((self.reader.clone(), self.site.clone()));
+        let sender = receiver::Sender { env: self.env.clone(), settings: self.settings.clone(), node };
+        let tests = trial::test(&sender, name).await;
+        if !tests.is_empty() {
+            return Ok(tests);
+        }
+        let settings = self.settings.now();
+        let names = settings.webhooks.iter().map(|receiver| receiver.name.as_str());
+        let hint = did_you_mean(name, names).map(|hint| format!(": {hint}")).unwrap_or_default();
+        Err(ApiError::NotFound(format!("no webhook or mail is named `{name}`{hint}")))
+    }
+
+    async fn mutes(&self) -> Result<Vec<Mute>, ApiError> {
+        let now = self.env.wall();
+        let mutes = self.read(|reader| mutes::read(reader).map_err(unreadable)).await?;
+        Ok(mutes.iter().filter(|mute| mute.until > now).map(Mute::from).collect())
+    }
+
+    async fn mute(&self, wanted: NewMute, by: &str) -> Result<Mute, ApiError> {
+        let now = self.env.wall();
+        let known = self.read(|reader| mutes::read(reader).map_err(unreadable)).await?;
+        let (ended, known): (Vec<_>, Vec<_>) = known.into_iter().partition(|mute| mute.until <= now);
+        if known.len() >= MUTES_MAX {
+            return Err(ApiError::Invalid(format!("there are already {MUTES_MAX} mutes")));
+        }
+        let NewMute { rule, device, lasts, note } = wanted;
+        let id = format!("{:08x}", self.env.rng("mute").random::<u32>());
+        let mute = mutes::Mute { id, rule, device, since: now, until: now.saturating_add(lasts), by: by.into(), note };
+        let puts = ended.iter().map(|mute| mutes::removal(&mute.id)).chain([mute.put()]).collect();
+        self.commit_all(puts).await?;
+        let (rule, device) = (mute.rule.as_deref().unwrap_or("*"), mute.device.as_deref().unwrap_or("*"));
+        tracing::info!(by, id = mute.id, rule, device, until = %mute.until, "notifications are muted");
+        Ok(Mute::from(&mute))
+    }
+
+    async fn unmute(&self, id: &str, by: &str) -> Result<Mute, ApiError> {
+        let known = self.mutes().await?;
+        let mute = known.into_iter().find(|mute| mute.id == id);
+        let mute = mute.ok_or_else(|| ApiError::NotFound(format!("there is no mute `{id}`")))?;
+        self.commit_all(vec![mutes::removal(id)]).await?;
+        tracing::info!(by, id, "a mute of notifications was ended");
+        Ok(mute)
+    }
+
+    async fn note_alert(&self, id: &str, note: &str, by: &str) -> Result<(), ApiError> {
+        let (id, note, by) = (id.to_owned(), note.to_owned(), by.to_owned());
+        let noted = self.ask_alerts(move |alerts, now, effects| alerts.note(now, &id, &by, &note, effects));
+        noted.await?.map_err(|error| ApiError::NotFound(error.to_string()))
+    }
+
+    async fn report_alert(&self, alert: NewAlert, by: &str) -> Result<Alert, ApiError> {
+        let NewAlert { device_id, rule, message, severity } = alert;
+        tracing::info!(by, rule, device = device_id, "an alert was reported");
+        let reported = Reported { rule: rule.into(), key: device_id.into(), severity, message };
+        let raised = self.ask_alerts(move |alerts, now, effects| {
+            let id = alerts.report(now, reported, effects).map_err(|error| ApiError::Invalid(error.to_string()))?;
+            alerts.get(&id).map(Into::into).ok_or(ApiError::Unavailable)
+        });
+        raised.await?
+    }
+}
+
+impl Api {
+    async fn commit_all(&self, puts: Vec<millpond_store::Put>) -> Result<(), ApiError> {
+        let is_stored = self.commit_work(Work { puts, ..Work::default() }).await;
+        if is_stored { Ok(()) } else { Err(ApiError::Unavailable) }
+    }
+}
+
+fn describe(reader: &Reader, receiver: &receiver::Receiver) -> Result<Receiver, ApiError> {
+    let (prefix, mut waiting) = (format!("{}/", receiver.queue), 0);
+    let counted = reader.range(Table::Outbox, prefix.as_bytes(), |key, _| {
+        let is_own = key.starts_with(prefix.as_bytes());
+        waiting += u64::from(is_own);
+        if is_own { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    counted.map_err(unreadable)?;
+    let Status { delivered, failed, error } = Status::read(reader, &receiver.queue);
+    Ok(Receiver {
+        delivered_at: delivered.map(Timestamp::as_millis),
+        error,
+        failed_at: failed.map(Timestamp::as_millis),
+        kind: receiver.kind().to_owned(),
+        name: receiver.name.clone(),
+        to: receiver.to(),
+        waiting,
+    })
+}
+
+impl From<&mutes::Mute> for Mute {
+    fn from(mute: &mutes::Mute) -> Mute {
+        let mutes::Mute { id, rule, device, since, until, by, note } = mute.clone();
+        Mute { by, device, id, note, rule, since: since.as_millis(), until: until.as_millis() }
+    }
+}

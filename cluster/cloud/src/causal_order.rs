@@ -1,0 +1,104 @@
+//! Reads the results of a site, and passes them to the consumers in [causal order](millpond_proto::uplink::causal_order).
+
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+
+use bytes::Bytes;
+use millpond_core::{ids::Seq, record::Class, time::Span};
+use millpond_proto::{replication::JournalId, uplink::causal_order::{Applied, select}, wire::Record};
+use millpond_store::{ReadError, Reader, RecordRef};
+use ractor::ActorRef;
+use tokio::sync::{Notify, oneshot};
+
+use crate::{Inner, site::SiteMsg};
+
+/// Maximum number of bytes of records that are applied together.
+const BYTES_MAX: usize = 1 << 20;
+/// How often a journal that waits for another one is checked again.
+const LOOK_EVERY: Span = Span::from_secs(1);
+
+/// The results that can be applied.
+#[derive(Default)]
+pub(super) struct Due {
+    /// For each journal, the first and last result of a range without gaps.
+    pub journals: Vec<(JournalId, Reader, Seq, Seq)>,
+    pub applied: BTreeMap<JournalId, Seq>,
+}
+
+pub(super) async fn apply(cloud: Arc<Inner>, site: String, actor: ActorRef<SiteMsg>, wake: Arc<Notify>) {
+    loop {
+        let (reply, answer) = oneshot::channel();
+        if actor.cast(SiteMsg::ToApply(reply)).is_err() {
+            return;
+        }
+        let Ok(Due { journals, mut applied }) = answer.await else { return };
+        let mut progress = false;
+        for (journal_id, reader, first, through) in journals {
+            let known = applied.clone();
+            let read = cloud.env.unblock(move || read(&reader, first, through, &known)).await;
+            let (records, done) = match read {
+                Some(Ok(read)) => read,
+                Some(Err(error)) => {
+                    tracing::warn!(site, origin = %journal_id.origin, %error, "results could not be read");
+                    continue;
+                }
+                None => return,
+            };
+            if done.through < first {
+                continue;
+            }
+            for consumer in &cloud.consumers {
+                consumer.apply(&site, journal_id, &records).await;
+            }
+            progress = true;
+            applied.insert(journal_id, done.through);
+            if actor.cast(SiteMsg::Applied(journal_id, done)).is_err() {
+                return;
+            }
+        }
+        if !progress {
+            tokio::select! {
+                biased;
+                () = wake.notified() => {}
+                () = cloud.env.sleep(LOOK_EVERY) => {}
+            }
+        }
+    }
+}
+
+fn read(
+    reader: &Reader,
+    first: Seq,
+    mut through: Seq,
+    applied: &BTreeMap<JournalId, Seq>,
+) -> Result<(Vec<Record>, Applied), ReadError> {
+    let mut records = Vec::new();
+    for class in [Class::Alert, Class::State, Class::Pane] {
+        let mut bytes = 0;
+        reader.scan(class, first, |row| {
+            if row.seq > through {
+                return ControlFlow::Break(());
+            }
+            if bytes > BYTES_MAX {
+                through = Seq(row.seq.0 - 1);
+                return ControlFlow::Break(());
+            }
+            bytes += row.payload.len();
+            records.push(copied(&row));
+            ControlFlow::Continue(())
+        })?;
+    }
+    let done = select(&mut records, through, applied);
+    Ok((records, done))
+}
+
+fn copied(row: &RecordRef<'_>) -> Record {
+    Record {
+        seq: row.seq,
+        kind: row.kind,
+        hlc: row.hlc,
+        rows: row.rows,
+        min_time: row.min_time,
+        max_time: row.max_time,
+        payload: Bytes::copy_from_slice(row.payload),
+    }
+}

@@ -1,0 +1,119 @@
+//! Lists the devices of the sites: those for which a node has recorded a home, and those with archived events.
+
+use std::{collections::{BTreeMap, BTreeSet}, ops::ControlFlow};
+
+use async_trait::async_trait;
+use millpond_core::{ids::Seq, record::{self, Class, Home, RecordKind}};
+use millpond_proto::{replication::JournalId, wire::Record};
+use millpond_query::{self as query, ApiError, Json};
+use millpond_store::ReadError;
+use parking_lot::Mutex;
+use serde_json::json;
+use millpond_cluster::sites::SiteReplicas;
+
+use crate::{Cloud, Consumer, query::Tiers};
+
+/// The devices, by site.
+#[derive(Default)]
+pub(super) struct Devices(Mutex<BTreeMap<String, BTreeSet<String>>>);
+
+impl Devices {
+    /// Reads the devices from the replicas. Blocks.
+    pub fn open(replicas: &SiteReplicas) -> Result<Devices, ReadError> {
+        let devices = Devices::default();
+        for (site, journal_ids) in replicas.all() {
+            for (_, open) in journal_ids {
+                open.reader.scan(Class::State, Seq(0), |row| {
+                    devices.learn(&site, row.kind, row.payload);
+                    ControlFlow::Continue(())
+                })?;
+            }
+        }
+        Ok(devices)
+    }
+
+    fn learn(&self, site: &str, kind: RecordKind, payload: &[u8]) {
+        if kind != RecordKind::Homes {
+            return;
+        }
+        let homes = record::decode::<Vec<Home>>(payload).unwrap_or_default();
+        let mut sites = self.0.lock();
+        let known = sites.entry(site.to_owned()).or_default();
+        known.extend(homes.into_iter().map(|home| home.device));
+    }
+
+    /// Devices with their sites, for the sites that match.
+    fn of(&self, is_asked: impl Fn(&str) -> bool) -> BTreeMap<String, Vec<String>> {
+        let sites = self.0.lock();
+        let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (site, devices) in sites.iter().filter(|(site, _)| is_asked(site)) {
+            for device in devices {
+                found.entry(device.clone()).or_default().push(site.clone());
+            }
+        }
+        found
+    }
+}
+
+#[async_trait]
+impl Consumer for Devices {
+    async fn apply(&self, site: &str, _: JournalId, records: &[Record]) {
+        records.iter().for_each(|record| self.learn(site, record.kind, &record.payload));
+    }
+}
+
+impl Cloud {
+    /// Lists the devices of a tenant, or of all tenants, by name, with the tenant and the known sites. Devices whose
+    /// events were all deleted by `forget` are omitted.
+    ///
+    /// # Errors
+    /// When a file of the archive cannot be read.
+    pub(crate) async fn devices(&self, tenant: Option<&str>) -> Result<Vec<Json>, ApiError> {
+        let tenants = match tenant {
+            Some(tenant) => BTreeSet::from([tenant.to_owned()]),
+            None => self.0.replicas.all().into_iter().map(|(site, _)| self.0.settings.site(&site).tenant).collect(),
+        };
+        let border = self.border()?;
+        let mut rows = Vec::new();
+        for tenant in tenants {
+            let mut devices = self.0.devices.of(|site| self.0.settings.site(site).tenant == tenant);
+            if let Some((lake, manifest)) = &border {
+                for stone in manifest.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
+                    devices.remove(&*stone.device);
+                }
+                let archived = lake.devices(manifest, &tenant).await;
+                let archived =
+                    archived.map_err(|error| ApiError::Failed(format!("the archive cannot be read: {error}")))?;
+                for device in archived {
+                    devices.entry((*device).to_owned()).or_default();
+                }
+            }
+            let row = |(device, sites)| json!({ "device_id": device, "tenant": tenant, "sites": sites });
+            rows.extend(devices.into_iter().map(row));
+        }
+        rows.sort_by(|a, b| a["device_id"].as_str().cmp(&b["device_id"].as_str()));
+        Ok(rows)
+    }
+
+    /// The names of the metrics of a tenant's devices, from the archive and the newest records.
+    ///
+    /// # Errors
+    /// When a replica cannot be read.
+    pub(crate) async fn metric_names(&self, tenant: &str) -> Result<BTreeSet<String>, ApiError> {
+        let Tiers { journals, archived } = self.tiers(tenant).await?;
+        let read = move || {
+            let mut names = journals.iter().map(|(_, journal)| query::metric_names(&journal.reader));
+            names.try_fold(BTreeSet::new(), |mut all, names| {
+                all.extend(names?);
+                Ok(all)
+            })
+        };
+        let mut names = self.0.env.unblock(read).await.unwrap_or(Err(ApiError::Unavailable))?;
+        if let Some((_, manifest)) = &archived {
+            let files = manifest.files.iter().filter(|file| *file.tenant == *tenant);
+            let columns = files.filter_map(|file| manifest.shapes.get(&file.shape)).flatten();
+            names.extend(columns.map(|column| column.name.clone()));
+        }
+        Ok(names)
+    }
+}

@@ -1,0 +1,280 @@
+//! A node of the cloud. It accepts the records that sites deliver, once and in order, and stores them.
+//!
+//! The cloud is a site of its own, with an authority, nodes, windows, rules and alerts. In addition, its nodes accept
+//! deliveries of the sites that it trusts.
+//!
+//! ```text
+//!   streams of a site's nodes ──► site actor ──► replicas and account (sites/NAME/ORIGIN-INCARNATION.redb), one commit
+//!                                      │               └──► acknowledgements, after the commit
+//!                                      └──► applier ──► consumers: results in causal order
+//! ```
+//!
+//! Invariants
+//! 1. An acknowledgement leaves after the commit that holds its records.
+//! 2. One actor owns the ledger of a site. A record that is already stored changes nothing.
+//! 3. Results of an origin are applied in the order of their sequence numbers. Results that a node published on behalf
+//!    of another node are applied after the records of that node from which they were computed.
+
+mod api;
+pub mod archive;
+mod causal_order;
+mod cross_site_windows;
+mod devices;
+mod ingest;
+mod metrics;
+mod query;
+mod rollouts;
+mod root;
+mod site;
+mod summaries;
+
+use std::{collections::BTreeMap, sync::{Arc, Weak}};
+
+use async_trait::async_trait;
+use millpond_actors::{DataPlane, journal::ages::Ages, monitoring::traces::Tracer};
+use millpond_node::config::CloudSettings;
+use millpond_core::{ids::{Origin, Seq}, record::Class};
+use millpond_env::{Env, catalog::Register};
+#[cfg(feature = "s3")]
+pub use millpond_lake::bucket;
+use millpond_lake::{Lake, LakeError, Options};
+use millpond_proto::{replication::JournalId, sites::Question, uplink::account::{Account, Line}, wire::Record};
+use millpond_query::feed::{Feed, Forgotten, Forwarded, Ready};
+use millpond_store::{ReadError, Retention};
+use parking_lot::Mutex;
+use ractor::{Actor, ActorRef};
+use tokio::sync::oneshot;
+use millpond_cluster::{sites::SiteReplicas, transport::{Replies, ReplyFrames}};
+pub use millpond_lake::{ObjectStore, folder};
+
+use crate::{archive::Archive, cross_site_windows::Windows, devices::Devices, metrics::Metrics, rollouts::Control, root::RootMsg, site::SiteMsg};
+pub use crate::site::{ACCOUNT, account_of};
+
+/// Registers all metrics of a cloud node that other nodes do not have, for the reference page.
+///
+/// # Errors
+/// When a name is registered twice.
+pub fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error> {
+    Metrics::new(catalog)?;
+    archive::Metrics::new(catalog)?;
+    Ok(())
+}
+
+/// Gets the results of all sites, those of each journal in order. After a restart it may get the same results again.
+#[async_trait]
+pub trait Consumer: Send + Sync + 'static {
+    /// A slow consumer delays only the applying of results.
+    async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]);
+}
+
+/// The parts of a cloud node that are not in its configuration.
+#[derive(Default)]
+pub struct Parts {
+    /// Where events are archived. Without it they stay in the replicas.
+    pub store: Option<Arc<dyn ObjectStore>>,
+    /// Additional consumers of results.
+    pub consumers: Vec<Arc<dyn Consumer>>,
+}
+
+/// The cloud part of a node.
+#[derive(Clone)]
+pub struct Cloud(Arc<Inner>);
+
+pub(crate) struct Inner {
+    env: Env,
+    ages: Arc<Ages>,
+    tracer: Option<Arc<Tracer>>,
+    settings: CloudSettings,
+    replicas: Arc<SiteReplicas>,
+    metrics: Metrics,
+    consumers: Vec<Arc<dyn Consumer>>,
+    archive: Option<Arc<Archive>>,
+    /// How long replicas keep archived events.
+    retention: Retention,
+    /// What each sink has reported since the start.
+    forwarded: Mutex<BTreeMap<String, Forwarded>>,
+    cache: Mutex<query::Cache>,
+    devices: Arc<Devices>,
+    /// Permits one SQL query at a time.
+    #[cfg(feature = "sql")]
+    sql: tokio::sync::Semaphore,
+    control: Arc<Control>,
+    root: std::sync::OnceLock<ActorRef<RootMsg>>,
+}
+
+impl Inner {
+    /// No sink waits for the events of a journal up to this record.
+    fn forwarded(&self, JournalId { origin, incarnation }: JournalId) -> Seq {
+        let reports = self.forwarded.lock();
+        let of_sink = |name: &str| reports.get(name)?.get(&(origin, incarnation)).copied();
+        self.settings.sinks.iter().map(|sink| of_sink(&sink.name).unwrap_or_default()).min().unwrap_or(Seq(u64::MAX))
+    }
+
+    /// The forgotten devices of a site's tenant.
+    fn forgotten(&self, site: &str) -> Forgotten {
+        let Some(archive) = &self.archive else { return Forgotten::new() };
+        let (manifest, tenant) = (archive.lake().manifest(), self.settings.site(site).tenant);
+        let of_tenant = manifest.forgotten.iter().filter(|tombstone| *tombstone.tenant == *tenant);
+        of_tenant.map(|tombstone| (tombstone.device.clone(), tombstone.until)).collect()
+    }
+}
+
+/// The state of a journal of a site.
+#[derive(Clone, Debug)]
+pub struct JournalLine {
+    pub journal_id: JournalId,
+    pub account: Account,
+    pub line: Line,
+    /// The node that delivers it now.
+    pub by: Option<Origin>,
+    /// Results up to this number have been applied.
+    pub applied: u64,
+}
+
+/// Why the cloud part of a node could not be started.
+#[derive(Debug, thiserror::Error)]
+pub enum CloudError {
+    #[error("the metrics could not be set up")]
+    Metrics(#[from] prometheus::Error),
+    #[error("the definitions and rollouts for the sites could not be read")]
+    Control(#[source] std::io::Error),
+    #[error("the actors could not be started: {0}")]
+    Actor(String),
+    #[error("the replicas of the sites could not be read")]
+    Read(#[from] ReadError),
+    #[error("the archive could not be opened")]
+    Lake(#[from] LakeError),
+}
+
+impl Cloud {
+    /// Starts the actors. Deliveries are accepted once the cloud has been passed to
+    /// [`Sites::receive`](millpond_cluster::sites::Sites::receive).
+    ///
+    /// # Errors
+    /// See [`CloudError`].
+    pub(crate) async fn start(
+        env: Env,
+        settings: CloudSettings,
+        replicas: Arc<SiteReplicas>,
+        running: &DataPlane,
+        parts: Parts,
+    ) -> Result<Cloud, CloudError> {
+        let registry = &running.registry;
+        let (metrics, root) = (Metrics::new(registry)?, std::sync::OnceLock::new());
+        let Parts { store, mut consumers } = parts;
+        let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
+        windows.say().await;
+        consumers.push(windows);
+        let devices = Arc::new(Devices::open(&replicas)?);
+        consumers.push(devices.clone());
+        let mut archive = None;
+        if let Some(store) = store {
+            let lake = Lake::unread(store, Options::default());
+            archive::look(&env, &lake).await?;
+            let opened = Arc::new(Archive::new(env.clone(), running.ages.clone(), settings.clone(), lake, registry)?);
+            consumers.push(opened.clone());
+            archive = Some(opened);
+        }
+        let mut retention = Retention::default();
+        retention.rules[Class::Raw as usize].max_age_ms = settings.hot.as_millis();
+        let control = Control::start(env.clone(), settings.clone(), metrics.clone()).await;
+        let control = control.map_err(CloudError::Control)?;
+        let inner = Arc::new(Inner {
+            env,
+            ages: running.ages.clone(),
+            tracer: running.site.tracer().cloned(),
+            settings,
+            replicas,
+            metrics,
+            consumers,
+            archive,
+            retention,
+            forwarded: Mutex::default(),
+            cache: Mutex::default(),
+            devices,
+            #[cfg(feature = "sql")]
+            sql: tokio::sync::Semaphore::new(1),
+            control,
+            root,
+        });
+        let started = Actor::spawn(None, root::Root, inner.clone()).await;
+        let (root, _) = started.map_err(|error| CloudError::Actor(error.to_string()))?;
+        let _ = inner.root.set(root);
+        let cloud = Cloud(inner);
+        // Results that were delivered before the restart are applied.
+        for (site, _) in cloud.0.replicas.all() {
+            cloud.site(&site).await;
+        }
+        if let Some(archive) = &cloud.0.archive {
+            cloud.0.env.spawn(archive.clone().run(cloud.clone()));
+        }
+        Ok(cloud)
+    }
+
+    pub fn lake(&self) -> Option<Lake> {
+        self.0.archive.as_ref().map(|archive| archive.lake().clone())
+    }
+
+    fn downgrade(&self) -> Weak<Inner> {
+        Arc::downgrade(&self.0)
+    }
+
+    /// Whether a request of another site's node is for the cloud.
+    pub(crate) fn takes(question: &Question) -> bool {
+        matches!(
+            question,
+            Question::Ledger { .. } | Question::Deliver { .. } | Question::Obey { .. } | Question::Stamps { .. }
+        )
+    }
+
+    /// Handles a request or a delivery of a site's node in its own task.
+    pub(crate) fn asked(&self, site: &str, from: Origin, question: Question, more: ReplyFrames, replies: Replies) {
+        let (cloud, site) = (self.clone(), site.to_owned());
+        self.0.env.spawn(async move { ingest::answer(&cloud, &site, from, question, more, replies).await });
+    }
+
+    async fn site(&self, site: &str) -> Option<ActorRef<SiteMsg>> {
+        let (reply, answer) = oneshot::channel();
+        self.0.root.get()?.cast(RootMsg::Site { site: site.to_owned(), reply }).ok()?;
+        answer.await.ok()?
+    }
+
+    /// The ledger of a site, one line per journal. `None` when the cloud has nothing of the site.
+    pub async fn lines(&self, site: &str) -> Option<Vec<JournalLine>> {
+        if !self.0.replicas.all().iter().any(|(known, _)| known == site) {
+            return None;
+        }
+        let (reply, answer) = oneshot::channel();
+        self.site(site).await?.cast(SiteMsg::Lines(reply)).ok()?;
+        answer.await.ok()
+    }
+
+    /// Stops everything that is running. Acknowledged records are on disk.
+    pub async fn stop(&self) {
+        if let Some(archive) = &self.0.archive {
+            archive.stop();
+        }
+        self.0.control.stop();
+        if let Some(root) = self.0.root.get() {
+            let _ = root.stop_and_wait(None, None).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Feed for Cloud {
+    async fn journals(&self) -> Vec<Ready> {
+        let mut journals = Vec::new();
+        for (site, _) in self.0.replicas.all() {
+            let (reply, answer) = oneshot::channel();
+            if self.site(&site).await.is_some_and(|actor| actor.cast(SiteMsg::Ready(reply)).is_ok()) {
+                journals.extend(answer.await.unwrap_or_default());
+            }
+        }
+        journals
+    }
+
+    fn forwarded(&self, sink: &str, through: Forwarded) {
+        self.0.forwarded.lock().insert(sink.to_owned(), through);
+    }
+}

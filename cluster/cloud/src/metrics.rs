@@ -1,0 +1,82 @@
+//! Metrics of the sites that deliver to the cloud.
+
+use millpond_env::catalog::Register;
+use prometheus::{IntCounterVec, IntGaugeVec, Opts};
+
+use crate::JournalLine;
+
+/// The metrics, each with a label for the site.
+#[derive(Clone, Debug)]
+pub(super) struct Metrics {
+    pub records: IntCounterVec,
+    pub events: IntCounterVec,
+    pub twice: IntCounterVec,
+    pub at_site: IntGaugeVec,
+    pub missing: IntGaugeVec,
+    pub delivering: IntGaugeVec,
+    pub refused: IntCounterVec,
+    pub restarts: IntCounterVec,
+    pub head: IntGaugeVec,
+}
+
+impl Metrics {
+    pub fn new(registry: &dyn Register) -> Result<Metrics, prometheus::Error> {
+        let counter = |name: &str, help: &str| IntCounterVec::new(Opts::new(name, help), &["site"]);
+        let gauge = |name: &str, help: &str| IntGaugeVec::new(Opts::new(name, help), &["site"]);
+        let metrics = Metrics {
+            records: counter("millpond_cloud_records_total", "Records of a site that were delivered and stored")?,
+            events: counter("millpond_cloud_events_total", "Events in these records")?,
+            twice: counter(
+                "millpond_cloud_known_runs_total",
+                "Commits without new records, because deliveries were repeated or came from two nodes",
+            )?,
+            at_site: gauge(
+                "millpond_cloud_undelivered_records",
+                "Records of a site that are not delivered yet, as far as the cloud knows",
+            )?,
+            missing: gauge(
+                "millpond_cloud_missing_records",
+                "Records that are neither stored nor accounted for; above 0 indicates a fault",
+            )?,
+            delivering: gauge("millpond_cloud_delivered_lives", "Journals of a site that a node is delivering now")?,
+            refused: counter("millpond_cloud_refused_deliveries_total", "Malformed deliveries")?,
+            head: IntGaugeVec::new(
+                Opts::new(
+                    "millpond_cloud_site_head",
+                    "1 for the state of a site's definition set, 0 for the other states: none (the site gets \
+                        no definitions), away, ordered, received, applied, rejected",
+                ),
+                &["site", "state"],
+            )?,
+            restarts: counter(
+                "millpond_cloud_site_restarts_total",
+                "Restarts of a site's actor after a failure; it continues with what is on disk",
+            )?,
+        };
+        for gauge in [&metrics.at_site, &metrics.missing, &metrics.delivering, &metrics.head] {
+            registry.register(Box::new(gauge.clone()))?;
+        }
+        let counters = [&metrics.records, &metrics.events, &metrics.twice, &metrics.refused, &metrics.restarts];
+        for counter in counters {
+            registry.register(Box::new(counter.clone()))?;
+        }
+        Ok(metrics)
+    }
+
+    /// Creates the counters of a site as soon as it is known, because Prometheus misses the first increase of a counter
+    /// that appears with it.
+    pub fn begin_at_zero(&self, site: &str) {
+        for counter in [&self.records, &self.events, &self.twice, &self.refused, &self.restarts] {
+            counter.with_label_values(&[site]);
+        }
+    }
+
+    /// Updates the gauges of a site from its ledger.
+    pub fn show(&self, site: &str, lines: &[JournalLine]) {
+        let sum = |part: fn(&JournalLine) -> u64| lines.iter().map(part).sum::<u64>() as i64;
+        let site = [site];
+        self.at_site.with_label_values(&site).set(sum(|line| line.line.at_site));
+        self.missing.with_label_values(&site).set(sum(|line| line.line.missing));
+        self.delivering.with_label_values(&site).set(sum(|line| u64::from(line.by.is_some())));
+    }
+}

@@ -1,0 +1,267 @@
+//! Definitions for the sites: the shell around [`Rollouts`]. It stores definition sets and rollouts on this node's
+//! disk, sends them to the nodes of the sites, and receives their reports.
+//!
+//! ```text
+//!   control/rollouts.json     the state of all rollouts, replaced as a whole
+//!   control/head-HASH.json    a definition set, written once before a rollout refers to it
+//! ```
+//!
+//! Invariants
+//! 1. Sites are sent only what is on disk, so that after a crash the cloud wants the same definitions as before.
+//! 2. While the state of the rollouts is damaged, sites are sent nothing and keep their definitions.
+
+mod api;
+mod site_stream;
+
+use std::{collections::BTreeMap, io, sync::{Arc, Weak}};
+
+use millpond_node::config::CloudSettings;
+use millpond_api::cloud::AppliedDefinitions;
+use millpond_core::time::Span;
+use millpond_env::{Encoding, Env, StateFile, StateFileError};
+use millpond_proto::uplink::{cloud_definitions::{Order, Text}, rollout::{Effect, Rollouts}};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::metrics::Metrics;
+
+const ROLLOUTS: &str = "control/rollouts.json";
+const FOLDER: &str = "control";
+const TICK: Span = Span::from_secs(1);
+const RETRY: Span = Span::from_secs(1);
+
+pub(super) struct Control {
+    env: Env,
+    settings: CloudSettings,
+    metrics: Metrics,
+    state: Mutex<State>,
+    wake: Notify,
+    ended: CancellationToken,
+    /// The state was damaged at the start (invariant 2).
+    is_damaged: bool,
+}
+
+struct State {
+    rollouts: Rollouts,
+    heads: BTreeMap<String, Arc<Vec<Text>>>,
+    /// The number of changes so far.
+    changed: u64,
+    /// The number of the last change that is on disk.
+    kept: u64,
+    /// Tasks to wake when `kept` increases.
+    listeners: Vec<Weak<Notify>>,
+}
+
+impl Control {
+    /// Continues with the state on disk.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub async fn start(env: Env, settings: CloudSettings, metrics: Metrics) -> io::Result<Arc<Control>> {
+        let (mut rollouts, is_damaged) = match rollouts_file(&env).load_intact().await {
+            Err(StateFileError::Damaged(_)) => (Rollouts::default(), true),
+            loaded => (loaded.map_err(io::Error::other)?.unwrap_or_default(), false),
+        };
+        let heads = load_heads(&env).await?;
+        rollouts.wake(env.wall().as_millis());
+        for site in &settings.sites {
+            rollouts.site(&site.site, &site.tenant);
+            metrics.begin_at_zero(&site.site);
+        }
+        let control = Arc::new(Control {
+            env,
+            settings,
+            metrics,
+            state: Mutex::new(State { rollouts, heads, changed: 0, kept: 0, listeners: Vec::new() }),
+            wake: Notify::new(),
+            ended: CancellationToken::new(),
+            is_damaged,
+        });
+        control.measure();
+        if !is_damaged {
+            control.env.spawn(control.clone().until_ended(Control::keep));
+        }
+        control.env.spawn(control.clone().until_ended(Control::pass));
+        Ok(control)
+    }
+
+    pub fn stop(&self) {
+        self.ended.cancel();
+    }
+
+    async fn until_ended<F: Future<Output = ()>>(self: Arc<Control>, task: impl FnOnce(Arc<Control>) -> F) {
+        let ended = self.ended.clone();
+        tokio::select! {
+            biased;
+            () = ended.cancelled() => {}
+            () = task(self) => {}
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    /// Applies a change to the rollouts and carries out its effects. Also returns the number of the change.
+    fn change<T>(&self, change: impl FnOnce(&mut Rollouts, i64, &mut Vec<Effect>) -> T) -> (T, u64) {
+        let (now_ms, mut effects) = (self.env.wall().as_millis(), Vec::new());
+        let mut state = self.state();
+        let outcome = change(&mut state.rollouts, now_ms, &mut effects);
+        if effects.contains(&Effect::Keep) {
+            state.changed += 1;
+            self.wake.notify_one();
+        }
+        for effect in effects {
+            if let Effect::Tell { number, words } = effect {
+                tracing::info!(rollout = number, "{words}");
+            }
+        }
+        (outcome, state.changed)
+    }
+
+    /// Writes each change to disk.
+    async fn keep(self: Arc<Control>) {
+        loop {
+            let (changed, unkept) = {
+                let state = self.state();
+                (state.changed, (state.changed > state.kept).then(|| state.rollouts.clone()))
+            };
+            if let Some(rollouts) = unkept {
+                if let Err(error) = rollouts_file(&self.env).save(rollouts).await {
+                    tracing::error!(%error, "the rollouts could not be saved; retrying before sites get them");
+                    self.env.sleep(RETRY).await;
+                } else {
+                    self.told_kept(changed);
+                    self.measure();
+                }
+                continue;
+            }
+            self.wake.notified().await;
+        }
+    }
+
+    async fn pass(self: Arc<Control>) {
+        loop {
+            self.env.sleep(TICK).await;
+            self.change(|rollouts, now_ms, out| rollouts.tick(now_ms, out));
+        }
+    }
+
+    /// Waits until a change is on disk.
+    async fn is_kept(&self, change: u64) {
+        let moved = self.listen();
+        while self.state().kept < change {
+            moved.notified().await;
+        }
+    }
+
+    /// Returns a `Notify` that is woken when a change is on disk.
+    fn listen(&self) -> Arc<Notify> {
+        let listener = Arc::new(Notify::new());
+        self.state().listeners.push(Arc::downgrade(&listener));
+        listener
+    }
+
+    fn told_kept(&self, change: u64) {
+        let mut state = self.state();
+        state.kept = change;
+        state.listeners.retain(|listener| listener.upgrade().inspect(|listener| listener.notify_one()).is_some());
+    }
+
+    /// The definitions for a node of a site. `None` while they are not on disk.
+    fn order(&self, site: &str, node: &str) -> Option<Order> {
+        let state = self.state();
+        if self.is_damaged || state.changed > state.kept {
+            return None;
+        }
+        let (number, head) = state.rollouts.wanted(site);
+        let write = state.rollouts.writer(site) == Some(node);
+        let none = (String::new(), 0, Vec::new());
+        // A definition set that is missing on disk cannot be sent. The site keeps what it has.
+        let (head, number, texts) = match state.heads.get(head) {
+            Some(texts) => (head.to_owned(), number, texts.to_vec()),
+            None if head.is_empty() => none,
+            None => return None,
+        };
+        Some(Order { head, number, texts, write })
+    }
+
+    /// The definition set of a site and its state, for the list of sites.
+    pub fn applied(&self, site: &str) -> AppliedDefinitions {
+        let state = self.state();
+        let (number, head) = state.rollouts.wanted(site);
+        let runs = state.rollouts.sites().find(|(name, _)| *name == site).and_then(|(_, site)| site.newest());
+        AppliedDefinitions {
+            head: runs.map(|node| node.runs.clone()).filter(|head| !head.is_empty()),
+            head_since: runs.filter(|node| !node.runs.is_empty()).map(|node| node.runs_since_ms),
+            wanted: Some(head.to_owned()).filter(|head| !head.is_empty()),
+            rollout: Some(number).filter(|number| *number > 0),
+            state: state_of(&state.rollouts, site),
+        }
+    }
+
+    /// Sites that have requested their definitions.
+    pub fn sites(&self) -> Vec<String> {
+        let state = self.state();
+        state.rollouts.sites().filter(|(_, site)| !site.nodes.is_empty()).map(|(name, _)| name.to_owned()).collect()
+    }
+
+    fn measure(&self) {
+        let state = self.state();
+        for (site, _) in state.rollouts.sites() {
+            let is = state_of(&state.rollouts, site);
+            for one in STATES {
+                self.metrics.head.with_label_values(&[site, one]).set(i64::from(one == is));
+            }
+        }
+    }
+}
+
+const STATES: [&str; 6] = ["none", "away", "ordered", "received", "applied", "rejected"];
+
+/// The state of a site's definition set.
+fn state_of(rollouts: &Rollouts, site: &str) -> &'static str {
+    let (number, _) = rollouts.wanted(site);
+    let at = rollouts.at(site, number).unwrap_or_default();
+    match at.state {
+        _ if number == 0 => STATES[0],
+        Some(state) => state.name(),
+        None if at.connected == 0 => STATES[1],
+        None => STATES[2],
+    }
+}
+
+fn rollouts_file(env: &Env) -> StateFile<Rollouts> {
+    StateFile::new(env, ROLLOUTS, Encoding::Json)
+}
+
+fn head_file(env: &Env, head: &str) -> StateFile<Vec<Text>> {
+    StateFile::new(env, format!("{FOLDER}/head-{head}.json"), Encoding::Json)
+}
+
+async fn load_heads(env: &Env) -> io::Result<BTreeMap<String, Arc<Vec<Text>>>> {
+    let (disk, mut heads) = (env.disk.clone(), BTreeMap::new());
+    let names = env.unblock(move || disk.list(FOLDER)).await.ok_or(io::ErrorKind::Interrupted)??;
+    for head in names.iter().filter_map(|name| name.strip_prefix("head-")?.strip_suffix(".json")) {
+        let texts = head_file(env, head).load().await.map_err(io::Error::other)?;
+        heads.extend(texts.map(|texts| (head.to_owned(), Arc::new(texts))));
+    }
+    Ok(heads)
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn the_file_keeps_its_bytes() {
+        let env = millpond_env::testing::blank_env();
+        millpond_env::testing::assert_keeps_bytes(
+            &super::rollouts_file(&env),
+            include_bytes!("../../../tests/golden/state/rollouts.json"),
+        );
+        millpond_env::testing::assert_keeps_bytes(
+            &super::head_file(&env, "1"),
+            include_bytes!("../../../tests/golden/state/head.json"),
+        );
+    }
+}

@@ -1,0 +1,219 @@
+//! The API of definition sets and rollouts for operators.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use millpond_api::rollouts::{self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi, RolloutAtSite, ShadowRule};
+use millpond_core::time::Span;
+use millpond_proto::uplink::{cloud_definitions::{Shadow, State, Text, definition_set, head_of}, rollout::{Begun, Canary, Plan, Rollout, Rollouts, Step, UndoError}};
+use millpond_query::{ApiError, DEFAULT_TENANT};
+
+use super::{Control, ROLLOUTS, head_file};
+use crate::Cloud;
+
+/// Maximum number of site patterns in one rollout.
+const PATTERNS_MAX: usize = 64;
+
+#[async_trait]
+impl RolloutApi for Cloud {
+    async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError> {
+        Ok(self.0.control.intact()?.heads(tenant))
+    }
+
+    async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, ApiError> {
+        self.0.control.intact()?.put(wanted).await
+    }
+
+    async fn rollouts(&self, tenant: Option<&str>) -> Result<api::Rollouts, ApiError> {
+        let state = self.0.control.intact()?.state();
+        let of_tenant = |one: &&Rollout| tenant.is_none_or(|tenant| tenant == one.plan.tenant);
+        let all = state.rollouts.all().rev().filter(of_tenant);
+        Ok(api::Rollouts { rollouts: all.map(|one| shown(&state.rollouts, one)).collect() })
+    }
+
+    async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
+        self.0.control.intact()?.undo(tenant, number).await
+    }
+}
+
+impl Control {
+    fn intact(&self) -> Result<&Control, ApiError> {
+        let damaged = || format!("{ROLLOUTS} is damaged: fix it as `/healthz` describes, and restart the node");
+        if self.is_damaged { Err(ApiError::Failed(damaged())) } else { Ok(self) }
+    }
+
+    async fn undo(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
+        let unknown = || ApiError::Invalid(UndoError::Unknown(number).to_string());
+        let is_others = |one: &Rollout| one.number == number && tenant.is_some_and(|own| own != one.plan.tenant);
+        if self.state().rollouts.all().any(is_others) {
+            return Err(unknown());
+        }
+        let (undone, change) = self.change(|rollouts, now_ms, out| rollouts.undo(now_ms, number, out));
+        undone.map_err(|error| ApiError::Invalid(error.to_string()))?;
+        self.is_kept(change).await;
+        let state = self.state();
+        let undone = state.rollouts.all().find(|one| one.number == number);
+        undone.map(|one| shown(&state.rollouts, one)).ok_or_else(unknown)
+    }
+
+    /// The newest definition set of each set of sites.
+    fn heads(&self, tenant: Option<&str>) -> DefinitionSets {
+        let state = self.state();
+        let mut heads: Vec<DefinitionSet> = Vec::new();
+        let mut seen: Vec<(&str, &[String])> = Vec::new();
+        for one in state.rollouts.all().rev().filter(|one| !is_over(one)) {
+            let scope = (one.plan.tenant.as_str(), one.plan.sites.as_slice());
+            if tenant.is_some_and(|tenant| tenant != one.plan.tenant) || seen.contains(&scope) {
+                continue;
+            }
+            seen.push(scope);
+            heads.push(DefinitionSet {
+                tenant: one.plan.tenant.clone(),
+                sites: one.plan.sites.clone(),
+                head: one.plan.head.clone(),
+                rollout: one.number,
+                step: one.step.name(),
+                texts: state.heads.get(&one.plan.head).map(|texts| named(texts)),
+            });
+        }
+        DefinitionSets { heads }
+    }
+
+    async fn put(&self, wanted: NewRollout) -> Result<Planned, ApiError> {
+        let NewRollout { tenant, sites, texts, canary, watch, patience, max_alert_rate, dry_run } = wanted;
+        let tenant = tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned());
+        if sites.is_empty() || sites.len() > PATTERNS_MAX {
+            return Err(ApiError::Invalid(format!(
+                "a rollout needs from 1 to {PATTERNS_MAX} names or patterns of sites"
+            )));
+        }
+        if watch < Span::ZERO || patience < Span::from_secs(1) {
+            return Err(ApiError::Invalid("`watch` cannot be negative, and `patience` must be at least 1s".into()));
+        }
+        let canary = canary_of(canary.as_deref())?;
+        let (base, before) = {
+            let state = self.state();
+            let base = state.rollouts.base(&tenant, &sites);
+            let before = base.and_then(|base| state.heads.get(&base.plan.head)).cloned().unwrap_or_default();
+            (base.map(summary), before)
+        };
+        let texts = texts.into_iter().map(|CloudDefinition { kind, name, text }| Text { kind, name, text }).collect();
+        let texts = definition_set(texts, &before).map_err(|problems| ApiError::Invalid(problems.join("\n")))?;
+        let head = head_of(&texts);
+        let (watch_ms, patience_ms) = (watch.as_millis(), patience.as_millis());
+        let plan = Plan {
+            tenant,
+            sites,
+            head: head.clone(),
+            canary,
+            watch_ms,
+            patience_ms,
+            alerts_per_minute: max_alert_rate,
+        };
+        let (known, meant) = {
+            let state = self.state();
+            let meant: Vec<String> = state.rollouts.meant(&plan).map(str::to_owned).collect();
+            (state.rollouts.known(&plan), meant)
+        };
+        let mut answer = Planned {
+            head: head.clone(),
+            texts: named(&texts),
+            base,
+            before: named(&before),
+            meant,
+            rollout: known,
+            unchanged: known.is_some(),
+        };
+        if dry_run || known.is_some() {
+            return Ok(answer);
+        }
+        self.put_head(&head, texts).await?;
+        let (begun, change) = self.change(|rollouts, now_ms, out| rollouts.begin(now_ms, plan, out));
+        self.is_kept(change).await;
+        let (Begun::Rollout(number) | Begun::Known(number)) = begun;
+        (answer.rollout, answer.unchanged) = (Some(number), matches!(begun, Begun::Known(_)));
+        Ok(answer)
+    }
+
+    /// Writes a definition set to disk before a rollout refers to it.
+    async fn put_head(&self, head: &str, texts: Vec<Text>) -> Result<(), ApiError> {
+        if let Err(error) = head_file(&self.env, head).save(texts.clone()).await {
+            tracing::error!(%error, "a definition set could not be saved");
+            return Err(ApiError::Unavailable);
+        }
+        self.state().heads.insert(head.to_owned(), Arc::new(texts));
+        Ok(())
+    }
+}
+
+fn summary(one: &Rollout) -> Base {
+    let plan = &one.plan;
+    Base { rollout: one.number, head: plan.head.clone(), sites: plan.sites.clone(), step: one.step.name() }
+}
+
+fn named(texts: &[Text]) -> Vec<CloudDefinition> {
+    let one = |text: &Text| {
+        let Text { kind, name, text } = text.clone();
+        CloudDefinition { kind, name, text }
+    };
+    texts.iter().map(one).collect()
+}
+
+fn shown(rollouts: &Rollouts, one: &Rollout) -> api::Rollout {
+    let plan = &one.plan;
+    let shadow = |shadow: Shadow| {
+        let Shadow { rule, fired_old, fired_new, only_old, only_new } = shadow;
+        ShadowRule { rule, fired_old, fired_new, only_old, only_new }
+    };
+    let site = |site: &str| {
+        let at = rollouts.at(site, one.number).unwrap_or_default();
+        RolloutAtSite {
+            site: site.to_owned(),
+            canary: one.canaries.contains(site),
+            connected: at.connected > 0,
+            state: at.state.map(State::name),
+            since: at.state.map(|_| at.since_ms),
+            alerts: at.alerts,
+            starts: at.starts,
+            problems: at.problems,
+            replaced: at.replaced,
+            shadow: at.shadow.into_iter().map(shadow).collect(),
+        }
+    };
+    api::Rollout {
+        rollout: one.number,
+        tenant: plan.tenant.clone(),
+        sites: plan.sites.clone(),
+        head: plan.head.clone(),
+        step: one.step.name(),
+        begun: one.begun_ms,
+        since: one.since_ms,
+        why: one.why.clone(),
+        canary: match &plan.canary {
+            Canary::One => "one site".to_owned(),
+            Canary::Site(site) => site.clone(),
+            Canary::Share(percent) => format!("{percent}%"),
+        },
+        canaries: one.canaries.iter().cloned().collect(),
+        watch_s: plan.watch_ms / 1000,
+        patience_s: plan.patience_ms / 1000,
+        max_alert_rate: plan.alerts_per_minute,
+        said: one.said.iter().map(|(at, words)| Event { at: *at, words: words.clone() }).collect(),
+        at: rollouts.meant(plan).map(site).collect(),
+    }
+}
+
+fn canary_of(said: Option<&str>) -> Result<Canary, ApiError> {
+    let Some(said) = said else { return Ok(Canary::One) };
+    match said.strip_suffix('%') {
+        None => Ok(Canary::Site(said.to_owned())),
+        Some(percent) => match percent.trim().parse::<f64>() {
+            Ok(percent) if percent > 0.0 && percent <= 100.0 => Ok(Canary::Share(percent)),
+            _ => Err(ApiError::Invalid(format!("{said} is not a share of the sites from 1% to 100%"))),
+        },
+    }
+}
+
+fn is_over(one: &Rollout) -> bool {
+    matches!(one.step, Step::Returned | Step::Replaced)
+}

@@ -1,0 +1,458 @@
+//! The actor of one site, which owns the ledger of the site's journals. It writes what each [`Intake`] decides to the
+//! journal's replica, and sends the acknowledgements. The transaction ignores records that are already stored.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use millpond_core::{ids::{Origin, Seq}, planted::{self, Bug}, record::{self, Class, Track}, time::Span, window::WindowSpec};
+use millpond_env::{Mono, Worker};
+use millpond_proto::{RangeSet, replication::JournalId, uplink::{Brought, Delivery, JOURNALS_MAX, Lane, Receipt, account::Account, causal_order::Applied, intake::{Intake, Next, Waiting}}};
+use millpond_query::feed::Ready;
+use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, Retention, Table, Usage};
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
+use millpond_cluster::mesh::replicas;
+
+use crate::{Inner, JournalLine, archive::Archivable, causal_order, summaries};
+
+/// The row of the account in the replica's [`Table::Meta`].
+pub const ACCOUNT: &[u8] = b"cloud/account";
+const MEASURE_EVERY: Span = Span::from_secs(1);
+
+pub(super) enum SiteMsg {
+    /// What the cloud has of the site.
+    Ledger(oneshot::Sender<Vec<Brought>>),
+    Begin(Begin),
+    Arrived(Box<Arrived>),
+    /// A stream has closed.
+    End(u64),
+    Opened(JournalId, Box<Result<Opened, String>>),
+    Committed(JournalId, Box<Result<(ReplicaCommitted, Usage), String>>),
+    /// The journals with results that can be applied.
+    ToApply(oneshot::Sender<causal_order::Due>),
+    Applied(JournalId, Applied),
+    Lines(oneshot::Sender<Vec<JournalLine>>),
+    ToArchive(oneshot::Sender<Vec<Archivable>>),
+    /// The archive has all events of a journal up to this record.
+    Archived(JournalId, Seq),
+    /// The last records of each journal that can be forwarded to sinks.
+    Ready(oneshot::Sender<Vec<Ready>>),
+    /// Deletes a device from the summaries, and all archived events from the replicas. Events for which a sink waits are
+    /// deleted later. The sender gets the failures, and is dropped when that is done.
+    Purge(String, mpsc::UnboundedSender<String>),
+}
+
+/// A node wants to deliver a lane of a journal.
+pub(super) struct Begin {
+    pub journal_id: JournalId,
+    pub lane: Lane,
+    pub from: Origin,
+    pub name: String,
+    pub windows: Vec<WindowSpec>,
+    /// The number of the stream, or why it is refused.
+    pub reply: oneshot::Sender<Result<u64, Receipt>>,
+}
+
+pub(super) struct Arrived {
+    pub journal_id: JournalId,
+    pub lane: Lane,
+    pub delivery: Delivery,
+    pub sender: Sender,
+}
+
+/// The stream that waits for the result of a delivery.
+pub(super) struct Sender {
+    /// Released when the delivery is on disk and this is dropped.
+    pub _credit: Option<OwnedSemaphorePermit>,
+    pub receipts: mpsc::UnboundedSender<Receipt>,
+}
+
+/// A replica, with the account and usage that its file contains.
+pub(super) struct Opened {
+    open: replicas::Open,
+    account: Account,
+    usage: Usage,
+}
+
+pub(super) struct Site;
+
+pub(super) struct State {
+    cloud: Arc<Inner>,
+    site: String,
+    me: ActorRef<SiteMsg>,
+    journals: BTreeMap<JournalId, Entry>,
+    streams: BTreeMap<u64, (JournalId, Origin)>,
+    next_stream: u64,
+    /// Wakes the task that applies results.
+    apply: Arc<Notify>,
+    /// Classes that must not be stored in this region.
+    kept_out: Vec<Class>,
+    /// When the gauges were last updated.
+    measured_at: Mono,
+}
+
+struct Entry {
+    worker: Box<dyn Worker>,
+    open: Option<replicas::Open>,
+    usage: Usage,
+    intake: Intake<Sender>,
+}
+
+#[async_trait]
+impl Actor for Site {
+    type Msg = SiteMsg;
+    type State = State;
+    type Arguments = (Arc<Inner>, String);
+
+    async fn pre_start(
+        &self,
+        me: ActorRef<SiteMsg>,
+        (cloud, site): (Arc<Inner>, String),
+    ) -> Result<State, ActorProcessingErr> {
+        let known: Vec<JournalId> = cloud
+            .replicas
+            .all()
+            .into_iter()
+            .filter(|(name, _)| *name == site)
+            .flat_map(|(_, journal_ids)| journal_ids.into_iter().map(|(journal_id, _)| journal_id))
+            .collect();
+        let apply = Arc::new(Notify::new());
+        cloud.env.spawn(causal_order::apply(cloud.clone(), site.clone(), me.clone(), apply.clone()));
+        let (journals, streams) = (BTreeMap::new(), BTreeMap::new());
+        let (kept_out, measured_at) = (cloud.settings.kept_out(&site), cloud.env.now());
+        let mut state = State { cloud, site, me, journals, streams, next_stream: 1, apply, kept_out, measured_at };
+        known.into_iter().for_each(|journal_id| state.open(journal_id));
+        Ok(state)
+    }
+
+    async fn handle(&self, _: ActorRef<SiteMsg>, msg: SiteMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
+        state.cloud.env.schedule_point().await;
+        match msg {
+            SiteMsg::Ledger(reply) => drop(reply.send(state.brought())),
+            SiteMsg::Begin(begin) => state.begin(begin),
+            SiteMsg::Arrived(arrived) => state.arrived(*arrived),
+            SiteMsg::End(stream) => state.end(stream),
+            SiteMsg::Opened(journal_id, opened) => state.opened(journal_id, *opened),
+            SiteMsg::Committed(journal_id, result) => state.committed(journal_id, *result),
+            SiteMsg::ToApply(reply) => drop(reply.send(state.due())),
+            SiteMsg::Applied(journal_id, done) => state.applied(journal_id, done),
+            SiteMsg::Lines(reply) => drop(reply.send(state.lines())),
+            SiteMsg::ToArchive(reply) => drop(reply.send(state.to_archive())),
+            SiteMsg::Archived(journal_id, through) => state.archived(journal_id, through),
+            SiteMsg::Ready(reply) => drop(reply.send(state.ready())),
+            SiteMsg::Purge(device, failures) => state.purge(&device, &failures),
+        }
+        Ok(())
+    }
+
+    async fn post_stop(&self, _: ActorRef<SiteMsg>, state: &mut State) -> Result<(), ActorProcessingErr> {
+        // Wakes the applier, which ends when the actor no longer responds.
+        state.apply.notify_one();
+        Ok(())
+    }
+}
+
+impl State {
+    /// Opens the replica of a journal, creating it if it does not exist.
+    fn open(&mut self, journal_id: JournalId) {
+        if self.journals.contains_key(&journal_id) {
+            return;
+        }
+        let worker = self.cloud.env.blocking.worker("site");
+        let (replicas, site, me) = (self.cloud.replicas.clone(), self.site.clone(), self.me.clone());
+        worker.run(Box::new(move || {
+            let opened = replicas.copy(&site, journal_id).and_then(read_account);
+            let _ = me.cast(SiteMsg::Opened(journal_id, Box::new(opened)));
+        }));
+        let intake = Intake::new(journal_id, self.cloud.env.now());
+        let entry = Entry { worker, open: None, usage: Usage::default(), intake };
+        self.journals.insert(journal_id, entry);
+    }
+
+    fn opened(&mut self, journal_id: JournalId, opened: Result<Opened, String>) {
+        match opened {
+            Ok(Opened { open, account, usage }) => {
+                let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+                let mut covered: [RangeSet; 2] = Default::default();
+                open.copied.iter().for_each(|copied| covered[copied.track as usize] = copied.covered.clone());
+                entry.intake.opened(account, covered);
+                (entry.usage, entry.open) = (usage, Some(open));
+                self.apply.notify_one();
+                self.work(journal_id);
+            }
+            Err(why) => {
+                tracing::error!(site = self.site, origin = %journal_id.origin, why, "a replica could not be opened");
+                if let Some(entry) = self.journals.remove(&journal_id) {
+                    entry.intake.abandon().for_each(|sender| sender.refuse(&why));
+                }
+            }
+        }
+    }
+
+    /// The journals whose replicas are open.
+    fn readers(&self) -> impl Iterator<Item = (JournalId, &Intake<Sender>, &Reader)> {
+        self.journals.iter().filter_map(|(id, entry)| Some((*id, &entry.intake, &entry.open.as_ref()?.reader)))
+    }
+
+    fn brought(&self) -> Vec<Brought> {
+        self.readers().map(|(_, intake, _)| intake.brought(self.cloud.env.now())).collect()
+    }
+
+    fn begin(&mut self, begin: Begin) {
+        let Begin { journal_id, lane, from, name, windows, reply } = begin;
+        if !self.journals.contains_key(&journal_id) && self.journals.len() >= JOURNALS_MAX {
+            let why = format!("the cloud already has {JOURNALS_MAX} journals of this site, which is the maximum");
+            let _ = reply.send(Err(Receipt::Refused { why }));
+            return;
+        }
+        self.open(journal_id);
+        let now = self.cloud.env.now();
+        let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+        if let Err(taken) = entry.intake.begin(now, from, name) {
+            return drop(reply.send(Err(taken)));
+        }
+        let stream = self.next_stream;
+        self.next_stream += 1;
+        self.streams.insert(stream, (journal_id, from));
+        if lane == Lane::Results && from == journal_id.origin {
+            self.keep_windows(windows);
+        }
+        let _ = reply.send(Ok(stream));
+        self.measure();
+    }
+
+    fn keep_windows(&self, windows: Vec<WindowSpec>) {
+        let (env, replicas, site) = (self.cloud.env.clone(), self.cloud.replicas.clone(), self.site.clone());
+        self.cloud.env.spawn(async move {
+            let name = site.clone();
+            if let Some(Err(error)) = env.unblock(move || replicas.keep_windows(&name, windows)).await {
+                tracing::warn!(site, %error, "the window definitions of a site could not be saved");
+            }
+        });
+    }
+
+    fn end(&mut self, stream: u64) {
+        let Some((journal_id, from)) = self.streams.remove(&stream) else { return };
+        if let Some(entry) = self.journals.get_mut(&journal_id) {
+            entry.intake.end(self.cloud.env.now(), from);
+        }
+        self.measure();
+    }
+
+    fn arrived(&mut self, Arrived { journal_id, lane, delivery, sender }: Arrived) {
+        let Some(entry) = self.journals.get_mut(&journal_id) else { return sender.refuse("the replica is not open") };
+        if !entry.intake.accepts(lane, &delivery) {
+            self.cloud.metrics.refused.with_label_values(&[&self.site]).inc();
+            return sender.refuse("the run is malformed or belongs to another lane");
+        }
+        if planted::is(Bug::ReceiptBeforeCommit)
+            && let Delivery::Sent(sent) = &delivery
+        {
+            let _ = sender.receipts.send(Receipt::Stored(sent.stored()));
+        }
+        entry.intake.push(delivery, &self.kept_out, sender);
+        self.work(journal_id);
+    }
+
+    /// Commits the waiting deliveries, unless a commit for this journal is running.
+    fn work(&mut self, journal_id: JournalId) {
+        let (env, ages) = (&self.cloud.env, &self.cloud.ages);
+        let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+        let Some(open) = &entry.open else { return };
+        let (runs, summaries, retains) = match entry.intake.next(env.now(), env.wall().as_millis()) {
+            Next::Wait => return,
+            Next::Acknowledge(waiting) => return acknowledge(waiting),
+            Next::Commit { runs, summaries, retains } => (runs, summaries, retains),
+        };
+        let account = record::encode(entry.intake.account());
+        let mut puts = vec![Put { table: Table::Meta, key: ACCOUNT.to_vec(), value: Some(account.into()) }];
+        puts.extend(summaries.iter().flat_map(millpond_store::summaries::insert));
+        let expired_ms = retains.then(|| ages.calendar().saturating_sub(self.cloud.settings.cold).as_millis());
+        let mut commit = ReplicaCommit {
+            runs: runs.into_iter().map(replicas::replica_run).collect(),
+            puts,
+            retain: retains.then(|| ages.spare(self.cloud.retention)),
+            keep_from: Some(entry.intake.archived().next()),
+            now_ms: ages.stamp_ms(),
+            ..ReplicaCommit::default()
+        };
+        let (replica, me) = (open.replica.clone(), self.me.clone());
+        entry.worker.run(Box::new(move || {
+            let mut replica = replica.lock();
+            // Queries report summaries that cannot be read.
+            commit
+                .puts
+                .extend(expired_ms.and_then(|ms| summaries::expired(&replica.reader(), ms).ok()).unwrap_or_default());
+            let result = replica.commit(&commit).map_err(|error| error.to_string());
+            let result = result.map(|committed| (committed, replica.usage()));
+            drop(replica);
+            let _ = me.cast(SiteMsg::Committed(journal_id, Box::new(result)));
+        }));
+    }
+
+    fn committed(&mut self, journal_id: JournalId, result: Result<(ReplicaCommitted, Usage), String>) {
+        let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+        match result {
+            Ok((committed, usage)) => {
+                let waiting = entry.intake.committed(&committed.covered);
+                let events = |usage: &Usage| usage.class(Class::Raw).events;
+                let site = [&*self.site];
+                self.cloud.metrics.records.with_label_values(&site).inc_by(committed.records);
+                let more = events(&usage).saturating_sub(events(&entry.usage));
+                self.cloud.metrics.events.with_label_values(&site).inc_by(more);
+                if committed.covered.is_empty() && waiting.iter().any(|(stored, _)| stored.is_some()) {
+                    self.cloud.metrics.twice.with_label_values(&site).inc();
+                }
+                entry.usage = usage;
+                acknowledge(waiting);
+                if committed.covered.iter().any(|(track, ..)| *track == Track::Results) {
+                    self.apply.notify_one();
+                }
+                self.work(journal_id);
+            }
+            Err(why) => {
+                tracing::error!(site = self.site, origin = %journal_id.origin, why, "deliveries could not be stored");
+                entry.intake.failed().iter().for_each(|(_, sender)| sender.refuse(&why));
+            }
+        }
+        // There may be thousands of commits per second.
+        if self.cloud.env.now().since(self.measured_at) >= MEASURE_EVERY {
+            self.measure();
+        }
+    }
+
+    fn to_archive(&self) -> Vec<Archivable> {
+        let now = self.cloud.env.now();
+        self.readers()
+            .map(|(journal_id, intake, reader)| Archivable {
+                journal_id,
+                reader: reader.clone(),
+                sure: intake.final_events(now),
+            })
+            .collect()
+    }
+
+    fn archived(&mut self, journal_id: JournalId, through: Seq) {
+        if let Some(entry) = self.journals.get_mut(&journal_id) {
+            entry.intake.set_archived(through);
+        }
+        self.purge_events(journal_id);
+    }
+
+    fn ready(&self) -> Vec<Ready> {
+        let forgotten = Arc::new(self.cloud.forgotten(&self.site));
+        let ready = |(JournalId { origin, incarnation }, intake, reader): (_, &Intake<Sender>, &Reader)| {
+            let (results, raw) = (intake.account().applied, intake.forwardable());
+            Ready {
+                site: self.site.clone(),
+                origin,
+                incarnation,
+                reader: reader.clone(),
+                results,
+                raw,
+                forgotten: forgotten.clone(),
+            }
+        };
+        self.readers().map(ready).collect()
+    }
+
+    /// Each replica is purged by its own worker, after its pending commits.
+    fn purge(&mut self, device: &str, failures: &mpsc::UnboundedSender<String>) {
+        for journal_id in self.readers().map(|(journal_id, ..)| journal_id).collect::<Vec<_>>() {
+            self.journals.entry(journal_id).and_modify(|entry| entry.intake.forget());
+            self.work(journal_id);
+            self.purge_events(journal_id);
+        }
+        for entry in self.journals.values() {
+            let Some(open) = &entry.open else { continue };
+            let (replica, device, failures) = (open.replica.clone(), device.to_owned(), failures.clone());
+            entry.worker.run(Box::new(move || {
+                let mut replica = replica.lock();
+                if let Err(why) = summaries::forget(&mut replica, &device) {
+                    let _ = failures.send(why);
+                }
+            }));
+        }
+    }
+
+    /// Deletes the archived events that may be of a forgotten device, except those for which a sink waits.
+    fn purge_events(&mut self, journal_id: JournalId) {
+        let Some(Entry { worker, open: Some(open), intake, .. }) = self.journals.get_mut(&journal_id) else { return };
+        let Some(through) = intake.next_purge(self.cloud.forwarded(journal_id)) else { return };
+        let mut retention = Retention::default();
+        // Deletes every record, whatever its timestamp.
+        retention.rules[Class::Raw as usize].max_age_ms = i64::MIN + 1;
+        let (retain, keep_from, now_ms) = (Some(retention), Some(through.next()), self.cloud.ages.stamp_ms());
+        let commit = ReplicaCommit { retain, keep_from, now_ms, ..ReplicaCommit::default() };
+        let replica = open.replica.clone();
+        worker.run(Box::new(move || {
+            if let Err(error) = replica.lock().commit(&commit) {
+                tracing::warn!(%error, "archived events could not be deleted from a replica");
+            }
+        }));
+    }
+
+    fn due(&self) -> causal_order::Due {
+        let mut due = causal_order::Due::default();
+        for (journal_id, intake, reader) in self.readers() {
+            due.applied.insert(journal_id, intake.account().applied);
+            due.journals.extend(intake.unapplied().map(|(first, last)| (journal_id, reader.clone(), first, last)));
+        }
+        due
+    }
+
+    fn applied(&mut self, journal_id: JournalId, applied: Applied) {
+        let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+        entry.intake.applied(&applied);
+        // Otherwise the account is saved with the next commit.
+        if !applied.dropped.is_empty() {
+            self.work(journal_id);
+        }
+    }
+
+    fn lines(&self) -> Vec<JournalLine> {
+        let line = |(journal_id, entry): (&JournalId, &Entry)| {
+            let class = |class: &millpond_store::ClassUsage| {
+                class.records + class.dropped.iter().map(|dropped| dropped.records).sum::<u64>()
+            };
+            let delivered = entry.usage.classes.iter().map(class).sum();
+            let (account, by) = (entry.intake.account().clone(), entry.intake.delivered_by());
+            let (line, applied) = (account.line(entry.intake.covered(), delivered), account.applied.0);
+            JournalLine { journal_id: *journal_id, account, line, by, applied }
+        };
+        self.journals.iter().map(line).collect()
+    }
+
+    fn measure(&mut self) {
+        self.measured_at = self.cloud.env.now();
+        self.cloud.metrics.show(&self.site, &self.lines());
+    }
+}
+
+impl Sender {
+    fn refuse(&self, why: &str) {
+        let _ = self.receipts.send(Receipt::Refused { why: why.to_owned() });
+    }
+}
+
+fn read_account(open: replicas::Open) -> Result<Opened, String> {
+    let account = account_of(&open.reader)?;
+    let usage = open.reader.stats().map_err(|error| error.to_string())?;
+    Ok(Opened { open, account, usage })
+}
+
+/// The account in a replica. It is empty before the first commit.
+///
+/// # Errors
+/// When the replica cannot be read.
+pub fn account_of(copy: &Reader) -> Result<Account, String> {
+    let row = copy.get(Table::Meta, ACCOUNT).map_err(|error| error.to_string())?;
+    let account = row.map(|row| record::decode(&row)).transpose().map_err(|error| error.to_string())?;
+    Ok(account.unwrap_or_default())
+}
+
+fn acknowledge(waiting: Vec<Waiting<Sender>>) {
+    for (stored, sender) in waiting {
+        stored.into_iter().for_each(|stored| drop(sender.receipts.send(Receipt::Stored(stored))));
+    }
+}

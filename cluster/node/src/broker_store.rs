@@ -1,0 +1,61 @@
+//! Where the broker of MQTT clients writes its sessions and retained messages: the node's own store.
+
+use std::{ops::ControlFlow, sync::Arc};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use millpond_core::record::Class;
+use millpond_env::Env;
+use millpond_gateway::broker::{Row, Store, Written, store::BrokerTable};
+use millpond_store::{Put, Reader, Table};
+use millpond_actors::{data_plane::DataPlane, journal::{ages::Ages, writer::JournalWriter}};
+
+pub struct BrokerStore {
+    env: Env,
+    writer: JournalWriter,
+    reader: Reader,
+    ages: Arc<Ages>,
+}
+
+impl BrokerStore {
+    pub fn of(env: &Env, running: &DataPlane) -> BrokerStore {
+        let DataPlane { writer, reader, ages, .. } = running;
+        BrokerStore { env: env.clone(), writer: writer.clone(), reader: reader.clone(), ages: ages.clone() }
+    }
+}
+
+#[async_trait]
+impl Store for BrokerStore {
+    fn write(&self, rows: Vec<Row>) -> Written {
+        let put = |Row { table, key, value }| Put { table: table_of(table), key, value };
+        Box::pin(self.writer.write(Class::State, Vec::new(), rows.into_iter().map(put).collect()))
+    }
+
+    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Vec<(Vec<u8>, Bytes)> {
+        let reader = self.reader.clone();
+        let read = move || {
+            let (mut rows, mut size) = (Vec::new(), 0);
+            let found = reader.range(table_of(table), &from, |key, value| {
+                size += key.len() + value.len();
+                rows.push((key.to_vec(), value));
+                if size < bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
+            if let Err(error) = found {
+                tracing::error!(%error, ?table, "cannot read what MQTT clients wait for");
+            }
+            rows
+        };
+        self.env.unblock(read).await.unwrap_or_default()
+    }
+
+    fn age_ms(&self) -> i64 {
+        self.ages.stamp_ms()
+    }
+}
+
+fn table_of(table: BrokerTable) -> Table {
+    match table {
+        BrokerTable::Retained => Table::Retained,
+        BrokerTable::Sessions => Table::Sessions,
+    }
+}

@@ -1,0 +1,243 @@
+//! The configuration as a tree of types. Their comments become the reference page: each states meaning, default and
+//! limits.
+
+pub mod problem;
+pub mod schema;
+pub mod tree;
+
+use std::path::PathBuf;
+
+use millpond_api::tenants::SiteOfCloud;
+use millpond_core::{admission::Policy, alert::AlertSettings, record::Class, rule::RuleSpec, schema::{DeviceTypeSpec, SchemaSpec}, time::Span, window::WindowSpec};
+use millpond_gateway::{auth::AuthSettings, http::HttpSettings, mqtt::MqttSettings};
+use millpond_query::budget::MemorySettings;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use millpond_cluster::settings::SiteSettings;
+use millpond_connectors::{models::settings as models, sinks::settings::{IcebergSettings, SinkSettings}, sources::settings::Sources};
+use millpond_actors::{monitoring::traces::TraceSettings, settings::{CheckpointSettings, MailSettings, Receiver, RetentionSettings, Settings, StoreSettings, WebhookSettings}};
+
+use crate::backup::settings::BackupSettings;
+
+/// The whole file. Every section is optional.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Config {
+    /// Name of the node, its data directory, and how much of the machine it uses.
+    pub node: NodeSettings,
+    /// Listener for devices that use MQTT 3.1, 3.1.1 or 5.0.
+    pub mqtt: MqttSettings,
+    /// Listener for HTTP: telemetry, queries, alerts, metrics and health.
+    pub http: HttpSettings,
+    /// Equipment and servers from which the node gets values by other protocols.
+    pub sources: Sources,
+    /// Other systems to which the node forwards its own events, panes and alerts.
+    pub sinks: Vec<SinkSettings>,
+    /// Users and their permissions.
+    pub auth: AuthSettings,
+    /// Limits on the memory for queries, subscriptions, retained messages and twins, and the share of each login.
+    pub memory: MemorySettings,
+    /// Rules for accepting events.
+    pub ingest: Policy,
+    /// The journal and its use of memory and disk.
+    pub store: StoreSettings,
+    /// Limits on size and age for each class of records.
+    pub retention: RetentionSettings,
+    /// How often the node saves the state of windows.
+    pub checkpoint: CheckpointSettings,
+    /// Device types, recognized by the names of devices.
+    pub device_types: Vec<DeviceTypeSpec>,
+    /// Metrics that devices of a type may send.
+    pub schemas: Vec<SchemaSpec>,
+    /// Aggregates computed over time.
+    pub windows: Vec<WindowSpec>,
+    /// Conditions that raise alerts.
+    pub rules: Vec<RuleSpec>,
+    /// Trained models that run on events or panes.
+    pub models: Vec<models::ModelSettings>,
+    /// How the node reports and retains alerts.
+    pub alerts: AlertSettings,
+    /// HTTP endpoints to which the node sends notifications about alerts: chats, on-call services, your own programs.
+    pub webhooks: Vec<WebhookSettings>,
+    /// Mails about alerts.
+    pub mails: Vec<MailSettings>,
+    /// Regular backups of the node.
+    pub backup: BackupSettings,
+    /// Connections to the other nodes of the site.
+    pub site: SiteSettings,
+    /// Archive, sites and sinks of a cloud node (`millpond cloud`).
+    pub cloud: CloudSettings,
+    /// What the node logs on stderr.
+    pub log: LogSettings,
+    /// Traces of events from the device to the cloud, for OpenTelemetry.
+    pub traces: TraceSettings,
+}
+
+impl Config {
+    /// The settings of the node behind the listeners. `cores` is the number of cores of the machine.
+    pub fn settings(&self, cores: usize) -> Settings {
+        Settings {
+            name: self.node.name.clone(),
+            shards: self.node.shards.map_or((cores / 2).clamp(1, 4), |shards| shards as usize),
+            in_flight_bytes: self.node.in_flight_bytes as usize,
+            ingest: self.ingest.clone(),
+            device_types: self.device_types.clone(),
+            schemas: self.schemas.clone(),
+            windows: self.windows.clone(),
+            rules: self.rules.clone(),
+            alerts: self.alerts.clone(),
+            webhooks: self.receivers(),
+            store: self.store.clone(),
+            retention: self.retention.clone(),
+            checkpoint: self.checkpoint.clone(),
+            membership: None,
+        }
+    }
+
+    /// Everyone who receives notifications.
+    pub fn receivers(&self) -> Vec<Receiver> {
+        let (console, tz) = (self.node.url.as_deref(), self.ingest.time_zone.as_deref());
+        let mails = self.mails.iter().flat_map(|mail| Receiver::mails(mail, console, tz));
+        self.webhooks.iter().map(|hook| Receiver::webhook(hook, console, tz)).chain(mails).collect()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct NodeSettings {
+    /// Name of the node in logs and metrics: letters, digits, `-` and `_`, up to 64. Default: `edge`.
+    pub name: String,
+    /// Directory of the journal and the node's identity. The node creates it if it is missing; a relative path starts
+    /// at the working directory. Only one process can use it. Default: `millpond-data`.
+    pub data: PathBuf,
+    /// Number of shards among which the node divides its devices, from 1 to 64. A device stays on its shard until the
+    /// number changes, so change it only when the number of cores changes. One shard handles several million events per
+    /// second. With more than one, the node re-encodes blocks with devices of several shards. Default: half the number
+    /// of cores, from 1 to 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 64))]
+    pub shards: Option<u32>,
+    /// Maximum size in bytes of the decoded events between the sockets and the journal. What windows compute from them
+    /// has a second limit of the same size. At the limit, the node stops reading from the sockets. From 1 MiB to 1 GiB.
+    /// Default: 16777216 (16 MiB).
+    #[schemars(range(min = 1_048_576, max = 1_073_741_824))]
+    pub in_flight_bytes: u64,
+    /// How often the node stores its own counters as an event of the device `node-{name}`, so that rules can watch
+    /// them: `rejected_events`, `dead_letters_dropped`, `untaken_messages` (on topics that are not stored and have no
+    /// subscriber) and `clock_jumps`, each since the previous event. At least 1s. Default: never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub report_every: Option<Span>,
+    /// Address at which people reach this node with a browser, such as `http://10.0.0.5:8080`. Notifications contain a
+    /// link to the alert there. Default: unset, which means no links.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+}
+
+impl Default for NodeSettings {
+    fn default() -> NodeSettings {
+        NodeSettings {
+            name: "edge".to_owned(),
+            data: "millpond-data".into(),
+            shards: None,
+            in_flight_bytes: 16 << 20,
+            report_every: None,
+            url: None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct LogSettings {
+    /// `error`, `warn`, `info`, `debug` or `trace`. The environment variable MILLPOND_LOG overrides it and takes
+    /// directives such as `info,millpond_gateway=debug`. Default: `info`.
+    pub level: LogLevel,
+    /// `text` or `json` (one object per line). Default: `text`.
+    pub format: LogFormat,
+}
+
+/// Archive, sites and sinks of a cloud node. Only `millpond cloud` uses this section.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct CloudSettings {
+    /// Where the node archives events as Parquet files: a directory, relative to the data directory, or
+    /// `s3://BUCKET/PREFIX` if the program was built with the feature `s3`. Default: `lake`.
+    pub lake: String,
+    /// Region of this cloud node. It does not store records that must not leave another region. Default: empty.
+    pub region: String,
+    /// How often events move to the archive; an event moves once its deduplication is final. From 1s to 1d. Default:
+    /// 1m.
+    pub archive_every: Span,
+    /// How long records also stay in the cloud node's own store. Events that are not archived yet stay longer. Default:
+    /// 7d.
+    pub hot: Span,
+    /// Age at which archived files move to the cold tier. Default: 90d.
+    pub warm: Span,
+    /// Age at which archived files are deleted; must be longer than `warm`. Default: 2555d (7 years).
+    pub cold: Span,
+    /// Tenant and region of each site. A site without an entry belongs to the tenant `default`.
+    pub sites: Vec<SiteOfCloud>,
+    /// Destinations for records from the sites. Each record is delivered at least once, with a key that identifies
+    /// duplicates.
+    pub sinks: Vec<SinkSettings>,
+    /// The archive as Apache Iceberg tables.
+    pub iceberg: IcebergSettings,
+}
+
+impl Default for CloudSettings {
+    fn default() -> CloudSettings {
+        let days = |days: i64| Span::from_secs(days * 86_400);
+        CloudSettings {
+            lake: "lake".to_owned(),
+            region: String::new(),
+            archive_every: Span::from_secs(60),
+            hot: days(7),
+            warm: days(90),
+            cold: days(2555),
+            sites: Vec::new(),
+            sinks: Vec::new(),
+            iceberg: IcebergSettings::default(),
+        }
+    }
+}
+
+impl CloudSettings {
+    /// Classes of a site's records that may not be stored here.
+    pub fn kept_out(&self, site: &str) -> Vec<Class> {
+        let site = self.site(site);
+        if site.region == self.region { Vec::new() } else { site.bound }
+    }
+
+    /// The entry of a site, or the defaults.
+    pub fn site(&self, name: &str) -> SiteOfCloud {
+        self.sites.iter().find(|site| site.site == name).cloned().unwrap_or_else(|| SiteOfCloud::unnamed(name))
+    }
+}
+
+
+
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum LogLevel {
+    Error,
+    Warn,
+    #[default]
+    Info,
+    Debug,
+    Trace,
+}
+
+impl LogLevel {
+    pub fn name(self) -> &'static str {
+        ["error", "warn", "info", "debug", "trace"][self as usize]
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    #[default]
+    Text,
+    Json,
+}

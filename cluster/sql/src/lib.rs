@@ -1,0 +1,137 @@
+//! SQL queries over all tiers, executed by DataFusion.
+//!
+//! There is one table, [`readings`](table), with a row for each value of each event of a tenant's sites. Queries are
+//! read-only. They run one after the other, with limited memory and duration, so that queries do not impede deliveries.
+
+mod bounds;
+mod rows;
+mod table;
+
+use std::sync::Arc;
+
+use datafusion::{arrow::{array::{Array, AsArray, RecordBatch}, datatypes::{DataType, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, SchemaRef, UInt8Type, UInt16Type, UInt32Type, UInt64Type}, error::ArrowError, util::display::{ArrayFormatter, FormatOptions}}, error::DataFusionError, execution::{context::{SQLOptions, SessionConfig, SessionContext}, disk_manager::{DiskManagerBuilder, DiskManagerMode}, memory_pool::GreedyMemoryPool, runtime_env::RuntimeEnvBuilder}};
+use futures_util::StreamExt;
+use millpond_query::{sql::{SqlAnswer, SqlColumn}, ApiError, DEFAULT_TENANT, Json, budget::{Meter, bytes_of}};
+use millpond_api::cloud::SqlQuery;
+use millpond_core::time::Span;
+use millpond_cloud::Cloud;
+
+use crate::table::Readings;
+
+/// Maximum memory of a query for sorting, grouping and joining.
+const MEMORY_BYTES: usize = 128 << 20;
+const LONGEST: Span = Span::from_secs(60);
+const ROWS_DEFAULT: usize = 10_000;
+const ROWS_MAX: usize = 100_000;
+/// Number of rows that DataFusion processes together.
+const BATCH: usize = 8 << 10;
+
+impl Cloud {
+    /// Executes `sql` on the sites of `tenant` and returns at most `limit` rows (default 10,000, maximum 100,000).
+    ///
+    /// # Errors
+    /// When the query is invalid or exceeds a limit, or something cannot be read.
+    pub(super) async fn answer_sql(&self, query: SqlQuery, meter: &Meter) -> Result<SqlAnswer, ApiError> {
+        let SqlQuery { sql, limit, tenant } = query;
+        let limit = limit.map_or(ROWS_DEFAULT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        if !(1..=ROWS_MAX).contains(&limit) {
+            return Err(ApiError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
+        }
+        let tenant = tenant.as_deref().unwrap_or(DEFAULT_TENANT);
+        let answer = self.0.env.timeout(LONGEST, async {
+            let _turn = self.0.sql.acquire().await;
+            let readings =
+                Readings { env: self.0.env.clone(), tenant: tenant.to_owned(), tiers: self.tiers(tenant).await? };
+            answer(readings, &sql, limit, meter).await.map_err(|error| told(&error))
+        });
+        answer.await.unwrap_or_else(|_| {
+            Err(ApiError::Invalid(format!(
+                "the query takes longer than {LONGEST}: select a shorter time range or fewer devices"
+            )))
+        })
+    }
+}
+
+async fn answer(readings: Readings, sql: &str, limit: usize, meter: &Meter) -> Result<SqlAnswer, DataFusionError> {
+    // Runs as one task on the calling executor. Nothing is spawned.
+    let config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH).with_information_schema(true);
+    let runtime = RuntimeEnvBuilder::new()
+        .with_memory_pool(Arc::new(GreedyMemoryPool::new(MEMORY_BYTES)))
+        .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))
+        .build_arc()?;
+    let context = SessionContext::new_with_config_rt(config, runtime);
+    context.register_table("readings", Arc::new(readings))?;
+    let only_reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+    let frame = context.sql_with_options(sql, only_reads).await?;
+    // One row more than the limit shows whether there are more.
+    let mut found = frame.limit(0, Some(limit + 1))?.execute_stream().await?;
+    let schema = found.schema();
+    let mut rows = Vec::new();
+    while let Some(batch) = found.next().await {
+        add_rows(&batch?, &mut rows, meter)?;
+    }
+    let truncated = rows.len() > limit;
+    rows.truncate(limit);
+    Ok(SqlAnswer { columns: columns_of(&schema), rows, truncated })
+}
+
+fn columns_of(schema: &SchemaRef) -> Vec<SqlColumn> {
+    let columns = schema.fields().iter();
+    columns.map(|field| SqlColumn { name: field.name().clone(), data_type: field.data_type().to_string() }).collect()
+}
+
+/// Numbers and booleans become JSON values, everything else becomes text. So do infinite numbers, which JSON does not
+/// have.
+fn add_rows(batch: &RecordBatch, rows: &mut Vec<Vec<Json>>, meter: &Meter) -> Result<(), DataFusionError> {
+    let options = FormatOptions::new();
+    let columns = batch.columns().iter();
+    let columns = columns.map(|column| Ok((&**column, ArrayFormatter::try_new(&**column, &options)?)));
+    let columns = columns.collect::<Result<Vec<(&dyn Array, _)>, ArrowError>>()?;
+    for row in 0..batch.num_rows() {
+        let cells: Vec<Json> = columns.iter().map(|(column, text)| cell(*column, text, row)).collect();
+        // The text of the response takes about as much again.
+        let bytes = 2 * cells.iter().map(|cell| size_of::<Json>() + bytes_of(cell)).sum::<usize>();
+        meter.add(bytes).map_err(|exceeded| DataFusionError::External(Box::new(ApiError::from(exceeded))))?;
+        rows.push(cells);
+    }
+    Ok(())
+}
+
+fn cell(column: &dyn Array, text: &ArrayFormatter<'_>, row: usize) -> Json {
+    if column.is_null(row) {
+        return Json::Null;
+    }
+    let as_text = || Json::from(text.value(row).to_string());
+    let number = |value: f64| serde_json::Number::from_f64(value).map_or_else(as_text, Json::Number);
+    match column.data_type() {
+        DataType::Null => Json::Null,
+        DataType::Boolean => column.as_boolean().value(row).into(),
+        DataType::Int8 => column.as_primitive::<Int8Type>().value(row).into(),
+        DataType::Int16 => column.as_primitive::<Int16Type>().value(row).into(),
+        DataType::Int32 => column.as_primitive::<Int32Type>().value(row).into(),
+        DataType::Int64 => column.as_primitive::<Int64Type>().value(row).into(),
+        DataType::UInt8 => column.as_primitive::<UInt8Type>().value(row).into(),
+        DataType::UInt16 => column.as_primitive::<UInt16Type>().value(row).into(),
+        DataType::UInt32 => column.as_primitive::<UInt32Type>().value(row).into(),
+        DataType::UInt64 => column.as_primitive::<UInt64Type>().value(row).into(),
+        DataType::Float32 => number(f64::from(column.as_primitive::<Float32Type>().value(row))),
+        DataType::Float64 => number(column.as_primitive::<Float64Type>().value(row)),
+        _ => as_text(),
+    }
+}
+
+/// Converts an error into a message for the user.
+fn told(error: &DataFusionError) -> ApiError {
+    match error.find_root() {
+        DataFusionError::External(inner) => match inner.downcast_ref::<ApiError>() {
+            Some(error) => error.clone(),
+            None => ApiError::Failed(inner.to_string()),
+        },
+        DataFusionError::ResourcesExhausted(_) => ApiError::Invalid(format!(
+            "the query needs more than {} MiB of memory: select less time or fewer devices, or group first",
+            MEMORY_BYTES >> 20
+        )),
+        DataFusionError::Internal(_) | DataFusionError::IoError(_) => ApiError::Failed(error.strip_backtrace()),
+        other => ApiError::Invalid(other.strip_backtrace()),
+    }
+}

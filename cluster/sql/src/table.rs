@@ -1,0 +1,225 @@
+//! The table `readings`. It reads archived records from the lake and all others from the replicas, as the manifest
+//! says.
+
+use std::{fmt, ops::ControlFlow, sync::Arc};
+
+use async_trait::async_trait;
+use datafusion::{arrow::{array::RecordBatch, datatypes::SchemaRef}, catalog::{Session, TableProvider}, error::{DataFusionError, Result}, execution::{SendableRecordBatchStream, TaskContext}, logical_expr::{Expr, TableProviderFilterPushDown, TableType}, physical_plan::{ExecutionPlan, stream::RecordBatchStreamAdapter, streaming::{PartitionStream, StreamingTableExec}}};
+use futures_util::stream;
+use millpond_core::time::Timestamp;
+use millpond_env::Env;
+use millpond_lake::{Filter, LakeError, Row, Scan};
+use millpond_query::{ApiError, Journal, Wanted, each_event};
+use tokio::sync::mpsc;
+use millpond_cloud::query::Tiers;
+
+use crate::{BATCH, bounds::Bounds, rows::{Reading, Rows, SCHEMA}};
+
+/// Maximum number of batches from the journals that wait to be processed.
+const AHEAD: usize = 2;
+
+/// All readings of a tenant at the time of the query.
+pub(super) struct Readings {
+    pub env: Env,
+    pub tenant: String,
+    pub tiers: Tiers,
+}
+
+impl fmt::Debug for Readings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Readings").field("tenant", &self.tenant).finish_non_exhaustive()
+    }
+}
+
+#[async_trait]
+impl TableProvider for Readings {
+    fn schema(&self) -> SchemaRef {
+        SCHEMA.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        let helps = |filter: &&Expr| match Bounds::of([*filter]) == Bounds::all() {
+            true => TableProviderFilterPushDown::Unsupported,
+            false => TableProviderFilterPushDown::Inexact,
+        };
+        Ok(filters.iter().map(helps).collect())
+    }
+
+    async fn scan(
+        &self,
+        _: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let columns = projection.cloned().unwrap_or_else(|| (0..SCHEMA.fields().len()).collect());
+        let schema = Arc::new(SCHEMA.project(&columns)?);
+        let part = Arc::new(Part {
+            env: self.env.clone(),
+            tiers: self.tiers.clone(),
+            tenant: self.tenant.clone(),
+            bounds: Bounds::of(filters),
+            schema: schema.clone(),
+            columns,
+        });
+        Ok(Arc::new(StreamingTableExec::try_new(schema, vec![part], None, None, false, limit)?))
+    }
+}
+
+/// The readings that a query selects.
+struct Part {
+    env: Env,
+    tiers: Tiers,
+    tenant: String,
+    bounds: Bounds,
+    schema: SchemaRef,
+    columns: Vec<usize>,
+}
+
+impl fmt::Debug for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Readings").field("bounds", &self.bounds).finish_non_exhaustive()
+    }
+}
+
+impl PartitionStream for Part {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let rows = Rows::new(self.schema.clone(), &self.columns);
+        let flow = Flow {
+            recent: Some(self.recent()),
+            archived: self.tiers.archived.as_ref().map(|(lake, manifest)| lake.rows(manifest, self.filter())),
+            metric: self.bounds.metric.clone(),
+            rows,
+        };
+        let batches = stream::try_unfold(flow, async |mut flow| {
+            let batch = flow.next().await?;
+            Ok(batch.map(|batch| (batch, flow)))
+        });
+        Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), batches))
+    }
+}
+
+type Batches = mpsc::Receiver<Result<Option<RecordBatch>>>;
+
+impl Part {
+    fn filter(&self) -> Filter {
+        Filter {
+            tenant: Some(self.tenant.clone()),
+            device: self.bounds.device.clone(),
+            metric: self.bounds.metric.clone(),
+            start: (self.bounds.start > Timestamp(i64::MIN)).then_some(self.bounds.start),
+            end: (self.bounds.end < Timestamp(i64::MAX)).then_some(self.bounds.end),
+        }
+    }
+
+    /// Starts to read the journals outside the executor. The last item is `None`.
+    fn recent(&self) -> Batches {
+        let (batches, recent) = mpsc::channel(AHEAD);
+        let bounds = self.bounds.clone();
+        let mut rows = Rows::new(self.schema.clone(), &self.columns);
+        let (env, journals) = (self.env.clone(), self.tiers.journals.clone());
+        self.env.spawn(async move {
+            let job = move || {
+                let read =
+                    journals.iter().try_for_each(|(site, journal)| read(site, journal, &bounds, &mut rows, &batches));
+                let last = match read {
+                    Ok(()) if rows.len() > 0 => rows.take().map(Some).map_err(DataFusionError::from),
+                    Ok(()) => Ok(None),
+                    Err(error) => Err(DataFusionError::External(Box::new(error))),
+                };
+                let ends = matches!(last, Ok(None) | Err(_));
+                // The receiver is closed when the query was aborted.
+                if batches.blocking_send(last).is_ok() && !ends {
+                    let _ = batches.blocking_send(Ok(None));
+                }
+            };
+            env.unblock(job).await;
+        });
+        recent
+    }
+}
+
+/// Sends the readings of a journal in full batches and leaves the rest in `rows`.
+fn read(
+    site: &str,
+    journal: &Journal,
+    bounds: &Bounds,
+    rows: &mut Rows,
+    batches: &mpsc::Sender<Result<Option<RecordBatch>>>,
+) -> std::result::Result<(), ApiError> {
+    let wanted = Wanted { device: bounds.device.clone(), start: bounds.start, end: bounds.end };
+    each_event(journal, &wanted, |event| {
+        for (metric, value) in event.cells() {
+            if bounds.metric.as_deref().is_none_or(|wanted| wanted == metric) {
+                let (time, device, quality) = (event.time, event.device, event.quality);
+                rows.push(&Reading { time, device, metric, value, quality, site });
+            }
+        }
+        if rows.len() < BATCH {
+            return ControlFlow::Continue(());
+        }
+        let batch = rows.take().map(Some).map_err(DataFusionError::from);
+        match batches.blocking_send(batch) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    })
+}
+
+/// The batches that a query has yet to read.
+struct Flow {
+    /// From the journals, until all were read.
+    recent: Option<Batches>,
+    archived: Option<Scan>,
+    metric: Option<String>,
+    rows: Rows,
+}
+
+impl Flow {
+    async fn next(&mut self) -> Result<Option<RecordBatch>> {
+        if let Some(recent) = &mut self.recent {
+            let ask_again = || DataFusionError::External(Box::new(ApiError::Unavailable));
+            if let Some(batch) = recent.recv().await.ok_or_else(ask_again)?? {
+                return Ok(Some(batch));
+            }
+            self.recent = None;
+        }
+        let Some(archived) = &mut self.archived else { return Ok(None) };
+        let (rows, only) = (&mut self.rows, self.metric.as_deref());
+        let mut more = true;
+        while more && rows.len() < BATCH {
+            let mut see = |row: &Row<'_>| {
+                for (metric, value) in row.cells() {
+                    if only.is_none_or(|only| only == metric.name) {
+                        let (time, device, metric) = (row.time, row.device, &*metric.name);
+                        rows.push(&Reading {
+                            time,
+                            device,
+                            metric,
+                            value,
+                            quality: row.quality,
+                            site: &row.source.site,
+                        });
+                    }
+                }
+            };
+            let cannot = |error: LakeError| ApiError::Failed(format!("the archive cannot be read: {error}"));
+            more = archived.some(&mut see).await.map_err(|error| DataFusionError::External(Box::new(cannot(error))))?;
+        }
+        if !more {
+            self.archived = None;
+        }
+        match rows.len() {
+            0 => Ok(None),
+            _ => Ok(Some(rows.take()?)),
+        }
+    }
+}
