@@ -12,13 +12,13 @@ mod tree;
 
 use std::path::{Path, PathBuf};
 
-use millpond_node::config::schema;
 use millpond_env::Env;
-use millpond_payload::tables;
-use tree::{Source, Tree};
+use millpond_node::config::schema;
 pub use millpond_node::config::{Config, LogFormat, LogSettings};
+use millpond_payload::tables;
 pub use problem::{Problem, Problems};
 pub use reference::{json_schema, reference_page};
+use tree::{Source, Tree};
 
 use crate::world::os;
 

@@ -24,11 +24,17 @@ mod streams;
 mod tests;
 mod write;
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded};
-use millpond_core::{planted::{self, Bug}, time::Span};
+use millpond_api::{
+    audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded},
+    tenants::SiteOfCloud,
+};
+use millpond_core::{
+    planted::{self, Bug},
+    time::Span,
+};
 use millpond_env::{Env, Mono, catalog::Register};
 use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
@@ -36,24 +42,19 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-use millpond_node::config::{CloudSettings, Config};
 
 use self::{pending::Pending, streams::Streams};
-use crate::{DataPlane, JournalWriter, journal::{ages::Ages, read::read}};
-pub use self::{settings::AuditRetention, streams::{Head, Run, Share, StreamId}};
+pub use self::{
+    settings::AuditRetention,
+    streams::{Head, Run, Share, StreamId},
+};
+use crate::{
+    DataPlaneHandle, JournalWriter,
+    journal::{ages::Ages, read::read},
+};
 
 /// How long a request waits until its record is on disk.
 const STORE_TIMEOUT: Span = Span::from_secs(3);
-
-/// The other nodes of the site.
-#[async_trait]
-pub trait Peers: Send + Sync {
-    fn site(&self) -> &str;
-    /// Returns when a peer has all records of this node, or when none responds in time.
-    async fn replicate(&self);
-    /// Gets the records that the peers have. Returns the warnings for those that did not respond.
-    async fn collect(&self) -> Warnings;
-}
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -62,14 +63,15 @@ pub struct Trail(Arc<Inner>);
 struct Inner {
     env: Env,
     node: String,
-    is_of_site: bool,
+    site: Option<String>,
     retention: AuditRetention,
-    cloud: CloudSettings,
+    /// On a cloud node: the tenants of the sites.
+    sites: Vec<SiteOfCloud>,
     reader: Reader,
     writer: JournalWriter,
     ages: Arc<Ages>,
     metrics: Metrics,
-    peers: OnceLock<Weak<dyn Peers>>,
+
     state: Mutex<State>,
     /// Held from reading heads until the commit that changes them has ended.
     writing: tokio::sync::Mutex<()>,
@@ -127,7 +129,11 @@ impl Metrics {
 
 impl Trail {
     /// Reads the heads, and records the changes that the node had begun when it crashed.
-    pub(crate) fn open(env: &Env, config: &Config, running: &DataPlane) -> Result<Trail, ApiError> {
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn open(running: &DataPlaneHandle, sites: Vec<SiteOfCloud>) -> Result<Trail, ApiError> {
+        let (env, settings) = (&running.env, running.settings.now());
         let metrics = Metrics::new(&running.registry).map_err(|error| ApiError::Failed(error.to_string()))?;
         let (streams, begun) = rows::load(&running.reader).map_err(unreadable)?;
         metrics.bytes.set(streams.bytes() as i64);
@@ -135,15 +141,15 @@ impl Trail {
         pending.recover(begun);
         let trail = Trail(Arc::new(Inner {
             env: env.clone(),
-            node: config.node.name.clone(),
-            is_of_site: running.settings.now().membership.is_some(),
-            retention: config.retention.audit,
-            cloud: config.cloud.clone(),
+            node: settings.name.clone(),
+            site: settings.membership.as_ref().map(|membership| membership.site.clone()),
+            retention: settings.retention.audit,
+            sites,
             reader: running.reader.clone(),
             writer: running.writer.clone(),
             ages: running.ages.clone(),
             metrics,
-            peers: OnceLock::new(),
+
             state: Mutex::new(State { pending, streams, version: 1, waiting_since: None, lost_at: None }),
             writing: tokio::sync::Mutex::new(()),
             has_work: Notify::new(),
@@ -153,10 +159,6 @@ impl Trail {
         let writer = trail.clone();
         env.spawn(async move { writer.0.stop.run_until_cancelled(writer.write()).await.unwrap_or_default() });
         Ok(trail)
-    }
-
-    pub fn join(&self, peers: Weak<dyn Peers>) {
-        let _ = self.0.peers.set(peers);
     }
 
     /// Increases whenever the node has stored more records.
@@ -184,7 +186,7 @@ impl Trail {
     }
 
     /// What is wrong, for the node's health.
-    pub(crate) fn problem(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<String> {
         const LOSS_IS_SHOWN: Span = Span::from_secs(3600);
         let (state, now) = (self.state(), self.0.env.now());
         if state.lost_at.is_some_and(|at| now.since(at) < LOSS_IS_SHOWN) {
@@ -195,7 +197,7 @@ impl Trail {
     }
 
     /// Stores what is pending, also the counts of repetitions.
-    pub(crate) async fn close(&self) {
+    pub async fn close(&self) {
         self.state().pending.end_period(self.0.env.wall());
         self.stored().await;
         self.0.stop.cancel();
@@ -218,10 +220,6 @@ impl Trail {
             }
         };
         self.0.env.timeout(STORE_TIMEOUT, stored).await.is_ok()
-    }
-
-    fn peers(&self) -> Option<Arc<dyn Peers>> {
-        self.0.peers.get()?.upgrade()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -270,19 +268,12 @@ impl AuditApi for Trail {
         let trail = self.clone();
         Box::pin(async move {
             // Waiting for the record also waits for the change, which was written before it.
-            if is_lost || !is_change || planted::is(Bug::ShipBeforeDurable) {
-                return !is_lost;
-            }
-            let is_stored = trail.stored().await;
-            if let Some(peers) = trail.peers().filter(|_| is_stored) {
-                peers.replicate().await;
-            }
-            is_stored
+            !is_lost && (!is_change || planted::is(Bug::ShipBeforeDurable) || trail.stored().await)
         })
     }
 
     async fn records(&self, asked: AuditQuery) -> Result<AuditPage, ApiError> {
-        self.page(asked).await
+        self.page(asked, Warnings::default()).await
     }
 }
 

@@ -6,13 +6,14 @@
 //! Windows and alerts wait for the barrier from all their senders. When all parts have arrived, they are written in one
 //! commit, together with the cursor at which they are valid.
 
-pub mod replica;
 pub mod ages;
 mod delivered;
 pub mod group;
 mod parties;
+pub mod progress;
 pub mod read;
 pub mod repair;
+pub mod replica;
 pub mod saved;
 pub mod schemas;
 pub(crate) mod summarizer;
@@ -43,12 +44,15 @@ use tokio::sync::oneshot;
 use unit::give_back;
 pub use unit::{Unit, Work};
 
-use self::ages::Ages;
+use self::{
+    ages::Ages,
+    progress::{CheckpointGate, JournalProgress},
+};
 use crate::{
-    monitoring::{health::HealthState, metrics::JournalMetrics},
+    ingest::acks::PendingAcks,
+    monitoring::{health::HealthState, metrics::JournalMetrics, traces::Tracer},
     pipeline::{Party, Pipeline},
     settings::Settings,
-    site::Site,
 };
 
 /// A checkpoint that is not complete after this time is abandoned, and a new one starts.
@@ -131,7 +135,10 @@ pub struct Arguments {
     pub next_seq: Seq,
     pub metrics: JournalMetrics,
     pub health: Arc<HealthState>,
-    pub site: Arc<Site>,
+    pub progress: Arc<JournalProgress>,
+    pub acks: Arc<PendingAcks>,
+    pub gate: Arc<CheckpointGate>,
+    pub tracer: Option<Arc<Tracer>>,
     pub ages: Arc<Ages>,
 }
 
@@ -155,7 +162,10 @@ pub struct State {
     retained_head: Seq,
     metrics: JournalMetrics,
     health: Arc<HealthState>,
-    site: Arc<Site>,
+    progress: Arc<JournalProgress>,
+    acks: Arc<PendingAcks>,
+    gate: Arc<CheckpointGate>,
+    tracer: Option<Arc<Tracer>>,
     ages: Arc<Ages>,
 }
 
@@ -208,7 +218,7 @@ impl Actor for Journal {
             drains: Vec::new(),
             checkpoints: Checkpoints { made_at: args.env.now(), behind: args.replayed, ..Checkpoints::default() },
             saved: Saved::read(&reader)?,
-            delivered: Delivered::restore(&reader, &args.site)?,
+            delivered: Delivered::restore(&reader, &args.progress)?,
             retained_at: Mono(0),
             retained_head: Seq(0),
             env: args.env,
@@ -216,7 +226,10 @@ impl Actor for Journal {
             store: args.store,
             metrics: args.metrics,
             health: args.health,
-            site: args.site,
+            progress: args.progress,
+            acks: args.acks,
+            gate: args.gate,
+            tracer: args.tracer,
             ages: args.ages,
         })
     }
@@ -302,14 +315,14 @@ impl State {
             self.retained_at = now;
             let mut retention = self.ages.spare(crate::retention_of(&self.settings.retention));
             // Records that no other node has are not deleted because of their age. Quotas and a full disk still apply.
-            let copied = self.settings.membership.is_none_or(|membership| membership.replicas == 0)
-                || self.site.confirmed() >= self.retained_head;
+            let copied = self.settings.membership.as_ref().is_none_or(|membership| membership.replicas == 0)
+                || self.acks.confirmed() >= self.retained_head;
             if !copied {
                 retention.rules.iter_mut().for_each(|rule| rule.max_age_ms = i64::MAX);
             }
             self.retained_head = self.committed;
             commit.retain = Some(retention);
-            commit.puts.extend(self.delivered.take_unsaved(now, self.site.delivered()));
+            commit.puts.extend(self.delivered.take_unsaved(now, self.progress.delivered()));
         }
         let bytes: usize = units.iter().map(|unit| unit.bytes).sum();
         commit.shed = give_way
@@ -333,9 +346,9 @@ impl State {
 
     /// By track, the last record that the cloud or the replicas have.
     fn elsewhere(&self) -> [Seq; 2] {
-        let has_replicas = self.settings.membership.is_some_and(|membership| membership.replicas > 0);
-        let replicated = if has_replicas { self.site.confirmed() } else { Seq(0) };
-        self.site.delivered().map(|delivered| delivered.max(replicated))
+        let has_replicas = self.settings.membership.as_ref().is_some_and(|membership| membership.replicas > 0);
+        let replicated = if has_replicas { self.acks.confirmed() } else { Seq(0) };
+        self.progress.delivered().map(|delivered| delivered.max(replicated))
     }
 
     fn done(&mut self, outcome: Outcome, me: &ActorRef<JournalMsg>) {
@@ -353,15 +366,15 @@ impl State {
                 }
                 self.group.committed(now);
                 self.env.trace.event("committed", &self.committed.0.to_le_bytes());
-                if let Some(tracer) = self.site.tracer() {
+                if let Some(tracer) = &self.tracer {
                     tracer.committed(unit::traces(&outcome.units, committed.first));
                 }
-                self.site.committed(self.committed);
+                self.progress.committed(self.committed);
                 if outcome.units.iter().any(|unit| unit.party == Party::Checkpoint) {
                     let saved = self.checkpoints.open.as_mut().and_then(|open| open.kept.take());
                     self.checkpoints.done(true, now);
                     if let Some(saved) = saved {
-                        saved.current.iter().for_each(|row| self.site.saved(Seq(row.cursor)));
+                        saved.current.iter().for_each(|row| self.progress.saved(Seq(row.cursor)));
                         self.saved = saved;
                     }
                 }
@@ -490,7 +503,7 @@ impl State {
     /// Writes a complete checkpoint, unless windows are about to change.
     fn keep_checkpoint(&mut self) {
         let Some(open) = self.checkpoints.open.as_mut() else { return };
-        if open.kept.is_some() || !open.missing.is_empty() || !self.site.may_keep() {
+        if open.kept.is_some() || !open.missing.is_empty() || self.gate.is_suspended() {
             return;
         }
         let (checkpoint, generation) = (open.id, open.generation);
@@ -503,7 +516,7 @@ impl State {
             hlc: open.hlc.0,
             slot: 0,
         };
-        let saved = self.saved.next(row, self.site.compared());
+        let saved = self.saved.next(row, self.progress.compared());
         if planted::is(Bug::CursorOutsideTransaction) {
             let commit = Commit { puts: saved.puts(), now_ms: self.env.wall().as_millis(), ..Commit::default() };
             let store = self.store.clone();

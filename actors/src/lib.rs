@@ -6,7 +6,6 @@ pub mod ingest;
 pub mod monitoring;
 pub mod panes;
 pub mod settings;
-pub mod site;
 
 mod data_plane;
 mod device;
@@ -14,9 +13,8 @@ pub mod journal;
 mod notifier;
 pub mod pipeline;
 
-pub use backend::Reloading;
 pub use data_plane::{
-    DataPlane, DeviceQuery, Fill, Found, LOG_FILE, Merging, STORE_FILE, StartError, device, stopped_journal,
+    DataPlane, DataPlaneHandle, Fill, LOG_FILE, OpenJournal, STORE_FILE, StartError, device, stopped_journal,
     supervision,
 };
 pub use journal::writer::JournalWriter;
@@ -26,7 +24,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_store::{Retention, RetentionRule};
-pub use monitoring::metrics::describe as describe_metrics;
+
 pub use pipeline::recovery::names_a_record;
 pub use settings::Settings;
 
@@ -48,14 +46,8 @@ fn every<M: ractor::Message>(
     });
 }
 
-/// Limits for a replica of another node's journal: the same as for this node's own, except for events.
-pub fn retention_of_copies(config: &config::Config) -> Retention {
-    let mut retention = retention_of(&config.retention);
-    retention.rules[millpond_core::record::Class::Raw as usize].max_bytes = config.site.replica_max_bytes;
-    retention
-}
-
-fn retention_of(settings: &settings::RetentionSettings) -> Retention {
+/// The limits of a journal.
+pub fn retention_of(settings: &settings::RetentionSettings) -> Retention {
     let rule = |class: &settings::ClassRetention| RetentionRule {
         max_bytes: if planted::is(Bug::ForgetQuota) { u64::MAX } else { class.max_bytes },
         floor_bytes: class.floor_bytes,

@@ -1,5 +1,5 @@
 //! What the data plane reports about itself.
 
-pub(crate) mod health;
-pub(crate) mod metrics;
+pub mod health;
+pub mod metrics;
 pub mod traces;

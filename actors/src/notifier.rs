@@ -32,7 +32,6 @@ use crate::{
     journal::{JournalMsg, Unit, Work, ages::Ages},
     monitoring::metrics::NotifierMetrics,
     settings::{Current, Settings},
-    site::Site,
     supervision::{Address, Child, Mailbox},
 };
 
@@ -88,7 +87,7 @@ pub struct Arguments {
     pub settings: Arc<Settings>,
     pub current: Current,
     pub reader: Reader,
-    pub site: Arc<Site>,
+
     pub journal: ActorRef<JournalMsg>,
     pub metrics: NotifierMetrics,
     pub ages: Arc<Ages>,
@@ -154,8 +153,8 @@ impl Child for Notifier {
             ..Line::default()
         };
         let lines = args.settings.webhooks.iter().map(line).collect();
-        let node = Some((args.reader.clone(), args.site.clone()));
-        let sender = Sender { env: args.env.clone(), settings: args.current.clone(), node };
+        let reader = Some(args.reader.clone());
+        let sender = Sender { env: args.env.clone(), settings: args.current.clone(), reader };
         let mut state = State { jitter: env.rng("notifier"), args, sender, lines };
         loop {
             let message = env.timeout(TICK, self.messages.recv()).await;

@@ -2,13 +2,28 @@
 
 use std::sync::Arc;
 
-use millpond_core::{admission::Policy, alert::AlertSettings, ids::{Incarnation, Origin}, record::Class, rule::RuleSpec, schema::{DeviceTypeSpec, Importances, SchemaSpec}, summary::Limits, time::Span, window::WindowSpec};
+use millpond_core::{
+    admission::Policy,
+    alert::AlertSettings,
+    ids::{Incarnation, Origin},
+    record::Class,
+    rule::RuleSpec,
+    schema::{DeviceTypeSpec, Importances, SchemaSpec},
+    summary::Limits,
+    time::Span,
+    window::WindowSpec,
+};
 use millpond_payload::Conventions;
 use parking_lot::RwLock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use crate::notifier::{formats::Format, receiver::{Receiver, Sender}, settings::{MailSettings, MailTls, Method, WebhookSettings}, trial::test as test_receiver};
+pub use crate::notifier::{
+    formats::Format,
+    receiver::{Receiver, Sender},
+    settings::{MailSettings, MailTls, Method, WebhookSettings},
+    trial::test as test_receiver,
+};
 
 /// All settings of a node except those of its listeners.
 #[derive(Clone, Debug)]
@@ -74,8 +89,10 @@ impl Settings {
 }
 
 /// What the data plane must do because the node belongs to a site.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
+    /// The name of the site.
+    pub site: String,
     pub ack: Ack,
     /// Number of other nodes that should have each record.
     pub replicas: u32,
@@ -83,9 +100,6 @@ pub struct Membership {
     pub origin: Origin,
     pub founds: Incarnation,
 }
-
-
-
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -8,7 +8,7 @@ use millpond_proto::uplink::{Lane, Receipt, Sent};
 use parking_lot::Mutex;
 
 /// Spans end with the acknowledgement of their delivery, or as interrupted with the stream.
-pub(crate) struct DeliverySpans {
+pub struct DeliverySpans {
     tracer: Option<Arc<Tracer>>,
     /// The site at the other end.
     peer: String,

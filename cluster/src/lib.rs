@@ -1,13 +1,13 @@
 //! The actors of a site and of a cloud: identities and connections of nodes, and everything that they exchange.
 
-pub mod settings;
-mod delivery_spans;
+pub mod delivery_spans;
 pub mod identity;
-mod lineage;
+pub mod lineage;
 pub mod mesh;
 pub mod quic;
 pub mod rehearsal;
 pub mod rescue;
+pub mod settings;
 pub mod sites;
 pub mod succession;
 pub mod transport;

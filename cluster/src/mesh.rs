@@ -22,7 +22,6 @@ mod actor;
 mod alerts;
 mod commands;
 mod credentials;
-mod data_plane;
 mod data_plane_port;
 mod dedup;
 mod definitions;
@@ -40,7 +39,7 @@ mod peer;
 pub(crate) mod peer_requests;
 mod query_plan;
 pub(crate) mod record_reader;
-pub(crate) mod replicas;
+pub mod replicas;
 mod replication;
 mod restored;
 mod roster;
@@ -52,20 +51,31 @@ mod twins;
 
 use std::{net::SocketAddr, sync::Arc};
 
-use millpond_actors::DataPlane;
-use millpond_node::{config::{CloudSettings, Config}, local_definitions};
-use millpond_core::time::Span;
+use millpond_actors::DataPlaneHandle;
+use millpond_api::{Publisher, audit::AuditApi};
+use millpond_core::{definitions::DefinitionSet, time::Span};
 use millpond_env::{Env, catalog::Register};
-use millpond_proto::replication::JournalId;
+use millpond_query::budget::Budgets;
 use ractor::{Actor, ActorRef};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::oneshot;
-use millpond_cloud::{Cloud, CloudError, Parts};
 
-use self::{actor::{Arguments, MeshActor, SharedReplicas}, data_plane::DataPlaneAccess, data_plane_port::DataPlanePort};
-use crate::{identity::{IdentityError, NodeIdentity, files}, rehearsal::RehearsalOptions, sites::{FirmwareLinks, Own, SiteReplicas, Sites}, transport::{Event, OpenError, Options, Transport}};
-pub use self::replicas::{FOLDER, journal_of};
-pub(crate) use self::{actor::{Mesh, MeshMsg, call}, replicas::OnOffer};
+use self::actor::{Arguments, MeshActor, SharedReplicas};
+pub(crate) use self::{
+    actor::{Mesh, MeshMsg, call},
+    replicas::OnOffer,
+};
+pub use self::{
+    data_plane_port::DataPlanePort,
+    replicas::{FOLDER, Open, journal_of},
+};
+use crate::{
+    identity::{IdentityError, NodeIdentity, files},
+    rehearsal::RehearsalOptions,
+    settings::SiteSettings,
+    sites::{self, FirmwareLinks, Sites},
+    transport::{Event, OpenError, Options, Transport},
+};
 
 /// Registers all metrics of a node of a site, for the reference page.
 ///
@@ -80,13 +90,26 @@ pub fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error>
 /// Timeout for saying goodbye to the peers.
 const GOODBYE: Span = Span::from_secs(2);
 
-/// The running mesh of a node. Stop it before the node.
+/// The running mesh of a node.
 pub struct MeshHandle {
     pub addr: SocketAddr,
+    pub api: Arc<DataPlanePort>,
     actor: ActorRef<MeshMsg>,
     transport: Transport,
     sites: Sites,
     env: Env,
+}
+
+/// What the mesh gets from the rest of its node.
+pub struct Parts {
+    pub identity: Arc<NodeIdentity>,
+    pub provider: Arc<CryptoProvider>,
+    pub options: RehearsalOptions,
+    /// The definitions of this node, below those of the site.
+    pub definitions: DefinitionSet,
+    pub publisher: Arc<dyn Publisher>,
+    pub budgets: Arc<Budgets>,
+    pub sites: sites::Parts,
 }
 
 /// Why a node that belongs to a site could not start its mesh.
@@ -112,14 +135,13 @@ impl MeshHandle {
     /// # Errors
     /// See [`MeshError`].
     pub async fn start(
-        env: Env,
-        config: &Config,
-        identity: Arc<NodeIdentity>,
-        provider: Arc<CryptoProvider>,
-        running: &DataPlane,
-        options: RehearsalOptions,
+        running: &DataPlaneHandle,
+        config: &SiteSettings,
+        parts: Parts,
     ) -> Result<MeshHandle, MeshError> {
-        let port = Options { listen: config.site.listen, identity: identity.clone(), provider: provider.clone() };
+        let Parts { identity, provider, options, definitions, publisher, budgets, sites } = parts;
+        let env = running.env.clone();
+        let port = Options { listen: config.listen, identity: identity.clone(), provider: provider.clone() };
         let (transport, mut events) =
             Transport::open_on(&env, port, links::network(config, &running.registry)?).await?;
         transport.set_dialect(options.dialect);
@@ -127,37 +149,31 @@ impl MeshHandle {
         let disk = env.disk.clone();
         let kept = env.unblock(move || files::save_address(disk.as_ref(), advertised)).await;
         kept.unwrap_or(Ok(()))?;
-        let (listing, ages) = (env.clone(), running.ages.clone());
-        let retention = millpond_actors::retention_of_copies(config);
-        let found = env
-            .unblock(move || Ok((replicas::Replicas::found(&listing)?, SiteReplicas::open(listing, ages, retention)?)))
-            .await;
-        let found = found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into()));
-        let (found, replicas) = found.map_err(MeshError::Replicas)?;
-        let (copies, own_origin) = (SharedReplicas::default(), identity.origin);
-        let settings = running.settings.clone();
-        let sites = Sites::new(env.clone(), transport.clone(), settings, replicas, &running.registry)?;
-        let replicas = sites.replicas();
-        running.journals.add(move || replicas.journals());
+        let listing = env.clone();
+        let found = env.unblock(move || replicas::Replicas::found(&listing)).await;
+        let found =
+            found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into())).map_err(MeshError::Replicas)?;
+        let copies = SharedReplicas::default();
         let arguments = Arguments {
             env: env.clone(),
             config: Arc::new(config.clone()),
-            definitions: local_definitions::effective(&env, config).await,
-            settings: running.settings.clone(),
+            node: running.clone(),
+            transport: transport.clone(),
+            shared: copies.clone(),
+            definitions,
             identity,
             provider,
-            node: DataPlaneAccess::of(running),
-            transport: transport.clone(),
+            publisher,
+            budgets,
             options,
             found,
-            shared: copies.clone(),
-            sites: sites.clone(),
+            sites,
         };
         let started = Actor::spawn(None, MeshActor, arguments).await;
         let (actor, _) = started.map_err(|error| MeshError::Actor(error.to_string()))?;
-        let journal_id = JournalId { origin: own_origin, incarnation: running.opened.incarnation };
-        let (boots, site, reader) = (running.opened.boots, running.site.clone(), running.reader.clone());
-        sites.join(actor.clone(), Own { journal_id, boots, site, reader });
+        let sites = call(&actor, |mesh, reply| drop(reply.send(mesh.context.sites.clone()))).await;
+        let sites = sites.ok_or_else(|| MeshError::Actor("it has stopped".into()))?;
+        sites.audit().start();
         let (to, others) = (actor.clone(), sites.clone());
         env.spawn(async move {
             while let Some(event) = events.recv().await {
@@ -170,55 +186,31 @@ impl MeshHandle {
                 }
             }
         });
-        let (site, to) = (running.site.clone(), actor.clone());
+        let (progress, to) = (running.progress.clone(), actor.clone());
         env.spawn(async move {
             loop {
-                site.moved().await;
+                progress.moved().await;
                 if to.cast(MeshMsg::Journal).is_err() {
                     return;
                 }
             }
         });
-        running.site.join(Arc::new(DataPlanePort::new(env.clone(), actor.clone(), copies, &sites)));
-        Ok(MeshHandle { addr: transport.local_addr(), actor, transport, sites, env })
-    }
-
-    /// Makes this node part of a cloud: it then accepts deliveries from other sites.
-    ///
-    /// # Errors
-    /// See [`CloudError`].
-    pub async fn become_cloud(
-        &self,
-        settings: CloudSettings,
-        running: &DataPlane,
-        parts: Parts,
-    ) -> Result<Cloud, CloudError> {
-        running.site.set_starting(true);
-        let cloud = Cloud::start(self.env.clone(), settings, self.sites.replicas(), running, parts).await?;
-        self.sites.receive(cloud.clone());
-        running.site.set_starting(false);
-        Ok(cloud)
+        let api = Arc::new(DataPlanePort::new(env.clone(), actor.clone(), copies, sites.clone()));
+        Ok(MeshHandle { addr: transport.local_addr(), api, actor, transport, sites, env })
     }
 
     pub fn firmware_links(&self) -> FirmwareLinks {
         FirmwareLinks(self.sites.clone())
     }
 
-    /// Exchanges the audit trail with peers and clouds until the guard is dropped. `site` is the name of the node's site.
-    pub fn exchange_audit(&self, site: String, trail: millpond_actors::audit::Trail) -> tokio_util::sync::DropGuard {
-        self.sites.exchange_audit(site, trail)
-    }
-
-    pub fn cloud(&self) -> Option<&Cloud> {
-        self.sites.cloud()
+    /// The audit trail of the site.
+    pub fn audit(&self) -> Arc<dyn AuditApi> {
+        Arc::new(self.sites.audit())
     }
 
     /// Says goodbye to the peers and stops.
     pub async fn stop(self) {
         self.sites.stop();
-        if let Some(cloud) = self.sites.cloud() {
-            cloud.stop().await;
-        }
         let (reply, told) = oneshot::channel();
         if self.actor.cast(MeshMsg::Stop(reply)).is_ok() {
             let _ = self.env.timeout(GOODBYE, told).await;

@@ -2,10 +2,14 @@
 
 use std::net::SocketAddr;
 
-use millpond_core::time::Span;
+use millpond_actors::{
+    retention_of,
+    settings::{Ack, RetentionSettings},
+};
+use millpond_core::{record::Class, time::Span};
+use millpond_store::Retention;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use millpond_actors::settings::Ack;
 
 /// Connections to the other nodes of the site. The section takes effect once the node is enrolled (`millpond site
 /// init`, `millpond node join`).
@@ -56,6 +60,13 @@ pub struct SiteSettings {
 impl SiteSettings {
     /// The seed that stands for all nodes on the local network.
     pub const MDNS: &str = "mdns";
+
+    /// Limits for a replica of another node's journal: the same as for this node's own, except for events.
+    pub fn retention(&self, own: &RetentionSettings) -> Retention {
+        let mut retention = retention_of(own);
+        retention.rules[Class::Raw as usize].max_bytes = self.replica_max_bytes;
+        retention
+    }
 }
 
 impl Default for SiteSettings {
@@ -74,4 +85,3 @@ impl Default for SiteSettings {
         }
     }
 }
-

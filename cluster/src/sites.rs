@@ -25,27 +25,47 @@ mod pull;
 mod replica_store;
 mod serve;
 
-use std::{collections::BTreeMap, sync::{Arc, OnceLock, Weak}};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 use bytes::Bytes;
-use millpond_actors::settings::Current;
-use millpond_api::{members::LedgerRow, other_sites::{Journal, Left, Uplink, Uplinks}};
+use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current};
+use millpond_api::{
+    members::LedgerRow,
+    other_sites::{Journal, Left, Uplink, Uplinks},
+};
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::{Env, catalog::Register};
-use millpond_proto::{RangeSet, replication::JournalId, sites, uplink::{cloud_definitions::Outcome, progress::Progress}, wire};
+use millpond_proto::{
+    RangeSet,
+    replication::JournalId,
+    sites,
+    uplink::{cloud_definitions::Outcome, progress::Progress},
+    wire,
+};
 use millpond_query::{ApiError, Json};
-use millpond_store::Reader;
 use parking_lot::{Mutex, MutexGuard};
-use prometheus::Registry;
 use ractor::ActorRef;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
-use millpond_cloud::Cloud;
 
-use self::{answer::{self as other_sites, Question}, metrics::Metrics};
-use crate::{identity::{self, Revocations, Trusted}, mesh::{self, Mesh, MeshMsg, OnOffer}, transport::{OtherSite, Replies, ReplyFrames, SiteLink, Transport}, uplink::{self, bandwidth, cloud_definitions}};
-pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE, replica_store::SiteReplicas};
-pub use self::{firmware_links::{FirmwareLinks, Responder}, replica_store::FOLDER};
+use self::{
+    answer::{self as other_sites, Question},
+    metrics::Metrics,
+};
+pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE};
+pub use self::{
+    firmware_links::{FirmwareLinks, Responder},
+    replica_store::{FOLDER, SiteReplicas},
+};
+use crate::{
+    identity::{self, Revocations, Trusted},
+    mesh::{self, Mesh, MeshMsg, OnOffer},
+    transport::{OtherSite, Replies, ReplyFrames, SiteLink, Transport},
+    uplink::{self, bandwidth, cloud_definitions},
+};
 
 /// Registers the metrics, for the reference page.
 pub(crate) fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error> {
@@ -55,32 +75,35 @@ pub(crate) fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus:
 /// Maximum number of requests of one site that are served concurrently. Further ones get `Busy` and must retry later.
 const PERMITS: usize = 2;
 
+/// The part of a cloud node that accepts what sites deliver.
+pub trait Intake: Send + Sync {
+    /// Handles a request or a delivery of a site's node in its own task.
+    fn asked(&self, site: &str, from: Origin, question: sites::Question, more: ReplyFrames, replies: Replies);
+}
+
+/// What the exchange with other sites gets from the rest of its node.
+pub struct Parts {
+    pub replicas: Arc<SiteReplicas>,
+    pub trail: Trail,
+    /// Set on a cloud node.
+    pub intake: Option<Arc<dyn Intake>>,
+}
+
 /// The exchange with other sites; one per node of a site.
 #[derive(Clone)]
 pub(crate) struct Sites(Arc<Inner>);
 
-/// [`Sites`] for its own parts, which must not keep it alive.
-pub(crate) struct WeakSites(Weak<Inner>);
-
-impl WeakSites {
-    /// `None` when the node has stopped.
-    pub fn upgrade(&self) -> Option<Sites> {
-        self.0.upgrade().map(Sites)
-    }
-}
-
 pub(crate) struct Inner {
     pub env: Env,
     pub transport: Transport,
-    pub mesh: OnceLock<ActorRef<MeshMsg>>,
+    pub mesh: ActorRef<MeshMsg>,
     pub settings: Current,
     pub replicas: Arc<SiteReplicas>,
     pub metrics: Metrics,
-    pub own: OnceLock<Own>,
-    /// Accepts deliveries of other sites, if this node belongs to a cloud.
-    cloud: OnceLock<Cloud>,
-    firmware: OnceLock<Weak<dyn Responder>>,
-    audit: OnceLock<Weak<audit::Exchange>>,
+    pub own: Own,
+    intake: Option<Arc<dyn Intake>>,
+    firmware: firmware_links::Requests,
+    audit: audit::State,
     /// The remaining bandwidth for each cloud.
     pub lines: Mutex<BTreeMap<String, bandwidth::Bandwidth>>,
     pub state: Mutex<State>,
@@ -89,9 +112,8 @@ pub(crate) struct Inner {
 /// The journal of this node.
 pub(crate) struct Own {
     pub journal_id: JournalId,
-    pub boots: u32,
-    pub site: Arc<millpond_actors::site::Site>,
-    pub reader: Reader,
+
+    pub node: DataPlaneHandle,
 }
 
 #[derive(Default)]
@@ -149,58 +171,29 @@ pub(crate) struct Looked {
 }
 
 impl Sites {
-    /// Starts with the replicas that are on disk. Nothing is exchanged before [`join`](Sites::join).
-    ///
     /// # Errors
     /// When the metrics are already registered.
     pub fn new(
-        env: Env,
+        node: &DataPlaneHandle,
+        journal_id: JournalId,
         transport: Transport,
-        settings: Current,
-        replicas: SiteReplicas,
-        registry: &Registry,
+        mesh: ActorRef<MeshMsg>,
+        Parts { replicas, trail, intake }: Parts,
     ) -> Result<Sites, prometheus::Error> {
-        let (metrics, state, replicas) = (Metrics::new(registry)?, Mutex::default(), Arc::new(replicas));
-        let (mesh, own, cloud, lines) = (OnceLock::new(), OnceLock::new(), OnceLock::new(), Mutex::default());
-        let firmware = OnceLock::new();
         Ok(Sites(Arc::new(Inner {
-            firmware,
-            audit: OnceLock::new(),
-            env,
+            env: node.env.clone(),
+            settings: node.settings.clone(),
+            metrics: Metrics::new(&node.registry)?,
+            own: Own { journal_id, node: node.clone() },
+            firmware: firmware_links::Requests::default(),
+            audit: audit::State::new(trail),
+            lines: Mutex::default(),
+            state: Mutex::default(),
             transport,
             mesh,
-            settings,
             replicas,
-            metrics,
-            own,
-            cloud,
-            lines,
-            state,
+            intake,
         })))
-    }
-
-    pub fn downgrade(&self) -> WeakSites {
-        WeakSites(Arc::downgrade(&self.0))
-    }
-
-    /// Called once, when the mesh is running.
-    pub fn join(&self, mesh: ActorRef<MeshMsg>, own: Own) {
-        let _ = self.0.own.set(own);
-        let _ = self.0.mesh.set(mesh);
-    }
-
-    /// The replicas of other sites' records.
-    pub fn replicas(&self) -> Arc<SiteReplicas> {
-        self.0.replicas.clone()
-    }
-
-    /// From now on, other sites can deliver to this node.
-    pub fn receive(&self, cloud: Cloud) {
-        let _ = self.0.cloud.set(cloud);
-    }
-
-    pub fn cloud(&self) -> Option<&Cloud> {
-        self.0.cloud.get()
     }
 
     /// The state of the deliveries to each cloud.
@@ -271,8 +264,11 @@ impl Sites {
     /// Handles a request of a node of another site.
     pub fn asked(&self, site: &str, from: Origin, frame: &[u8], more: ReplyFrames, replies: Replies) {
         let question = wire::decode::<sites::Question>(frame);
-        match (self.0.cloud.get(), question) {
-            (Some(cloud), Ok(question)) if Cloud::takes(&question) => cloud.asked(site, from, question, more, replies),
+        use sites::Question::{Deliver, Ledger, Obey, Stamps};
+        match (&self.0.intake, question) {
+            (Some(intake), Ok(question @ (Ledger { .. } | Deliver { .. } | Obey { .. } | Stamps { .. }))) => {
+                intake.asked(site, from, question, more, replies)
+            }
             (Some(_), Ok(sites::Question::Firmware(body))) => {
                 self.respond_on_firmware(Some(site.to_owned()), body, replies)
             }
@@ -313,6 +309,7 @@ impl Sites {
 
     /// Stops all fetches and deliveries.
     pub fn stop(&self) {
+        self.0.audit.stop.cancel();
         self.0.state().trusted.values().for_each(|entry| entry.ended.cancel());
     }
 }
@@ -398,7 +395,7 @@ impl Inner {
         &self,
         ask: impl FnOnce(&mut Mesh, oneshot::Sender<T>) + Send + 'static,
     ) -> Option<T> {
-        mesh::call(self.mesh.get()?, ask).await
+        mesh::call(&self.mesh, ask).await
     }
 
     /// The records that this node could serve to other sites.

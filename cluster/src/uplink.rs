@@ -124,11 +124,11 @@ pub(crate) async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: Cance
             () = sites.env.sleep(WATCH_EVERY) => {}
         }
         sites.save_budget(&trusted).await;
-        let Some(own) = sites.own.get() else { continue };
-        let reader = own.reader.clone();
+        let own = &sites.own;
+        let reader = own.node.reader.clone();
         let Some(Ok(usage)) = sites.env.unblock(move || reader.stats()).await else { continue };
         sites.show_unreached(&trusted.site);
-        let head = own.site.head().0;
+        let head = own.node.progress.head().0;
         let left = sites.state().upward.get(&trusted.site).filter(|up| up.known).map(|up| up.progress.left_at(head));
         let retention = &sites.settings.now().retention;
         let stock = |class: Class| {
@@ -161,7 +161,7 @@ async fn deliver_to(
     let link = Arc::new(choice::connect(sites, trusted, address).await?);
     sites.show_upward(&trusted.site, |upward| upward.link = Arc::downgrade(&link));
     let meter = Arc::new(Meter::new(sites.clone(), trusted.clone(), link.clone()));
-    let own = sites.own.get().ok_or("the node is starting")?;
+    let own = &sites.own;
     let broken: Arc<Mutex<Option<String>>> = Arc::default();
     // The cloud's last response about the records that it has.
     let mut known: Option<Vec<Brought>> = None;
@@ -212,7 +212,7 @@ async fn deliver_to(
                 continue;
             }
             let held = |track| brought.map(|brought| brought.held(track)).unwrap_or_default();
-            let head = if offer.journal_id == own.journal_id { own.site.head() } else { Seq(u64::MAX - 2) };
+            let head = if offer.journal_id == own.journal_id { own.node.progress.head() } else { Seq(u64::MAX - 2) };
             let feed = Arc::new(Feeding {
                 sites: sites.clone(),
                 trusted: trusted.clone(),
@@ -259,7 +259,7 @@ fn note_delivered(own: &Own, trusted: &Trusted, brought: &[Brought]) {
     let terms = &trusted.terms;
     for class in [Class::Raw, Class::Pane] {
         if terms.has(class) && terms.has_all_devices() && terms.masks.is_empty() {
-            own.site.set_delivered(class.track(), Seq(brought.held(class.track()).prefix_end()));
+            own.node.progress.set_delivered(class.track(), Seq(brought.held(class.track()).prefix_end()));
         }
     }
 }
@@ -281,15 +281,14 @@ async fn compare(sites: &Inner, link: &SiteLink, own: &Own, brought: &[Brought])
             _ => None,
         }
     };
-    let common = lineage::compare(&sites.env, &own.reader, own.site.head(), ask).await;
+    let common = lineage::compare(&sites.env, &own.node.reader, own.node.progress.head(), ask).await;
     let common = common.ok_or("the cloud's replica of this node's journal could not be compared with the journal")?;
     if common.is_none() && newest <= own.journal_id.incarnation || planted::is(Bug::NumbersAgainAfterRestore) {
         return Ok(());
     }
-    let common = common.unwrap_or(own.site.head());
-    if let Some(mesh) = sites.mesh.get() {
-        let _ = mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.succeed(common, newest))));
-    }
+    let common = common.unwrap_or(own.node.progress.head());
+
+    let _ = sites.mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.succeed(common, newest))));
     Err("this node was restored from an earlier state of its disk".to_owned())
 }
 
@@ -342,8 +341,8 @@ impl Feeding {
     }
 
     fn here(&self) -> [RangeSet; 2] {
-        if let Some(own) = self.sites.own.get().filter(|own| own.journal_id == self.journal_id) {
-            let all: RangeSet = [(1, own.site.head().0)].into_iter().filter(|(_, head)| *head > 0).collect();
+        if let Some(own) = Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id) {
+            let all: RangeSet = [(1, own.node.progress.head().0)].into_iter().filter(|(_, head)| *head > 0).collect();
             return [all.clone(), all];
         }
         self.here.lock().clone()
@@ -387,8 +386,8 @@ impl Feeding {
         let opened = self.sites.env.timeout(TIMEOUT, self.link.open(class, wire::encode(&question))).await;
         let (out, receipts) = opened.map_err(|_| "no response in time")?.map_err(|error| error.to_string())?;
         let confirmed = Arc::new(Notify::new());
-        let own = self.sites.own.get().filter(|own| own.journal_id == self.journal_id);
-        let spans = DeliverySpans::new(own.and_then(|own| own.site.tracer().cloned()), &self.trusted.site, lane);
+        let own = Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id);
+        let spans = DeliverySpans::new(own.and_then(|own| own.node.tracer.clone()), &self.trusted.site, lane);
         tokio::select! {
             biased;
             ended = self.take_receipts(lane, receipts, &confirmed, &spans) => ended,
@@ -433,8 +432,8 @@ impl Feeding {
         confirmed: &Notify,
         spans: &DeliverySpans,
     ) -> Result<(), String> {
-        let own = self.sites.own.get().filter(|own| own.journal_id == self.journal_id);
-        let moved = own.map(|own| own.site.listen()).unwrap_or_default();
+        let own = Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id);
+        let moved = own.map(|own| own.node.progress.listen()).unwrap_or_default();
         let every = |least| bandwidth::unhurried(&self.trusted, least);
         let mut reports = Reports::new(every(HEAD_EVERY), every(IDLE), self.trusted.budget.is_some());
         let live_pause = bandwidth::unhurried(&self.trusted, Span::ZERO).min(LIVE_PAUSE_MAX);
@@ -499,11 +498,11 @@ impl Feeding {
 
     fn head(&self) -> Head {
         let wall_ms = self.sites.env.wall().as_millis();
-        match self.sites.own.get().filter(|own| own.journal_id == self.journal_id) {
+        match Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id) {
             Some(own) => {
                 // The order matters: events excluded from the final records are recorded before the head.
-                let settled = own.site.settled();
-                let head = own.site.head();
+                let settled = own.node.progress.settled();
+                let head = own.node.progress.head();
                 Head { head, settled: settled.min(head), wall_ms }
             }
             None => {

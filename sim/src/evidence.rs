@@ -2,14 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use millpond_node::config::Config;
 use millpond_cluster::rehearsal::Dialect;
 use millpond_core::ids::{Incarnation, Origin};
 use millpond_lake::{Lake, Source};
+use millpond_node::config::Config;
 use millpond_proto::RangeSet;
 use millpond_store::{Reader, ReplicaStore, Store};
 
-use crate::{rehearsal::authority, scenario::{Fault, Injection, Scenario}, witness::Witness, world::{bucket::StoreStats, clock::EPOCH, core::Instant, disk::DiskStats, net::NetStats, trace::Divergence}};
+use crate::{
+    rehearsal::authority,
+    scenario::{Fault, Injection, Scenario},
+    witness::Witness,
+    world::{bucket::StoreStats, clock::EPOCH, core::Instant, disk::DiskStats, net::NetStats, trace::Divergence},
+};
 
 /// One numbering of records: a node between two losses of its data.
 pub type JournalId = (Origin, Incarnation);

@@ -15,16 +15,25 @@ mod rollout;
 mod subscriber;
 mod supply;
 
-use std::{collections::{BTreeMap, BTreeSet, VecDeque}, sync::{Arc, OnceLock}};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::{Arc, OnceLock},
+};
 
-use millpond_node::config::Config;
 use millpond_env::Env;
+use millpond_node::config::Config;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use self::costume::Costume;
-use crate::{fleet::Reading, promise::Promise, scenario::{FleetSpec, NodeSpec, Scenario}, witness::Witness, world::core::Instant};
 pub use self::operator::{read_rule, rule};
+use crate::{
+    fleet::Reading,
+    promise::Promise,
+    scenario::{FleetSpec, NodeSpec, Scenario},
+    witness::Witness,
+    world::core::Instant,
+};
 
 /// Nodes of clouds are asked for all readings so long before the end, when it is quiet for so long.
 const COUNTED_BEFORE_NS: u64 = 20_000_000_000;

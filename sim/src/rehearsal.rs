@@ -8,19 +8,37 @@ mod agenda;
 mod damage;
 mod inject;
 
-use std::{collections::{BTreeMap, BTreeSet}, net::{IpAddr, Ipv4Addr}};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr},
+};
 
 use millpond_actors::{LOG_FILE, STORE_FILE};
-use millpond_node::config::Config;
 use millpond_cluster::{identity::Trusted, mesh};
 use millpond_core::{ids::Origin, time::Span};
 use millpond_env::Env;
 use millpond_lake::{Lake, Options as LakeOptions};
+use millpond_node::config::Config;
 use millpond_proto::sites::policy::SharingPolicy;
 use millpond_store::{OpenDevice, Options as StoreOptions, ReplicaStore, Store, with_log};
 
 use self::agenda::{Agenda, Todo};
-use crate::{evidence::{CopyEvidence, Evidence, JournalId, LakeEvidence, NodeEvidence, OtherCopy, Sample}, floor::{Doors, Floor}, report::{self, Report}, scenario::{Fault, Injection, NodeSpec, Scenario, TrustSpec, timeline}, site::{Node, Phase}, tls::Authority, world::{HostSpec, World, bucket::{self, Bucket}, core::{HostId, Instant}, disk::{Backup, DiskSpec}, mishap::{self, Panic}, net::LinkSpec}};
+use crate::{
+    evidence::{CopyEvidence, Evidence, JournalId, LakeEvidence, NodeEvidence, OtherCopy, Sample},
+    floor::{Doors, Floor},
+    report::{self, Report},
+    scenario::{Fault, Injection, NodeSpec, Scenario, TrustSpec, timeline},
+    site::{Node, Phase},
+    tls::Authority,
+    world::{
+        HostSpec, World,
+        bucket::{self, Bucket},
+        core::{HostId, Instant},
+        disk::{Backup, DiskSpec},
+        mishap::{self, Panic},
+        net::LinkSpec,
+    },
+};
 
 /// How long nodes may take to stop in good order.
 const STOP_TIMEOUT_NS: u64 = 60_000_000_000;

@@ -4,17 +4,28 @@ mod listener;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_node::{config::Config, Node as Program};
 use millpond_cloud::Parts;
-use millpond_cluster::{identity::{Trusted, save_trusted}, rehearsal::RehearsalOptions};
+use millpond_cluster::{
+    identity::{Trusted, save_trusted},
+    rehearsal::RehearsalOptions,
+};
 use millpond_core::time::Span;
 use millpond_env::Env;
+use millpond_node::{Node as Program, Options, Role, config::Config};
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::{Registry, proto::MetricType};
 use tokio::sync::oneshot;
 
-use crate::{floor::Doors, tls::{self, Papers}, world::{World, bucket::Bucket, core::{HostId, Instant, Place}}};
 pub use self::listener::Listener;
+use crate::{
+    floor::Doors,
+    tls::{self, Papers},
+    world::{
+        World,
+        bucket::Bucket,
+        core::{HostId, Instant, Place},
+    },
+};
 
 /// The user that a rehearsal adds to each node's own, to log in with.
 pub const USER: &str = "rehearsal";
@@ -84,6 +95,8 @@ impl Node {
             let port = if listen.port() == 0 { port } else { listen.port() };
             *listen = ([0, 0, 0, 0], port).into();
         }
+        // The simulated network has none of the systems that these name.
+        (config.sources, config.sinks, config.cloud.sinks, config.cloud.iceberg) = Default::default();
         let admin = millpond_gateway::auth::Role::Admin;
         config.auth.users.push(millpond_gateway::auth::UserSettings::with_token(USER, token, admin));
         let life = Life::default();
@@ -205,28 +218,33 @@ async fn live(
             return life.set(Phase::Ended(chain(&error)));
         }
     }
-    let provider = tls::provider(&env, "node");
-    let opened = match parts {
-        Some(parts) => Program::open_cloud(env, &config, cores, provider, habits, parts).await,
-        None => Program::open_with(env, &config, cores, provider, habits).await,
+    let role = parts.map_or(Role::Edge, |parts| Role::Cloud { parts, location: String::new() });
+    let options = Options {
+        role,
+        cores,
+        crypto: tls::provider(&env, "node"),
+        rehearsal: habits,
+        models: None,
+        read_config: None,
     };
+    let opened = Program::open(env, config, options).await;
     let mut program = match opened {
         Ok(program) => program,
         Err(error) => return life.set(Phase::Ended(chain(&error))),
     };
-    let edge = &mut program.edge;
+    let plane = program.plane.clone();
     let (stop, mut stopped) = oneshot::channel();
     {
         let mut state = life.lock();
         state.phase = Phase::Up;
-        state.registry = Some(edge.running.registry.clone());
-        state.in_flight = Some(Arc::new(edge.running.in_flight()));
+        state.registry = Some(plane.registry.clone());
+        state.in_flight = Some(Arc::new(move || plane.in_flight_bytes()));
         state.stop = Some(stop);
     }
     let why = tokio::select! {
         biased;
         _ = &mut stopped => None,
-        why = edge.running.ended() => Some(why),
+        why = program.plane.ended() => Some(why),
     };
     match why {
         Some(why) => life.set(Phase::Ended(why)),

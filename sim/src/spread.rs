@@ -3,17 +3,24 @@
 //! The change is made at one box by HTTP, and every box is asked by HTTP until its answer has it, as somebody would who sits in front of
 //! all of them at once.
 
-use std::{net::{IpAddr, Ipv4Addr}, sync::Arc};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
 
 use bytes::Bytes;
-use millpond_node::config::Config;
 use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::Env;
+use millpond_node::config::Config;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use crate::{site::{Node, Phase}, tls::Authority, world::{HostSpec, World, core::HostId, disk::DiskSpec, net::LinkSpec}};
+use crate::{
+    site::{Node, Phase},
+    tls::Authority,
+    world::{HostSpec, World, core::HostId, disk::DiskSpec, net::LinkSpec},
+};
 
 const TOKEN: &str = "a token";
 const SITE_PORT: u16 = 7800;

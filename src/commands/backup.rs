@@ -2,16 +2,24 @@
 
 mod local;
 
-use std::{path::{Path, PathBuf}, process::ExitCode, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use millpond_actors::STORE_FILE;
-use millpond_node::backup::{self, BackupError, Last, Progress, RestoreError, manifest};
 use millpond_api::backup::{BackupState, NewBackup};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Disk, Env};
+use millpond_node::backup::{self, BackupError, Last, Progress, RestoreError, manifest};
 
-use crate::{commands::{out, places::Places, remote::Remote, sim::words}, exit::{self, Failure, UserError}, world::{World, os}};
+use crate::{
+    commands::{out, places::Places, remote::Remote, sim::words},
+    exit::{self, Failure, UserError},
+    world::{World, os},
+};
 
 const LOOK_AGAIN: Span = Span::from_millis(300);
 

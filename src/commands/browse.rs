@@ -2,11 +2,18 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use millpond_connectors::sources::{settings::{Login, OpcuaSecurity, RegisterTable}, browse::{Browse, Offer}};
+use millpond_connectors::sources::{
+    browse::{Browse, Offer},
+    settings::{Login, OpcuaSecurity, RegisterTable},
+};
 use millpond_core::time::Span;
 use serde_json::Value;
 
-use crate::{commands::table, exit::{self, Failure, UserError}, world::{World, os}};
+use crate::{
+    commands::table,
+    exit::{self, Failure, UserError},
+    world::{World, os},
+};
 
 /// Show what a device or server offers, before you configure it as a source
 ///

@@ -7,10 +7,10 @@ use std::{
 };
 
 use anyhow::Context;
+use millpond_api::certificates::ClientCertificate;
 use millpond_client::http::{HttpError, escape};
 use millpond_cluster::identity::tls::{self, Certified, Holder, IssueError};
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::listeners::ClientCertificate;
 use serde_json::{Value, json};
 
 use crate::{

@@ -1,13 +1,26 @@
 //! `millpond edge`.
 
-use std::{path::PathBuf, process::ExitCode, sync::Arc};
+use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
-use millpond_node::{listeners::Reload, must_restart};
-use millpond_api::{audit::{AuditApi, AuditOutcome, AuditRecord, Author, RELOAD}, configuration::Reloaded};
+use millpond_api::{
+    Services,
+    audit::{AuditOutcome, AuditRecord, Author, RELOAD},
+};
+use millpond_node::{Addresses, must_restart};
 use millpond_query::ApiError;
 
-use crate::{commands::{out, styled}, config::{self, Loaded}, exit::{self, Failure, UserError}, priority::{Priority, complain}, roles::{edge::Edge, log, service, signals::{Request, Signals}}, world::{World, os}};
+use crate::{
+    commands::{out, styled},
+    config::{self, Config, Loaded},
+    exit::{self, Failure, UserError},
+    priority::{Priority, complain},
+    roles::{
+        edge, log, service,
+        signals::{Request, Signals},
+    },
+    world::{World, os},
+};
 
 /// Run a node for real devices
 ///
@@ -50,13 +63,12 @@ pub struct Source {
 }
 
 impl Source {
-    /// Reads the configuration again, and applies what does not need a restart.
-    async fn reload(self, node: Arc<Reload>, by: Author) -> Result<Reloaded, ApiError> {
+    fn read(&self) -> Result<Config, ApiError> {
         match config::load(&World::client(), self.file.as_deref(), &self.sets) {
-            Ok(loaded) => node.apply(loaded.config, by).await,
+            Ok(loaded) => Ok(loaded.config),
             Err(problems) => {
                 complain(Priority::Error, &format!("{}\n", problems.render(styled())));
-                let file = self.file.unwrap_or_default();
+                let file = self.file.clone().unwrap_or_default();
                 let errors = problems.errors();
                 Err(ApiError::Invalid(format!(
                     "{} has {errors} errors, and the node continues without it: run `millpond validate`",
@@ -94,7 +106,7 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
     })?;
     let mut signals = Signals::new()?;
     let was_restarted = continues(&config.node.data);
-    let opening = Edge::open(&config, role);
+    let opening = edge::open(&config, role, Some(Box::new(move || source.read())));
     let mut edge = tokio::select! {
         biased;
         signal = signals.end() => {
@@ -109,17 +121,17 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
             edge => edge?,
         },
     };
-    out(edge.ready_line(&config.node.name) + "\n")?;
-    tracing::info!(node = %config.node.name, mqtt = %edge.mqtt, http = %edge.http, incarnation = edge.running.opened.incarnation.0, "ready");
-    let (node, again) = (edge.reload.clone(), source.clone());
-    edge.running.on_reload(move |by| Box::pin(again.clone().reload(node.clone(), by)));
+    out(edge::ready_line(&edge, &config) + "\n")?;
+    let (Addresses { mqtt, http, .. }, incarnation) = (&edge.addresses, edge.plane.opened.incarnation.0);
+    tracing::info!(node = %config.node.name, %mqtt, %http, incarnation, "ready");
+    let _trimming = edge::trim_memory(&edge.plane.env);
     service::tell("READY=1");
     let watchdog = service::watchdog();
     let broken = loop {
         let request = tokio::select! {
             biased;
             request = signals.next() => request,
-            why = edge.ended() => break Some(why),
+            why = edge.plane.ended() => break Some(why),
             () = watchdog.sleep() => {
                 service::tell("WATCHDOG=1");
                 continue;
@@ -130,11 +142,11 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
                 tracing::info!(signal, "closing the listeners");
                 break None;
             }
-            Request::Reload => reload_by_signal(source.clone(), &edge).await,
+            Request::Reload => reload_by_signal(&edge.services).await,
         }
     };
     service::tell("STOPPING=1");
-    let addresses = addresses(&edge);
+    let addresses = addresses(&edge.addresses);
     tokio::select! {
         biased;
         signal = signals.end() => {
@@ -156,22 +168,22 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
     }
 }
 
-async fn reload_by_signal(source: Source, edge: &Edge) {
+async fn reload_by_signal(node: &Services) {
     let by = Author { via: "signal".to_owned(), ..Author::default() };
     let mut record = AuditRecord::new(by.clone(), RELOAD, "configuration");
-    match source.reload(edge.reload.clone(), by).await {
+    match node.configuration.reload(by).await {
         Ok(reloaded) => record.after = serde_json::json!(reloaded),
         Err(error) => {
             tracing::error!(%error, "the configuration was not read again");
             (record.outcome, record.reason) = (AuditOutcome::Refused, error.to_string());
         }
     }
-    drop(edge.audit.record(record, None));
+    drop(node.audit.record(record, None));
 }
 
 /// Arguments with which the node gets the same addresses again, also those that the system chose.
-fn addresses(edge: &Edge) -> Vec<String> {
-    let all = [("mqtt", Some(edge.mqtt)), ("http", Some(edge.http)), ("site", edge.mesh().map(|mesh| mesh.addr))];
+fn addresses(edge: &Addresses) -> Vec<String> {
+    let all = [("mqtt", Some(edge.mqtt)), ("http", Some(edge.http)), ("site", edge.site)];
     let known = all.into_iter().filter_map(|(part, address)| Some((part, address?)));
     known.flat_map(|(part, address)| ["--set".to_owned(), format!("{part}.listen={address}")]).collect()
 }

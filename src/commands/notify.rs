@@ -85,7 +85,7 @@ async fn test_here(name: &str, file: &std::path::Path) -> anyhow::Result<Vec<Val
         UserError::new(problems.render(styled())).failure(Failure::BadConfig).hint("correct the file and try again")
     })?;
     let settings = Current::new(loaded.config.settings(1).into());
-    let tests = settings::test_receiver(&Sender { env, settings, node: None }, name).await;
+    let tests = settings::test_receiver(&Sender { env, settings, reader: None }, name).await;
     if tests.is_empty() {
         let names = loaded.config.receivers().into_iter().map(|receiver| receiver.name).collect::<Vec<_>>().join(", ");
         let hint = if names.is_empty() {

@@ -45,9 +45,7 @@ impl Page {
 /// Those of a node, and those that only a cloud node has.
 fn metric_tables() -> anyhow::Result<[String; 2]> {
     let (node, cloud) = (Catalog::default(), Catalog::default());
-    millpond_actors::describe_metrics(&node)?;
-    millpond_cluster::mesh::describe_metrics(&node)?;
-    millpond_connectors::Metrics::new(&node)?;
+    millpond_node::describe_metrics(&node)?;
     millpond_cloud::describe_metrics(&cloud)?;
     Ok([node.table(), cloud.table()])
 }

@@ -5,11 +5,15 @@ use std::path::PathBuf;
 use anyhow::Context;
 use hyper::StatusCode;
 use millpond_client::{http::HttpError, node::HttpClient};
+use millpond_node::admin;
 use millpond_query::warnings::Warnings;
 use serde_json::Value;
-use millpond_node::admin;
 
-use crate::{commands::places::Places, exit::{Failure, UserError}, world::{World, os}};
+use crate::{
+    commands::places::Places,
+    exit::{Failure, UserError},
+    world::{World, os},
+};
 
 /// The node that a command queries, and the login for it.
 #[derive(Clone, Debug, clap::Args)]

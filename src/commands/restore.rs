@@ -2,10 +2,14 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use millpond_node::backup::{self, manifest};
 use millpond_core::time::Timestamp;
+use millpond_node::backup::{self, manifest};
 
-use crate::{commands::backup::{backup_told, folder, none, restore_told, with_bar}, exit, world::World};
+use crate::{
+    commands::backup::{backup_told, folder, none, restore_told, with_bar},
+    exit,
+    world::World,
+};
 
 /// Restore a node from a backup into an empty directory
 ///

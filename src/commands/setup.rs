@@ -3,14 +3,22 @@
 mod answers;
 mod text;
 
-use std::{net::IpAddr, path::{Path, PathBuf}, process::ExitCode};
+use std::{
+    net::IpAddr,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
-use millpond_node::admin::TOKEN_FILE;
-use millpond_gateway::auth;
-use rand::{Rng, RngExt};
 use answers::Answers;
+use millpond_gateway::auth;
+use millpond_node::admin::TOKEN_FILE;
+use rand::{Rng, RngExt};
 
-use crate::{commands::{node, out, places::Places}, exit::{self, Failure, UserError}, world::{World, os}};
+use crate::{
+    commands::{node, out, places::Places},
+    exit::{self, Failure, UserError},
+    world::{World, os},
+};
 
 /// Configure a node on this machine, with a first user
 ///

@@ -2,14 +2,23 @@
 
 mod mask;
 
-use std::{fmt::Write as _, io::Write as _, path::{Path, PathBuf}, process::ExitCode};
+use std::{
+    fmt::Write as _,
+    io::Write as _,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use flate2::{Compression, write::GzEncoder};
 use millpond_node::admin;
 use serde_json::Value;
 
 use self::mask::Masked;
-use crate::{commands::{doctor, out, sim::words}, exit, world::{World, os}};
+use crate::{
+    commands::{doctor, out, sim::words},
+    exit,
+    world::{World, os},
+};
 
 /// Responses of a running node that are part of the file, and their names in it.
 const ROUTES: [(&str, &str); 11] = [

@@ -5,7 +5,13 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use millpond_actors::settings::{Ack, ClassRetention};
 use millpond_cluster::settings::SiteSettings;
-use millpond_core::{admission::Gate, expr::Expr, problem::{SpecProblem, is_name}, rule, time::Span};
+use millpond_core::{
+    admission::Gate,
+    expr::Expr,
+    problem::{SpecProblem, is_name},
+    rule,
+    time::Span,
+};
 use millpond_env::Env;
 use millpond_gateway::auth::Auth;
 use millpond_payload::Zone;
@@ -21,7 +27,7 @@ pub fn check(env: &Env, config: &Config, tree: &Tree, problems: &mut Vec<Problem
     mails(config, &mut found);
     site(config, &mut found);
     cloud(config, &mut found);
-    found.extend(millpond_connectors::problems(config));
+    found.extend(millpond_connectors::problems(&config.connectors()));
     found.extend(config.backup.problems());
     found.extend(config.traces.problems());
     found.extend(config.mqtt.problems());

@@ -3,8 +3,8 @@
 use std::{fmt, path::Path};
 
 use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
-use millpond_payload::tables::NotUtf8;
 pub use millpond_node::config::problem::{Place, Problem, Severity};
+use millpond_payload::tables::NotUtf8;
 
 use super::tree::Source;
 

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use toml::de::{DeInteger, DeTable, DeValue};
 pub use millpond_node::config::tree::{Entry, Kind, Node, Source};
+use toml::de::{DeInteger, DeTable, DeValue};
 
 use super::problem::{Place, Problem};
 

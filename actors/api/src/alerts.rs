@@ -4,13 +4,17 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
 use millpond_core::{
     alert::{self, AlertState, NotificationKind},
     rule::Severity,
     time::Timestamp,
 };
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::Serialize;
+
+use crate::notifications::NewAlert;
 
 /// Alerts, newest first.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -143,4 +147,19 @@ pub struct AlertQuery {
 pub enum AlertAction {
     Acknowledge,
     Resolve,
+}
+
+/// The node's alerts.
+#[async_trait]
+pub trait AlertApi: Send + Sync {
+    /// Alerts, newest first.
+    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError>;
+
+    async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, ApiError>;
+
+    /// Adds a note to a firing alert, and acknowledges it.
+    async fn note_alert(&self, id: &str, note: &str, by: &str) -> Result<(), ApiError>;
+
+    /// Raises an alert on behalf of another system.
+    async fn report_alert(&self, alert: NewAlert, by: &str) -> Result<Alert, ApiError>;
 }

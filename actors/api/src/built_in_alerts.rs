@@ -5,8 +5,7 @@ use millpond_core::{limits::LIST_LINES_MAX, rule::Severity};
 use millpond_query::ApiError;
 
 use crate::{
-    alerts::{Alert, AlertAction, AlertQuery},
-    backend::Backend,
+    alerts::{Alert, AlertAction, AlertApi, AlertQuery},
     notifications::NewAlert,
 };
 
@@ -18,7 +17,7 @@ const MESSAGE_CHARS_MAX: usize = 1000;
 ///
 /// # Errors
 /// When the alerts cannot be changed now.
-pub async fn raise(node: &dyn Backend, rule: &str, key: &str, message: &str) -> Result<(), ApiError> {
+pub async fn raise(node: &dyn AlertApi, rule: &str, key: &str, message: &str) -> Result<(), ApiError> {
     let message = message.chars().take(MESSAGE_CHARS_MAX).collect();
     let alert = NewAlert { device_id: key.to_owned(), rule: rule.to_owned(), message, severity: Severity::Warning };
     node.report_alert(alert, BY).await.map(drop)
@@ -28,7 +27,7 @@ pub async fn raise(node: &dyn Backend, rule: &str, key: &str, message: &str) -> 
 ///
 /// # Errors
 /// When the alerts cannot be read now.
-pub async fn firing(node: &dyn Backend, rule: &str) -> Result<Vec<Alert>, ApiError> {
+pub async fn firing(node: &dyn AlertApi, rule: &str) -> Result<Vec<Alert>, ApiError> {
     let (state, rule) = (Some("firing".to_owned()), Some(rule.to_owned()));
     node.alerts(AlertQuery { state, rule, limit: LIST_LINES_MAX, ..AlertQuery::default() }).await
 }
@@ -37,7 +36,7 @@ pub async fn firing(node: &dyn Backend, rule: &str) -> Result<Vec<Alert>, ApiErr
 ///
 /// # Errors
 /// When the alerts cannot be changed now.
-pub async fn end(node: &dyn Backend, rule: &str, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), ApiError> {
+pub async fn end(node: &dyn AlertApi, rule: &str, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), ApiError> {
     for alert in firing(node, rule).await?.iter().filter(|alert| chosen(&alert.key)) {
         match node.alert_action(&alert.id, AlertAction::Resolve, BY).await {
             // The list also has the alerts of peers.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use millpond_query::{sql::SqlAnswer, ApiError, budget::Meter};
 use async_trait::async_trait;
+use millpond_query::{ApiError, budget::Meter, sql::SqlAnswer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -132,5 +132,3 @@ pub struct SqlQuery {
     /// The tenant whose sites are queried. Default: `default`.
     pub tenant: Option<String>,
 }
-
-

@@ -9,23 +9,15 @@ use serde_json::Value;
 #[async_trait]
 pub trait CommandApi: Send + Sync {
     /// Returns when the command is on disk.
-    async fn send_command(&self, _device: &str, _command: NewCommand) -> Result<CommandStatus, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError>;
 
     /// The unfinished commands of a device, in order.
-    async fn commands(&self, _device: &str, _limit: usize) -> Result<Commands, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn commands(&self, device: &str, limit: usize) -> Result<Commands, ApiError>;
 
-    async fn command_status(&self, _device: &str, _id: &str) -> Result<CommandStatus, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn command_status(&self, device: &str, id: &str) -> Result<CommandStatus, ApiError>;
 
     /// Stores the response of a device to a command. An object with the key `error` means that the command failed.
-    async fn answer_command(&self, _device: &str, _id: &str, _answer: Value) -> Result<CommandStatus, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn answer_command(&self, device: &str, id: &str, answer: Value) -> Result<CommandStatus, ApiError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]

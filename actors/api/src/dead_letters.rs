@@ -2,9 +2,10 @@
 //!
 //! Fields are in alphabetical order, which is the order in the responses.
 
+use async_trait::async_trait;
 use millpond_core::dead_letter::{self, PayloadFormat, Reason};
 use millpond_payload::shown;
-use millpond_query::budget::Meter;
+use millpond_query::{ApiError, budget::Meter};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
@@ -114,4 +115,14 @@ pub struct DeadLetterQuery {
     pub after: Option<u64>,
     pub limit: usize,
     pub meter: Meter,
+}
+
+/// The node's dead letters.
+#[async_trait]
+pub trait DeadLetterApi: Send + Sync {
+    /// Rejected input, oldest first.
+    async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError>;
+
+    /// Resubmits dead letters. Those that are accepted are deleted from the store, the others get their new reason.
+    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, ApiError>;
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use millpond_core::definitions::{DefinitionKind, DefinitionSet};
 use async_trait::async_trait;
+use millpond_core::definitions::{DefinitionKind, DefinitionSet};
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,29 +12,13 @@ use serde_json::Value;
 /// Changes return when they are on disk.
 #[async_trait]
 pub trait DefinitionApi: Send + Sync {
-    async fn definitions(&self, _kind: &str) -> Result<Definitions, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn definitions(&self, kind: &str) -> Result<Definitions, ApiError>;
 
-    async fn definition(&self, _kind: &str, _name: &str) -> Result<Definition, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn definition(&self, kind: &str, name: &str) -> Result<Definition, ApiError>;
 
-    async fn put_definition(&self, _kind: &str, _name: &str, _text: &str) -> Result<Changed, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<Changed, ApiError>;
 
-    async fn remove_definition(&self, _kind: &str, _name: &str) -> Result<Changed, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn conflicts(&self) -> Result<Conflicts, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn resolve_conflict(&self, _choice: Choice) -> Result<Resolved, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn remove_definition(&self, kind: &str, name: &str) -> Result<Changed, ApiError>;
 }
 
 /// All definitions of a kind.
@@ -138,4 +122,10 @@ pub fn texts_of(set: &DefinitionSet, kind: DefinitionKind) -> Vec<NamedText> {
     set.texts(kind).into_iter().map(|(name, text)| NamedText { name, text }).collect()
 }
 
+/// Values that nodes of a site changed concurrently.
+#[async_trait]
+pub trait ConflictApi: Send + Sync {
+    async fn conflicts(&self) -> Result<Conflicts, ApiError>;
 
+    async fn resolve_conflict(&self, choice: Choice) -> Result<Resolved, ApiError>;
+}

@@ -2,46 +2,33 @@
 
 use async_trait::async_trait;
 use millpond_core::time::Timestamp;
-use millpond_query::{ApiError, Json, warnings::Warnings};
+use millpond_query::{
+    ApiError, Json,
+    warnings::{Listed, Warnings},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// Changes return when they are on disk.
 #[async_trait]
-pub trait DeviceApi: Send + Sync {
+pub trait RegistryApi: Send + Sync {
     /// Replaces the registry entry of a device.
-    async fn register_device(&self, _device: &str, _fields: Fields) -> Result<Device, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn register_device(&self, device: &str, fields: Fields) -> Result<Device, ApiError>;
 
     /// With the device's [`LOGIN`]. Empty when the device is not registered.
-    async fn registry_entry(&self, _device: &str) -> Result<Fields, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn registry_entry(&self, device: &str) -> Result<Fields, ApiError>;
 
     /// Fails when the login is not the `expected` one.
-    async fn set_login(&self, _device: &str, _expected: Option<Value>, _login: Value) -> Result<Device, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn delete_device(&self, _device: &str) -> Result<Deleted, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn set_login(&self, device: &str, expected: Option<Value>, login: Value) -> Result<Device, ApiError>;
 
     /// Replaces what is revoked of a name. It outlasts the registry entry.
-    async fn revoke_certificates(&self, _name: &str, _revocation: Revocation) -> Result<(), ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn revoke_certificates(&self, name: &str, revocation: Revocation) -> Result<(), ApiError>;
 
-    async fn revoked_certificates(&self, _name: &str) -> Result<Option<Revocation>, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn revoked_certificates(&self, name: &str) -> Result<Option<Revocation>, ApiError>;
 
     /// Changes whenever a login in the registry or a revocation may have changed.
-    async fn logins_version(&self) -> Result<u64, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn logins_version(&self) -> Result<u64, ApiError>;
 }
 
 /// Any fields.
@@ -246,4 +233,19 @@ fn contains(name: &str, part: &str) -> bool {
         return name.to_lowercase().contains(part);
     }
     name.as_bytes().windows(part.len()).any(|window| window.eq_ignore_ascii_case(part.as_bytes()))
+}
+
+/// The devices of the node and its site.
+#[async_trait]
+pub trait DeviceApi: Send + Sync {
+    /// All devices, by name.
+    async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError>;
+
+    async fn device(&self, device: &str) -> Result<Device, ApiError>;
+
+    /// Deletes a device: on a node of a site from the registry, otherwise until it sends again.
+    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError>;
+
+    /// Puts a device into quarantine (its events become dead letters), or releases it.
+    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError>;
 }

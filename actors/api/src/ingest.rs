@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Weak};
 
+use async_trait::async_trait;
 use millpond_core::{admission::Sender, dead_letter, time::Timestamp, trace::TraceContext};
-use millpond_payload::Inbound;
+use millpond_payload::{Conventions, Inbound};
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -100,4 +101,29 @@ pub enum Refusal {
     Stopping,
     /// The shard failed while it held the submission.
     Failed,
+}
+
+/// Where listeners and sources bring events.
+#[async_trait]
+pub trait IngestApi: Send + Sync {
+    /// Waits until the node has capacity for `bytes` more in flight. Listeners take credit before they read on: this is
+    /// the back-pressure.
+    async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit>;
+
+    /// The same for a known sender, which gets its fair share when the capacity is short.
+    async fn credit_for(&self, claimant: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit>;
+
+    fn is_critical(&self, device: &str) -> bool;
+
+    /// How the node's devices write names, times and numbers, for the decoders.
+    fn conventions(&self) -> Arc<Conventions>;
+
+    /// Submits input without blocking. The outcome, also a refusal, arrives through its `receipt`.
+    fn submit(&self, submission: Submission);
+
+    /// A connection of a device began, or its last one ended.
+    fn presence(&self, device: &str, connected: bool);
+
+    /// A client subscribed to, or unsubscribed from, the topics on which the node sends messages to this device.
+    fn listens(&self, device: &str, on: bool);
 }

@@ -12,17 +12,11 @@ use serde::{Deserialize, Serialize};
 
 #[async_trait]
 pub trait JournalApi: Send + Sync {
-    async fn journal(&self) -> Result<Journal, ApiError> {
-        Err(ApiError::Unavailable)
-    }
+    async fn journal(&self) -> Result<Journal, ApiError>;
 
-    async fn drop_ranges(&self, _limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
+    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError>;
 
-    async fn budget(&self, _change: BudgetChange) -> Result<Budget, ApiError> {
-        Err(ApiError::Unavailable)
-    }
+    async fn budget(&self, change: BudgetChange) -> Result<Budget, ApiError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

@@ -1,13 +1,11 @@
-//! Operations of a node, of a site and of a cloud. Each subject has one file with its types and its routes. Those of a
-//! site and a cloud also have the trait that the cluster implements; a node's operations are methods of
-//! [`Backend`](crate::backend::Backend).
+//! The operations of a node, of a site and of a cloud. Each subject has one file with its types and its trait. Responses
+//! reflect committed state only.
 
-pub mod tenants;
 pub mod alerts;
 pub mod audit;
-pub mod backend;
 pub mod backup;
 pub mod built_in_alerts;
+pub mod certificates;
 pub mod cloud;
 pub mod commands;
 pub mod configuration;
@@ -21,18 +19,73 @@ pub mod members;
 pub mod notifications;
 pub mod other_sites;
 pub mod overview;
+pub mod queries;
 pub mod rollouts;
 pub mod rules;
-pub mod series;
+pub mod tenants;
 pub mod twins;
 pub mod windows;
 
-use crate::{
-    commands::CommandApi, definitions::DefinitionApi, devices::DeviceApi, members::MemberApi,
-    other_sites::OtherSiteApi, twins::TwinApi,
-};
+use std::sync::Arc;
 
-/// All operations of a node of a site.
-pub trait SiteApi: CommandApi + DefinitionApi + DeviceApi + MemberApi + OtherSiteApi + TwinApi {}
+use bytes::Bytes;
+use millpond_query::ApiError;
 
-impl<T: CommandApi + DefinitionApi + DeviceApi + MemberApi + OtherSiteApi + TwinApi> SiteApi for T {}
+/// The node as its listeners and connectors see it.
+pub struct Services {
+    pub ingest: Arc<dyn ingest::IngestApi>,
+    pub queries: Arc<dyn queries::QueryApi>,
+    pub devices: Arc<dyn devices::DeviceApi>,
+    pub windows: Arc<dyn windows::WindowApi>,
+    pub alerts: Arc<dyn alerts::AlertApi>,
+    pub notifications: Arc<dyn notifications::NotificationApi>,
+    pub dead_letters: Arc<dyn dead_letters::DeadLetterApi>,
+    pub journal: Arc<dyn journal::JournalApi>,
+    pub status: Arc<dyn overview::StatusApi>,
+    /// Those of the site, or of a node without one.
+    pub definitions: Arc<dyn definitions::DefinitionApi>,
+    pub configuration: Arc<dyn configuration::ConfigurationApi>,
+    pub audit: Arc<dyn audit::AuditApi>,
+    pub backups: Arc<dyn backup::BackupApi>,
+    pub firmware: Arc<dyn firmware::FirmwareApi>,
+    pub site: Option<Arc<dyn SiteApi>>,
+    pub cloud: Option<Arc<dyn cloud::CloudApi>>,
+}
+
+impl Services {
+    /// # Errors
+    /// On a node without a site.
+    pub fn site(&self) -> Result<&dyn SiteApi, ApiError> {
+        self.site.as_deref().ok_or(ApiError::NoSite)
+    }
+
+    /// # Errors
+    /// On a node that is not part of a cloud.
+    pub fn cloud(&self) -> Result<&dyn cloud::CloudApi, ApiError> {
+        self.site()?;
+        self.cloud.as_deref().ok_or_else(|| ApiError::NotFound("this node does not belong to a cloud".into()))
+    }
+}
+
+/// The operations that only a node of a site has.
+pub trait SiteApi:
+    commands::CommandApi
+    + definitions::ConflictApi
+    + devices::RegistryApi
+    + members::MemberApi
+    + other_sites::OtherSiteApi
+    + twins::TwinApi
+{
+}
+
+/// Where the node's parts send messages for MQTT clients.
+pub trait Publisher: Send + Sync {
+    /// Retained messages are only in memory. Wildcards in `topic`, which may come from the name of a device, become `_`.
+    fn publish(&self, topic: &str, payload: Bytes, qos: u8, retain: bool);
+
+    /// Whether a subscription matches `topic`. Very cheap when there are no subscriptions.
+    fn wanted(&self, topic: &str) -> bool;
+
+    /// Whether a subscription covers topics below `topic`.
+    fn wanted_below(&self, topic: &str) -> bool;
+}

@@ -8,13 +8,9 @@ use serde::Serialize;
 
 #[async_trait]
 pub trait MemberApi: Send + Sync {
-    async fn members(&self) -> Result<Members, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn members(&self) -> Result<Members, ApiError>;
 
-    async fn ledger(&self) -> Result<Ledger, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn ledger(&self) -> Result<Ledger, ApiError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

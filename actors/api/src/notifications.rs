@@ -6,37 +6,17 @@ use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::alerts::Alert;
-
 /// What a node does about notifications.
 #[async_trait]
 pub trait NotificationApi: Send + Sync {
     /// The receivers of notifications.
-    async fn receivers(&self) -> Result<Vec<Receiver>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
+    async fn receivers(&self) -> Result<Vec<Receiver>, ApiError>;
     /// Sends an example to every address of a receiver.
-    async fn test_receiver(&self, _name: &str) -> Result<Vec<Test>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
+    async fn test_receiver(&self, name: &str) -> Result<Vec<Test>, ApiError>;
     /// Mutes that have not ended.
-    async fn mutes(&self) -> Result<Vec<Mute>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn mute(&self, _wanted: NewMute, _by: &str) -> Result<Mute, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn unmute(&self, _id: &str, _by: &str) -> Result<Mute, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    /// Adds a note to a firing alert, and acknowledges it.
-    async fn note_alert(&self, _id: &str, _note: &str, _by: &str) -> Result<(), ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    /// Raises an alert on behalf of another system.
-    async fn report_alert(&self, _alert: NewAlert, _by: &str) -> Result<Alert, ApiError> {
-        Err(ApiError::Unavailable)
-    }
+    async fn mutes(&self) -> Result<Vec<Mute>, ApiError>;
+    async fn mute(&self, wanted: NewMute, by: &str) -> Result<Mute, ApiError>;
+    async fn unmute(&self, id: &str, by: &str) -> Result<Mute, ApiError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

@@ -10,14 +10,10 @@ use serde::{Deserialize, Serialize};
 
 #[async_trait]
 pub trait OtherSiteApi: Send + Sync {
-    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn uplinks(&self) -> Result<Uplinks, ApiError>;
 
     /// Runs a query on this node's records of another site. The response has the same form as that of the other site.
-    async fn query_other_site(&self, _site: &str, _question: Question) -> Result<Json, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn query_other_site(&self, site: &str, question: Question) -> Result<Json, ApiError>;
 }
 
 /// A query about another site. Nodes of a site exchange it.

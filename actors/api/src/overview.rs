@@ -1,5 +1,7 @@
 //! The state of a node on one page.
 
+use async_trait::async_trait;
+use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -70,4 +72,29 @@ pub struct Health {
     pub status: &'static str,
     pub ready: bool,
     pub reasons: Vec<String>,
+}
+
+/// The state of the node itself.
+#[async_trait]
+pub trait StatusApi: Send + Sync {
+    async fn health(&self) -> Health;
+
+    /// The name of the node.
+    fn name(&self) -> String;
+
+    async fn activity(&self) -> Result<Activity, ApiError>;
+
+    /// The Prometheus text format.
+    fn metrics(&self) -> String;
+}
+
+impl Health {
+    /// Adds reasons. A node with any reason is not `ok`.
+    pub fn degraded_by(mut self, reasons: impl IntoIterator<Item = String>) -> Health {
+        self.reasons.extend(reasons);
+        if self.status == "ok" && !self.reasons.is_empty() {
+            self.status = "degraded";
+        }
+        self
+    }
 }

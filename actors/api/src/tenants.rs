@@ -27,13 +27,15 @@ pub struct SiteOfCloud {
 }
 
 impl SiteOfCloud {
-    fn unnamed(site: &str) -> SiteOfCloud {
-        let (tenant, region, place) = (default_tenant(), String::new(), String::new());
-        SiteOfCloud { site: site.to_owned(), tenant, region, bound: Vec::new(), place }
+    /// The entry of a site, or the defaults.
+    pub fn find(entries: &[SiteOfCloud], site: &str) -> SiteOfCloud {
+        entries.iter().find(|entry| entry.site == site).cloned().unwrap_or_else(|| {
+            let (tenant, region, place) = (default_tenant(), String::new(), String::new());
+            SiteOfCloud { site: site.to_owned(), tenant, region, bound: Vec::new(), place }
+        })
     }
 }
 
 fn default_tenant() -> String {
     DEFAULT_TENANT.to_owned()
 }
-

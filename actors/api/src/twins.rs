@@ -14,17 +14,11 @@ use crate::definitions::Conflict;
 /// of the state that it has changed.
 #[async_trait]
 pub trait TwinApi: Send + Sync {
-    async fn twin(&self, _device: &str) -> Result<Twin, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn twin(&self, device: &str) -> Result<Twin, ApiError>;
 
-    async fn set_desired(&self, _login: &Arc<str>, _device: &str, _patch: Value) -> Result<Twin, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn set_desired(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<Twin, ApiError>;
 
-    async fn report_state(&self, _login: &Arc<str>, _device: &str, _patch: Value) -> Result<Reported, ApiError> {
-        Err(ApiError::NoSite)
-    }
+    async fn report_state(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

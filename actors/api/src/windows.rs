@@ -4,8 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
 use millpond_core::{time::Timestamp, window};
-use millpond_query::{budget::Meter, warnings::Warnings};
+use millpond_query::{
+    ApiError,
+    budget::Meter,
+    warnings::{Listed, Warnings},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
@@ -162,4 +167,14 @@ pub struct PaneQuery {
     pub limit: usize,
     #[serde(skip)]
     pub meter: Meter,
+}
+
+/// The results of windows.
+#[async_trait]
+pub trait WindowApi: Send + Sync {
+    /// Newest revision of each pane of a window, newest first.
+    async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError>;
+
+    /// Late events of a window, newest first.
+    async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, ApiError>;
 }

@@ -5,7 +5,7 @@ use millpond_client::mqtt::{Connection, MqttError, Options};
 use millpond_core::time::Span;
 use millpond_env::{Env, Stream};
 
-use crate::{login, within, sources::settings::Login};
+use crate::{login, sources::settings::Login, within};
 
 pub const CONNECT_TIMEOUT: Span = Span::from_secs(10);
 

@@ -2,11 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyper::{Uri, header::{HeaderName, HeaderValue}};
-use millpond_node::config::Config;
-use millpond_core::{problem::{SpecProblem, is_name}, record::Class, time::Span};
+use hyper::{
+    Uri,
+    header::{HeaderName, HeaderValue},
+};
+use millpond_core::{
+    problem::{SpecProblem, is_name},
+    record::Class,
+    time::Span,
+};
 
-use crate::{sinks::settings::{Acks, Compression, Format, Sasl, SinkKind::{self, *}, SinkSettings}, sources::settings::{Login, Sources}, address::{self, Address, Scheme}};
+use crate::{
+    Settings,
+    address::{self, Address, Scheme},
+    sinks::settings::{
+        Acks, Compression, Format, Sasl,
+        SinkKind::{self, *},
+        SinkSettings,
+    },
+    sources::settings::{Login, Sources},
+};
 
 /// A feature, and whether the program has it.
 macro_rules! feature {
@@ -15,17 +30,17 @@ macro_rules! feature {
     };
 }
 
-pub fn problems(config: &Config) -> Vec<SpecProblem> {
+pub fn problems(settings: &Settings) -> Vec<SpecProblem> {
     let mut check = Check::default();
-    check.sources(&config.sources);
-    for (section, sinks) in [("sinks", &config.sinks), ("cloud.sinks", &config.cloud.sinks)] {
+    check.sources(&settings.sources);
+    for (section, sinks) in [("sinks", &settings.sinks), ("cloud.sinks", &settings.cloud_sinks)] {
         for (at, sink) in sinks.iter().enumerate() {
             check.begin(format!("{section}[{at}]"), "sink", &sink.name);
             check.sink_target(sink);
             check.sink(sink);
         }
     }
-    for (at, model) in config.models.iter().enumerate() {
+    for (at, model) in settings.models.iter().enumerate() {
         check.begin(format!("models[{at}]"), "model", &model.name);
         check.that(
             !model.inputs.is_empty(),
@@ -41,11 +56,11 @@ pub fn problems(config: &Config) -> Vec<SpecProblem> {
             model.timeout.is_none_or(|limit| (Span::from_millis(10)..=Span::from_secs(3600)).contains(&limit));
         check.that(is_in_range, "timeout", "it is not from 10ms to 1h", "");
     }
-    if let Some(catalog) = &config.cloud.iceberg.catalog {
+    if let Some(catalog) = &settings.iceberg.catalog {
         check.place = "cloud.iceberg".into();
         check.built("catalog", feature!("iceberg"));
         check.http("catalog", catalog);
-        check.login(&config.cloud.iceberg.login);
+        check.login(&settings.iceberg.login);
     }
     check.found
 }
@@ -212,7 +227,13 @@ impl Check {
 
     #[cfg(feature = "modbus")]
     fn modbus(&mut self, source: &crate::sources::settings::ModbusSource) {
-        use crate::sources::{settings::RegisterTable::{Coil, Holding}, modbus::{bus::Port, registers::{end, width}}};
+        use crate::sources::{
+            modbus::{
+                bus::Port,
+                registers::{end, width},
+            },
+            settings::RegisterTable::{Coil, Holding},
+        };
         if let Err(error) = Port::of(source) {
             self.that(false, "url", &error.to_string(), "");
         }
@@ -364,7 +385,7 @@ mod tests {
     fn all_problems_are_found_at_once() {
         let config = r#"
             sinks = [{ name = "a", kind = "kafka", target = "broker:9092", mask = ["device"], table = "t", topic = "{line}" }]
-            cloud.sinks = [{ name = "a", kind = "file", target = "../a.jsonl" }]
+            cloud_sinks = [{ name = "a", kind = "file", target = "../a.jsonl" }]
             [[sources.modbus]]
             name = "a"
             url = "rtu:///dev/ttyS0"

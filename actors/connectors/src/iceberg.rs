@@ -11,7 +11,11 @@ use millpond_lake::iceberg::{self, Table};
 use millpond_query::Json;
 use serde_json::json;
 
-use crate::{Cloud, Connectors, Node, login, supervisor::{Connector, Role, Status}, sinks::settings::IcebergSettings};
+use crate::{
+    Cloud, Connectors, Node, login,
+    sinks::settings::IcebergSettings,
+    supervisor::{Connector, Role, Status},
+};
 
 /// No configured sink can have this name.
 const NAME: &str = "cloud.iceberg";
@@ -26,7 +30,7 @@ struct Publisher(Arc<Node>, Cloud);
 #[async_trait]
 impl Connector for Publisher {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
-        let (env, settings, lake) = (&self.0.env, &self.0.config.cloud.iceberg, &self.1.lake);
+        let (env, settings, lake) = (&self.0.env, &self.0.settings.iceberg, &self.1.lake);
         let mut published = 0;
         loop {
             let manifest = lake.manifest();

@@ -36,32 +36,68 @@ pub mod sources;
 mod sparkplug;
 mod supervisor;
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Result, anyhow};
-use millpond_actors::{settings::Current, supervision::Supervisor};
-use millpond_api::backend::Backend;
+use millpond_actors::{DataPlaneHandle, settings::Current, supervision::Supervisor};
+use millpond_api::{Services, tenants::SiteOfCloud};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_gateway::{auth::Auth, broker::Broker};
 use millpond_lake::Lake;
 use millpond_query::feed::Feed;
-use millpond_node::{config::Config, listeners::Edge};
+
+use self::{
+    models::settings::ModelSettings,
+    sinks::settings::{IcebergSettings, SinkSettings},
+    sources::settings::Sources,
+};
 
 pub use check::problems;
 pub use metrics::Metrics;
 pub use supervisor::Connectors;
 
+/// What connectors use of the configuration, where the keys are described.
+#[derive(Clone, Debug, Default)]
+#[cfg_attr(test, derive(serde::Deserialize), serde(default))]
+pub struct Settings {
+    /// The name of the node, and its data directory.
+    pub node: String,
+    pub data: PathBuf,
+    pub sources: Sources,
+    pub sinks: Vec<SinkSettings>,
+    pub models: Vec<ModelSettings>,
+    pub cloud_sinks: Vec<SinkSettings>,
+    pub cloud_sites: Vec<SiteOfCloud>,
+    pub iceberg: IcebergSettings,
+}
+
+/// What connectors get from the rest of their node.
+pub struct Parts {
+    pub services: Arc<Services>,
+    pub broker: Arc<Broker>,
+    pub auth: Arc<Auth>,
+    pub cloud: Option<Cloud>,
+    /// Without it, no models run.
+    pub runtime: Option<Arc<dyn models::Runtime>>,
+}
+
 /// What connectors use of their node.
 struct Node {
     env: Env,
-    config: Config,
-    backend: Arc<dyn Backend>,
+    settings: Settings,
+    services: Arc<Services>,
     broker: Arc<Broker>,
     auth: Arc<Auth>,
     definitions: Current,
     metrics: Metrics,
     supervisor: Supervisor,
+}
+
+impl Node {
+    fn site(&self, name: &str) -> SiteOfCloud {
+        SiteOfCloud::find(&self.settings.cloud_sites, name)
+    }
 }
 
 /// What a cloud node has in addition.
@@ -76,21 +112,15 @@ pub struct Cloud {
 ///
 /// # Errors
 /// When the file of a sink cannot be opened.
-pub fn start(
-    env: &Env,
-    config: &Config,
-    edge: &Edge,
-    site: &str,
-    cloud: Option<Cloud>,
-    runtime: Arc<dyn models::Runtime>,
-) -> Result<Connectors> {
-    let running = &edge.running;
+pub fn start(running: &DataPlaneHandle, config: &Settings, parts: Parts) -> Result<Connectors> {
+    let (Parts { services, broker, auth, cloud, runtime }, of_node) = (parts, running.settings.now());
+    let site = of_node.membership.as_ref().map_or(&config.node, |membership| &membership.site);
     let mut connectors = Connectors::new(Arc::new(Node {
-        env: env.clone(),
-        config: config.clone(),
-        backend: running.node.clone(),
-        broker: running.broker.clone(),
-        auth: edge.auth.clone(),
+        env: running.env.clone(),
+        settings: config.clone(),
+        services,
+        broker,
+        auth,
         definitions: running.settings.clone(),
         supervisor: running.supervisor.clone(),
         metrics: Metrics::new(&running.registry)?,
@@ -98,11 +128,11 @@ pub fn start(
     for settings in &config.sinks {
         sinks::start(&mut connectors, settings, running.feed(site), sinks::Scope::Own)?;
     }
-    for settings in &config.models {
+    for (settings, runtime) in config.models.iter().zip(runtime.iter().cycle()) {
         models::start(&mut connectors, settings, running.feed(site), runtime.clone())?;
     }
     if let Some(cloud) = cloud {
-        for settings in &config.cloud.sinks {
+        for settings in &config.cloud_sinks {
             sinks::start(&mut connectors, settings, cloud.sites.clone(), sinks::Scope::Sites)?;
         }
         #[cfg(feature = "iceberg")]

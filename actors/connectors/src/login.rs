@@ -1,7 +1,11 @@
 //! Applies the table `login` of a connector.
 
 use anyhow::{Error, Result};
-use millpond_client::{configured_files, http::{Client, basic}, tls::Trust};
+use millpond_client::{
+    configured_files,
+    http::{Client, basic},
+    tls::Trust,
+};
 use millpond_core::time::Span;
 use millpond_env::Env;
 

@@ -1,7 +1,7 @@
 //! Runs trained models on what the journal has, and stores their outputs as events. Ingest never waits for a model.
 
-pub mod settings;
 mod rows;
+pub mod settings;
 mod updates;
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
@@ -14,8 +14,14 @@ use millpond_query::feed::Feed;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use self::{settings::ModelSettings, rows::Row, updates::Updates};
-use crate::{Connectors, sinks::{Scope, Setup, cursors, reader::Reader}, sources::intake::Intake, supervisor::{Connector, Role, Status}, unblock, within};
+use self::{rows::Row, settings::ModelSettings, updates::Updates};
+use crate::{
+    Connectors,
+    sinks::{Scope, Setup, cursors, reader::Reader},
+    sources::intake::Intake,
+    supervisor::{Connector, Role, Status},
+    unblock, within,
+};
 
 const POLL: Span = Span::from_millis(200);
 const LOAD_TIMEOUT: Span = Span::from_secs(60);
@@ -99,7 +105,7 @@ impl Connector for Model {
             (reader, is_full, rows) = unblock(env, read).await?;
             let has_rows = !rows.is_empty();
             if has_rows && std::mem::take(&mut may_repeat) {
-                rows::remove_done(&*node.backend, &mut rows).await;
+                rows::remove_done(&node.services, &mut rows).await;
             }
             'parts: for part in rows.chunks(ROWS_MAX) {
                 for _ in 0..ATTEMPTS_MAX {

@@ -6,7 +6,6 @@
 //! 3. The cursor is saved after the other system has confirmed a load. What waits is in the journal, not in memory.
 //! 4. An item is skipped only when the other system can never accept it. That is counted and logged.
 
-pub mod settings;
 #[cfg(any(feature = "mqtt", feature = "nats"))]
 mod arrays;
 mod bench;
@@ -28,6 +27,7 @@ pub(crate) mod reader;
 #[cfg(feature = "s3-sink")]
 mod s3;
 mod selection;
+pub mod settings;
 #[cfg(feature = "sparkplug")]
 mod sparkplug;
 
@@ -38,8 +38,16 @@ use async_trait::async_trait;
 use millpond_core::time::Span;
 use millpond_query::feed::{Feed, Ready};
 
-use self::{settings::{SinkKind, SinkSettings}, load::Load, reader::Reader};
-use crate::{Connectors, Node, supervisor::{Connector, Role, Status}, unblock};
+use self::{
+    load::Load,
+    reader::Reader,
+    settings::{SinkKind, SinkSettings},
+};
+use crate::{
+    Connectors, Node,
+    supervisor::{Connector, Role, Status},
+    unblock,
+};
 
 /// How often a sink looks for new records.
 const POLL: Span = Span::from_millis(100);
@@ -113,7 +121,7 @@ impl Setup {
     }
 
     fn client_id(&self) -> String {
-        let own = || format!("millpond-{}-{}", self.node.config.node.name, self.settings.name);
+        let own = || format!("millpond-{}-{}", self.node.settings.node, self.settings.name);
         self.settings.client_id.clone().unwrap_or_else(own)
     }
 }

@@ -1,6 +1,5 @@
 //! Gets values from equipment and servers, and stores them as events of devices.
 
-pub mod settings;
 pub mod browse;
 #[cfg(feature = "coap")]
 mod coap;
@@ -16,6 +15,7 @@ pub(crate) mod modbus;
 mod mqtt;
 #[cfg(feature = "opcua")]
 mod opcua;
+pub mod settings;
 #[cfg(feature = "sparkplug")]
 mod sparkplug;
 

@@ -71,7 +71,7 @@ impl Connectors {
         self.node.env.spawn(async move {
             for role in [Role::Source, Role::Sink] {
                 let is_removed = |name: &str| !known.contains(&(role, name.to_owned()));
-                let _ = built_in_alerts::end(&*node.backend, &role.rule(), &is_removed).await;
+                let _ = built_in_alerts::end(&*node.services.alerts, &role.rule(), &is_removed).await;
             }
         });
     }
@@ -151,7 +151,8 @@ impl Status {
         }
         if self.may_fire {
             let (rule, own) = (self.role.rule(), self.name.as_str());
-            self.may_fire = built_in_alerts::end(&*self.node.backend, &rule, &|name| name == own).await.is_err();
+            self.may_fire =
+                built_in_alerts::end(&*self.node.services.alerts, &rule, &|name| name == own).await.is_err();
         }
     }
 
@@ -173,7 +174,8 @@ impl Status {
         if !outage.is_reported && now.since(outage.since) >= ALERT_AFTER {
             let (rule, message) = (self.role.rule(), format!("the {role} {name} is down: {why}"));
             self.may_fire = true;
-            outage.is_reported = built_in_alerts::raise(&*self.node.backend, &rule, name, &message).await.is_ok();
+            outage.is_reported =
+                built_in_alerts::raise(&*self.node.services.alerts, &rule, name, &message).await.is_ok();
         }
     }
 }

@@ -32,18 +32,17 @@ use std::{
     collections::BTreeSet,
     net::IpAddr,
     sync::{
-        Arc, OnceLock, Weak,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use directory::Directory;
-use grants::Grants;
 pub use jwt::JwtSettings;
 pub use leases::{Change, Lease};
 pub(crate) use login::author;
 pub use login::{Credential, Login, LoginKind};
-use millpond_api::{SiteApi, backend::Backend};
+use millpond_api::{SiteApi, audit::AuditApi, certificates::ClientCertificate};
 use millpond_core::{
     limits,
     problem::SpecProblem,
@@ -60,7 +59,7 @@ pub use session::SESSION_LASTS;
 pub use settings::{AuthSettings, Role, RoleSettings, UserSettings};
 use tokio::sync::Semaphore;
 
-use crate::listeners::ClientCertificate;
+use self::grants::Grants;
 
 /// Time limit for reading a login from the site's documents.
 const SITE_WAIT: Span = Span::from_secs(5);
@@ -71,15 +70,16 @@ pub(crate) fn telemetry_of(device: &str) -> String {
 }
 
 /// The users of a node.
-#[derive(Debug)]
 pub struct Auth {
     env: Env,
     directory: RwLock<Arc<Directory>>,
     /// Users that the node created itself.
     extra: Vec<UserSettings>,
     keys: jwt::KeySet,
-    /// Its site has the tokens that devices have claimed, and revoked certificates.
-    node: OnceLock<Weak<dyn Backend>>,
+    /// It has the tokens that devices have claimed, and revoked certificates.
+    site: Option<Arc<dyn SiteApi>>,
+    /// Gets the failed logins.
+    audit: Option<Arc<dyn AuditApi>>,
     sessions: session::Sessions,
     revocations: revocations::Revocations,
     leases: Mutex<leases::Leases>,
@@ -109,7 +109,8 @@ impl Auth {
             directory: RwLock::new(Arc::new(Directory::new(settings, &extra)?)),
             extra,
             keys: jwt::KeySet::default(),
-            node: OnceLock::new(),
+            site: None,
+            audit: None,
             sessions: session::Sessions::default(),
             revocations: revocations::Revocations::default(),
             leases: Mutex::default(),
@@ -142,8 +143,9 @@ impl Auth {
         Ok(())
     }
 
-    pub fn use_registry_of(&self, node: &Arc<dyn Backend>) {
-        let _ = self.node.set(Arc::downgrade(node));
+    /// The users of a running node.
+    pub fn of_node(self, site: Option<Arc<dyn SiteApi>>, audit: Arc<dyn AuditApi>) -> Auth {
+        Auth { site, audit: Some(audit), ..self }
     }
 
     /// The login of a user by name and password; users with a token send it as the password. A JSON Web Token is also a
@@ -236,7 +238,7 @@ impl Auth {
     pub fn note_refusal(&self, refusal: &Refusal) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         let Refusal { name, address, way, reason } = refusal;
-        if let Some(trail) = self.node.get().and_then(Weak::upgrade).and_then(|node| node.audit()) {
+        if let Some(trail) = &self.audit {
             let is_doubtful = *way == Way::Password && self.user(name).is_none();
             drop(trail.record(refusal.record(is_doubtful), None));
         }
@@ -303,7 +305,7 @@ impl Auth {
             Credential::Claimed { device: name, token_hash } => {
                 let login = device(LoginKind::Claimed, name).ok().filter(|_| directory.user(name).is_none());
                 let login = login.ok_or(Reason::Wrong)?;
-                let expires = self.ask_site(async { claims::expiry(&*self.site()?, name, token_hash).await }).await?;
+                let expires = self.ask_site(async { claims::expiry(self.site()?, name, token_hash).await }).await?;
                 (login, expires.flatten().ok_or(Reason::Wrong)?)
             }
         };
@@ -379,8 +381,8 @@ impl Auth {
         right
     }
 
-    fn site(&self) -> Result<Arc<dyn SiteApi>, ApiError> {
-        self.node.get().ok_or(ApiError::NoSite)?.upgrade().ok_or(ApiError::Unavailable)?.site()
+    fn site(&self) -> Result<&dyn SiteApi, ApiError> {
+        self.site.as_deref().ok_or(ApiError::NoSite)
     }
 
     /// `None` on a node without a site.

@@ -31,7 +31,7 @@ use std::{
     borrow::Cow,
     net::SocketAddr,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
@@ -39,6 +39,7 @@ use std::{
 use bytes::Bytes;
 use counts::Counts;
 pub use inbox::Inbox;
+use millpond_api::Publisher;
 use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
 use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
 use millpond_env::{Mono, catalog::Register};
@@ -177,10 +178,10 @@ pub struct Broker {
     generation: AtomicU64,
     /// Messages that match no subscription and no entry of `[[mqtt.topics]]`.
     pub untaken: Untaken,
-    /// The budgets of the node. The listeners and the mesh find theirs here, too.
-    pub budgets: Budgets,
+    /// The budgets of the node. The listeners find theirs here, too.
+    pub budgets: Arc<Budgets>,
     counts: Counts,
-    storage: OnceLock<(Storage, StoredMax)>,
+    storage: Option<(Storage, StoredMax)>,
     /// Held from assigning positions to messages until these are passed to the store, so that they are written in the
     /// order of their positions.
     order: Mutex<()>,
@@ -201,7 +202,7 @@ impl Broker {
 
     pub fn with(budgets: Budgets) -> Broker {
         Broker {
-            budgets,
+            budgets: Arc::new(budgets),
             sessions: Mutex::default(),
             tree: RwLock::default(),
             retained: Mutex::default(),
@@ -209,7 +210,7 @@ impl Broker {
             generation: AtomicU64::new(0),
             untaken: Untaken::default(),
             counts: Counts::new(),
-            storage: OnceLock::new(),
+            storage: None,
             order: Mutex::default(),
             left: Mutex::default(),
         }
@@ -222,26 +223,6 @@ impl Broker {
     pub fn register(&self, registry: &dyn Register) -> prometheus::Result<()> {
         self.counts.register(registry)?;
         self.budgets.metrics().into_iter().try_for_each(|metric| registry.register(metric))
-    }
-
-    /// Publishes for the node itself. Retained messages are only in memory. Wildcards in `topic`, which may come from
-    /// the name of a device, become `_`.
-    pub fn publish(&self, topic: &str, payload: Bytes, qos: u8, retain: bool) {
-        let plain =
-            if topic.contains(['+', '#']) { Cow::Owned(topic.replace(['+', '#'], "_")) } else { Cow::Borrowed(topic) };
-        let mut message = Message::new(&plain, payload, qos, retain);
-        let reserved = retain.then(|| self.reserve(&NODE.into(), &mut message).ok()).flatten();
-        self.deliver([Message { retain: reserved.is_some(), ..message }], None, Vec::new());
-    }
-
-    /// Whether a subscription matches `topic`. Very cheap when there are no subscriptions.
-    pub fn wanted(&self, topic: &str) -> bool {
-        self.subscriptions.load(Ordering::Acquire) > 0 && !self.tree.read().visit(topic, &mut |_| false)
-    }
-
-    /// Whether a subscription covers topics below `topic`.
-    pub fn wanted_below(&self, topic: &str) -> bool {
-        self.subscriptions.load(Ordering::Acquire) > 0 && self.tree.read().reaches_below(Some(topic))
     }
 
     /// Changes whenever the result of [`wanted`](Self::wanted) may change.
@@ -275,7 +256,7 @@ impl Broker {
         let (budget, bytes) = (&self.budgets.subscriptions, tree::bytes_of(filter));
         let _charge = if is_new { budget.take(&session.login, bytes)? } else { budget.count(&session.login, bytes) };
         let subscription = Subscription::new(options, id);
-        if outbox.survives() && self.storage.get().is_some() {
+        if outbox.survives() && self.storage.is_some() {
             let value = millpond_core::record::encode(&subscription);
             rows.push(put(session.key, Part::Subscription(filter), value.into()));
         }
@@ -360,4 +341,22 @@ impl Broker {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
+}
+
+impl Publisher for Broker {
+    fn publish(&self, topic: &str, payload: Bytes, qos: u8, retain: bool) {
+        let plain =
+            if topic.contains(['+', '#']) { Cow::Owned(topic.replace(['+', '#'], "_")) } else { Cow::Borrowed(topic) };
+        let mut message = Message::new(&plain, payload, qos, retain);
+        let reserved = retain.then(|| self.reserve(&NODE.into(), &mut message).ok()).flatten();
+        self.deliver([Message { retain: reserved.is_some(), ..message }], None, Vec::new());
+    }
+
+    fn wanted(&self, topic: &str) -> bool {
+        self.subscriptions.load(Ordering::Acquire) > 0 && !self.tree.read().visit(topic, &mut |_| false)
+    }
+
+    fn wanted_below(&self, topic: &str) -> bool {
+        self.subscriptions.load(Ordering::Acquire) > 0 && self.tree.read().reaches_below(Some(topic))
+    }
 }

@@ -47,7 +47,7 @@ use hyper::{
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 pub(crate) use login::Access;
 pub use metrics::HttpMetrics;
-use millpond_api::{backend::Backend, ingest::QUIET_BYTES};
+use millpond_api::{Services, ingest::QUIET_BYTES};
 use millpond_core::{admission::Sender, time::Span};
 use millpond_env::{Env, Placement, yield_now};
 use millpond_payload::tap::Tap;
@@ -82,7 +82,7 @@ const ALWAYS_ANSWERED: [&str; 2] = ["/healthz", "/readyz"];
 /// State that the handlers share.
 pub(crate) struct Server {
     pub env: Env,
-    pub node: Arc<dyn Backend>,
+    pub node: Arc<Services>,
     pub auth: Arc<Auth>,
     tap: Arc<Tap>,
     broker: Arc<Broker>,
@@ -110,7 +110,7 @@ impl Server {
 pub async fn serve(
     env: Env,
     listeners: Listeners,
-    node: Arc<dyn Backend>,
+    node: Arc<Services>,
     auth: Arc<Auth>,
     tap: Arc<Tap>,
     broker: Arc<Broker>,

@@ -6,4 +6,6 @@ pub mod broker;
 pub mod http;
 pub mod listeners;
 pub mod mqtt;
+#[cfg(test)]
+mod testing;
 pub mod untaken;

@@ -2,7 +2,6 @@
 //! that the HTTP listener passes on.
 
 mod addresses;
-mod certificate;
 mod settings;
 mod tls;
 
@@ -14,8 +13,8 @@ use std::{
 };
 
 pub use addresses::Addresses;
-pub use certificate::ClientCertificate;
 use futures_util::future::select_all;
+use millpond_api::certificates::ClientCertificate;
 use millpond_env::{Env, Listener, Stream};
 pub use settings::ListenerSettings;
 pub use tls::{Tls, TlsError};

@@ -44,7 +44,7 @@ mod traffic;
 use std::sync::Arc;
 
 pub use metrics::MqttMetrics;
-use millpond_api::backend::Backend;
+use millpond_api::Services;
 use millpond_core::time::Span;
 use millpond_env::{Env, Placement, Stream};
 use server::Server;
@@ -64,7 +64,7 @@ use crate::{
 pub async fn serve(
     env: Env,
     listeners: Listeners,
-    node: Arc<dyn Backend>,
+    node: Arc<Services>,
     broker: Arc<Broker>,
     auth: Arc<Auth>,
     settings: MqttSettings,

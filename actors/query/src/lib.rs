@@ -3,7 +3,6 @@
 //! [`Found`] is the result from one node's journals. It is merged with those of other nodes before it becomes the
 //! response.
 
-pub mod sql;
 pub mod budget;
 mod earliest;
 mod error;
@@ -13,6 +12,7 @@ mod newest;
 pub mod promql;
 mod request;
 pub mod series;
+pub mod sql;
 mod summaries;
 pub mod totals;
 pub mod warnings;

@@ -20,4 +20,3 @@ pub struct SqlColumn {
     #[serde(rename = "type")]
     pub data_type: String,
 }
-

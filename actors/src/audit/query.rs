@@ -2,7 +2,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use millpond_api::audit::{AuditPage, AuditQuery, AuditRecord};
+use millpond_api::{
+    audit::{AuditPage, AuditQuery, AuditRecord},
+    tenants::SiteOfCloud,
+};
 use millpond_core::time::Timestamp;
 use millpond_query::{
     ApiError, unreadable,
@@ -35,20 +38,19 @@ impl Trail {
         self.stored().await
     }
 
-    pub(super) async fn page(&self, asked: AuditQuery) -> Result<AuditPage, ApiError> {
+    /// The records on this node. `warnings` name the peers whose records it may lack.
+    ///
+    /// # Errors
+    /// When the query is invalid, or the store cannot be read.
+    pub async fn page(&self, asked: AuditQuery, mut warnings: Warnings) -> Result<AuditPage, ApiError> {
         let before = asked.before.as_deref().map(place_of).transpose()?.unwrap_or((i64::MAX, 0));
         let before = before.min((asked.end.map_or(i64::MAX, |end| end.0), 0));
-        let (peers, mut warnings) = (self.peers(), Warnings::default());
+
         if !self.catch_up().await {
             let message = format!("{} cannot store its newest records, which are missing here", self.0.node);
             warnings.add([Warning::new(self.0.node.clone(), Missing::Audit, message)]);
         }
-        match &peers {
-            Some(peers) => warnings.add(peers.collect().await),
-            None if self.0.is_of_site => return Err(ApiError::Unavailable),
-            None => {}
-        }
-        let searched = self.searched(&asked, peers.as_ref().map(|peers| peers.site()));
+        let searched = self.searched(&asked, self.0.site.as_deref());
         let cut = searched.iter().filter(|of| of.stream.share == Share::Changes);
         let cut = cut.filter(|of| asked.tenant.is_none() || of.tenant.is_some()).filter_map(|of| of.head.cut).max();
         let cut = cut.map(Timestamp).filter(|cut| asked.start.is_none_or(|start| start <= *cut));
@@ -67,7 +69,8 @@ impl Trail {
     fn searched(&self, asked: &AuditQuery, own_site: Option<&str>) -> Vec<Searched> {
         let of = |(stream, head): (&StreamId, &Head)| {
             let delivered = Some(stream.site.as_str()).filter(|site| !site.is_empty());
-            let (site, tenant) = (delivered.or(own_site), delivered.map(|site| self.0.cloud.site(site).tenant));
+            let (site, tenant) =
+                (delivered.or(own_site), delivered.map(|site| SiteOfCloud::find(&self.0.sites, site).tenant));
             let is_wanted = asked.site.as_deref().is_none_or(|wanted| site == Some(wanted))
                 && (asked.tenant.is_none() || tenant.is_none() || asked.tenant == tenant);
             is_wanted.then(|| Searched {

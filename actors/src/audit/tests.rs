@@ -1,9 +1,6 @@
 use millpond_api::audit::Author;
 use millpond_core::{schema::Pattern, time::Timestamp};
 use millpond_env::testing::{self, Memory};
-use millpond_gateway::broker::Broker;
-use millpond_payload::tap::Tap;
-use prometheus::Registry;
 use serde_json::json;
 
 use super::{
@@ -11,16 +8,18 @@ use super::{
     streams::Excess,
     *,
 };
+use crate::{
+    DataPlane,
+    data_plane::tests::{open_plane, settings},
+};
 
 const NOON: Timestamp = Timestamp(1_760_000_000_000_000_000);
 
 async fn start(memory: &Memory) -> (DataPlane, Trail) {
-    let (env, mut config) = (testing::env(memory), Config::default());
-    config.retention.audit.max_bytes = 64 << 10;
-    let (broker, tap) = (Arc::new(Broker::new()), Arc::new(Tap::new()));
-    let node = DataPlane::start(env.clone(), config.settings(1), broker, tap, Registry::new()).await.unwrap();
-    let trail = Trail::open(&env, &config, &node).unwrap();
-    node.audit_with(trail.clone());
+    let mut settings = settings(1);
+    settings.retention.audit.max_bytes = 64 << 10;
+    let node = open_plane(testing::env(memory), settings).await.unwrap();
+    let trail = Trail::open(&node, Vec::new()).unwrap();
     (node, trail)
 }
 
@@ -117,10 +116,10 @@ async fn a_change_during_which_the_node_crashed_has_a_record() {
 #[tokio::test]
 async fn a_record_that_cannot_be_stored_is_reported() {
     let (node, trail) = start(&Memory::default()).await;
-    let backend = node.node.clone();
+
     node.stop().await;
     assert!(!trail.record(change("a"), None).await);
-    assert!(backend.health().await.reasons.iter().any(|reason| reason.contains("the audit trail cannot store")));
+    assert!(trail.problem().is_some_and(|reason| reason.contains("the audit trail cannot store")));
 }
 
 #[tokio::test]

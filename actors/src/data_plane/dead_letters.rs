@@ -2,21 +2,71 @@
 
 use std::ops::ControlFlow;
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_api::{backend::Backend, dead_letters::MaySend, ingest::{Receipt, Source, Submission}};
+use millpond_api::{
+    self as api,
+    dead_letters::{DeadLetterApi, DeadLetterQuery, MaySend, Replay, Replayed},
+    ingest::{IngestApi, Receipt, Source, Submission},
+};
 use millpond_core::{dead_letter::DeadLetter, record};
 use millpond_payload::{Delivery, PayloadDecoder};
 use millpond_query::{ApiError, unreadable};
 use millpond_store::{Reader, Table};
 use tokio::sync::oneshot;
-use millpond_node::services::Api;
 
-use crate::journal::Work;
+use crate::{DataPlaneHandle, journal::Work};
 
-impl Api {
+#[async_trait]
+impl DeadLetterApi for DataPlaneHandle {
+    async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<api::dead_letters::DeadLetter>, ApiError> {
+        let DeadLetterQuery { reason, device, after, limit, meter } = asked;
+        self.read(move |reader| {
+            let (mut found, mut charged) = (Vec::new(), Ok(()));
+            each_dead_letter(reader, after.map_or(0, |after| after.saturating_add(1)), |id, letter| {
+                let is_wanted = reason.is_none_or(|reason| reason == letter.reason)
+                    && device.as_ref().is_none_or(|device| *device == letter.device);
+                if is_wanted {
+                    let shown = api::dead_letters::DeadLetter::new(id, &letter);
+                    charged = meter.add(shown.memory_bytes());
+                    found.push(shown);
+                }
+                charged.is_ok() && found.len() < limit
+            })?;
+            Ok(charged.map(|()| found)?)
+        })
+        .await
+    }
+
+    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, ApiError> {
+        let Replay { ids, reason } = wanted;
+        let wanted = self.read(move |reader| {
+            let mut found = Vec::new();
+            each_dead_letter(reader, 0, |id, letter| {
+                let named = ids.as_ref().is_none_or(|ids| ids.contains(&id));
+                if named && reason.is_none_or(|reason| reason == letter.reason) {
+                    found.push(id);
+                }
+                true
+            })?;
+            Ok(found)
+        });
+        let wanted = wanted.await?;
+        let (tried, mut replayed, mut events) = (wanted.len() as u64, 0, 0);
+        for id in wanted {
+            if let Some(accepted) = self.replay(id, may_send).await? {
+                replayed += 1;
+                events += accepted;
+            }
+        }
+        Ok(Replayed { events, remaining: tried - replayed, replayed, tried })
+    }
+}
+
+impl DataPlaneHandle {
     /// Resubmits a dead letter. It is deleted when everything in it was accepted. Events that are still rejected go
     /// into a new dead letter with the new reason.
-    pub(super) async fn replay(&self, id: u64, may_send: MaySend<'_>) -> Result<Option<u64>, ApiError> {
+    async fn replay(&self, id: u64, may_send: MaySend<'_>) -> Result<Option<u64>, ApiError> {
         let letter = self.read(move |reader| {
             let mut wanted = None;
             each_dead_letter(reader, id, |found, letter| {
@@ -79,11 +129,7 @@ impl Api {
 }
 
 /// Calls `f` for dead letters from the number `from` on, until it returns `false`.
-pub(super) fn each_dead_letter(
-    reader: &Reader,
-    from: u64,
-    mut f: impl FnMut(u64, DeadLetter) -> bool,
-) -> Result<(), ApiError> {
+fn each_dead_letter(reader: &Reader, from: u64, mut f: impl FnMut(u64, DeadLetter) -> bool) -> Result<(), ApiError> {
     let scanned = reader.range(Table::DeadLetters, &from.to_be_bytes(), |key, value| {
         let id = key.try_into().map(u64::from_be_bytes).unwrap_or(u64::MAX);
         let Ok(letter) = record::decode::<DeadLetter>(&value) else { return ControlFlow::Continue(()) };

@@ -1,14 +1,20 @@
 //! The devices that this node itself knows.
 
-use millpond_api::{backend::Backend, devices::{Deleted, Device, DeviceQuery, Seen, Session}};
-use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean, time::Timestamp};
-use millpond_query::{ApiError, Json};
+use millpond_api::devices::{Deleted, Device, DeviceQuery, Seen, Session};
+use millpond_core::time::Timestamp;
+use millpond_query::ApiError;
 use tokio::sync::oneshot;
-use millpond_node::services::{ASK_TIMEOUT, Api};
 
-use crate::{device::{DeviceMsg, DirectoryMsg}, ingest::ingress::shard_of, pipeline::shard::core::ShardCore, settings::Settings};
+use super::handle::ASK_TIMEOUT;
+use crate::{
+    DataPlaneHandle,
+    device::{DeviceMsg, DirectoryMsg},
+    ingest::ingress::shard_of,
+    pipeline::shard::core::ShardCore,
+    settings::Settings,
+};
 
-impl Api {
+impl DataPlaneHandle {
     /// Devices that this node itself knows, by name.
     pub async fn devices_here(&self, asked: DeviceQuery) -> Result<Vec<Device>, ApiError> {
         let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
@@ -62,18 +68,20 @@ impl Api {
         }))
     }
 
-    /// The error for a device that does not exist, with the name that was probably meant.
-    pub(super) async fn unknown_device(&self, device: &str) -> ApiError {
-        let asked = DeviceQuery { limit: LIST_LINES_MAX, ..DeviceQuery::default() };
-        let known = self.devices(asked).await.map(|known| known.items).unwrap_or_default();
-        match did_you_mean(device, known.iter().map(Device::name)) {
-            Some(meant) => ApiError::NotFound(format!("there is no device `{device}`: {meant}")),
-            None => not_found(device),
+    /// Puts a device into quarantine, or releases it.
+    pub async fn quarantine_here(&self, device: &str, on: bool) -> Result<Device, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
+        let name = device.to_string();
+        if !self.ask_shard(shard_of(device, shards), move |core| core.gate.quarantine(&name, on)).await? {
+            return Err(not_found(device));
         }
+        let reason = on.then(|| "by an operator".to_string());
+        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Quarantine(reason)));
+        self.device_here(device).await
     }
 
     /// Deletes a device until it sends again.
-    pub(super) async fn delete_here(&self, device: &str) -> Result<Deleted, ApiError> {
+    pub async fn delete_here(&self, device: &str) -> Result<Deleted, ApiError> {
         let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
         let name = device.to_owned();
         let deleted = self.ask_shard(shard_of(device, shards), move |core| core.gate.delete(&name)).await?;
@@ -89,14 +97,6 @@ impl Api {
 
 fn not_found(device: &str) -> ApiError {
     ApiError::NotFound(format!("there is no device `{device}`"))
-}
-
-/// A device that other nodes have merged with what they know.
-pub(super) fn of_json(device: Json) -> Option<Device> {
-    match device {
-        Json::Object(fields) => Some(Device(fields)),
-        _ => None,
-    }
 }
 
 fn seen(core: &ShardCore, settings: &Settings, index: u32) -> Seen {

@@ -2,19 +2,22 @@
 
 use async_trait::async_trait;
 use millpond_api::journal::{Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, ResolutionBudget};
-use millpond_core::{record::{self, Class, DropRange, RecordKind}, schema::Importance, summary::{Head, Limits, Resolution, forecast}};
+use millpond_core::{
+    record::{self, Class, DropRange, RecordKind},
+    schema::Importance,
+    summary::{Head, Limits, Resolution, forecast},
+};
 use millpond_query::{ApiError, newest, unreadable};
 use millpond_store::{Dropped, Usage};
-use millpond_node::services::Api;
 
-use crate::settings::RetentionSettings;
+use crate::{DataPlaneHandle, settings::RetentionSettings};
 
 const DAY_MS: f64 = 86_400_000.0;
 /// Number of the newest summaries from which their size is estimated.
 const SAMPLE: usize = 32;
 
 #[async_trait]
-impl JournalApi for Api {
+impl JournalApi for DataPlaneHandle {
     async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
         self.read(move |reader| {
             let mut found = Vec::new();

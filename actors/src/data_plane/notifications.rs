@@ -3,28 +3,31 @@
 use std::ops::ControlFlow;
 
 use async_trait::async_trait;
-use millpond_api::{alerts::Alert, notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test}};
-use millpond_core::{alert::Reported, problem::did_you_mean, time::Timestamp};
+use millpond_api::notifications::{Mute, NewMute, NotificationApi, Receiver, Test};
+use millpond_core::{problem::did_you_mean, time::Timestamp};
 use millpond_query::{ApiError, unreadable};
 use millpond_store::{Reader, Table};
 use rand::RngExt;
-use millpond_node::services::Api;
 
-use crate::{journal::Work, notifier::{mutes, receiver, status::Status, trial}};
+use crate::{
+    DataPlaneHandle,
+    journal::Work,
+    notifier::{mutes, receiver, status::Status, trial},
+};
 
 /// Maximum number of mutes.
 const MUTES_MAX: usize = 1000;
 
 #[async_trait]
-impl NotificationApi for Api {
+impl NotificationApi for DataPlaneHandle {
     async fn receivers(&self) -> Result<Vec<Receiver>, ApiError> {
         let settings = self.settings.now();
         self.read(move |reader| settings.webhooks.iter().map(|receiver| describe(reader, receiver)).collect()).await
     }
 
     async fn test_receiver(&self, name: &str) -> Result<Vec<Test>, ApiError> {
-        let node = Some((self.reader.clone(), self.site.clone()));
-        let sender = receiver::Sender { env: self.env.clone(), settings: self.settings.clone(), node };
+        let reader = Some(self.reader.clone());
+        let sender = receiver::Sender { env: self.env.clone(), settings: self.settings.clone(), reader };
         let tests = trial::test(&sender, name).await;
         if !tests.is_empty() {
             return Ok(tests);
@@ -66,26 +69,9 @@ impl NotificationApi for Api {
         tracing::info!(by, id, "a mute of notifications was ended");
         Ok(mute)
     }
-
-    async fn note_alert(&self, id: &str, note: &str, by: &str) -> Result<(), ApiError> {
-        let (id, note, by) = (id.to_owned(), note.to_owned(), by.to_owned());
-        let noted = self.ask_alerts(move |alerts, now, effects| alerts.note(now, &id, &by, &note, effects));
-        noted.await?.map_err(|error| ApiError::NotFound(error.to_string()))
-    }
-
-    async fn report_alert(&self, alert: NewAlert, by: &str) -> Result<Alert, ApiError> {
-        let NewAlert { device_id, rule, message, severity } = alert;
-        tracing::info!(by, rule, device = device_id, "an alert was reported");
-        let reported = Reported { rule: rule.into(), key: device_id.into(), severity, message };
-        let raised = self.ask_alerts(move |alerts, now, effects| {
-            let id = alerts.report(now, reported, effects).map_err(|error| ApiError::Invalid(error.to_string()))?;
-            alerts.get(&id).map(Into::into).ok_or(ApiError::Unavailable)
-        });
-        raised.await?
-    }
 }
 
-impl Api {
+impl DataPlaneHandle {
     async fn commit_all(&self, puts: Vec<millpond_store::Put>) -> Result<(), ApiError> {
         let is_stored = self.commit_work(Work { puts, ..Work::default() }).await;
         if is_stored { Ok(()) } else { Err(ApiError::Unavailable) }

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use millpond_api::Publisher;
 use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
     problem::SpecProblem,
     record::Class,
+    rule::Tally,
     time::Span,
 };
 use millpond_env::Env;
-use millpond_gateway::broker::Broker;
 use millpond_payload::tap::Tap;
 use millpond_store::{Put, Reader, Store};
 use parking_lot::Mutex;
@@ -19,12 +20,19 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, Supervisio
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::supervision::{Address, Branch, Rebuilds, Supervisor, mailbox};
+use super::{
+    OpenJournal,
+    supervision::{Address, Branch, Rebuilds, Supervisor, mailbox},
+};
 use crate::{
     device::{self, Directory, DirectoryMsg, quarantine_put},
-    ingest::ingress::Ingress,
-    journal::{self, Journal, JournalMsg, Unit, Work, ages::Ages},
-    monitoring::{health::HealthState, metrics::Metrics},
+    ingest::{acks::PendingAcks, ingress::Ingress},
+    journal::{
+        self, JournalMsg, Unit, Work,
+        ages::Ages,
+        progress::{CheckpointGate, JournalProgress},
+    },
+    monitoring::{health::HealthState, metrics::Metrics, traces::Tracer},
     notifier::{self, Notifier, NotifierMsg},
     pipeline::{
         Pipeline,
@@ -38,7 +46,6 @@ use crate::{
         window::{self, Window, WindowCore, WindowMsg},
     },
     settings::{Current, Settings},
-    site::Site,
 };
 
 /// How long the journal may take to finish its queue before the data plane is rebuilt.
@@ -50,6 +57,7 @@ const POISON_MAX: usize = 64;
 
 pub struct Root;
 
+#[derive(Clone)]
 pub struct Arguments {
     pub env: Env,
     pub settings: Arc<Settings>,
@@ -58,11 +66,15 @@ pub struct Arguments {
     pub reader: Reader,
     pub next_seq: Seq,
     pub ingress: Arc<Ingress>,
-    pub broker: Arc<Broker>,
+
     pub tap: Arc<Tap>,
     pub metrics: Arc<Metrics>,
     pub health: Arc<HealthState>,
-    pub site: Arc<Site>,
+    pub progress: Arc<JournalProgress>,
+    pub acks: Arc<PendingAcks>,
+    pub checkpoints: Arc<CheckpointGate>,
+    pub tracer: Option<Arc<Tracer>>,
+    pub tally: Arc<Mutex<Tally>>,
     pub ages: Arc<Ages>,
     pub supervisor: Supervisor,
 }
@@ -89,6 +101,7 @@ pub struct Refs {
 
 pub struct State {
     args: Arguments,
+    publisher: Arc<dyn Publisher>,
     ended: Option<oneshot::Sender<String>>,
     journal: ActorRef<JournalMsg>,
     directory: Address<DirectoryMsg>,
@@ -111,15 +124,14 @@ impl Actor for Root {
     type Msg = RootMsg;
     type State = State;
     /// The sender gets the reason when the node stops because of an error.
-    type Arguments = (Arguments, oneshot::Sender<String>);
+    type Arguments = (OpenJournal, Arc<dyn Publisher>, oneshot::Sender<String>);
 
     async fn pre_start(
         &self,
         me: ActorRef<RootMsg>,
-        (args, ended): Self::Arguments,
+        (OpenJournal { args, recovered, journal, .. }, publisher, ended): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let recovered = recover(&args, None, None).await?;
-        let (journal, _) = me.spawn_linked(None, Journal, journal_arguments(&args, &recovered)).await?;
+        journal.get_cell().link(me.get_cell());
         let children = CancellationToken::new();
         let (directory, messages) = mailbox();
         let child = Directory::new(directory_arguments(&args, &journal), directory.clone(), messages);
@@ -130,6 +142,7 @@ impl Actor for Root {
         let members = vec![(journal.get_id(), Branch::Journal, journal.get_cell())];
         let mut state = State {
             args,
+            publisher,
             ended: Some(ended),
             journal,
             directory,
@@ -279,9 +292,9 @@ impl State {
             backlog: recovered.signals,
             journal: self.journal.clone(),
             notifier: self.notifier.clone(),
-            broker: args.broker.clone(),
+            publisher: self.publisher.clone(),
             metrics: args.metrics.alerts.clone(),
-            tally: args.site.tally(),
+            tally: args.tally.clone(),
             ages: args.ages.clone(),
         };
         let (alerts, _) = me.spawn_linked(None, AlertActor, arguments).await?;
@@ -297,7 +310,7 @@ impl State {
                 backlog,
                 journal: self.journal.clone(),
                 alerts: alerts.clone(),
-                broker: args.broker.clone(),
+                publisher: self.publisher.clone(),
                 metrics: args.metrics.window(&args.settings.windows[index].name),
             };
             windows.push(me.spawn_linked(None, Window, arguments).await?.0);
@@ -316,7 +329,7 @@ impl State {
                 alerts: alerts.clone(),
                 alerted: alerted.clone(),
                 tap: args.tap.clone(),
-                site: args.site.clone(),
+                acks: args.acks.clone(),
                 credits: args.ingress.windows().clone(),
                 ages: args.ages.clone(),
                 metrics: args.metrics.shards.clone(),
@@ -375,7 +388,7 @@ impl State {
 
 /// Runs the recovery off the executor. Records that make it fail are excluded one after the other, which is stored on
 /// disk. With `before`, the data plane is recovered with these settings and then gets the present ones.
-async fn recover(
+pub async fn recover(
     args: &Arguments,
     before: Option<Arc<Settings>>,
     journal: Option<&ActorRef<JournalMsg>>,
@@ -426,7 +439,7 @@ async fn recover(
     Err("too many records make the data plane fail".into())
 }
 
-fn journal_arguments(args: &Arguments, recovered: &Recovered) -> journal::Arguments {
+pub fn journal_arguments(args: &Arguments, recovered: &Recovered) -> journal::Arguments {
     journal::Arguments {
         env: args.env.clone(),
         settings: args.settings.clone(),
@@ -436,7 +449,10 @@ fn journal_arguments(args: &Arguments, recovered: &Recovered) -> journal::Argume
         next_seq: args.next_seq,
         metrics: args.metrics.journal.clone(),
         health: args.health.clone(),
-        site: args.site.clone(),
+        progress: args.progress.clone(),
+        acks: args.acks.clone(),
+        gate: args.checkpoints.clone(),
+        tracer: args.tracer.clone(),
         ages: args.ages.clone(),
     }
 }
@@ -456,7 +472,6 @@ fn notifier_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> notif
         settings: args.settings.clone(),
         current: args.current.clone(),
         reader: args.reader.clone(),
-        site: args.site.clone(),
         journal: journal.clone(),
         metrics: args.metrics.notifier.clone(),
         ages: args.ages.clone(),

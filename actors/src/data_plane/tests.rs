@@ -1,35 +1,41 @@
 //! Tests of a whole node without listeners, in a small test environment.
 
-
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millpond_api::{
-    alerts::AlertQuery,
-    dead_letters::{DeadLetterQuery, Replay},
-    ingest::{Receipt, Refusal, Source, Submission},
+    Publisher,
+    alerts::{AlertApi, AlertQuery},
+    dead_letters::{DeadLetterApi, DeadLetterQuery, Replay},
+    ingest::{IngestApi, Receipt, Refusal, Source, Submission},
+    overview::StatusApi,
     windows::PaneQuery,
 };
 use millpond_core::{
     batch::BatchBuilder,
     dead_letter::Reason,
+    definitions::DefinitionSet,
     ids::Seq,
     record::{self, Class, Hlc, LeftOut, RecordKind},
     time::{Span, Timestamp},
     value::Value,
     window::{Pane, PaneMetric, WindowSpec},
 };
-use millpond_env::testing::{self, IN_APPLY, IN_GATE, Memory};
-use millpond_gateway::broker::Broker;
-use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder, tap::Tap};
-use millpond_query::{Json, Query, QueryAggregate};
+use millpond_env::{
+    Env,
+    testing::{self, IN_APPLY, IN_GATE, Memory},
+};
+use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder};
+use millpond_query::{ApiError, Journal, Json, Query, QueryAggregate, QueryAnswer};
 use millpond_store::Append;
 use prometheus::Registry;
 use serde_json::json;
 use tokio::sync::oneshot;
 
 use crate::{
-    DataPlane, Settings,
+    DataPlane, OpenJournal, Settings, StartError,
+    journal::read::search,
+    panes::site_windows,
     settings::{CheckpointSettings, RetentionSettings, StoreSettings},
 };
 
@@ -58,11 +64,31 @@ pub(crate) fn settings(shards: usize) -> Settings {
     }
 }
 
+struct NoSubscribers;
+
+impl Publisher for NoSubscribers {
+    fn publish(&self, _: &str, _: Bytes, _: u8, _: bool) {}
+
+    fn wanted(&self, _: &str) -> bool {
+        false
+    }
+
+    fn wanted_below(&self, _: &str) -> bool {
+        false
+    }
+}
+
+pub(crate) async fn open_plane(env: Env, settings: Settings) -> Result<DataPlane, StartError> {
+    OpenJournal::open(env, settings, None, Registry::new()).await?.start(Arc::new(NoSubscribers)).await
+}
+
+async fn query(node: &DataPlane, query: Query) -> Result<QueryAnswer, ApiError> {
+    let found = search(&node.env, vec![Journal::whole(node.reader.clone())], &query).await?;
+    Ok(millpond_query::answer(&query, found))
+}
+
 async fn start(memory: &Memory, shards: usize) -> DataPlane {
-    let (broker, tap) = (Arc::new(Broker::new()), Arc::new(Tap::new()));
-    DataPlane::start(testing::env(memory), settings(shards), broker, tap, Registry::new())
-        .await
-        .expect("the node starts")
+    open_plane(testing::env(memory), settings(shards)).await.expect("the node starts")
 }
 
 /// One reading per second of each device, in one submission.
@@ -78,12 +104,12 @@ pub(crate) async fn publish(node: &DataPlane, devices: &[&str], seconds: std::op
         }
     }
     let (receipt, answer) = oneshot::channel();
-    node.node.submit(Submission {
+    node.submit(Submission {
         batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
         dead_letters: Vec::new(),
         source: Source { login: "test".into(), listener: "test", sender: None },
         received: BASE.saturating_add(Span::from_secs(100_000)),
-        credit: node.node.credit(1000).await,
+        credit: node.credit(1000).await,
         receipt,
         keeper: None,
         traces: Vec::new(),
@@ -112,14 +138,15 @@ fn question(device: &str) -> Query {
 }
 
 async fn count(node: &DataPlane, device: &str) -> u64 {
-    let answer = node.node.query(question(device)).await.expect("an answer");
+    let answer = query(node, question(device)).await.expect("an answer");
     answer.points.first().map_or(0, |(_, count)| count.as_f64().expect("a number") as u64)
 }
 
 async fn panes(node: &DataPlane, window: &str) -> Vec<Json> {
     let asked = PaneQuery { window: window.to_owned(), limit: 100_000, ..PaneQuery::default() };
-    let mut panes: Vec<Json> =
-        node.node.window(asked).await.expect("panes").items.iter().map(|pane| json!(pane)).collect();
+    let spec = node.settings.now().windows.iter().find(|spec| spec.name == window).cloned().expect("a window");
+    let listed = site_windows::list(&node.env, spec, asked, node.own_journal(), Vec::new()).await.expect("panes");
+    let mut panes: Vec<Json> = listed.panes.iter().map(|pane| json!(millpond_api::windows::Pane::from(pane))).collect();
     for pane in &mut panes {
         pane.as_object_mut().expect("an object").remove("revision");
     }
@@ -190,7 +217,7 @@ async fn what_counts_in_another_journal_is_no_part_of_an_answer() {
     assert!(node.writer.write(Class::State, vec![record], Vec::new()).await);
     assert_eq!((count(&node, "a").await, count(&node, "b").await), (37, 40));
     let question = Query { aggregate: None, limit: 100, ..question("a") };
-    let answer = node.node.query(question).await.expect("an answer");
+    let answer = query(&node, question).await.expect("an answer");
     let values: Vec<f64> = answer.points.iter().filter_map(|(_, value)| value.as_f64()).collect();
     let expected: Vec<f64> = (0..39_u8).filter(|value| ![7, 9].contains(value)).map(f64::from).collect();
     assert_eq!(values, expected);
@@ -204,7 +231,7 @@ async fn events_that_arrive_while_definitions_change_are_stored_once_and_never_r
         let mut changed = settings(2);
         changed.windows.truncate(1 + round as usize % 2);
         let events = || publish(&node, &["a", "b", "c"], round * 10..round * 10 + 10);
-        let (receipt, applied) = tokio::join!(biased; events(), async { node.reconfigure()(changed).await });
+        let (receipt, applied) = tokio::join!(biased; events(), async { node.define(DefinitionSet { windows: changed.windows, rules: changed.rules, ..DefinitionSet::default() }).await });
         assert_eq!((receipt, applied), (stored(30, 0), Ok(Ok(()))));
         assert_eq!(events().await, stored(0, 30));
     }
@@ -218,7 +245,7 @@ async fn a_batch_that_makes_the_gate_fail_is_set_aside_and_the_shard_comes_back(
     assert_eq!(publish(&node, &["good"], 0..25).await, stored(25, 0));
     assert_eq!(publish(&node, &[IN_GATE], 0..1).await, Receipt::Refused(Refusal::Failed));
     assert_eq!(publish(&node, &["good"], 20..60).await, stored(35, 5), "the rebuilt shard knows what it knew");
-    let letters = node.node.dead_letters(dead_letters()).await.expect("dead letters");
+    let letters = node.dead_letters(dead_letters()).await.expect("dead letters");
     assert_eq!(letters.len(), 1);
     assert_eq!((letters[0].reason, letters[0].device_id.as_str()), (Reason::Poison, IN_GATE));
     until("the panes", async || panes(&node, "each").await.len() == 5).await;
@@ -299,7 +326,7 @@ async fn dead_letters_are_replayed_when_they_pass() {
     let decoded = decoder.decode(&Delivery { device: Some("d"), ..Delivery::new(&conventions, BASE) }, &payload);
     assert_eq!(decoded.rows, 1);
     let (receipt, answer) = oneshot::channel();
-    node.node.submit(Submission {
+    node.submit(Submission {
         batches: decoder.finish(),
         dead_letters: Vec::new(),
         source: Source { login: "test".into(), listener: "test", sender: None },
@@ -311,12 +338,12 @@ async fn dead_letters_are_replayed_when_they_pass() {
     });
     assert_eq!(answer.await, Ok(Receipt::Stored { accepted: 0, duplicates: 0, rejected: 1 }));
     let asked = DeadLetterQuery { reason: Some(Reason::FutureTime), ..dead_letters() };
-    let letters = node.node.dead_letters(asked).await.expect("dead letters");
+    let letters = node.dead_letters(asked).await.expect("dead letters");
     assert_eq!(letters.len(), 1);
     assert_eq!(letters[0].decoded.as_deref(), Some(r#"{"device":"d","ts":"2200-01-01T00:00:00.000Z","v":1}"#));
-    let outcome = node.node.replay_dead_letters(Replay::default(), &|_, _| true).await.expect("an outcome");
+    let outcome = node.replay_dead_letters(Replay::default(), &|_, _| true).await.expect("an outcome");
     assert_eq!((outcome.tried, outcome.replayed), (1, 0), "it is still in the future");
-    assert_eq!(node.node.dead_letters(dead_letters()).await.expect("dead letters").len(), 1, "it stays");
+    assert_eq!(node.dead_letters(dead_letters()).await.expect("dead letters").len(), 1, "it stays");
     node.stop().await;
 }
 
@@ -328,14 +355,11 @@ async fn a_schema_may_only_change_in_ways_that_its_devices_survive() {
             format!(r#"{{ "name": "s", "version": {version}, "metrics": {{ "v": {{ "type": "{of_type}" }} }} }}"#);
         Settings { schemas: vec![serde_json::from_str(&text).expect("a schema")], ..settings(1) }
     };
-    let start = async |settings: Settings| {
-        let (broker, tap) = (Arc::new(Broker::new()), Arc::new(Tap::new()));
-        DataPlane::start(testing::env(&memory), settings, broker, tap, Registry::new()).await
-    };
+    let start = async |settings: Settings| open_plane(testing::env(&memory), settings).await;
     start(with(1, "f64")).await.expect("the first version").stop().await;
     // The node starts nevertheless, with the stored schema.
     let node = start(with(2, "text")).await.expect("it starts");
-    let health = node.node.health().await;
+    let health = node.health().await;
     assert_eq!(health.status, "degraded");
     assert!(health.reasons.iter().any(|reason| reason.contains("schemas[0].metrics.v.type")), "{:?}", health.reasons);
     assert_eq!(node.settings.now().schemas[0].version, 1);
@@ -348,8 +372,8 @@ async fn known_events_are_reported_completely_or_not_at_all_during_a_rebuild() {
     let node = start(&Memory::default(), 3).await;
     let devices = ["a", "b", "c", "d"];
     assert_eq!(publish(&node, &devices, 0..10).await, stored(40, 0));
-    let ask = || node.known()(devices.map(str::to_owned).into());
-    let (mut rebuilt, mut answers) = (node.rebuild()(), Vec::new());
+    let ask = || node.known(devices.map(str::to_owned).into());
+    let (mut rebuilt, mut answers) = (node.rebuild(), Vec::new());
     while rebuilt.try_recv().is_err() {
         answers.push(ask());
         millpond_env::yield_now().await;
@@ -370,20 +394,28 @@ fn with_rules(names: &[&str]) -> Settings {
 }
 
 async fn start_with_rules(memory: &Memory, names: &[&str]) -> DataPlane {
-    let (env, broker, tap) = (testing::env(memory), Arc::new(Broker::new()), Arc::new(Tap::new()));
-    let node = DataPlane::start(env, with_rules(names), broker, tap, Registry::new()).await.expect("the node starts");
+    let env = testing::env(memory);
+    let node = open_plane(env, with_rules(names)).await.expect("the node starts");
     define(&node, names).await;
     node
 }
 
 async fn define(node: &DataPlane, rules: &[&str]) {
-    assert_eq!(node.reconfigure()(with_rules(rules)).await, Ok(Ok(())));
+    assert_eq!(
+        node.define(DefinitionSet {
+            rules: with_rules(rules).rules,
+            windows: with_rules(rules).windows,
+            ..DefinitionSet::default()
+        })
+        .await,
+        Ok(Ok(()))
+    );
 }
 
 /// The device of each firing alert, and the second since which it fires.
 async fn firing(node: &DataPlane) -> Vec<(String, i64)> {
     let asked = AlertQuery { state: Some("firing".into()), limit: 10, ..AlertQuery::default() };
-    let alerts = node.node.alerts(asked).await.expect("alerts");
+    let alerts = node.alerts(asked).await.expect("alerts");
     alerts.into_iter().map(|alert| (alert.key, (alert.since - BASE.as_millis()) / 1000)).collect()
 }
 
@@ -415,7 +447,7 @@ async fn a_rule_that_is_deleted_and_written_again_fires_again() {
     define(&node, &[]).await;
     until("its end", async || firing(&node).await.is_empty()).await;
     define(&node, &["high"]).await;
-    node.rebuild()().await.expect("it was rebuilt");
+    node.rebuild().await.expect("it was rebuilt");
     assert_eq!(publish(&node, &["a"], 40..41).await, stored(1, 0));
     until("the second alert", async || firing(&node).await == [("a".to_owned(), 40)]).await;
     node.stop().await;
@@ -469,13 +501,12 @@ fn merged_pane(revision: u32, max: f64) -> Pane {
 async fn panes_of_other_sites_are_kept_and_judged_once_whatever_happens_to_the_node() {
     let memory = Memory::default();
     let start = async || {
-        let (broker, tap) = (Arc::new(Broker::new()), Arc::new(Tap::new()));
         let settings = hot(settings(1));
-        DataPlane::start(testing::env(&memory), settings, broker, tap, Registry::new()).await.expect("the node starts")
+        open_plane(testing::env(&memory), settings).await.expect("the node starts")
     };
     let alerts = async |node: &DataPlane, wanted: &[&str]| {
         until("the alerts", async || {
-            let found = node.node.alerts(AlertQuery { limit: 10, ..AlertQuery::default() }).await.expect("alerts");
+            let found = node.alerts(AlertQuery { limit: 10, ..AlertQuery::default() }).await.expect("alerts");
             let mut states: Vec<&str> = found.iter().map(|alert| alert.state.name()).collect();
             states.sort_unstable();
             states == wanted
@@ -483,24 +514,26 @@ async fn panes_of_other_sites_are_kept_and_judged_once_whatever_happens_to_the_n
         .await;
     };
     let node = start().await;
-    let merge = node.merge();
+    let handle = node.clone();
+    let merge = async |panes| handle.merge(panes).await;
     assert!(merge(vec![merged_pane(0, 90.0)]).await);
     alerts(&node, &["firing"]).await;
     assert!(merge(vec![merged_pane(1, 10.0)]).await);
     alerts(&node, &["resolved"]).await;
-    node.rebuild()().await.expect("it was rebuilt");
+    node.rebuild().await.expect("it was rebuilt");
     assert!(merge(vec![merged_pane(0, 90.0), merged_pane(1, 10.0)]).await, "the new plane takes them");
     alerts(&node, &["resolved"]).await;
     node.stop().await;
     let node = start().await;
-    assert!(node.merge()(vec![merged_pane(0, 90.0), merged_pane(1, 10.0)]).await);
+    assert!(node.merge(vec![merged_pane(0, 90.0), merged_pane(1, 10.0)]).await);
     alerts(&node, &["resolved"]).await;
     let said = crate::panes::cross_site_windows::published(&node.reader, BASE).expect("readable");
     assert_eq!(said.iter().map(|said| (said.key.as_str(), said.revision)).collect::<Vec<_>>(), [("acme/site", 1)]);
     assert_eq!(panes(&node, "all").await.len(), 1);
-    assert!(node.merge()(vec![merged_pane(2, 95.0)]).await);
+    assert!(node.merge(vec![merged_pane(2, 95.0)]).await);
     alerts(&node, &["firing", "resolved"]).await;
-    let merge = node.merge();
+    let handle = node.clone();
+    let merge = async |panes| handle.merge(panes).await;
     node.stop().await;
     assert!(!merge(vec![merged_pane(3, 10.0)]).await, "nobody is there to keep it");
 }

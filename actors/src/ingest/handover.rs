@@ -19,18 +19,34 @@
 //! then be stored twice. To avoid this, a waiting submission is dropped when its sender has disconnected in the
 //! meantime and will resend it to another node: it was not acknowledged.
 
-use std::{collections::{BTreeMap, BTreeSet, VecDeque}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::ingest::Submission;
-use millpond_core::{admission::Known, ids::device_hash, map::{FixedMap, FixedSet}, record::{self, Class, Hlc, Home, RecordKind}, time::{Span, Timestamp}};
+use millpond_core::{
+    admission::Known,
+    ids::device_hash,
+    map::{FixedMap, FixedSet},
+    record::{self, Class, Hlc, Home, RecordKind},
+    time::{Span, Timestamp},
+};
 use millpond_env::Env;
 use millpond_store::{Append, Put, ReadError, Reader, Table};
 use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorRef;
 
 use super::ingress::Ingress;
-use crate::{journal::{JournalMsg, Unit, Work}, pipeline::shard::ShardMsg, site::Site};
+use crate::{
+    journal::{JournalMsg, Unit, Work},
+    pipeline::shard::ShardMsg,
+};
 
 /// How long a device's events wait for the responses of other nodes.
 pub const TIMEOUT: Span = Span::from_secs(5);
@@ -38,17 +54,29 @@ pub const TIMEOUT: Span = Span::from_secs(5);
 const GRACE: Span = Span::from_secs(1);
 /// Assumed number of moves when no node responded: the device has moved at least once.
 const UNKNOWN_MOVES: u64 = 2;
-/// How often a handover checks whether the mesh or the data plane is running.
+/// How often a handover checks whether the data plane is running.
 const POLL: Span = Span::from_millis(20);
 /// Prefix of the rows in [`Table::Meta`] with reports about a device. The device's name follows, and from the second
 /// row on a zero byte and a number.
 const LEARNT_PREFIX: &[u8] = b"learnt/";
+
+/// The other nodes of the site, as the way of events uses them.
+#[async_trait]
+pub trait Homes: Send + Sync {
+    /// Requests what the former home nodes of these devices know about them. Waits at most `timeout` for a node that
+    /// cannot be reached or does not know yet.
+    async fn arrive(&self, devices: &[String], timeout: Span) -> Arrived;
+
+    /// A client of this device subscribed to, or unsubscribed from, the messages for the device.
+    fn listens(&self, device: &str, on: bool);
+}
 
 /// Tracks the devices whose home node this is.
 #[derive(Debug)]
 pub struct Handover {
     state: Mutex<State>,
     journal: ActorRef<JournalMsg>,
+    unverified: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -74,18 +102,29 @@ enum Way {
 
 impl Handover {
     /// At first no device has its home here: each may have been at another node since the last run.
-    pub fn new(journal: ActorRef<JournalMsg>) -> Handover {
-        Handover { state: Mutex::default(), journal }
+    pub(crate) fn new(journal: ActorRef<JournalMsg>) -> Handover {
+        Handover { state: Mutex::default(), journal, unverified: AtomicU64::new(0) }
+    }
+
+    /// Number of devices whose events were accepted before other nodes had reported which events they have.
+    pub fn unverified(&self) -> u64 {
+        self.unverified.load(Ordering::Relaxed)
     }
 
     /// Passes a submission on, immediately or later.
-    pub fn submit(self: &Arc<Self>, env: &Env, site: &Arc<Site>, ingress: &Arc<Ingress>, submission: Submission) {
+    pub(crate) fn submit(
+        self: &Arc<Self>,
+        env: &Env,
+        site: &Arc<dyn Homes>,
+        ingress: &Arc<Ingress>,
+        submission: Submission,
+    ) {
         match self.lock().admit(submission) {
             Way::Open(submission) => ingress.submit(submission),
             Way::Ask(devices) if devices.is_empty() => {}
             Way::Ask(devices) => {
                 let (this, env, site, ingress) = (self.clone(), env.clone(), site.clone(), ingress.clone());
-                env.clone().spawn(async move { this.ask(&env, &site, &ingress, devices).await });
+                env.clone().spawn(async move { this.ask(&env, &*site, &ingress, devices).await });
             }
         }
     }
@@ -96,15 +135,8 @@ impl Handover {
         devices.for_each(|device| state.release(device));
     }
 
-    async fn ask(&self, env: &Env, site: &Site, ingress: &Ingress, devices: Vec<String>) {
-        // The listeners open before the mesh runs.
-        while site.others().is_none() && !ingress.is_closed() {
-            env.sleep(POLL).await;
-        }
-        let Some(others) = site.others() else {
-            return self.lock().settle(&devices, |submission| ingress.submit(submission));
-        };
-        let arrived = env.timeout(TIMEOUT + GRACE, others.arrive(&devices, TIMEOUT)).await;
+    async fn ask(&self, env: &Env, site: &dyn Homes, ingress: &Ingress, devices: Vec<String>) {
+        let arrived = env.timeout(TIMEOUT + GRACE, site.arrive(&devices, TIMEOUT)).await;
         let Arrived { known, homes, unverified } = arrived.unwrap_or_else(|_| Arrived {
             homes: devices.iter().map(|device| Home { device: device.clone(), moves: UNKNOWN_MOVES }).collect(),
             unverified: devices.len(),
@@ -115,7 +147,7 @@ impl Handover {
                 devices = unverified,
                 "other nodes did not report in time which events of these devices they have"
             );
-            site.unverified(unverified);
+            self.unverified.fetch_add(unverified as u64, Ordering::Relaxed);
         }
         // The reports are one unit and precede the devices' events, because the journal writes units in order.
         let mut by_device: BTreeMap<&str, Vec<&Known>> = BTreeMap::new();
@@ -245,7 +277,6 @@ fn homes_record(homes: &[Home]) -> Append {
     }
 }
 
-
 /// Reports of other nodes about devices that move to this node.
 #[derive(Clone, Debug, Default)]
 pub struct Arrived {
@@ -255,7 +286,6 @@ pub struct Arrived {
     /// Number of devices for which a node that may know more did not respond in time.
     pub unverified: usize,
 }
-
 
 #[cfg(test)]
 mod tests {

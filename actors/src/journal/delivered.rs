@@ -8,7 +8,7 @@ use millpond_core::{
 use millpond_env::Mono;
 use millpond_store::{Put, ReadError, Reader, Table};
 
-use crate::site::Site;
+use super::progress::JournalProgress;
 
 /// Key in [`Table::Meta`].
 const KEY: &[u8] = b"delivered";
@@ -20,10 +20,10 @@ pub struct Delivered {
 }
 
 impl Delivered {
-    pub fn restore(reader: &Reader, site: &Site) -> Result<Delivered, ReadError> {
+    pub fn restore(reader: &Reader, progress: &JournalProgress) -> Result<Delivered, ReadError> {
         let saved: [Seq; 2] =
             reader.get(Table::Meta, KEY)?.and_then(|row| record::decode(&row).ok()).unwrap_or_default();
-        Track::ALL.into_iter().for_each(|track| site.set_delivered(track, saved[track as usize]));
+        Track::ALL.into_iter().for_each(|track| progress.set_delivered(track, saved[track as usize]));
         Ok(Delivered { saved, saved_at: Mono(0) })
     }
 

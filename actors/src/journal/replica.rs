@@ -12,4 +12,3 @@ pub struct Replica {
     /// The journal's last record that excludes events from windows; 0 for none.
     pub left_out: Seq,
 }
-

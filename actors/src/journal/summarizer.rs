@@ -16,13 +16,12 @@ use millpond_env::{Env, Mono};
 use millpond_query::{ApiError, unreadable};
 use millpond_store::{Put, Reader, Usage, summaries};
 
-use super::ages::Ages;
+use super::{ages::Ages, progress::JournalProgress};
 use crate::{
     JournalWriter,
     ingest::ingress::Ingress,
     monitoring::metrics::SummaryMetrics,
     settings::{Current, RetentionSettings},
-    site::Site,
 };
 
 const LOOK_EVERY: Span = Span::from_secs(1);
@@ -36,7 +35,7 @@ pub(crate) struct Summarizer {
     pub env: Env,
     pub retention: RetentionSettings,
     pub settings: Current,
-    pub site: Arc<Site>,
+    pub progress: Arc<JournalProgress>,
     pub reader: Reader,
     pub writer: JournalWriter,
     pub ages: Arc<Ages>,
@@ -112,7 +111,7 @@ impl Summarizer {
             let bytes: u64 = heads.iter().map(Head::kept_bytes).sum();
             limits.max_bytes = limits.max_bytes.min(bytes - bytes / 16);
         }
-        let delivered = self.site.delivered()[Track::Raw as usize];
+        let delivered = self.progress.delivered()[Track::Raw as usize];
         let (coarser, removed) = summary::shrink(heads, limits, self.ages.stamp_ms(), delivered.0);
         let puts: Vec<Put> =
             coarser.iter().flat_map(summaries::coarsen).chain(removed.iter().flat_map(summaries::remove)).collect();

@@ -11,7 +11,6 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::catalog::Register;
-use millpond_gateway::{broker::Broker, http::HttpMetrics, mqtt::MqttMetrics};
 use millpond_store::Committed;
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector,
@@ -264,18 +263,14 @@ impl Metrics {
     }
 }
 
-/// Registers all metrics of a node without a site, for the reference page.
+/// Registers the metrics of the data plane, for the reference page.
 ///
 /// # Errors
 /// When a name is registered twice.
 pub fn describe(catalog: &dyn Register) -> prometheus::Result<()> {
     Metrics::new(catalog)?;
-    millpond_node::backup::Metrics::new(catalog)?;
     crate::audit::Metrics::new(catalog)?;
     super::traces::spans_counter(catalog)?;
-    MqttMetrics::new(catalog)?;
-    Broker::new().register(catalog)?;
-    HttpMetrics::new(catalog)?;
     Ok(())
 }
 

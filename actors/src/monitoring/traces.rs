@@ -77,7 +77,7 @@ pub(crate) fn spans_counter(registry: &dyn Register) -> prometheus::Result<IntCo
 
 impl Tracer {
     /// `None` when no collector is configured.
-    pub(crate) fn start(
+    pub fn start(
         env: &Env,
         node: &str,
         settings: &TraceSettings,

@@ -1,7 +1,5 @@
 //! Receivers of notifications, and how a notification gets to one.
 
-use std::sync::Arc;
-
 use millpond_core::{
     alert::{self, Audience, LocalTime, Notification, NotificationKind},
     schema::{DeviceTypeSpec, Pattern},
@@ -19,10 +17,7 @@ use super::{
     settings::{MailSettings, WebhookSettings},
     webhook,
 };
-use crate::{
-    settings::{Current, Settings},
-    site::Site,
-};
+use crate::settings::{Current, Settings};
 
 /// One address that receives notifications, with a queue of its own in the outbox.
 #[derive(Clone, Debug)]
@@ -126,7 +121,7 @@ pub struct Sender {
     pub env: Env,
     pub settings: Current,
     /// `None` outside of a node.
-    pub node: Option<(Reader, Arc<Site>)>,
+    pub reader: Option<Reader>,
 }
 
 impl Sender {
@@ -152,10 +147,7 @@ impl Sender {
         if !receiver.needs_facts() {
             return about;
         }
-        let others = self.node.as_ref().and_then(|(_, site)| site.others());
-        if let Some(others) = others {
-            about.site = others.members().await.map(|members| members.site).unwrap_or_default();
-        }
+        about.site = settings.membership.as_ref().map(|membership| membership.site.clone()).unwrap_or_default();
         if let Some(alert) = notification.alerts.first().filter(|_| notification.kind != NotificationKind::Digest) {
             about.unit = self.unit(&settings, &alert.key, &alert.metric).await;
         }
@@ -167,8 +159,8 @@ impl Sender {
         let schema = type_of(device, &settings.device_types).and_then(|of| of.schema.as_deref());
         let schema = settings.schemas.iter().find(|spec| Some(spec.name.as_str()) == schema);
         let unit = schema.and_then(|schema| schema.metrics.get(metric)?.unit.clone());
-        let sent = match (&self.node, metric) {
-            (Some((reader, _)), metric) if unit.is_none() && !metric.is_empty() => {
+        let sent = match (&self.reader, metric) {
+            (Some(reader), metric) if unit.is_none() && !metric.is_empty() => {
                 let (reader, device, metric) = (reader.clone(), device.to_owned(), metric.to_owned());
                 self.env.unblock(move || query::unit_of(&reader, &device, &metric)).await.and_then(Result::ok)
             }

@@ -4,12 +4,20 @@
 use std::collections::BTreeMap;
 
 use millpond_api::windows::PaneQuery;
-use millpond_core::{ids::{Incarnation, Origin, Seq}, record::{Class, RecordKind}, time::Timestamp, window::{self, Pane, WindowSpec, decode_panes}};
+use millpond_core::{
+    ids::{Incarnation, Origin, Seq},
+    record::{Class, RecordKind},
+    time::Timestamp,
+    window::{self, Pane, WindowSpec, decode_panes},
+};
 use millpond_env::Env;
 use millpond_query::{ApiError, budget::Meter, newest};
 use millpond_store::Reader;
 
-use super::{cross_site_windows::tenant_of, partial_panes::{PaneShares, Said}};
+use super::{
+    cross_site_windows::tenant_of,
+    partial_panes::{PaneShares, Said},
+};
 use crate::journal::{read::read, replica::Replica};
 
 /// The panes that a request selects.

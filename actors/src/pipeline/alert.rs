@@ -9,7 +9,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_api as api;
+use millpond_api::{self as api, Publisher};
 use millpond_core::{
     alert::{Alert, AlertEffect, AlertState, Alerts, Notification},
     record::{self, Class, Hlc, RecordKind},
@@ -17,7 +17,6 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_gateway::broker::Broker;
 use millpond_store::{Append, Put, Table};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -63,7 +62,7 @@ pub struct Arguments {
     pub backlog: Vec<Signal>,
     pub journal: ActorRef<JournalMsg>,
     pub notifier: Address<NotifierMsg>,
-    pub broker: Arc<Broker>,
+    pub publisher: Arc<dyn Publisher>,
     pub metrics: AlertMetrics,
     /// Counts how often rules fire; outlives the actor.
     pub tally: Arc<Mutex<Tally>>,
@@ -237,7 +236,7 @@ impl State {
     fn show(&self, alert: &Alert) {
         let topic = format!("alerts/{}/{}", alert.rule, alert.key);
         if let Ok(json) = serde_json::to_vec(&api::alerts::Alert::from(alert)) {
-            self.args.broker.publish(&topic, Bytes::from(json), 1, false);
+            self.args.publisher.publish(&topic, Bytes::from(json), 1, false);
         }
     }
 }

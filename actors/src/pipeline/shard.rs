@@ -58,13 +58,13 @@ use super::{Party, alert::AlertMsg, alerted::Alerted, dead_letters, recovery, sh
 use crate::{
     device::quarantine_put,
     ingest::{
+        acks::PendingAcks,
         credits::{Credit, Credits},
         ingress::Ticket,
     },
     journal::{JournalMsg, Unit, Verdict, Work, ages::Ages},
     monitoring::metrics::ShardMetrics,
     settings::Settings,
-    site::Site,
 };
 
 const TICK: Span = Span::from_millis(200);
@@ -122,7 +122,7 @@ pub struct Arguments {
     pub alerts: ActorRef<AlertMsg>,
     pub alerted: Alerted,
     pub tap: Arc<Tap>,
-    pub site: Arc<Site>,
+    pub acks: Arc<PendingAcks>,
     pub credits: Arc<Credits>,
     pub ages: Arc<Ages>,
     pub metrics: ShardMetrics,
@@ -409,7 +409,7 @@ impl State {
                 if tainted && counts.relies_on_others() {
                     ticket.refused(self.refused_for);
                 }
-                self.args.site.stored(verdict.through, ticket, counts);
+                self.args.acks.stored(verdict.through, ticket, counts);
             }
             units.push((unit.pieces, credits));
         }

@@ -6,7 +6,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_api as api;
+use millpond_api::{self as api, Publisher};
 use millpond_core::{
     record::{self, Blob, Class, Hlc, RecordKind},
     rule::{PaneRules, Signal},
@@ -14,7 +14,6 @@ use millpond_core::{
     window::{Change, Emit, LateEvent, Packer, Pane, Panes, WindowEffect, decode_panes},
 };
 use millpond_env::Env;
-use millpond_gateway::broker::Broker;
 use millpond_store::Append;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
@@ -95,7 +94,7 @@ pub struct Arguments {
     pub backlog: Vec<WindowEffect>,
     pub journal: ActorRef<JournalMsg>,
     pub alerts: ActorRef<AlertMsg>,
-    pub broker: Arc<Broker>,
+    pub publisher: Arc<dyn Publisher>,
     pub metrics: WindowMetrics,
 }
 
@@ -238,7 +237,7 @@ impl State {
     fn verdict(&mut self, verdict: Verdict) {
         let mut signals: Vec<Signal> = Vec::new();
         let topic = format!("windows/{}", self.args.core.panes.spec().name);
-        let are_wanted = !self.args.core.rules.is_empty() || self.args.broker.wanted_below(&topic);
+        let are_wanted = !self.args.core.rules.is_empty() || self.args.publisher.wanted_below(&topic);
         for no in verdict.units {
             let flying = self.in_flight.pop_front().filter(|flying| flying.no == no);
             let Some(InFlight { panes, stored, .. }) = flying else { continue };
@@ -279,10 +278,10 @@ impl State {
 
     fn show(&self, pane: &Pane) {
         let topic = format!("windows/{}/{}", pane.window, pane.key);
-        if self.args.broker.wanted(&topic)
+        if self.args.publisher.wanted(&topic)
             && let Ok(json) = serde_json::to_vec(&api::windows::Pane::from(pane))
         {
-            self.args.broker.publish(&topic, Bytes::from(json), 0, false);
+            self.args.publisher.publish(&topic, Bytes::from(json), 0, false);
         }
     }
 

@@ -1,10 +1,12 @@
 //! The cloud's API for operators.
 
 use async_trait::async_trait;
-use millpond_api::cloud::{self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlQuery};
-use millpond_query::{sql::SqlAnswer, ApiError, DEFAULT_TENANT, budget::Meter};
+use millpond_api::cloud::{
+    self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlQuery,
+};
 use millpond_lake::{File, Manifest, Tier};
 use millpond_proto::uplink::account::Line;
+use millpond_query::{ApiError, DEFAULT_TENANT, budget::Meter, sql::SqlAnswer};
 
 use crate::{Cloud, JournalLine, archive::Archive};
 
@@ -53,9 +55,29 @@ impl CloudApi for Cloud {
         })
     }
 
+    /// Queries run one after the other, for a limited time, so that they do not impede deliveries.
     #[cfg(feature = "sql")]
-    async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, ApiError> {
-        self.answer_sql(query, &meter).await
+    async fn sql(&self, SqlQuery { sql, limit, tenant }: SqlQuery, meter: Meter) -> Result<SqlAnswer, ApiError> {
+        const LONGEST: millpond_core::time::Span = millpond_core::time::Span::from_secs(60);
+        const ROWS_DEFAULT: usize = 10_000;
+        const ROWS_MAX: usize = 100_000;
+        let limit = limit.map_or(ROWS_DEFAULT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        if !(1..=ROWS_MAX).contains(&limit) {
+            return Err(ApiError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
+        }
+        let (tenant, blocking) = (tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()), self.0.env.blocking.clone());
+        let answer = self.0.env.timeout(LONGEST, async {
+            let _turn = self.0.sql.acquire().await;
+            let crate::query::Tiers { journals, archived } = self.tiers(&tenant).await?;
+            let unblock = std::sync::Arc::new(move |job| blocking.run(job));
+            millpond_sql::answer(millpond_sql::Readings { tenant, journals, archived, unblock }, &sql, limit, &meter)
+                .await
+        });
+        answer.await.unwrap_or_else(|_| {
+            Err(ApiError::Invalid(format!(
+                "the query takes longer than {LONGEST}: select a shorter time range or fewer devices"
+            )))
+        })
     }
 
     #[cfg(not(feature = "sql"))]

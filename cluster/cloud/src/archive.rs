@@ -7,12 +7,20 @@
 //! Only the manifest of the lake determines which records are archived. Therefore a query finds each record exactly
 //! once: in the lake if the manifest lists it, otherwise in the replicas.
 
-use std::{ops::ControlFlow, sync::{Arc, OnceLock, Weak}};
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, OnceLock, Weak},
+};
 
 use async_trait::async_trait;
-use millpond_node::config::CloudSettings;
 use millpond_actors::journal::ages::Ages;
-use millpond_core::{block::Decoder, ids::{RecordId, Seq}, planted::{self, Bug}, record::{self, Class, LeftOut, RecordKind}, time::Span};
+use millpond_core::{
+    block::Decoder,
+    ids::{RecordId, Seq},
+    planted::{self, Bug},
+    record::{self, Class, LeftOut, RecordKind},
+    time::Span,
+};
 use millpond_env::{Env, catalog::Register};
 use millpond_lake::{Lake, LakeError, Lifecycle, Manifest, Piece, Remains, Source, Taken};
 use millpond_proto::{RangeSet, replication::JournalId, wire::Record};
@@ -21,7 +29,7 @@ use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::sync::{Mutex, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cloud, Consumer, Inner, site::SiteMsg};
+use crate::{Cloud, Consumer, Inner, Settings, site::SiteMsg};
 
 /// Maximum number of events, and of bytes of blocks, that are moved with one manifest.
 const EVENTS_MAX: usize = 100_000;
@@ -47,7 +55,7 @@ pub(super) struct Archivable {
 pub struct Archive {
     env: Env,
     ages: Arc<Ages>,
-    settings: CloudSettings,
+    settings: Settings,
     lake: Lake,
     /// The cloud to which the archive belongs. Weak, because the cloud holds the archive.
     cloud: OnceLock<Weak<Inner>>,
@@ -86,7 +94,7 @@ impl Archive {
     pub(super) fn new(
         env: Env,
         ages: Arc<Ages>,
-        settings: CloudSettings,
+        settings: Settings,
         lake: Lake,
         registry: &Registry,
     ) -> Result<Archive, prometheus::Error> {

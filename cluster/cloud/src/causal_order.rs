@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{ids::Seq, record::Class, time::Span};
-use millpond_proto::{replication::JournalId, uplink::causal_order::{Applied, select}, wire::Record};
+use millpond_proto::{
+    replication::JournalId,
+    uplink::causal_order::{Applied, select},
+    wire::Record,
+};
 use millpond_store::{ReadError, Reader, RecordRef};
 use ractor::ActorRef;
 use tokio::sync::{Notify, oneshot};

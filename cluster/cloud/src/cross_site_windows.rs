@@ -4,54 +4,60 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_actors::{DataPlane, panes::cross_site_windows::{Merged, published}, settings::{Current, Settings}};
-use millpond_node::config::CloudSettings;
-use millpond_core::{ids::Seq, planted::{self, Bug}, record::{Class, RecordKind}, time::Span, window::Pane};
+use millpond_actors::{
+    DataPlaneHandle,
+    panes::cross_site_windows::{Merged, published},
+    settings::Settings as Definitions,
+};
+use millpond_cluster::sites::SiteReplicas;
+use millpond_core::{
+    ids::Seq,
+    planted::{self, Bug},
+    record::{Class, RecordKind},
+    time::Span,
+};
 use millpond_env::Env;
 use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};
 use parking_lot::{Mutex, MutexGuard};
-use millpond_cluster::sites::SiteReplicas;
 
-use crate::Consumer;
+use crate::{Consumer, Settings};
 
 /// How long after its end a pane still accepts results of sites.
 const KEEP: Span = Span::from_secs(7 * 86_400);
 
-type Merge = Box<dyn Fn(Vec<Pane>) -> millpond_actors::Merging + Send + Sync>;
-
 /// The merged panes, and the settings from which they were computed.
 struct Defined {
-    of: Arc<Settings>,
+    of: Arc<Definitions>,
     merged: Merged,
 }
 
 /// Merges the panes of the sites as they are applied.
 pub(super) struct Windows {
     env: Env,
-    settings: CloudSettings,
-    definitions: Current,
+    settings: Settings,
+    node: DataPlaneHandle,
     replicas: Arc<SiteReplicas>,
-    reader: Reader,
     merged: Mutex<Defined>,
-    /// Journals and publishes merged panes, and evaluates rules on them.
-    merge: Merge,
 }
 
 impl Windows {
     /// Restores the merged panes from the journal and the replicas. Blocks.
     pub fn open(
         env: &Env,
-        settings: &CloudSettings,
-        running: &DataPlane,
+        settings: &Settings,
+        running: &DataPlaneHandle,
         replicas: &Arc<SiteReplicas>,
     ) -> Result<Windows, ReadError> {
-        let (definitions, reader) = (running.settings.clone(), running.reader.clone());
-        let of = definitions.now();
-        let merged = begin(env, settings, &of, replicas, &reader)?;
-        let (env, settings, replicas, merge) =
-            (env.clone(), settings.clone(), replicas.clone(), Box::new(running.merge()));
-        Ok(Windows { env, settings, definitions, replicas, reader, merged: Mutex::new(Defined { of, merged }), merge })
+        let of = running.settings.now();
+        let merged = Mutex::new(Defined { merged: begin(env, settings, &of, replicas, &running.reader)?, of });
+        Ok(Windows {
+            env: env.clone(),
+            settings: settings.clone(),
+            node: running.clone(),
+            replicas: replicas.clone(),
+            merged,
+        })
     }
 
     fn merged(&self) -> MutexGuard<'_, Defined> {
@@ -60,13 +66,13 @@ impl Windows {
 
     /// Rebuilds the merged panes when the cloud's windows or rules have changed. This reads the replicas of all sites.
     fn follow(&self) {
-        let now = self.definitions.now();
+        let now = self.node.settings.now();
         let mut defined = self.merged();
         if Arc::ptr_eq(&defined.of, &now) {
             return;
         }
         if (&defined.of.windows, &defined.of.rules) != (&now.windows, &now.rules) {
-            match begin(&self.env, &self.settings, &now, &self.replicas, &self.reader) {
+            match begin(&self.env, &self.settings, &now, &self.replicas, &self.node.reader) {
                 Ok(merged) => defined.merged = merged,
                 Err(error) => {
                     return tracing::warn!(%error, "the replicas could not be read; keeping the earlier windows");
@@ -79,7 +85,7 @@ impl Windows {
     /// Publishes merged panes that have changed.
     pub async fn say(&self) {
         let news = self.merged().merged.news();
-        if !news.is_empty() && !(self.merge)(news).await {
+        if !news.is_empty() && !self.node.merge(news).await {
             tracing::warn!("panes over all sites could not be stored; they will be published after the next start");
         }
     }
@@ -107,8 +113,8 @@ impl Consumer for Windows {
 /// Restores the panes that were published before, and adds all panes of the sites since.
 fn begin(
     env: &Env,
-    settings: &CloudSettings,
-    now: &Settings,
+    settings: &Settings,
+    now: &Definitions,
     replicas: &SiteReplicas,
     reader: &Reader,
 ) -> Result<Merged, ReadError> {

@@ -1,15 +1,21 @@
 //! Lists the devices of the sites: those for which a node has recorded a home, and those with archived events.
 
-use std::{collections::{BTreeMap, BTreeSet}, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use async_trait::async_trait;
-use millpond_core::{ids::Seq, record::{self, Class, Home, RecordKind}};
+use millpond_cluster::sites::SiteReplicas;
+use millpond_core::{
+    ids::Seq,
+    record::{self, Class, Home, RecordKind},
+};
 use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_query::{self as query, ApiError, Json};
 use millpond_store::ReadError;
 use parking_lot::Mutex;
 use serde_json::json;
-use millpond_cluster::sites::SiteReplicas;
 
 use crate::{Cloud, Consumer, query::Tiers};
 
@@ -68,7 +74,7 @@ impl Cloud {
     ///
     /// # Errors
     /// When a file of the archive cannot be read.
-    pub(crate) async fn devices(&self, tenant: Option<&str>) -> Result<Vec<Json>, ApiError> {
+    pub async fn devices(&self, tenant: Option<&str>) -> Result<Vec<Json>, ApiError> {
         let tenants = match tenant {
             Some(tenant) => BTreeSet::from([tenant.to_owned()]),
             None => self.0.replicas.all().into_iter().map(|(site, _)| self.0.settings.site(&site).tenant).collect(),
@@ -99,7 +105,7 @@ impl Cloud {
     ///
     /// # Errors
     /// When a replica cannot be read.
-    pub(crate) async fn metric_names(&self, tenant: &str) -> Result<BTreeSet<String>, ApiError> {
+    pub async fn metric_names(&self, tenant: &str) -> Result<BTreeSet<String>, ApiError> {
         let Tiers { journals, archived } = self.tiers(tenant).await?;
         let read = move || {
             let mut names = journals.iter().map(|(_, journal)| query::metric_names(&journal.reader));

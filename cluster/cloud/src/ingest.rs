@@ -4,12 +4,25 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_cluster::{
+    delivery_spans::DeliverySpans,
+    lineage,
+    transport::{Replies, ReplyFrames},
+};
 use millpond_core::{ids::Origin, time::Span};
-use millpond_proto::{lineage::PROBES_MAX, replication::JournalId, sites::{Answer, Question}, uplink::{Delivery, Receipt, Sent}, wire};
+use millpond_proto::{
+    lineage::PROBES_MAX,
+    replication::JournalId,
+    sites::{Answer, Question},
+    uplink::{Delivery, Receipt, Sent},
+    wire,
+};
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use millpond_cluster::{delivery_spans::DeliverySpans, lineage, transport::{Replies, ReplyFrames}};
 
-use crate::{Cloud, site::{Arrived, Begin, Sender, SiteMsg}};
+use crate::{
+    Cloud,
+    site::{Arrived, Begin, Sender, SiteMsg},
+};
 
 /// Maximum number of bytes of one stream that wait for the disk.
 const WAITING_BYTES_MAX: usize = 16 << 20;

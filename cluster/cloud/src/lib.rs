@@ -28,27 +28,44 @@ mod root;
 mod site;
 mod summaries;
 
-use std::{collections::BTreeMap, sync::{Arc, Weak}};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 use async_trait::async_trait;
-use millpond_actors::{DataPlane, journal::ages::Ages, monitoring::traces::Tracer};
-use millpond_node::config::CloudSettings;
-use millpond_core::{ids::{Origin, Seq}, record::Class};
+use millpond_actors::{DataPlaneHandle, journal::ages::Ages, monitoring::traces::Tracer};
+use millpond_api::tenants::SiteOfCloud;
+use millpond_cluster::sites::Intake;
+use millpond_cluster::{
+    sites::SiteReplicas,
+    transport::{Replies, ReplyFrames},
+};
+use millpond_core::{
+    ids::{Origin, Seq},
+    record::Class,
+    time::Span,
+};
 use millpond_env::{Env, catalog::Register};
-#[cfg(feature = "s3")]
-pub use millpond_lake::bucket;
+use millpond_lake::ObjectStore;
 use millpond_lake::{Lake, LakeError, Options};
-use millpond_proto::{replication::JournalId, sites::Question, uplink::account::{Account, Line}, wire::Record};
+use millpond_proto::{
+    replication::JournalId,
+    sites::Question,
+    uplink::account::{Account, Line},
+    wire::Record,
+};
 use millpond_query::feed::{Feed, Forgotten, Forwarded, Ready};
 use millpond_store::{ReadError, Retention};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorRef};
 use tokio::sync::oneshot;
-use millpond_cluster::{sites::SiteReplicas, transport::{Replies, ReplyFrames}};
-pub use millpond_lake::{ObjectStore, folder};
 
-use crate::{archive::Archive, cross_site_windows::Windows, devices::Devices, metrics::Metrics, rollouts::Control, root::RootMsg, site::SiteMsg};
 pub use crate::site::{ACCOUNT, account_of};
+use crate::{
+    archive::Archive, cross_site_windows::Windows, devices::Devices, metrics::Metrics, rollouts::Control,
+    root::RootMsg, site::SiteMsg,
+};
 
 /// Registers all metrics of a cloud node that other nodes do not have, for the reference page.
 ///
@@ -65,6 +82,31 @@ pub fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error>
 pub trait Consumer: Send + Sync + 'static {
     /// A slow consumer delays only the applying of results.
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]);
+}
+
+/// What the cloud uses of the section `[cloud]` of the configuration, where the keys are described.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub region: String,
+    pub archive_every: Span,
+    pub hot: Span,
+    pub warm: Span,
+    pub cold: Span,
+    pub sites: Vec<SiteOfCloud>,
+    /// Their names.
+    pub sinks: Vec<String>,
+}
+
+impl Settings {
+    /// Classes of a site's records that may not be stored here.
+    fn kept_out(&self, site: &str) -> Vec<Class> {
+        let site = self.site(site);
+        if site.region == self.region { Vec::new() } else { site.bound }
+    }
+
+    fn site(&self, name: &str) -> SiteOfCloud {
+        SiteOfCloud::find(&self.sites, name)
+    }
 }
 
 /// The parts of a cloud node that are not in its configuration.
@@ -84,7 +126,7 @@ pub(crate) struct Inner {
     env: Env,
     ages: Arc<Ages>,
     tracer: Option<Arc<Tracer>>,
-    settings: CloudSettings,
+    settings: Settings,
     replicas: Arc<SiteReplicas>,
     metrics: Metrics,
     consumers: Vec<Arc<dyn Consumer>>,
@@ -107,7 +149,7 @@ impl Inner {
     fn forwarded(&self, JournalId { origin, incarnation }: JournalId) -> Seq {
         let reports = self.forwarded.lock();
         let of_sink = |name: &str| reports.get(name)?.get(&(origin, incarnation)).copied();
-        self.settings.sinks.iter().map(|sink| of_sink(&sink.name).unwrap_or_default()).min().unwrap_or(Seq(u64::MAX))
+        self.settings.sinks.iter().map(|sink| of_sink(sink).unwrap_or_default()).min().unwrap_or(Seq(u64::MAX))
     }
 
     /// The forgotten devices of a site's tenant.
@@ -147,19 +189,17 @@ pub enum CloudError {
 }
 
 impl Cloud {
-    /// Starts the actors. Deliveries are accepted once the cloud has been passed to
-    /// [`Sites::receive`](millpond_cluster::sites::Sites::receive).
+    /// Starts the actors.
     ///
     /// # Errors
     /// See [`CloudError`].
-    pub(crate) async fn start(
-        env: Env,
-        settings: CloudSettings,
+    pub async fn start(
+        settings: Settings,
         replicas: Arc<SiteReplicas>,
-        running: &DataPlane,
+        running: &DataPlaneHandle,
         parts: Parts,
     ) -> Result<Cloud, CloudError> {
-        let registry = &running.registry;
+        let (env, registry) = (running.env.clone(), &running.registry);
         let (metrics, root) = (Metrics::new(registry)?, std::sync::OnceLock::new());
         let Parts { store, mut consumers } = parts;
         let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
@@ -182,7 +222,7 @@ impl Cloud {
         let inner = Arc::new(Inner {
             env,
             ages: running.ages.clone(),
-            tracer: running.site.tracer().cloned(),
+            tracer: running.tracer.clone(),
             settings,
             replicas,
             metrics,
@@ -217,20 +257,6 @@ impl Cloud {
 
     fn downgrade(&self) -> Weak<Inner> {
         Arc::downgrade(&self.0)
-    }
-
-    /// Whether a request of another site's node is for the cloud.
-    pub(crate) fn takes(question: &Question) -> bool {
-        matches!(
-            question,
-            Question::Ledger { .. } | Question::Deliver { .. } | Question::Obey { .. } | Question::Stamps { .. }
-        )
-    }
-
-    /// Handles a request or a delivery of a site's node in its own task.
-    pub(crate) fn asked(&self, site: &str, from: Origin, question: Question, more: ReplyFrames, replies: Replies) {
-        let (cloud, site) = (self.clone(), site.to_owned());
-        self.0.env.spawn(async move { ingest::answer(&cloud, &site, from, question, more, replies).await });
     }
 
     async fn site(&self, site: &str) -> Option<ActorRef<SiteMsg>> {
@@ -276,5 +302,12 @@ impl Feed for Cloud {
 
     fn forwarded(&self, sink: &str, through: Forwarded) {
         self.0.forwarded.lock().insert(sink.to_owned(), through);
+    }
+}
+
+impl Intake for Cloud {
+    fn asked(&self, site: &str, from: Origin, question: Question, more: ReplyFrames, replies: Replies) {
+        let (cloud, site) = (self.clone(), site.to_owned());
+        self.0.env.spawn(async move { ingest::answer(&cloud, &site, from, question, more, replies).await });
     }
 }

@@ -2,9 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::{planted::{self, Bug}, time::{Span, Timestamp}};
+use millpond_core::{
+    planted::{self, Bug},
+    time::{Span, Timestamp},
+};
 use millpond_lake::{Lake, LakeError, Manifest, Partial, Series};
-use millpond_query::{self as query, ApiError, DEFAULT_TENANT, Found, Journal, NEWEST_VALUES, Query, Step, WHOLE_EVENTS, budget::Meter};
+use millpond_query::{
+    self as query, ApiError, DEFAULT_TENANT, Found, Journal, NEWEST_VALUES, Query, Step, WHOLE_EVENTS, budget::Meter,
+};
 
 use crate::{Cloud, archive::source_of};
 
@@ -25,7 +30,7 @@ impl Cloud {
     /// # Errors
     /// When the query is contradictory or something cannot be read. As long as the manifest could not be read, every
     /// query fails.
-    pub(crate) async fn find(&self, asked: &Query) -> Result<Found, ApiError> {
+    pub async fn find(&self, asked: &Query) -> Result<Found, ApiError> {
         if [WHOLE_EVENTS, NEWEST_VALUES].contains(&asked.metric.as_str()) {
             return Err(ApiError::Invalid("only nodes of the device's site support `metric=*`".into()));
         }

@@ -13,18 +13,24 @@
 mod api;
 mod site_stream;
 
-use std::{collections::BTreeMap, io, sync::{Arc, Weak}};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, Weak},
+};
 
-use millpond_node::config::CloudSettings;
 use millpond_api::cloud::AppliedDefinitions;
 use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
-use millpond_proto::uplink::{cloud_definitions::{Order, Text}, rollout::{Effect, Rollouts}};
+use millpond_proto::uplink::{
+    cloud_definitions::{Order, Text},
+    rollout::{Effect, Rollouts},
+};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::metrics::Metrics;
+use crate::{Settings, metrics::Metrics};
 
 const ROLLOUTS: &str = "control/rollouts.json";
 const FOLDER: &str = "control";
@@ -33,7 +39,7 @@ const RETRY: Span = Span::from_secs(1);
 
 pub(super) struct Control {
     env: Env,
-    settings: CloudSettings,
+    settings: Settings,
     metrics: Metrics,
     state: Mutex<State>,
     wake: Notify,
@@ -58,7 +64,7 @@ impl Control {
     ///
     /// # Errors
     /// When the state cannot be read.
-    pub async fn start(env: Env, settings: CloudSettings, metrics: Metrics) -> io::Result<Arc<Control>> {
+    pub async fn start(env: Env, settings: Settings, metrics: Metrics) -> io::Result<Arc<Control>> {
         let (mut rollouts, is_damaged) = match rollouts_file(&env).load_intact().await {
             Err(StateFileError::Damaged(_)) => (Rollouts::default(), true),
             loaded => (loaded.map_err(io::Error::other)?.unwrap_or_default(), false),

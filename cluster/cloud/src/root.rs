@@ -7,7 +7,10 @@ use async_trait::async_trait;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::oneshot;
 
-use crate::{Inner, site::{Site, SiteMsg}};
+use crate::{
+    Inner,
+    site::{Site, SiteMsg},
+};
 
 pub(super) enum RootMsg {
     Site { site: String, reply: oneshot::Sender<Option<ActorRef<SiteMsg>>> },

@@ -4,14 +4,29 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_core::{ids::{Origin, Seq}, planted::{self, Bug}, record::{self, Class, Track}, time::Span, window::WindowSpec};
+use millpond_cluster::mesh::replicas;
+use millpond_core::{
+    ids::{Origin, Seq},
+    planted::{self, Bug},
+    record::{self, Class, Track},
+    time::Span,
+    window::WindowSpec,
+};
 use millpond_env::{Mono, Worker};
-use millpond_proto::{RangeSet, replication::JournalId, uplink::{Brought, Delivery, JOURNALS_MAX, Lane, Receipt, account::Account, causal_order::Applied, intake::{Intake, Next, Waiting}}};
+use millpond_proto::{
+    RangeSet,
+    replication::JournalId,
+    uplink::{
+        Brought, Delivery, JOURNALS_MAX, Lane, Receipt,
+        account::Account,
+        causal_order::Applied,
+        intake::{Intake, Next, Waiting},
+    },
+};
 use millpond_query::feed::Ready;
 use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, Retention, Table, Usage};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
-use millpond_cluster::mesh::replicas;
 
 use crate::{Inner, JournalLine, archive::Archivable, causal_order, summaries};
 

@@ -8,6 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_api::tenants::SiteOfCloud;
 use millpond_cluster::{
     identity::Trusted,
     sites::{FirmwareLinks, Responder},
@@ -133,9 +134,12 @@ impl Responder for Service {
         {
             let mut state = self.state();
             (page.entries, page.cursor.change) = match site {
-                Some(site) => {
-                    state.catalog.exchange(self.env.now(), (site, &self.config.cloud.site(site).tenant), after, devices)
-                }
+                Some(site) => state.catalog.exchange(
+                    self.env.now(),
+                    (site, &SiteOfCloud::find(&self.sites, site).tenant),
+                    after,
+                    devices,
+                ),
                 None => {
                     (page.clouds, page.wanted) =
                         (state.site.clouds.keys().cloned().collect(), state.site.wanted.clone());

@@ -29,31 +29,47 @@ mod waves;
 
 use std::sync::Arc;
 
-use millpond_node::{config::Config, Node};
-use millpond_api::firmware::signature;
-use millpond_env::Env;
+use millpond_actors::DataPlaneHandle;
+use millpond_api::{
+    Publisher,
+    firmware::{FirmwareApi, signature},
+    tenants::SiteOfCloud,
+};
+use millpond_cluster::mesh::MeshHandle;
 use millpond_query::ApiError;
 use tokio_util::sync::DropGuard;
 
 use self::service::Service;
-pub use self::{exchange::exercise, pieces::{FILE_BYTES_MAX, PIECE_BYTES}};
+
+pub use self::{
+    exchange::exercise,
+    pieces::{FILE_BYTES_MAX, PIECE_BYTES},
+};
+
+/// What firmware gets from the rest of its node.
+pub struct Parts<'a> {
+    pub publisher: Arc<dyn Publisher>,
+    pub mesh: Option<&'a MeshHandle>,
+    /// On a cloud node: the tenants of the sites.
+    pub sites: Vec<SiteOfCloud>,
+}
 
 /// Runs until the guard is dropped.
 ///
 /// # Errors
 /// When the node's store or directory cannot be read.
-pub async fn start(env: &Env, config: &Config, node: &Node) -> Result<DropGuard, ApiError> {
-    let service = Arc::new(Service::open(env, config, node).await?);
-    node.edge.running.serve_firmware(&(service.clone() as _));
+pub async fn start(node: &DataPlaneHandle, parts: Parts<'_>) -> Result<(Arc<dyn FirmwareApi>, DropGuard), ApiError> {
+    let links = parts.mesh.map(MeshHandle::firmware_links);
+    let service = Arc::new(Service::open(node, parts).await?);
     service.spawn("rollout", Service::run);
-    if let Some(mesh) = &node.mesh {
-        mesh.firmware_links().serve(Arc::downgrade(&service) as _);
-        let [peers, clouds, files] = [(); 3].map(|()| mesh.firmware_links());
+    if let Some(links) = links {
+        let [requests, peers, clouds, files] = [(); 4].map(|()| links.clone());
+        service.spawn("responses", move |service| requests.clone().serve(service));
         service.spawn("exchange with peers", move |service| exchange::with_peers(service, peers.clone()));
         service.spawn("exchange with clouds", move |service| exchange::with_clouds(service, clouds.clone()));
         service.spawn("download", move |service| fetch::run(service, files.clone()));
     }
-    Ok(service.stop.clone().drop_guard())
+    Ok((service.clone(), service.stop.clone().drop_guard()))
 }
 
 fn require(holds: bool, problem: impl Into<String>) -> Result<(), ApiError> {

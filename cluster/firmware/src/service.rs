@@ -1,23 +1,46 @@
 //! Serves operators and devices, and saves the catalog.
 
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_actors::{JournalWriter, supervision::{Branch, Supervisor}};
-use millpond_api::{backend::Backend, devices::Fields, firmware::{Firmware, FirmwareApi, FirmwareImage, FirmwarePhase as Phase, FirmwareReport, FirmwareRollout, NewFirmwareRollout, NewImage, Offered, Piece}, notifications::NewAlert};
-use millpond_core::{ids::device_hash, record::{self, Class}, time::Span};
+use millpond_actors::{DataPlaneHandle, supervision::Branch};
+use millpond_api::{
+    Publisher, SiteApi,
+    alerts::AlertApi,
+    devices::Fields,
+    firmware::{
+        Firmware, FirmwareApi, FirmwareImage, FirmwarePhase as Phase, FirmwareReport, FirmwareRollout,
+        NewFirmwareRollout, NewImage, Offered, Piece,
+    },
+    notifications::NewAlert,
+    tenants::SiteOfCloud,
+};
+use millpond_core::{
+    ids::device_hash,
+    record::{self, Class},
+    time::Span,
+};
 use millpond_env::Env;
-use millpond_gateway::broker::Broker;
 use millpond_query::ApiError;
 use millpond_store::{Put, Table};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-use millpond_node::{config::Config, Node};
 
-use crate::{catalog::{Catalog, Entry, Image, Rollout}, conditions, exchange::Site, pieces::{File, PIECE_BYTES, Pieces}, progress::{Target, Time}, require};
+use crate::{
+    Parts,
+    catalog::{Catalog, Entry, Image, Rollout},
+    conditions,
+    exchange::Site,
+    pieces::{File, PIECE_BYTES, Pieces},
+    progress::{Target, Time},
+    require,
+};
 
 pub const TICK: Span = Span::from_millis(500);
 /// How often offers are computed again although no rollout has changed, because hours begin and states change.
@@ -26,15 +49,14 @@ const STATE_BYTES_MAX: usize = 1024;
 
 pub struct Service {
     pub env: Env,
-    pub config: Config,
+    pub sites: Vec<SiteOfCloud>,
     pub pieces: Pieces,
     pub stop: CancellationToken,
     /// Differs with each start, and so do the numbers of changes.
     pub epoch: u64,
-    backend: Arc<dyn Backend>,
-    broker: Arc<Broker>,
-    writer: JournalWriter,
-    supervisor: Supervisor,
+    node: DataPlaneHandle,
+    site: Option<Arc<dyn SiteApi>>,
+    publisher: Arc<dyn Publisher>,
     state: Mutex<State>,
     offers_changed: Notify,
 }
@@ -52,8 +74,12 @@ pub struct State {
 }
 
 impl Service {
-    pub async fn open(env: &Env, config: &Config, node: &Node) -> Result<Service, ApiError> {
-        let (running, site) = (&node.edge.running, node.site.as_deref().unwrap_or_default());
+    pub async fn open(
+        running: &DataPlaneHandle,
+        Parts { publisher, mesh, sites }: Parts<'_>,
+    ) -> Result<Service, ApiError> {
+        let (env, settings) = (&running.env, running.settings.now());
+        let site = settings.membership.as_ref().map_or("", |membership| &membership.site);
         let (reader, mut catalog) = (running.reader.clone(), Catalog::new(running.opened.origin, site));
         let rows =
             env.unblock(move || reader.list(Table::Firmware, b"", usize::MAX)).await.ok_or(ApiError::Unavailable)?;
@@ -67,14 +93,13 @@ impl Service {
             State { catalog, site: Site::default(), fetched: 0, written: saved, saved, subscribers: BTreeMap::new() };
         let service = Service {
             env: env.clone(),
-            config: config.clone(),
-            pieces: Pieces::open(env, config.store.min_free_bytes).await?,
+            sites,
+            pieces: Pieces::open(env, settings.store.min_free_bytes).await?,
             stop: CancellationToken::new(),
             epoch: device_hash(&hex::encode(env.entropy.seed("firmware epoch"))),
-            backend: running.node.clone(),
-            broker: running.broker.clone(),
-            writer: running.writer.clone(),
-            supervisor: running.supervisor.clone(),
+            node: running.clone(),
+            site: mesh.map(|mesh| mesh.api.clone() as _),
+            publisher,
             state: Mutex::new(state),
             offers_changed: Notify::new(),
         };
@@ -89,7 +114,7 @@ impl Service {
         Run: Future<Output = ()> + Send,
     {
         let service = self.clone();
-        self.supervisor.spawn(Branch::Firmware, name, &self.stop, move || task(service.clone()));
+        self.node.supervisor.spawn(Branch::Firmware, name, &self.stop, move || task(service.clone()));
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
@@ -117,7 +142,7 @@ impl Service {
             };
             let puts = changes.map(put).collect();
             state.written = head;
-            (head, self.writer.write(Class::State, Vec::new(), puts))
+            (head, self.node.writer.write(Class::State, Vec::new(), puts))
         };
         let is_stored = written.await;
         let mut state = self.state();
@@ -168,7 +193,7 @@ impl Service {
                 message,
                 severity: Default::default(),
             };
-            if let Err(error) = self.backend.report_alert(alert, "millpond").await {
+            if let Err(error) = self.node.report_alert(alert, "millpond").await {
                 tracing::warn!(%error, "the alert about a rollback could not be raised");
             }
         }
@@ -205,7 +230,7 @@ impl Service {
         if let Some((_, last)) = self.state().subscribers.get_mut(device) {
             *last = version_of(offer);
         }
-        self.broker.publish(&format!("devices/{device}/firmware/offer"), json!(offer).to_string().into(), 1, false);
+        self.publisher.publish(&format!("devices/{device}/firmware/offer"), json!(offer).to_string().into(), 1, false);
     }
 
     /// The registry entry and the reported state, if the device's rollout has conditions.
@@ -217,7 +242,7 @@ impl Service {
                 catalog.rollout_of(device).filter(|of| of.version != device.version && of.has_reached(device))?;
             (rollout.policy.when.is_some() || rollout.policy.min_battery.is_some()).then_some(())?;
         }
-        let site = self.backend.site().ok()?;
+        let site = self.site.as_ref()?;
         let mut state = site.registry_entry(name).await.ok()?;
         state.extend(site.twin(name).await.ok()?.reported.as_object()?.clone());
         Some(state)
@@ -229,9 +254,13 @@ impl Service {
         let (time, catalog) = (self.time(), &mut self.state().catalog);
         let target = catalog.offer(time, device, |catalog, rollout| {
             match catalog.image(&rollout.device_type, &rollout.version) {
-                Some(image) if self.pieces.has(&image.file) => {
-                    conditions::obstacle(rollout, time.wall, self.config.ingest.time_zone.as_deref(), device, &values)
-                }
+                Some(image) if self.pieces.has(&image.file) => conditions::obstacle(
+                    rollout,
+                    time.wall,
+                    self.node.settings.now().ingest.time_zone.as_deref(),
+                    device,
+                    &values,
+                ),
                 _ => Some("its node does not have the file".into()),
             }
         });

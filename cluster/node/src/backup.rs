@@ -18,11 +18,20 @@ pub mod settings;
 mod verify;
 mod write;
 
-use std::{io, sync::atomic::{AtomicU64, Ordering}};
+use std::{
+    io,
+    sync::atomic::{AtomicU64, Ordering},
+};
 
 use millpond_store::ReadError;
 
-pub use self::{manifest::{Manifest, manifests}, restore::{RestoreError, Restored, restore}, schedule::{Backups, LAST_FILE, Last, Metrics, last_of, save_last}, verify::{Checked, verify}, write::{Source, Written, write}};
+pub use self::{
+    manifest::{Manifest, manifests},
+    restore::{RestoreError, Restored, restore},
+    schedule::{Backups, LAST_FILE, Last, Metrics, last_of, save_last},
+    verify::{Checked, verify},
+    write::{Source, Written, write},
+};
 
 /// Files of the data directory that a backup contains. Everything else is a journal, is replicated again, or describes
 /// the running process.
@@ -66,9 +75,6 @@ impl Progress {
     }
 }
 
-
-
-
 /// The folder has no new backup. What it had before is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -88,8 +94,6 @@ pub enum BackupError {
     #[error("the backup {name} is damaged")]
     Damaged { name: String },
 }
-
-pub(crate) use self::schedule::schedule_api;
 
 #[cfg(test)]
 mod tests;

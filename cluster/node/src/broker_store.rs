@@ -4,11 +4,11 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_actors::{JournalWriter, OpenJournal, journal::ages::Ages};
 use millpond_core::record::Class;
 use millpond_env::Env;
 use millpond_gateway::broker::{Row, Store, Written, store::BrokerTable};
 use millpond_store::{Put, Reader, Table};
-use millpond_actors::{data_plane::DataPlane, journal::{ages::Ages, writer::JournalWriter}};
 
 pub struct BrokerStore {
     env: Env,
@@ -18,8 +18,8 @@ pub struct BrokerStore {
 }
 
 impl BrokerStore {
-    pub fn of(env: &Env, running: &DataPlane) -> BrokerStore {
-        let DataPlane { writer, reader, ages, .. } = running;
+    pub fn of(env: &Env, running: &OpenJournal) -> BrokerStore {
+        let OpenJournal { writer, reader, ages, .. } = running;
         BrokerStore { env: env.clone(), writer: writer.clone(), reader: reader.clone(), ages: ages.clone() }
     }
 }

@@ -7,15 +7,31 @@ pub mod tree;
 
 use std::path::PathBuf;
 
+use millpond_actors::{
+    monitoring::traces::TraceSettings,
+    settings::{
+        CheckpointSettings, MailSettings, Receiver, RetentionSettings, Settings, StoreSettings, WebhookSettings,
+    },
+};
 use millpond_api::tenants::SiteOfCloud;
-use millpond_core::{admission::Policy, alert::AlertSettings, record::Class, rule::RuleSpec, schema::{DeviceTypeSpec, SchemaSpec}, time::Span, window::WindowSpec};
+use millpond_cluster::settings::SiteSettings;
+use millpond_connectors::{
+    models::settings as models,
+    sinks::settings::{IcebergSettings, SinkSettings},
+    sources::settings::Sources,
+};
+use millpond_core::{
+    admission::Policy,
+    alert::AlertSettings,
+    rule::RuleSpec,
+    schema::{DeviceTypeSpec, SchemaSpec},
+    time::Span,
+    window::WindowSpec,
+};
 use millpond_gateway::{auth::AuthSettings, http::HttpSettings, mqtt::MqttSettings};
 use millpond_query::budget::MemorySettings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use millpond_cluster::settings::SiteSettings;
-use millpond_connectors::{models::settings as models, sinks::settings::{IcebergSettings, SinkSettings}, sources::settings::Sources};
-use millpond_actors::{monitoring::traces::TraceSettings, settings::{CheckpointSettings, MailSettings, Receiver, RetentionSettings, Settings, StoreSettings, WebhookSettings}};
 
 use crate::backup::settings::BackupSettings;
 
@@ -91,6 +107,21 @@ impl Config {
             retention: self.retention.clone(),
             checkpoint: self.checkpoint.clone(),
             membership: None,
+        }
+    }
+
+    pub fn connectors(&self) -> millpond_connectors::Settings {
+        let Config { node, sources, sinks, models, cloud, .. } = self.clone();
+        let CloudSettings { sinks: cloud_sinks, sites: cloud_sites, iceberg, .. } = cloud;
+        millpond_connectors::Settings {
+            node: node.name,
+            data: node.data,
+            sources,
+            sinks,
+            models,
+            cloud_sinks,
+            cloud_sites,
+            iceberg,
         }
     }
 
@@ -202,20 +233,17 @@ impl Default for CloudSettings {
 }
 
 impl CloudSettings {
-    /// Classes of a site's records that may not be stored here.
-    pub fn kept_out(&self, site: &str) -> Vec<Class> {
-        let site = self.site(site);
-        if site.region == self.region { Vec::new() } else { site.bound }
+    pub(crate) fn settings(&self) -> millpond_cloud::Settings {
+        let CloudSettings { region, archive_every, hot, warm, cold, sites, sinks, .. } = self.clone();
+        let sinks = sinks.into_iter().map(|sink| sink.name).collect();
+        millpond_cloud::Settings { region, archive_every, hot, warm, cold, sites, sinks }
     }
 
     /// The entry of a site, or the defaults.
     pub fn site(&self, name: &str) -> SiteOfCloud {
-        self.sites.iter().find(|site| site.site == name).cloned().unwrap_or_else(|| SiteOfCloud::unnamed(name))
+        SiteOfCloud::find(&self.sites, name)
     }
 }
-
-
-
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

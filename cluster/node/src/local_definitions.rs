@@ -5,16 +5,21 @@
 //! site's definitions. A stored definition that no longer fits the configuration is left out and logged: it never keeps
 //! the node from starting.
 
-use std::{collections::BTreeMap, sync::{Arc, OnceLock}};
+use std::collections::BTreeMap;
 
-use millpond_api::definitions::{texts_of, Changed, Definition, DefinitionApi, DefinitionStatus, Definitions, NamedText};
 use async_trait::async_trait;
-use millpond_core::{definitions::{DefinitionKind, DefinitionSet}, problem::{SpecProblem, did_you_mean}};
+use millpond_actors::DataPlaneHandle;
+use millpond_api::definitions::{
+    Changed, Definition, DefinitionApi, DefinitionStatus, Definitions, NamedText, texts_of,
+};
+use millpond_core::{
+    definitions::{DefinitionKind, DefinitionSet},
+    problem::did_you_mean,
+};
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Mutex, oneshot};
-use millpond_actors::settings::{Current, Settings};
+use tokio::sync::Mutex;
 
 use crate::config::Config;
 
@@ -24,7 +29,6 @@ pub const FILE: &str = "definitions.json";
 const DEFINITIONS_MAX: usize = 10_000;
 
 type Texts = BTreeMap<(DefinitionKind, String), String>;
-type Reconfigure = Arc<dyn Fn(Settings) -> oneshot::Receiver<Result<(), Vec<SpecProblem>>> + Send + Sync>;
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -59,39 +63,26 @@ struct Defined {
 
 /// The definitions of a node without a site.
 pub struct LocalDefinitions {
-    env: Env,
+    plane: DataPlaneHandle,
     defined: Mutex<Defined>,
-    plane: OnceLock<(Current, Reconfigure)>,
 }
 
 impl LocalDefinitions {
-    pub(crate) async fn load(env: Env, config: &Config) -> LocalDefinitions {
-        let texts = read(&env).await;
-        LocalDefinitions {
-            env,
-            defined: Mutex::new(Defined { configured: configured(config), texts }),
-            plane: OnceLock::new(),
-        }
-    }
-
     /// Applies the stored definitions to the data plane, which runs with those of the configuration.
-    pub(crate) async fn start(
-        &self,
-        current: Current,
-        reconfigure: impl Fn(Settings) -> oneshot::Receiver<Result<(), Vec<SpecProblem>>> + Send + Sync + 'static,
-    ) {
-        let _ = self.plane.set((current, Arc::new(reconfigure)));
-        let defined = self.defined.lock().await;
-        if let Err(error) = self.apply(defined.combined()).await {
+    pub async fn open(plane: &DataPlaneHandle, config: &Config) -> LocalDefinitions {
+        // Incompatible changes of schemas are not in effect.
+        let configured = DefinitionSet { schemas: plane.settings.now().schemas.clone(), ..configured(config) };
+        let defined = Defined { configured, texts: read(&plane.env).await };
+        let (set, definitions) =
+            (defined.combined(), LocalDefinitions { plane: plane.clone(), defined: Mutex::new(defined) });
+        if let Err(error) = definitions.apply(set).await {
             tracing::error!(?error, file = FILE, "the definitions of this file are not in effect");
         }
+        definitions
     }
 
     async fn apply(&self, set: DefinitionSet) -> Result<(), ApiError> {
-        let (current, reconfigure) = self.plane.get().ok_or(ApiError::Unavailable)?;
-        let DefinitionSet { schemas, device_types, windows, rules, .. } = set;
-        let settings = Settings { schemas, device_types, windows, rules, ..(*current.now()).clone() };
-        match reconfigure(settings).await {
+        match self.plane.define(set).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(problems)) => Err(ApiError::Invalid(
                 problems
@@ -134,7 +125,7 @@ impl LocalDefinitions {
             name: name.clone(),
             text: text.clone(),
         };
-        let saved = file(&self.env).save(texts.iter().map(stored).collect()).await;
+        let saved = file(&self.plane.env).save(texts.iter().map(stored).collect()).await;
         saved.map_err(|error| ApiError::Failed(error.to_string()))
     }
 }
@@ -227,7 +218,6 @@ fn head(texts: &Texts, kind: DefinitionKind) -> String {
     hasher.finalize().to_hex()[..16].to_owned()
 }
 
-
 impl Defined {
     fn combined(&self) -> DefinitionSet {
         combined(&self.configured, &self.texts)
@@ -265,35 +255,30 @@ async fn read(env: &Env) -> Texts {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
     use millpond_api::alerts::AlertQuery;
     use millpond_core::time::Span;
-    use millpond_env::testing::{self, Memory};
-    use millpond_gateway::broker::Broker;
-    use millpond_payload::tap::Tap;
-    use prometheus::Registry;
-    use millpond_actors::{DataPlane, data_plane::tests::{publish, settings, until}};
+    use millpond_env::testing::Memory;
 
     use super::*;
+    use crate::{
+        Node,
+        testing::{open, publish, until},
+    };
 
     const HIGH: &str = "when = { type = \"threshold\", metric = \"v\", op = \">\", value = 30.0 }";
 
-    async fn start(memory: &Memory, config: &Config) -> DataPlane {
-        let (env, broker, tap) = (testing::env(memory), Arc::new(Broker::new()), Arc::new(Tap::new()));
-        let settings = Settings { rules: config.rules.clone(), ..settings(1) };
-        let node = DataPlane::start(env.clone(), settings, broker, tap, Registry::new()).await.expect("it starts");
-        node.define(LocalDefinitions::load(env, config).await).await;
-        node
+    async fn start(memory: &Memory, config: &Config) -> Node {
+        open(memory, Config { rules: config.rules.clone(), ..crate::testing::config() }).await
     }
 
     fn config(rules: &str) -> Config {
         Config { rules: serde_json::from_str(rules).expect("rules"), ..Config::default() }
     }
 
-    async fn alerts(node: &DataPlane) -> Vec<(String, String)> {
+    async fn alerts(node: &Node) -> Vec<(String, String)> {
         let asked = AlertQuery { limit: 10, ..AlertQuery::default() };
-        let alerts = node.node.alerts(asked).await.expect("alerts");
+        let alerts = node.services.alerts.alerts(asked).await.expect("alerts");
         alerts.into_iter().map(|alert| (alert.rule, alert.key)).collect()
     }
 
@@ -302,23 +287,23 @@ mod tests {
         let memory = Memory::default();
         let node = start(&memory, &Config::default()).await;
         publish(&node, &["old"], 0..40).await;
-        let definitions = node.node.definitions().expect("definitions");
+        let definitions = node.services.definitions.clone();
         definitions.put_definition("rules", "high", HIGH).await.expect("a rule");
         publish(&node, &["a"], 25..35).await;
         until("the alert", async || !alerts(&node).await.is_empty()).await;
         assert_eq!(alerts(&node).await, [("high".to_owned(), "a".to_owned())]);
-        node.stop().await;
+        node.close().await;
 
         let node = start(&memory, &Config::default()).await;
-        let definitions = node.node.definitions().expect("definitions");
+        let definitions = node.services.definitions.clone();
         assert_eq!(definitions.definition("rules", "high").await.expect("it is stored").text, HIGH);
         publish(&node, &["b"], 25..35).await;
         until("the second alert", async || alerts(&node).await.len() == 2).await;
         definitions.remove_definition("rules", "high").await.expect("it is removed");
         publish(&node, &["c"], 25..35).await;
-        testing::env(&memory).sleep(Span::from_millis(1)).await;
+        node.plane.env.sleep(Span::from_millis(1)).await;
         assert_eq!(alerts(&node).await.len(), 2);
-        node.stop().await;
+        node.close().await;
     }
 
     #[tokio::test]
@@ -328,7 +313,7 @@ mod tests {
             &config(r#"[{"name":"own","when":{"type":"threshold","metric":"v","op":">","value":1e9}}]"#),
         )
         .await;
-        let definitions = node.node.definitions().expect("definitions");
+        let definitions = node.services.definitions.clone();
         for (kind, name, text) in [
             ("rules", "high", "when = 5"),
             (
@@ -347,20 +332,20 @@ mod tests {
         assert_eq!((rules.texts.len(), &*rules.configured[0].name), (0, "own"));
         let again = DefinitionSet::default().together(&[(DefinitionKind::Rules, "own", &rules.configured[0].text)]);
         assert_eq!(again, [""; 0], "its text can be written back");
-        node.stop().await;
+        node.close().await;
     }
 
     #[tokio::test]
     async fn a_window_that_a_rule_needs_stays() {
         let node = start(&Memory::default(), &Config::default()).await;
-        let definitions = node.node.definitions().expect("definitions");
+        let definitions = node.services.definitions.clone();
         let rule = "when = { type = \"window\", window = \"ten\", metric = \"v\", aggregate = \"max\", op = \">\", value = 1.0 }";
         definitions.put_definition("windows", "ten", "kind = \"tumbling\"\nsize = \"10s\"").await.expect("a window");
         definitions.put_definition("rules", "hot", rule).await.expect("a rule");
         assert!(matches!(definitions.remove_definition("windows", "ten").await, Err(ApiError::Invalid(_))));
         definitions.remove_definition("rules", "hot").await.expect("first the rule");
         definitions.remove_definition("windows", "ten").await.expect("then the window");
-        node.stop().await;
+        node.close().await;
     }
 
     #[tokio::test]

@@ -3,10 +3,7 @@
 
 use std::sync::Arc;
 
-use millpond_api::{
-    backend::Backend,
-    ingest::{Source, Submission},
-};
+use millpond_api::ingest::{IngestApi, Source, Submission};
 use millpond_core::{batch::BatchBuilder, time::Span, value::Value};
 use millpond_env::Env;
 use millpond_payload::Inbound;
@@ -30,7 +27,7 @@ pub fn device(name: &str) -> String {
 /// Submits an event periodically until `stop`, with the increase of each counter since the previous event.
 pub async fn report(
     env: Env,
-    node: Arc<dyn Backend>,
+    node: Arc<dyn IngestApi>,
     registry: Registry,
     device: String,
     every: Span,

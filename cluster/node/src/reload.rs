@@ -2,23 +2,37 @@
 
 use std::sync::Arc;
 
-use millpond_api::{audit::{AuditApi, AuditRecord, Author, RELOAD}, configuration::Reloaded};
-use millpond_core::{definitions::DefinitionKind, schema::{SchemaSpec, compatible}};
-use millpond_gateway::{auth::{Auth, AuthSettings}, broker::Broker};
+use async_trait::async_trait;
+use millpond_api::{
+    audit::{AuditApi, AuditRecord, Author, RELOAD},
+    configuration::{ConfigurationApi, Reloaded},
+};
+use millpond_core::{
+    definitions::DefinitionKind,
+    schema::{SchemaSpec, compatible},
+};
+use millpond_gateway::{
+    auth::{Auth, AuthSettings},
+    broker::Broker,
+};
 use millpond_query::ApiError;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
-use millpond_actors::audit::Trail;
 
-use crate::{config::Config, local_definitions::LocalDefinitions};
+use crate::{
+    ReadConfig,
+    config::{Config, schema::problems_of_definition},
+    local_definitions::LocalDefinitions,
+};
 
 /// The parts of a node that can change without a restart.
 pub struct Reload {
+    read: Option<ReadConfig>,
     auth: Arc<Auth>,
     broker: Arc<Broker>,
     /// `None` in a site, whose nodes share their definitions.
     definitions: Option<Arc<LocalDefinitions>>,
-    audit: Trail,
+    audit: Arc<dyn AuditApi>,
     /// The configuration in force.
     current: Mutex<Config>,
 }
@@ -26,33 +40,13 @@ pub struct Reload {
 impl Reload {
     pub(super) fn new(
         config: &Config,
+        read: Option<ReadConfig>,
         auth: Arc<Auth>,
         broker: Arc<Broker>,
         definitions: Option<Arc<LocalDefinitions>>,
-        audit: Trail,
+        audit: Arc<dyn AuditApi>,
     ) -> Reload {
-        Reload { auth, broker, definitions, audit, current: Mutex::new(config.clone()) }
-    }
-
-    /// Applies what does not need a restart. Each user, role and definition that changes gets a record in the audit trail.
-    ///
-    /// # Errors
-    /// When the users or the definitions have problems. Then they stay as they were.
-    pub async fn apply(&self, wanted: Config, by: Author) -> Result<Reloaded, ApiError> {
-        let mut current = self.current.lock().await;
-        let before = current.clone();
-        let changed = self.change(&mut current, &wanted).await;
-        // The users may have changed although the definitions were refused.
-        for (object, before, after) in different(&objects(&before), &objects(&current)) {
-            drop(
-                self.audit.record(AuditRecord { before, after, ..AuditRecord::new(by.clone(), RELOAD, object) }, None),
-            );
-        }
-        changed?;
-        let reloaded =
-            Reloaded { applied: differences(&before, &current), needs_restart: differences(&current, &wanted) };
-        tracing::info!(applied = ?reloaded.applied, needs_restart = ?reloaded.needs_restart, "configuration read again");
-        Ok(reloaded)
+        Reload { read, auth, broker, definitions, audit, current: Mutex::new(config.clone()) }
     }
 
     async fn change(&self, current: &mut Config, wanted: &Config) -> Result<(), ApiError> {
@@ -79,6 +73,34 @@ impl Reload {
             }
         }
         Ok(())
+    }
+}
+
+#[async_trait]
+impl ConfigurationApi for Reload {
+    /// Applies what does not need a restart. Each user, role and definition that changes gets a record in the audit trail.
+    /// Users or definitions with problems stay as they were.
+    async fn reload(&self, by: Author) -> Result<Reloaded, ApiError> {
+        let read = self.read.as_ref().ok_or_else(|| ApiError::Invalid("the node has no configuration file".into()))?;
+        let wanted = read()?;
+        let mut current = self.current.lock().await;
+        let before = current.clone();
+        let changed = self.change(&mut current, &wanted).await;
+        // The users may have changed although the definitions were refused.
+        for (object, before, after) in different(&objects(&before), &objects(&current)) {
+            drop(
+                self.audit.record(AuditRecord { before, after, ..AuditRecord::new(by.clone(), RELOAD, object) }, None),
+            );
+        }
+        changed?;
+        let reloaded =
+            Reloaded { applied: differences(&before, &current), needs_restart: differences(&current, &wanted) };
+        tracing::info!(applied = ?reloaded.applied, needs_restart = ?reloaded.needs_restart, "configuration read again");
+        Ok(reloaded)
+    }
+
+    fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String> {
+        problems_of_definition(kind, name, text)
     }
 }
 

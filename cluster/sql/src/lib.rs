@@ -1,7 +1,7 @@
 //! SQL queries over all tiers, executed by DataFusion.
 //!
 //! There is one table, [`readings`](table), with a row for each value of each event of a tenant's sites. Queries are
-//! read-only. They run one after the other, with limited memory and duration, so that queries do not impede deliveries.
+//! read-only, and have limited memory.
 
 mod bounds;
 mod rows;
@@ -9,50 +9,47 @@ mod table;
 
 use std::sync::Arc;
 
-use datafusion::{arrow::{array::{Array, AsArray, RecordBatch}, datatypes::{DataType, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, SchemaRef, UInt8Type, UInt16Type, UInt32Type, UInt64Type}, error::ArrowError, util::display::{ArrayFormatter, FormatOptions}}, error::DataFusionError, execution::{context::{SQLOptions, SessionConfig, SessionContext}, disk_manager::{DiskManagerBuilder, DiskManagerMode}, memory_pool::GreedyMemoryPool, runtime_env::RuntimeEnvBuilder}};
+use datafusion::{
+    arrow::{
+        array::{Array, AsArray, RecordBatch},
+        datatypes::{
+            DataType, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, SchemaRef, UInt8Type,
+            UInt16Type, UInt32Type, UInt64Type,
+        },
+        error::ArrowError,
+        util::display::{ArrayFormatter, FormatOptions},
+    },
+    error::DataFusionError,
+    execution::{
+        context::{SQLOptions, SessionConfig, SessionContext},
+        disk_manager::{DiskManagerBuilder, DiskManagerMode},
+        memory_pool::GreedyMemoryPool,
+        runtime_env::RuntimeEnvBuilder,
+    },
+};
 use futures_util::StreamExt;
-use millpond_query::{sql::{SqlAnswer, SqlColumn}, ApiError, DEFAULT_TENANT, Json, budget::{Meter, bytes_of}};
-use millpond_api::cloud::SqlQuery;
-use millpond_core::time::Span;
-use millpond_cloud::Cloud;
+use millpond_query::{
+    ApiError, Json,
+    budget::{Meter, bytes_of},
+    sql::{SqlAnswer, SqlColumn},
+};
 
-use crate::table::Readings;
+pub use self::table::Readings;
 
 /// Maximum memory of a query for sorting, grouping and joining.
 const MEMORY_BYTES: usize = 128 << 20;
-const LONGEST: Span = Span::from_secs(60);
-const ROWS_DEFAULT: usize = 10_000;
-const ROWS_MAX: usize = 100_000;
 /// Number of rows that DataFusion processes together.
 const BATCH: usize = 8 << 10;
 
-impl Cloud {
-    /// Executes `sql` on the sites of `tenant` and returns at most `limit` rows (default 10,000, maximum 100,000).
-    ///
-    /// # Errors
-    /// When the query is invalid or exceeds a limit, or something cannot be read.
-    pub(super) async fn answer_sql(&self, query: SqlQuery, meter: &Meter) -> Result<SqlAnswer, ApiError> {
-        let SqlQuery { sql, limit, tenant } = query;
-        let limit = limit.map_or(ROWS_DEFAULT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-        if !(1..=ROWS_MAX).contains(&limit) {
-            return Err(ApiError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
-        }
-        let tenant = tenant.as_deref().unwrap_or(DEFAULT_TENANT);
-        let answer = self.0.env.timeout(LONGEST, async {
-            let _turn = self.0.sql.acquire().await;
-            let readings =
-                Readings { env: self.0.env.clone(), tenant: tenant.to_owned(), tiers: self.tiers(tenant).await? };
-            answer(readings, &sql, limit, meter).await.map_err(|error| told(&error))
-        });
-        answer.await.unwrap_or_else(|_| {
-            Err(ApiError::Invalid(format!(
-                "the query takes longer than {LONGEST}: select a shorter time range or fewer devices"
-            )))
-        })
-    }
+/// Executes `sql` and returns at most `limit` rows.
+///
+/// # Errors
+/// When the query is invalid or exceeds a limit, or something cannot be read.
+pub async fn answer(readings: Readings, sql: &str, limit: usize, meter: &Meter) -> Result<SqlAnswer, ApiError> {
+    execute(readings, sql, limit, meter).await.map_err(|error| told(&error))
 }
 
-async fn answer(readings: Readings, sql: &str, limit: usize, meter: &Meter) -> Result<SqlAnswer, DataFusionError> {
+async fn execute(readings: Readings, sql: &str, limit: usize, meter: &Meter) -> Result<SqlAnswer, DataFusionError> {
     // Runs as one task on the calling executor. Nothing is spawned.
     let config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH).with_information_schema(true);
     let runtime = RuntimeEnvBuilder::new()

@@ -4,25 +4,42 @@
 use std::{fmt, ops::ControlFlow, sync::Arc};
 
 use async_trait::async_trait;
-use datafusion::{arrow::{array::RecordBatch, datatypes::SchemaRef}, catalog::{Session, TableProvider}, error::{DataFusionError, Result}, execution::{SendableRecordBatchStream, TaskContext}, logical_expr::{Expr, TableProviderFilterPushDown, TableType}, physical_plan::{ExecutionPlan, stream::RecordBatchStreamAdapter, streaming::{PartitionStream, StreamingTableExec}}};
+use datafusion::{
+    arrow::{array::RecordBatch, datatypes::SchemaRef},
+    catalog::{Session, TableProvider},
+    error::{DataFusionError, Result},
+    execution::{SendableRecordBatchStream, TaskContext},
+    logical_expr::{Expr, TableProviderFilterPushDown, TableType},
+    physical_plan::{
+        ExecutionPlan,
+        stream::RecordBatchStreamAdapter,
+        streaming::{PartitionStream, StreamingTableExec},
+    },
+};
 use futures_util::stream;
 use millpond_core::time::Timestamp;
-use millpond_env::Env;
-use millpond_lake::{Filter, LakeError, Row, Scan};
+use millpond_lake::{Filter, Lake, LakeError, Manifest, Row, Scan};
 use millpond_query::{ApiError, Journal, Wanted, each_event};
 use tokio::sync::mpsc;
-use millpond_cloud::query::Tiers;
 
-use crate::{BATCH, bounds::Bounds, rows::{Reading, Rows, SCHEMA}};
+use crate::{
+    BATCH,
+    bounds::Bounds,
+    rows::{Reading, Rows, SCHEMA},
+};
 
 /// Maximum number of batches from the journals that wait to be processed.
 const AHEAD: usize = 2;
 
 /// All readings of a tenant at the time of the query.
-pub(super) struct Readings {
-    pub env: Env,
+#[derive(Clone)]
+pub struct Readings {
     pub tenant: String,
-    pub tiers: Tiers,
+    /// Snapshots of the replicas without their archived records, each with the name of its site.
+    pub journals: Vec<(String, Journal)>,
+    pub archived: Option<(Lake, Arc<Manifest>)>,
+    /// Runs a job off the executor.
+    pub unblock: Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>,
 }
 
 impl fmt::Debug for Readings {
@@ -58,23 +75,15 @@ impl TableProvider for Readings {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let columns = projection.cloned().unwrap_or_else(|| (0..SCHEMA.fields().len()).collect());
         let schema = Arc::new(SCHEMA.project(&columns)?);
-        let part = Arc::new(Part {
-            env: self.env.clone(),
-            tiers: self.tiers.clone(),
-            tenant: self.tenant.clone(),
-            bounds: Bounds::of(filters),
-            schema: schema.clone(),
-            columns,
-        });
+        let part =
+            Arc::new(Part { readings: self.clone(), bounds: Bounds::of(filters), schema: schema.clone(), columns });
         Ok(Arc::new(StreamingTableExec::try_new(schema, vec![part], None, None, false, limit)?))
     }
 }
 
 /// The readings that a query selects.
 struct Part {
-    env: Env,
-    tiers: Tiers,
-    tenant: String,
+    readings: Readings,
     bounds: Bounds,
     schema: SchemaRef,
     columns: Vec<usize>,
@@ -95,7 +104,7 @@ impl PartitionStream for Part {
         let rows = Rows::new(self.schema.clone(), &self.columns);
         let flow = Flow {
             recent: Some(self.recent()),
-            archived: self.tiers.archived.as_ref().map(|(lake, manifest)| lake.rows(manifest, self.filter())),
+            archived: self.readings.archived.as_ref().map(|(lake, manifest)| lake.rows(manifest, self.filter())),
             metric: self.bounds.metric.clone(),
             rows,
         };
@@ -112,7 +121,7 @@ type Batches = mpsc::Receiver<Result<Option<RecordBatch>>>;
 impl Part {
     fn filter(&self) -> Filter {
         Filter {
-            tenant: Some(self.tenant.clone()),
+            tenant: Some(self.readings.tenant.clone()),
             device: self.bounds.device.clone(),
             metric: self.bounds.metric.clone(),
             start: (self.bounds.start > Timestamp(i64::MIN)).then_some(self.bounds.start),
@@ -125,24 +134,21 @@ impl Part {
         let (batches, recent) = mpsc::channel(AHEAD);
         let bounds = self.bounds.clone();
         let mut rows = Rows::new(self.schema.clone(), &self.columns);
-        let (env, journals) = (self.env.clone(), self.tiers.journals.clone());
-        self.env.spawn(async move {
-            let job = move || {
-                let read =
-                    journals.iter().try_for_each(|(site, journal)| read(site, journal, &bounds, &mut rows, &batches));
-                let last = match read {
-                    Ok(()) if rows.len() > 0 => rows.take().map(Some).map_err(DataFusionError::from),
-                    Ok(()) => Ok(None),
-                    Err(error) => Err(DataFusionError::External(Box::new(error))),
-                };
-                let ends = matches!(last, Ok(None) | Err(_));
-                // The receiver is closed when the query was aborted.
-                if batches.blocking_send(last).is_ok() && !ends {
-                    let _ = batches.blocking_send(Ok(None));
-                }
+        let journals = self.readings.journals.clone();
+        (self.readings.unblock)(Box::new(move || {
+            let read =
+                journals.iter().try_for_each(|(site, journal)| read(site, journal, &bounds, &mut rows, &batches));
+            let last = match read {
+                Ok(()) if rows.len() > 0 => rows.take().map(Some).map_err(DataFusionError::from),
+                Ok(()) => Ok(None),
+                Err(error) => Err(DataFusionError::External(Box::new(error))),
             };
-            env.unblock(job).await;
-        });
+            let ends = matches!(last, Ok(None) | Err(_));
+            // The receiver is closed when the query was aborted.
+            if batches.blocking_send(last).is_ok() && !ends {
+                let _ = batches.blocking_send(Ok(None));
+            }
+        }));
         recent
     }
 }

@@ -3,8 +3,8 @@
 //! They have an authority of their own, with ECDSA keys: browsers and many devices do not accept the Ed25519 keys of a
 //! site's nodes. And what it signs is no node of the site.
 
+use millpond_api::certificates::ClientCertificate;
 use millpond_core::time::{Span, Timestamp};
-use millpond_gateway::listeners::ClientCertificate;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, date_time_ymd,

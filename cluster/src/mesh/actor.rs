@@ -1,21 +1,50 @@
 //! The actor of the mesh. It passes what happens to [`MeshCore`], which decides, and carries out the effects.
 
-use std::{panic::{AssertUnwindSafe, catch_unwind}, sync::Arc};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
-use millpond_node::config::Config;
-use millpond_actors::{settings::Current, journal::replica::Replica};
+use millpond_actors::{DataPlaneHandle, journal::replica::Replica};
+use millpond_api::Publisher;
 use millpond_core::{definitions::DefinitionSet, ids::Seq, record::Track, time::Span};
 use millpond_env::{Env, StdRng};
-use millpond_proto::{mesh::{Effect, Input, MeshCore, StateRecord, Time}, replication::JournalId, wire::{self, Message}};
+use millpond_proto::{
+    mesh::{Effect, Input, MeshCore, StateRecord, Time},
+    replication::JournalId,
+    wire::{self, Message},
+};
+use millpond_query::budget::Budgets;
 use millpond_store::{ReadError, Reader};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::{MeshError, alerts::Alerts, commands::PendingCommands, credentials::Credentials, data_plane::DataPlaneAccess, data_plane_port::Arriving, documents::PendingEdits, journal_writer::{JournalQueues, Then}, links::Connections, metrics::MeshMetrics, record_reader::{heads, state_records}, replicas::{Done, Open, Replicas}, replication, scrub, start, troubles::Reports, twins::TwinCharges};
-use crate::{identity::NodeIdentity, rehearsal::RehearsalOptions, sites::Sites, transport::{Event, Transport}};
+use super::{
+    MeshError,
+    alerts::Alerts,
+    commands::PendingCommands,
+    credentials::Credentials,
+    data_plane_port::Arriving,
+    documents::PendingEdits,
+    journal_writer::{JournalQueues, Then},
+    links::Connections,
+    metrics::MeshMetrics,
+    record_reader::{heads, state_records},
+    replicas::{Done, Open, Replicas},
+    replication, scrub, start,
+    troubles::Reports,
+    twins::TwinCharges,
+};
+use crate::{
+    identity::NodeIdentity,
+    rehearsal::RehearsalOptions,
+    settings::SiteSettings,
+    sites::{self, Sites},
+    transport::{Event, Transport},
+};
 
 const TICK: Span = Span::from_millis(100);
 
@@ -50,19 +79,21 @@ pub(super) struct MeshActor;
 
 pub(super) struct Arguments {
     pub env: Env,
-    pub config: Arc<Config>,
+    pub config: Arc<SiteSettings>,
     /// The definitions of this node, below those of the site.
     pub definitions: DefinitionSet,
-    pub settings: Current,
+
     pub identity: Arc<NodeIdentity>,
     pub provider: Arc<CryptoProvider>,
-    pub node: DataPlaneAccess,
+    pub node: DataPlaneHandle,
+    pub publisher: Arc<dyn Publisher>,
+    pub budgets: Arc<Budgets>,
     pub transport: Transport,
     pub options: RehearsalOptions,
     /// Replicas that were on disk at the start.
     pub found: Vec<(JournalId, Open)>,
     pub shared: SharedReplicas,
-    pub sites: Sites,
+    pub sites: sites::Parts,
 }
 
 /// The open replicas, for readers outside the actor.
@@ -71,9 +102,11 @@ pub(super) type SharedReplicas = Arc<Mutex<Vec<Replica>>>;
 /// What all parts of the mesh use.
 pub(super) struct Context {
     pub env: Env,
-    pub config: Arc<Config>,
-    pub settings: Current,
-    pub node: DataPlaneAccess,
+    pub config: Arc<SiteSettings>,
+
+    pub node: DataPlaneHandle,
+    pub publisher: Arc<dyn Publisher>,
+    pub budgets: Arc<Budgets>,
     pub actor: ActorRef<MeshMsg>,
     pub transport: Transport,
     pub metrics: MeshMetrics,
@@ -116,10 +149,22 @@ pub(crate) struct Mesh {
 
 impl Mesh {
     fn new(args: Arguments, actor: ActorRef<MeshMsg>) -> Result<Mesh, MeshError> {
-        let me = JournalId { origin: args.identity.origin, incarnation: args.node.incarnation };
+        let me = JournalId { origin: args.identity.origin, incarnation: args.node.opened.incarnation };
         let fixed = start::settings(&args, me);
         let Arguments {
-            env, config, settings, identity, provider, node, transport, options, found, shared, sites, ..
+            env,
+            config,
+            identity,
+            provider,
+            node,
+            publisher,
+            budgets,
+            transport,
+            options,
+            found,
+            shared,
+            sites,
+            ..
         } = args;
         let found: Vec<(JournalId, Open)> = found.into_iter().filter(|(journal_id, _)| *journal_id != me).collect();
         let saved = start::saved(&node.reader, &identity, &found)?;
@@ -133,17 +178,18 @@ impl Mesh {
         let tell = Arc::new(move |done| {
             let _ = to.cast(MeshMsg::Replica(done));
         });
-        let retention = millpond_actors::retention_of_copies(&config);
+        let retention = config.retention(&node.settings.now().retention);
+        let sites = Sites::new(&node, me, transport.clone(), actor.clone(), sites)?;
         let mut mesh = Mesh {
             replicas: Replicas::new(env.clone(), node.ages.clone(), retention, tell),
             shared,
             credentials: Credentials::new(&env, identity, provider, options.certificate_life),
             journal: JournalQueues::new(&env, &node.writer, &actor),
             read_to: Seq(0),
-            checkpoint: node.site.checkpoint(),
+            checkpoint: node.progress.checkpoint(),
             permits: Arc::new(Semaphore::new(replication::PERMITS)),
             connections: Connections::default(),
-            alerts: Alerts { sent: node.site.head(), published: Default::default() },
+            alerts: Alerts { sent: node.progress.head(), published: Default::default() },
             reports: Reports::default(),
             edits: PendingEdits::default(),
             commands: PendingCommands::default(),
@@ -155,8 +201,9 @@ impl Mesh {
                 metrics: MeshMetrics::new(&node.registry)?,
                 env,
                 config,
-                settings,
                 node,
+                publisher,
+                budgets,
                 actor,
                 transport,
                 sites,
@@ -211,7 +258,7 @@ impl Mesh {
     fn fail(&self) {
         self.context.metrics.panics.inc();
         self.connections.close_all("internal error");
-        (self.context.node.end)("the mesh panicked".to_owned());
+        self.context.node.end("the mesh panicked");
         self.context.actor.stop(None);
     }
 
@@ -264,7 +311,7 @@ impl Mesh {
             }
             Err(error) => tracing::debug!(%error, "the journal could not be read; retrying"),
         }
-        let checkpoint = self.context.node.site.checkpoint();
+        let checkpoint = self.context.node.progress.checkpoint();
         if checkpoint > self.checkpoint {
             self.checkpoint = checkpoint;
             self.send_checkpoint();

@@ -86,7 +86,7 @@ impl Mesh {
             "body": command.body,
             "deadline": command.deadline.as_millis(),
         });
-        self.context.node.broker.publish(&topic, payload.to_string().into(), 1, false);
+        self.context.publisher.publish(&topic, payload.to_string().into(), 1, false);
     }
 
     fn hand_over(&self, to: millpond_core::ids::Origin, command: Command) {

@@ -1,21 +1,37 @@
-//! The mesh as the data plane and the gateway see it: implements [`ClusterPort`]. The interfaces of the site's API are
-//! implemented next to their subjects, such as `twins.rs`.
+//! The mesh as the node's services and its data plane use it. The traits of the site's API are implemented next to their
+//! subjects, such as `twins.rs`.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use millpond_actors::{ingest::handover::Arrived, site::ClusterPort, journal::replica::Replica};
-use millpond_api::{cloud::CloudApi, devices::DeviceQuery, other_sites::{OtherSiteApi, Question, Uplinks}, windows::PaneQuery};
-use millpond_core::{admission::Known, record::Track, time::{Span, Timestamp}, window::{Pane, WindowSpec}};
+use millpond_actors::{
+    ingest::handover::{Arrived, Homes},
+    journal::replica::Replica,
+};
+use millpond_api::{
+    SiteApi,
+    devices::DeviceQuery,
+    other_sites::{OtherSiteApi, Question, Uplinks},
+};
+use millpond_core::{admission::Known, time::Span};
 use millpond_env::Env;
-use millpond_proto::{mesh::{Arrival, Asked, Input}, wire::{self, Request}};
-use millpond_query::{self as query, ApiError, DEFAULT_TENANT, Found, Json, MetricUnits, Query, warnings::{Listed, Warnings}};
+use millpond_proto::{
+    mesh::{Arrival, Asked, Input},
+    wire::{self, Request},
+};
+use millpond_query::{self as query, ApiError, Json, MetricUnits, warnings::Listed};
 use ractor::ActorRef;
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{MeshMsg, SharedReplicas, actor::{Mesh, call}, journal_writer::Reply, peer_requests::{ask, ask_all, ask_seen}, query_plan::TIMEOUT};
-use crate::{sites::{Sites, WeakSites}, transport::Link};
+use super::{
+    MeshMsg, SharedReplicas,
+    actor::{Mesh, call},
+    journal_writer::Reply,
+    peer_requests::{ask, ask_all, ask_seen},
+    query_plan::TIMEOUT,
+};
+use crate::{sites::Sites, transport::Link};
 
 const AGAIN: Span = Span::from_millis(100);
 /// Timeout of the first node that is queried for what is known of devices.
@@ -53,21 +69,16 @@ impl Mesh {
     }
 }
 
-pub(super) struct DataPlanePort {
+pub struct DataPlanePort {
     pub(super) env: Env,
     actor: ActorRef<MeshMsg>,
     copies: SharedReplicas,
-    /// Weak, because `Sites` holds the node's connection to the site, which holds this.
-    sites: WeakSites,
+    pub(super) sites: Sites,
 }
 
 impl DataPlanePort {
-    pub fn new(env: Env, actor: ActorRef<MeshMsg>, copies: SharedReplicas, sites: &Sites) -> DataPlanePort {
-        DataPlanePort { env, actor, copies, sites: sites.downgrade() }
-    }
-
-    pub(super) fn sites(&self) -> Result<Sites, ApiError> {
-        self.sites.upgrade().ok_or(ApiError::Unavailable)
+    pub(super) fn new(env: Env, actor: ActorRef<MeshMsg>, copies: SharedReplicas, sites: Sites) -> DataPlanePort {
+        DataPlanePort { env, actor, copies, sites }
     }
 
     /// Queries all links concurrently for what they know of devices. Returns the devices for which too few responded,
@@ -120,13 +131,13 @@ impl DataPlanePort {
 #[async_trait]
 impl OtherSiteApi for DataPlanePort {
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
-        Ok(self.sites()?.uplinks())
+        Ok(self.sites.uplinks())
     }
 
     /// Handled by this node, or by the first node of the site that fetches records from the other one.
     async fn query_other_site(&self, site: &str, question: Question) -> Result<Json, ApiError> {
         let body = json!({ "site": site, "question": question });
-        if let Some(answer) = self.sites()?.answer(site, question).await {
+        if let Some(answer) = self.sites.answer(site, question).await {
             return answer;
         }
         let mut responded = BTreeSet::new();
@@ -155,29 +166,19 @@ impl OtherSiteApi for DataPlanePort {
     }
 }
 
-#[async_trait]
-impl ClusterPort for DataPlanePort {
-    fn copies(&self) -> Vec<Replica> {
+impl DataPlanePort {
+    /// The replicas on this node.
+    pub fn copies(&self) -> Vec<Replica> {
         self.copies.lock().clone()
     }
 
-    async fn search(&self, query: &Query) -> Result<(Found, Warnings), ApiError> {
-        self.search_site(query).await
-    }
-
-    async fn has_other_journals(&self) -> Result<bool, ApiError> {
+    /// Whether the site may have events outside of this node's journal.
+    pub async fn has_other_journals(&self) -> Result<bool, ApiError> {
         self.read(|mesh| !mesh.core.has_no_other_journals() || mesh.core.is_isolated()).await
     }
 
-    async fn panes(&self, spec: WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
-        self.list_panes(spec, asked).await
-    }
-
-    async fn not_replicated(&self, track: Track, start: Timestamp) -> Result<Warnings, ApiError> {
-        self.lacking_here(track, start).await
-    }
-
-    async fn metric_units(&self) -> Result<MetricUnits, ApiError> {
+    /// The metrics in the newest records of the replicas, and of the peers that respond.
+    pub async fn metric_units(&self) -> Result<MetricUnits, ApiError> {
         let (here, links) = self.read(|mesh| (mesh.metric_units(false), mesh.reachable())).await?;
         let mut units = here.await;
         for (_, more) in ask_all(&self.env, links, METRICS, &json!({})).await {
@@ -186,13 +187,22 @@ impl ClusterPort for DataPlanePort {
         Ok(units)
     }
 
-    async fn find(&self, query: &Query) -> Option<Result<Found, ApiError>> {
-        match self.sites() {
-            Ok(sites) => Some(sites.cloud()?.find(query).await),
-            Err(error) => Some(Err(error)),
-        }
+    /// Adds the devices of the registry and of other nodes to `here`, those that this node has received events from.
+    pub async fn merge_devices(&self, asked: DeviceQuery, here: Vec<Json>) -> Result<Listed<Json>, ApiError> {
+        self.call(move |mesh, reply| mesh.devices(asked, here, reply)).await
     }
 
+    /// The same for one device, with a field `warnings` if nodes did not respond.
+    pub async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, ApiError> {
+        let name = device.to_owned();
+        self.call(move |mesh, reply| mesh.device(&name, here, reply)).await
+    }
+}
+
+impl SiteApi for DataPlanePort {}
+
+#[async_trait]
+impl Homes for DataPlanePort {
     async fn arrive(&self, devices: &[String], patience: Span) -> Arrived {
         let begun = self.env.now();
         let (mut arrived, mut wanted, mut homes) = (Arrived::default(), devices.to_vec(), None);
@@ -218,53 +228,5 @@ impl ClusterPort for DataPlanePort {
 
     fn listens(&self, device: &str, on: bool) {
         let _ = self.actor.cast(MeshMsg::Input(Input::Subscribed { device: device.to_owned(), on }));
-    }
-
-    fn cloud(&self) -> Result<Arc<dyn CloudApi>, ApiError> {
-        let sites = self.sites()?;
-        let cloud = sites.cloud().ok_or_else(|| ApiError::NotFound("this node does not belong to a cloud".into()))?;
-        Ok(Arc::new(cloud.clone()))
-    }
-
-    async fn merge_devices(&self, asked: DeviceQuery, here: Vec<Json>) -> Result<Listed<Json>, ApiError> {
-        let DeviceQuery { after, tenant, only, limit } = asked.clone();
-        let from = after.unwrap_or_default();
-        let of_site = async || self.call(move |mesh, reply| mesh.devices(asked, here, reply)).await;
-        let sites = self.sites()?;
-        let Some(cloud) = sites.cloud() else { return of_site().await };
-        // The cloud's own site belongs to the default tenant.
-        let is_own = tenant.as_deref().is_none_or(|tenant| tenant == DEFAULT_TENANT);
-        let Listed { items: mut all, warnings } = if is_own { of_site().await? } else { Listed::complete(Vec::new()) };
-        let name = |device: &Json| device["device_id"].as_str().unwrap_or_default().to_owned();
-        all.extend(
-            cloud
-                .devices(tenant.as_deref())
-                .await?
-                .into_iter()
-                .filter(|device| name(device) > from && only.matches_json(device)),
-        );
-        all.sort_by_key(name);
-        all.truncate(limit);
-        Ok(Listed { items: all, warnings })
-    }
-
-    async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, ApiError> {
-        let name = device.to_owned();
-        let found = self.call(move |mesh, reply| mesh.device(&name, here, reply)).await;
-        let sites = self.sites()?;
-        match (found, sites.cloud()) {
-            (Err(ApiError::NotFound(unknown)), Some(cloud)) => {
-                let mut of_sites = cloud.devices(None).await?.into_iter();
-                of_sites.find(|row| row["device_id"] == device).ok_or(ApiError::NotFound(unknown))
-            }
-            (found, _) => found,
-        }
-    }
-
-    async fn metric_names(&self, tenant: Option<&str>) -> Result<BTreeSet<String>, ApiError> {
-        match self.sites()?.cloud() {
-            Some(cloud) => cloud.metric_names(tenant.unwrap_or(DEFAULT_TENANT)).await,
-            None => Ok(BTreeSet::new()),
-        }
     }
 }

@@ -5,9 +5,8 @@ mod scan;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_actors::{JournalWriter, site::Site};
+use millpond_actors::{DataPlaneHandle, journal::progress::JournalProgress};
 use millpond_core::{
-    admission::Known,
     ids::{Incarnation, Origin, Seq},
     planted::{self, Bug},
     record::{self, Class, Hlc, LeftOut, RecordKind, Track},
@@ -27,7 +26,6 @@ use millpond_proto::{
 };
 use millpond_store::{Append, Put, ReadError, Reader, Table};
 use ractor::ActorRef;
-use tokio::sync::oneshot;
 
 use super::{
     MeshMsg,
@@ -54,7 +52,7 @@ struct Task {
     finality: BTreeMap<Origin, Finality>,
     arrivals: Arc<Arrivals>,
     absent: Absent,
-    known: Arc<dyn Fn(Vec<String>) -> oneshot::Receiver<Vec<Known>> + Send + Sync>,
+    node: DataPlaneHandle,
 }
 
 /// The journals that no peer of a round has as its own, with their replicas on this node.
@@ -76,10 +74,10 @@ impl Mesh {
         if self.read_own(last[Track::Results as usize]).is_err() {
             return;
         }
-        let before = finality_of(&self.context.node.site);
+        let before = finality_of(&self.context.node.progress);
         let plan = match self.core.deduplicate(time, (last[Track::Raw as usize], head), before) {
             Next::Wait => return,
-            Next::AllFinal => return self.context.node.site.set_compared(head),
+            Next::AllFinal => return self.context.node.progress.set_compared(head),
             Next::Round(plan) => plan,
         };
         let node = &self.context.node;
@@ -95,14 +93,14 @@ impl Mesh {
             records: plan.records,
             finality: finality.chain([(REPLICAS, before)]).collect(),
             absent: self.absent(&peers),
-            known: node.known.clone(),
+            node: node.clone(),
             peers,
             arrivals: self.core.dedup().arrivals(),
         };
         let (excluded_events, twice) =
             (self.context.metrics.left_out.clone(), self.context.metrics.forwarded_twice.clone());
-        let (writer, rebuild, site) = (node.writer.clone(), node.rebuild.clone(), node.site.clone());
-        let incarnation = node.incarnation;
+        let (node, writer, progress) = (node.clone(), node.writer.clone(), node.progress.clone());
+        let incarnation = node.opened.incarnation;
         self.context.env.spawn(async move {
             let round = async {
                 let excluded = task.run().await?;
@@ -114,16 +112,16 @@ impl Mesh {
                         let _ = reply.send(());
                     })
                     .await;
-                    exclude(&writer, &site, &excluded, rebuild).await.then_some(()).ok_or(Outcome::Failed)?;
+                    exclude(&node, &excluded).await.then_some(()).ok_or(Outcome::Failed)?;
                     excluded_events.inc_by(excluded.iter().map(LeftOut::events).sum::<usize>() as u64);
                     twice.inc_by(report_final(&excluded, before.settled));
                 }
                 if plan.is_complete {
-                    site.set_compared(head);
+                    progress.set_compared(head);
                 } else {
                     // A full disk is no reason to hold the events back.
                     writer.write(Class::State, Vec::new(), vec![settled_put(incarnation, head)]).await;
-                    site.settle(head);
+                    progress.settle(head);
                 }
                 Ok(())
             };
@@ -136,8 +134,8 @@ impl Mesh {
     pub(super) fn resume_finality(&self) -> Result<(), ReadError> {
         let node = &self.context.node;
         let row = node.reader.get(Table::Meta, SETTLED_ROW)?.and_then(|row| record::decode(&row).ok());
-        if let Some((_, settled)) = row.filter(|(of, _): &(Incarnation, Seq)| *of == node.incarnation) {
-            node.site.settle(settled);
+        if let Some((_, settled)) = row.filter(|(of, _): &(Incarnation, Seq)| *of == node.opened.incarnation) {
+            node.progress.settle(settled);
         }
         Ok(())
     }
@@ -173,7 +171,7 @@ impl Mesh {
     /// Responds with those of the peer's events that this node knows.
     pub(super) fn report_known_claims(&self, claims: Vec<Claim>, replies: Replies) {
         let devices = claims.iter().map(|claim| claim.device.clone()).collect();
-        let known = (self.context.node.known)(devices);
+        let known = self.context.node.known(devices);
         self.context.env.spawn(async move {
             // An empty list would let the peer keep events that also count here.
             let reply = known.await.map_or(Reply::Unknown, |known| Reply::Known(events::known_claims(&known, &claims)));
@@ -184,7 +182,7 @@ impl Mesh {
     /// Responds with those of the peer's events of a device that this journal also has.
     pub(super) fn report_doubles(&self, from: Origin, request: Request, replies: Replies) {
         // Read before the exclusions, so that an event which is excluded meanwhile is not reported as final.
-        let finality = self.core.dedup().finality_with(from, finality_of(&self.context.node.site));
+        let finality = self.core.dedup().finality_with(from, finality_of(&self.context.node.progress));
         let (reader, arrivals) = (self.context.node.reader.clone(), self.core.dedup().arrivals());
         self.respond_with(replies, move || scan::compare(&reader, &arrivals, finality, &request));
     }
@@ -259,7 +257,7 @@ impl Task {
     async fn ask_replicas(&self, request: Request) -> Result<Reply, Outcome> {
         if let Request::Known { claims } = &request {
             // They may have any event that this node's gate would recognize.
-            let known = (self.known)(claims.iter().map(|claim| claim.device.clone()).collect()).await;
+            let known = self.node.known(claims.iter().map(|claim| claim.device.clone()).collect()).await;
             return Ok(Reply::Known(events::known_claims(&known.map_err(|_| Outcome::Failed)?, claims)));
         }
         let (readers, here) = (self.absent.readers.clone(), request.clone());
@@ -276,10 +274,10 @@ impl Task {
     }
 }
 
-fn finality_of(site: &Site) -> Finality {
+fn finality_of(progress: &JournalProgress) -> Finality {
     // In this order, so that `settled` is never the lower one.
-    let compared = site.compared();
-    Finality { settled: site.settled(), compared }
+    let compared = progress.compared();
+    Finality { settled: progress.settled(), compared }
 }
 
 fn settled_put(incarnation: Incarnation, settled: Seq) -> Put {
@@ -319,13 +317,8 @@ async fn homes_of(env: &Env, actor: &ActorRef<MeshMsg>, link: &Link, query: Home
 
 /// Writes the exclusions and rebuilds the windows without these events. No checkpoint may be kept in between, because
 /// it would still contain them.
-async fn exclude(
-    writer: &JournalWriter,
-    site: &Site,
-    excluded: &[LeftOut],
-    rebuild: Arc<dyn Fn() -> oneshot::Receiver<()> + Send + Sync>,
-) -> bool {
-    site.doubt(true);
+async fn exclude(node: &DataPlaneHandle, excluded: &[LeftOut]) -> bool {
+    node.checkpoints.suspend();
     let record = |excluded: &[LeftOut]| Append {
         kind: RecordKind::LeftOut,
         hlc: Hlc::default(),
@@ -335,9 +328,9 @@ async fn exclude(
         devices: Vec::new(),
         payload: record::encode(&excluded).into(),
     };
-    if !writer.write(Class::State, Append::split(excluded, record), Vec::new()).await {
+    if !node.writer.write(Class::State, Append::split(excluded, record), Vec::new()).await {
         return false;
     }
-    let _ = rebuild().await;
+    let _ = node.rebuild().await;
     true
 }

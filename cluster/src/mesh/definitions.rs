@@ -3,12 +3,29 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_api::definitions::{texts_of, self as api};
+use millpond_api::definitions::{self as api, texts_of};
 use millpond_core::definitions::DefinitionSet;
-use millpond_proto::{definitions::{self, Heads, kind_of}, documents::Kind, mesh::Input, uplink::cloud_definitions::{CloudStatus, Order}};
+use millpond_proto::{
+    definitions::{self, Heads, kind_of},
+    documents::Kind,
+    mesh::Input,
+    uplink::cloud_definitions::{CloudStatus, Order},
+};
 use millpond_query::ApiError;
 
 use super::{MeshMsg, actor::Mesh, data_plane_port::DataPlanePort, journal_writer::Reply};
+
+#[async_trait]
+impl api::ConflictApi for DataPlanePort {
+    async fn conflicts(&self) -> Result<api::Conflicts, ApiError> {
+        let all = |mesh: &Mesh| mesh.core.conflicts().iter().map(|conflict| mesh.conflict(conflict)).collect();
+        self.call(move |mesh, reply| drop(reply.send(Ok(api::Conflicts { conflicts: all(mesh) })))).await
+    }
+
+    async fn resolve_conflict(&self, choice: api::Choice) -> Result<api::Resolved, ApiError> {
+        self.call(move |mesh, reply| mesh.resolve_conflict(&choice, reply)).await
+    }
+}
 
 #[async_trait]
 impl api::DefinitionApi for DataPlanePort {
@@ -30,15 +47,6 @@ impl api::DefinitionApi for DataPlanePort {
     async fn remove_definition(&self, kind: &str, name: &str) -> Result<api::Changed, ApiError> {
         let (kind, name) = (kind.to_owned(), name.to_owned());
         self.call(move |mesh, reply| mesh.remove_definition(&kind, &name, reply)).await
-    }
-
-    async fn conflicts(&self) -> Result<api::Conflicts, ApiError> {
-        let all = |mesh: &Mesh| mesh.core.conflicts().iter().map(|conflict| mesh.conflict(conflict)).collect();
-        self.call(move |mesh, reply| drop(reply.send(Ok(api::Conflicts { conflicts: all(mesh) })))).await
-    }
-
-    async fn resolve_conflict(&self, choice: api::Choice) -> Result<api::Resolved, ApiError> {
-        self.call(move |mesh, reply| mesh.resolve_conflict(&choice, reply)).await
     }
 }
 
@@ -97,12 +105,7 @@ impl Mesh {
 
     /// Applies definitions to the data plane.
     pub(super) fn define(&mut self, heads: Heads, definitions: DefinitionSet) {
-        let (now, mut config) = (self.context.settings.now(), (*self.context.config).clone());
-        let DefinitionSet { schemas, device_types, windows, rules, .. } = definitions;
-        (config.schemas, config.device_types) = (schemas, device_types);
-        (config.windows, config.rules) = (windows, rules);
-        let wanted = config.settings(now.shards);
-        let (outcome, actor) = ((self.context.node.reconfigure)(wanted), self.context.actor.clone());
+        let (outcome, actor) = (self.context.node.define(definitions), self.context.actor.clone());
         self.context.env.spawn(async move {
             let problems = match outcome.await {
                 Ok(Ok(())) => Vec::new(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery, Fields, LOGIN, Revocation};
+use millpond_api::devices::{Deleted, Device, DeviceQuery, Fields, LOGIN, RegistryApi, Revocation};
 use millpond_core::ids::Origin;
 use millpond_proto::{documents::Kind, mesh::query_plan::Cause};
 use millpond_query::{
@@ -21,8 +21,16 @@ use super::{
     survey::warning,
 };
 
+impl DataPlanePort {
+    /// Deletes a device from the registry.
+    pub async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
+        let device = device.to_owned();
+        self.call(move |mesh, reply| mesh.delete_device(&device, reply)).await
+    }
+}
+
 #[async_trait]
-impl DeviceApi for DataPlanePort {
+impl RegistryApi for DataPlanePort {
     async fn register_device(&self, device: &str, mut fields: Fields) -> Result<Device, ApiError> {
         let device = device.to_owned();
         fields.remove(LOGIN);
@@ -48,11 +56,6 @@ impl DeviceApi for DataPlanePort {
             mesh.register_device(&device, fields, reply);
         })
         .await
-    }
-
-    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
-        let device = device.to_owned();
-        self.call(move |mesh, reply| mesh.delete_device(&device, reply)).await
     }
 
     async fn revoke_certificates(&self, name: &str, revocation: Revocation) -> Result<(), ApiError> {

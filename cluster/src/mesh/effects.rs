@@ -60,15 +60,15 @@ impl Mesh {
             Effect::StoreCheckpoint(checkpoint) => self.replicas.keep_checkpoint(checkpoint),
             Effect::Compare { with } => self.connections.cast(with, PeerMsg::Compare),
             Effect::Succeed { common, newest } => {
-                self.succeed(common.unwrap_or(self.context.node.site.head()), newest);
+                self.succeed(common.unwrap_or(self.context.node.progress.head()), newest);
             }
-            Effect::Confirmed { head } => self.context.node.site.confirm(head),
+            Effect::Confirmed { head } => self.context.node.acks.confirm(head),
             Effect::Ignored => self.context.metrics.ignored.inc(),
             Effect::Malformed => self.context.metrics.malformed.inc(),
 
             Effect::QueryHomes(query) => self.query_homes(query),
-            Effect::Excluded(record) => self.context.node.site.has_left_out(record),
-            Effect::Release(devices) => (self.context.node.release)(&devices),
+            Effect::Excluded(record) => self.context.node.progress.has_left_out(record),
+            Effect::Release(devices) => self.context.node.handover.release(devices.iter().map(String::as_str)),
             Effect::Recover(recovery) => self.recover_node(recovery),
             Effect::PublishPanes { of, panes } => self.publish_panes(of, &panes),
 
@@ -107,7 +107,7 @@ impl Mesh {
                 }
                 self.context.metrics.rejected_definitions.set(problems.len() as i64);
             }
-            Effect::AllowCheckpoints => self.context.node.site.doubt(false),
+            Effect::AllowCheckpoints => self.context.node.checkpoints.resume(),
             Effect::NotRegistered { device, why } => {
                 tracing::warn!(device, refused = why, "a device could not be registered");
             }

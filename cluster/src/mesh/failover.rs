@@ -19,7 +19,7 @@ impl Mesh {
     pub(super) fn recover_node(&self, recovery: Recovery) {
         let Recovery { journal_id, events, through } = recovery;
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-        let (settings, replica) = (self.context.settings.now(), self.replicas.reader(journal_id).cloned());
+        let (settings, replica) = (self.context.node.settings.now(), self.replicas.reader(journal_id).cloned());
         self.context.env.spawn(async move {
             let of = Whose { origin: journal_id.origin, incarnation: journal_id.incarnation, through };
             let first = events.last().map(|(first, _)| Seq(*first));

@@ -6,12 +6,23 @@ use bytes::Bytes;
 use millpond_actors::supervision::{Address, Branch, mailbox};
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::{Marks, catalog::Register};
-use millpond_proto::{mesh::Input, paths::Paths, wire::{self, Message, Reply}};
+use millpond_proto::{
+    mesh::Input,
+    paths::Paths,
+    wire::{self, Message, Reply},
+};
 use tokio_util::sync::CancellationToken;
-use millpond_node::config::Config;
 
-use super::{MeshMsg, actor::{Context, Mesh}, metrics, peer::{PeerActor, PeerMsg}};
-use crate::{transport::{Link, LinkId, Network}, settings::SiteSettings};
+use super::{
+    MeshMsg,
+    actor::{Context, Mesh},
+    metrics,
+    peer::{PeerActor, PeerMsg},
+};
+use crate::{
+    settings::SiteSettings,
+    transport::{Link, LinkId, Network},
+};
 
 /// Timeout of a request that only tests how a peer responds to unknown requests.
 const TIMEOUT: Span = Span::from_secs(5);
@@ -132,7 +143,7 @@ impl Mesh {
 
     pub(super) fn resolve_seeds(&self) {
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-        let seeds = self.context.config.site.seeds.clone();
+        let seeds = self.context.config.seeds.clone();
         self.context.env.spawn(async move {
             let (mut addrs, mut failed) = (Vec::new(), false);
             for seed in seeds.into_iter().filter(|seed| seed != SiteSettings::MDNS) {
@@ -153,7 +164,7 @@ impl Mesh {
     /// Discovers nodes on the local network. Their certificates show whether they belong to this site.
     pub(super) fn discover(&self) {
         let config = &self.context.config;
-        if !config.site.seeds.iter().any(|seed| seed == SiteSettings::MDNS) {
+        if !config.seeds.iter().any(|seed| seed == SiteSettings::MDNS) {
             return;
         }
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
@@ -173,15 +184,15 @@ impl Mesh {
 }
 
 /// The redundant networks and the marks of a configuration that was checked.
-pub(super) fn network(config: &Config, registry: &dyn Register) -> prometheus::Result<Network> {
+pub(super) fn network(config: &SiteSettings, registry: &dyn Register) -> prometheus::Result<Network> {
     Ok(Network {
-        paths: Paths::parse(&config.site.paths).unwrap_or_default(),
+        paths: Paths::parse(&config.paths).unwrap_or_default(),
         received: Some(metrics::path_datagrams(registry)?),
-        alert_marks: Marks { dscp: config.site.alert_dscp, priority: config.site.alert_priority },
+        alert_marks: Marks { dscp: config.alert_dscp, priority: config.alert_priority },
     })
 }
 
 /// The address at which other nodes reach this one.
-pub(super) fn advertised(config: &Config, local: SocketAddr) -> SocketAddr {
-    config.site.advertise.as_deref().and_then(|addr| addr.parse().ok()).unwrap_or(local)
+pub(super) fn advertised(config: &SiteSettings, local: SocketAddr) -> SocketAddr {
+    config.advertise.as_deref().and_then(|addr| addr.parse().ok()).unwrap_or(local)
 }

@@ -21,7 +21,7 @@ impl MemberApi for DataPlanePort {
 
     async fn ledger(&self) -> Result<Ledger, ApiError> {
         let mut ledger = self.call(|mesh, reply| drop(reply.send(Ok(mesh.ledger())))).await?;
-        ledger.rows.extend(self.sites()?.ledger());
+        ledger.rows.extend(self.sites.ledger());
         Ok(ledger)
     }
 }
@@ -32,7 +32,7 @@ impl Mesh {
         let JournalId { origin, incarnation } = self.context.me;
         let me = Member {
             origin: origin.to_string(),
-            name: self.context.config.node.name.clone(),
+            name: self.context.node.settings.now().name.clone(),
             state: MemberState::Up,
             is_self: true,
             incarnation: Some(incarnation.0),
@@ -95,8 +95,8 @@ impl Mesh {
         };
         Ledger {
             origin: self.context.me.origin.to_string(),
-            head: self.context.node.site.head().0,
-            confirmed: self.context.node.site.confirmed().0,
+            head: self.context.node.progress.head().0,
+            confirmed: self.context.node.acks.confirmed().0,
             rows: self.core.replication().ledger().into_iter().map(row).collect(),
             documents,
         }

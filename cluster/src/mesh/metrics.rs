@@ -1,5 +1,6 @@
 //! Metrics of the mesh.
 
+use millpond_actors::DataPlaneHandle;
 use millpond_core::record::Track;
 use millpond_env::catalog::Register;
 use millpond_proto::{
@@ -206,12 +207,13 @@ fn register<C: Collector + Clone + 'static>(registry: &dyn Register, metric: C) 
 impl Mesh {
     /// Updates the gauges.
     pub(super) fn measure(&self) {
-        let (metrics, site, wall) = (&self.context.metrics, &self.context.node.site, self.context.env.wall());
+        let (metrics, wall) = (&self.context.metrics, self.context.env.wall());
+        let DataPlaneHandle { acks, progress, handover, .. } = &self.context.node;
         let up = self.core.members().filter(|(_, health)| *health != Health::Down).count();
         metrics.members.set(up as i64 + 1);
-        metrics.unconfirmed.set(site.unconfirmed() as i64);
-        metrics.unsettled.set(site.head().0.saturating_sub(site.compared().0) as i64);
-        metrics.unverified.set(site.taken_unverified() as i64);
+        metrics.unconfirmed.set(acks.unconfirmed() as i64);
+        metrics.unsettled.set(progress.head().0.saturating_sub(progress.compared().0) as i64);
+        metrics.unverified.set(handover.unverified() as i64);
         metrics.certificate.set(self.credentials.identity().expires.since(wall).0 / 1_000_000_000);
         for row in self.core.replication().ledger() {
             let labels = [&row.origin.to_string(), row.track.name()];

@@ -49,7 +49,7 @@ struct Compared {
 }
 
 impl DataPlanePort {
-    pub(super) async fn list_panes(&self, spec: WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
+    pub async fn list_panes(&self, spec: WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         let start = asked.start.unwrap_or(Timestamp::MIN);
         let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, start).await?;
         let question = asked.clone();
@@ -72,7 +72,7 @@ impl DataPlanePort {
     }
 
     /// What the journal and the replicas on this node lack of a track.
-    pub(super) async fn lacking_here(&self, track: Track, start: Timestamp) -> Result<Warnings, ApiError> {
+    pub async fn lacking_here(&self, track: Track, start: Timestamp) -> Result<Warnings, ApiError> {
         let Compared { mut warnings, lagging, .. } = self.compare(track, start).await?;
         warnings.add(self.lacking(lagging, missing_of(track), "this node has no complete replica of them").await?);
         Ok(warnings)
@@ -129,7 +129,7 @@ impl Mesh {
     ) -> impl Future<Output = Result<Selected, ApiError>> + Send + use<> {
         let (env, node) = (self.context.env.clone(), &self.context.node);
         let mut own = self.copy_of(self.context.me, &node.reader);
-        own.left_out = node.site.left_out();
+        own.left_out = node.progress.left_out();
         let replicas = self.replicas.readers().map(|(journal_id, reader)| self.copy_of(journal_id, reader)).collect();
         async move { site_windows::list(&env, spec, asked, own, replicas).await }
     }
@@ -137,7 +137,7 @@ impl Mesh {
     /// Lists panes for a peer, if this node has and can read all results.
     pub(super) fn report_panes(&self, body: &[u8], replies: Replies) {
         let Ok(Elsewhere { asked, needed }) = record::decode(body) else { return self.reject(replies) };
-        let spec = self.context.settings.now().windows.iter().find(|spec| spec.name == asked.window).cloned();
+        let spec = self.context.node.settings.now().windows.iter().find(|spec| spec.name == asked.window).cloned();
         let Some(spec) = spec.filter(|_| self.core.lagging_behind(Track::Results, &needed).is_empty()) else {
             return self.answer(replies, Reply::Unknown);
         };

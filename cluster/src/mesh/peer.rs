@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use millpond_actors::{
-    site::Site,
+    journal::progress::JournalProgress,
     supervision::{Address, Child, Mailbox, mailbox},
 };
 use millpond_core::{ids::Origin, record::Track};
@@ -48,7 +48,7 @@ pub(super) struct PeerActor {
     /// This node's journal.
     me: JournalId,
     reader: Reader,
-    site: Arc<Site>,
+    progress: Arc<JournalProgress>,
 }
 
 struct Connection {
@@ -60,7 +60,14 @@ struct Connection {
 impl PeerActor {
     pub fn new(context: &Context, peer: Origin, messages: Mailbox<PeerMsg>) -> PeerActor {
         let Context { node, actor, me, .. } = context;
-        PeerActor { peer, messages, mesh: actor.clone(), me: *me, reader: node.reader.clone(), site: node.site.clone() }
+        PeerActor {
+            peer,
+            messages,
+            mesh: actor.clone(),
+            me: *me,
+            reader: node.reader.clone(),
+            progress: node.progress.clone(),
+        }
     }
 
     /// Passes inputs to the core.
@@ -102,8 +109,8 @@ impl Child for PeerActor {
                     self.fetch(env.clone(), link.clone(), id, wanted, bytes_max);
                 }
                 (PeerMsg::Compare, Some(Connection { link, .. })) => {
-                    let (reader, site) = (self.reader.clone(), self.site.clone());
-                    env.spawn(restored::compare(env.clone(), reader, site, self.me, link.clone(), self.reporter()));
+                    let (reader, progress) = (self.reader.clone(), self.progress.clone());
+                    env.spawn(restored::compare(env.clone(), reader, progress, self.me, link.clone(), self.reporter()));
                 }
                 (PeerMsg::Fetch { id, .. }, None) => self.reporter()(Input::FetchEnded { id, how: FetchEnd::Failed }),
                 // The core repeats these over the next link.

@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, pin::Pin};
 
 use bytes::Bytes;
-use millpond_actors::{DeviceQuery, settings::Ack};
-use millpond_api::devices::DeviceFilter;
+use millpond_actors::{DataPlaneHandle, settings::Ack};
+use millpond_api::devices::{DeviceFilter, DeviceQuery};
 use millpond_core::{admission::Known, ids::Origin, record, time::Span};
 use millpond_env::Env;
 use millpond_proto::{
@@ -118,16 +118,17 @@ impl Mesh {
                 });
             }
             Seen::Here => {
-                let known = (self.context.node.known)(devices);
-                let (site, ack) = (self.context.node.site.clone(), self.context.config.site.ack);
+                let known = self.context.node.known(devices);
+                let (DataPlaneHandle { progress, acks, .. }, ack) =
+                    (self.context.node.clone(), self.context.config.ack);
                 self.context.env.spawn(async move {
                     let Ok(known) = known.await else { return respond(replies, Reply::Busy { retry_ms: 100 }).await };
                     if ack == Ack::Site {
                         // The other node will acknowledge events that this response lists as known, so they must be
                         // replicated first.
-                        let head = site.head();
+                        let head = progress.head();
                         let begun = env.now();
-                        while site.confirmed() < head && env.now().since(begun) < SETTLE {
+                        while acks.confirmed() < head && env.now().since(begun) < SETTLE {
                             env.sleep(POLL).await;
                         }
                     }
@@ -158,18 +159,14 @@ impl Mesh {
                 let _ = self.answer_json(replies).send(self.command_status(&CommandId(text("id").to_owned())));
             }
             "devices_here" => {
-                let asked = match body["device"].as_str() {
-                    Some(device) => DeviceQuery::One(device.to_owned()),
-                    None => DeviceQuery::List(millpond_api::devices::DeviceQuery {
-                        after: body["after"].as_str().map(str::to_owned),
-                        only: DeviceFilter::deserialize(&body).unwrap_or_default(),
-                        tenant: None,
-                        limit,
-                    }),
-                };
-                let (found, reply) = ((self.context.node.devices)(asked), self.answer_json(replies));
+                let (after, only) =
+                    (body["after"].as_str().map(str::to_owned), DeviceFilter::deserialize(&body).unwrap_or_default());
+                let (node, reply) = (self.context.node.clone(), self.answer_json(replies));
                 self.context.env.spawn(async move {
-                    let _ = reply.send(found.await);
+                    let _ = reply.send(match body["device"].as_str() {
+                        Some(device) => node.device_here(device).await.map(|device| vec![device]),
+                        None => node.devices_here(DeviceQuery { after, only, tenant: None, limit }).await,
+                    });
                 });
             }
             data_plane_port::METRICS => {

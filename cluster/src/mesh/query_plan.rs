@@ -64,7 +64,7 @@ enum Place {
 
 impl DataPlanePort {
     /// Searches until each read of a plan has succeeded. A read that fails is replaced by other copies.
-    pub(super) async fn search_site(&self, query: &Query) -> Result<(Found, Warnings), ApiError> {
+    pub async fn search_site(&self, query: &Query) -> Result<(Found, Warnings), ApiError> {
         let mut all = query::find(&[], query)?;
         let (mut failed, mut silent) = (BTreeSet::new(), BTreeSet::new());
         let (mut found, mut own_error) = (BTreeMap::<Read, Found>::new(), None);
@@ -196,7 +196,7 @@ impl Mesh {
             return self.answer(replies, Reply::Unknown);
         };
         let env = self.context.env.clone();
-        let meter = self.context.node.broker.budgets.queries.meter(&login.unwrap_or_else(|| UNKNOWN.into()));
+        let meter = self.context.budgets.queries.meter(&login.unwrap_or_else(|| UNKNOWN.into()));
         self.context.env.spawn(async move {
             let found = async {
                 query.meter = meter?;

@@ -332,7 +332,7 @@ impl Mesh {
     }
 }
 
-pub(crate) fn replica_run(run: Run) -> ReplicaRun {
+pub fn replica_run(run: Run) -> ReplicaRun {
     let append = |record: wire::Record| {
         let append = Append {
             kind: record.kind,

@@ -76,11 +76,11 @@ impl Mesh {
         }
         let JournalId { origin, incarnation } = self.context.me;
         let (env, node) = (self.context.env.clone(), &self.context.node);
-        let (reader, site) = (node.reader.clone(), node.site.clone());
+        let (reader, progress) = (node.reader.clone(), node.progress.clone());
         self.context.env.spawn(async move {
             let Some(Ok(rows)) = env.unblock(move || replicas::checkpoint_rows(&reader)).await else { return };
             // The rows may be newer than the announced checkpoint, but never newer than this.
-            let cursor = site.head();
+            let cursor = progress.head();
             let frame = wire::encode(&Message::Checkpoint(wire::Checkpoint { origin, incarnation, cursor, rows }));
             if frame.len() <= wire::FRAME_BYTES_MAX {
                 links.iter().for_each(|link| {

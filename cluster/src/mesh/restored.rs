@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use millpond_actors::site::Site;
+use millpond_actors::journal::progress::JournalProgress;
 use millpond_core::{
     ids::{Incarnation, Seq},
     time::Span,
@@ -32,7 +32,7 @@ const AGAIN: Span = Span::from_secs(1);
 pub(super) async fn compare(
     env: Env,
     reader: Reader,
-    site: Arc<Site>,
+    progress: Arc<JournalProgress>,
     me: JournalId,
     link: Link,
     report: impl Fn(Input),
@@ -47,7 +47,7 @@ pub(super) async fn compare(
         }
     };
     while !link.is_closed() {
-        if let Some(common) = lineage::compare(&env, &reader, site.head(), ask).await {
+        if let Some(common) = lineage::compare(&env, &reader, progress.head(), ask).await {
             return report(Input::Compared { with: link.peer(), link: link.id(), common });
         }
         env.sleep(AGAIN).await;
@@ -63,18 +63,18 @@ impl Mesh {
         }
         tracing::error!(
             common = common.0,
-            head = self.context.node.site.head().0,
+            head = self.context.node.progress.head().0,
             "this node was restored from an earlier state of its disk; restarting with a new incarnation"
         );
         let JournalId { origin, incarnation } = self.context.me;
         let succession = Succession { origin, incarnation, common, newest, missing: Vec::new() };
-        let (env, end) = (self.context.env.clone(), self.context.node.end.clone());
+        let (env, node) = (self.context.env.clone(), self.context.node.clone());
         self.context.env.spawn(async move {
             let disk = env.disk.clone();
             if let Some(Err(error)) = env.unblock(move || succession.begin(disk.as_ref())).await {
                 tracing::error!(%error, "the new incarnation could not be prepared; retrying at the next start");
             }
-            end("it was restored from an earlier state of its disk".to_owned());
+            node.end("it was restored from an earlier state of its disk");
         });
     }
 }

@@ -215,7 +215,7 @@ impl Mesh {
     /// The peers to ask for records of a journal, and what writes them to its file.
     fn means(&self, journal_id: JournalId) -> Option<(Vec<Link>, Fill)> {
         let fill = match journal_id == self.context.me {
-            true => self.context.node.fill.clone(),
+            true => self.context.node.fill(),
             false => self.replicas.fill(journal_id)?,
         };
         Some((self.connections.links_to(&self.core.replication().compared_peers()), fill))
@@ -227,18 +227,17 @@ impl Mesh {
         if journal_id != self.context.me {
             return replication.is_elsewhere(journal_id) && self.replicas.discard(journal_id);
         }
-        if self.context.config.site.replicas == 0 || replication.compared_peers().is_empty() || self.is_restarting {
+        if self.context.config.replicas == 0 || replication.compared_peers().is_empty() || self.is_restarting {
             return false;
         }
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-        let (end, bytes) =
-            (self.context.node.end.clone(), self.context.node.reader.stats().map(|usage| usage.file_bytes));
+        let (node, bytes) = (self.context.node.clone(), self.context.node.reader.stats().map(|usage| usage.file_bytes));
         self.context.env.spawn(async move {
             let disk = env.disk.clone();
             match env.unblock(move || rescue::begin(disk.as_ref(), bytes.unwrap_or(0))).await {
                 Some(Ok(())) => {
                     let _ = actor.cast(MeshMsg::Call(Box::new(|mesh| mesh.is_restarting = true)));
-                    end("its journal is damaged".to_owned());
+                    node.end("its journal is damaged");
                 }
                 Some(Err(error)) => tracing::error!(%error, "the damaged journal cannot be replaced; retrying"),
                 None => {}

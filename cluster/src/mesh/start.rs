@@ -19,11 +19,12 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
     let Arguments { env, config, identity, node, transport, options, .. } = args;
     let (newest, oldest) = options.dialect.versions();
     let patterns = |names: &[String]| names.iter().map(|name| Pattern::new(name)).collect();
-    let device_types = config.device_types.iter().map(|kind| (kind.name.clone(), patterns(&kind.devices)));
+    let configured = node.settings.now();
+    let device_types = configured.device_types.iter().map(|kind| (kind.name.clone(), patterns(&kind.devices)));
     Settings {
         me,
-        boots: node.boots,
-        name: config.node.name.clone(),
+        boots: node.opened.boots,
+        name: configured.name.clone(),
         links: links::Settings {
             me: me.origin,
             addr: advertised(config, transport.local_addr()),
@@ -31,16 +32,16 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
             first: identity.first_seeds.clone(),
             revoked: identity.revoked.clone(),
         },
-        has_seeds: !config.site.seeds.is_empty(),
+        has_seeds: !config.seeds.is_empty(),
         has_peers: has_peers(args, me),
-        copies: if config.site.ack == Ack::Site { u8::try_from(config.site.replicas).unwrap_or(u8::MAX) } else { 0 },
-        replicas: config.site.replicas as usize,
-        forward_alone_after: config.site.forward_alone_after,
+        copies: if config.ack == Ack::Site { u8::try_from(config.replicas).unwrap_or(u8::MAX) } else { 0 },
+        replicas: config.replicas as usize,
+        forward_alone_after: config.forward_alone_after,
         device_types: device_types.collect(),
         definitions: args.definitions.clone(),
         // Each start gets its own number, so that no change reuses the number of an earlier one. After a restore the
         // boot count repeats, so a random number is part of it.
-        document_life: (u64::from(node.boots) << 32) | u64::from(env.rng("documents").random::<u32>()),
+        document_life: (u64::from(node.opened.boots) << 32) | u64::from(env.rng("documents").random::<u32>()),
         document_operations_max: options.document_operations,
     }
 }
@@ -50,7 +51,7 @@ fn has_peers(Arguments { env, config, identity, .. }: &Arguments, me: JournalId)
     let admitted = files::admitted(env.disk.as_ref()).unwrap_or_default();
     !identity.first_seeds.is_empty()
         || admitted.iter().any(|origin| *origin != me.origin && !identity.revoked.contains(origin))
-        || !config.site.seeds.is_empty() && me.incarnation.founding() > 1
+        || !config.seeds.is_empty() && me.incarnation.founding() > 1
 }
 
 /// # Errors

@@ -129,7 +129,8 @@ impl Mesh {
             return true;
         };
         start
-            <= Timestamp::from_millis(before.saturating_add(1)).saturating_add(self.context.config.ingest.future_limit)
+            <= Timestamp::from_millis(before.saturating_add(1))
+                .saturating_add(self.context.node.settings.now().ingest.future_limit)
     }
 
     /// The gaps that matter from `start` on, for a response with events or panes.

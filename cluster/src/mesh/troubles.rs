@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use millpond_api::{backend::Backend, built_in_alerts};
+use millpond_api::{alerts::AlertApi, built_in_alerts};
 use millpond_core::time::{Mono, Span};
 use millpond_proto::{
     mesh::Facts,
@@ -33,11 +33,11 @@ impl Mesh {
     pub(super) fn report_troubles(&mut self) {
         let (time, node) = (self.context.time(), &self.context.node);
         let (renewal, damage) = (self.credentials.renewal(time.wall), self.reports.damage.clone());
-        let condition = self.core.condition(time, &Facts { settled: node.site.settled(), renewal, damage });
+        let condition = self.core.condition(time, &Facts { settled: node.progress.settled(), renewal, damage });
         self.context.metrics.show(&condition);
         let shown = || condition.troubles.iter().filter(|trouble| trouble.level >= Level::Health);
         let is_held_up = shown().any(|trouble| trouble.kind.stops_acknowledgements());
-        (node.site_problems)(shown().map(|trouble| trouble.text.clone()).collect(), is_held_up);
+        node.health.set_site_problems(shown().map(|trouble| trouble.text.clone()).collect(), is_held_up);
         self.update_alerts(time.now, condition.troubles);
     }
 
@@ -49,9 +49,9 @@ impl Mesh {
         }
         *is_busy = true;
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-        let (backend, before) = (self.context.node.backend.clone(), raised.clone());
+        let (node, before) = (self.context.node.clone(), raised.clone());
         self.context.env.spawn(async move {
-            let after = update(&*backend, &troubles, before).await;
+            let after = update(&node, &troubles, before).await;
             let now = env.now();
             let _ = actor.cast(MeshMsg::Call(Box::new(move |mesh| {
                 mesh.reports.is_busy = false;
@@ -81,7 +81,7 @@ fn over(troubles: &[Trouble], raised: &Raised) -> Raised {
 }
 
 /// After an error, the same call can be repeated.
-async fn update(node: &dyn Backend, troubles: &[Trouble], before: Option<Raised>) -> Result<Raised, ApiError> {
+async fn update(node: &dyn AlertApi, troubles: &[Trouble], before: Option<Raised>) -> Result<Raised, ApiError> {
     let mut raised = before.clone().unwrap_or_default();
     if before.is_none() {
         for (rule, _) in Kind::ALL.map(Kind::alert).into_iter().flatten() {

@@ -77,7 +77,7 @@ impl Mesh {
     /// What to write for a report, with the charge for it.
     fn report(&mut self, login: &Arc<str>, device: &str, patch: &Json) -> Result<Option<(Write, Charge)>, ApiError> {
         check_name(device).map_err(|invalid| ApiError::Invalid(invalid.to_string()))?;
-        let budgets = &self.context.node.broker.budgets;
+        let budgets = &self.context.budgets;
         // Each leaf repeats the names above it, so a small patch can become huge. That is refused before it happens.
         let (held, least) = (self.core.twins().bytes(device), bytes_as_leaves(patch));
         if least > held {
@@ -107,7 +107,7 @@ impl Mesh {
             Part::Reported => self.core.twins().bytes(device),
             Part::Desired => bytes_as_leaves(&self.core.documents().desired(device)),
         });
-        let (budget, key) = (&self.context.node.broker.budgets.twins, (part, device.to_owned()));
+        let (budget, key) = (&self.context.budgets.twins, (part, device.to_owned()));
         let mut charge = match (self.twin_charges.remove(&key), login) {
             (_, Some(login)) => budget.count(login, 0),
             (charge, None) => charge.unwrap_or_else(|| budget.count(&UNKNOWN.into(), 0)),
@@ -133,7 +133,7 @@ impl Mesh {
     pub(super) fn retain(&self, retain: &Retain) {
         let topic = format!("devices/{}/twin/delta", retain.device);
         let delta = retain.delta.as_ref().map_or_else(Bytes::new, |delta| delta.to_string().into());
-        self.context.node.broker.publish(&topic, delta, 1, true);
+        self.context.publisher.publish(&topic, delta, 1, true);
     }
 
     pub(super) fn twin(&self, device: &str) -> Result<api::Twin, ApiError> {
@@ -163,7 +163,7 @@ impl Mesh {
     fn set_desired(&mut self, login: &Arc<str>, device: &str, patch: &Json, reply: Reply<api::Twin>) {
         let desired = self.core.documents().desired(device);
         let (before, after) = (bytes_as_leaves(&desired), bytes_as_leaves(&patched(desired, patch)));
-        let edited = may_grow(&self.context.node.broker.budgets, login, before, after)
+        let edited = may_grow(&self.context.budgets, login, before, after)
             .and_then(|()| self.edit(|core, time, effects| core.set_desired(time, device, patch, effects)));
         if edited.is_ok() {
             self.weigh_twin(Part::Desired, device, Some(login));

@@ -3,13 +3,21 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use millpond_actors::{panes::site_windows::{Shares, last_left_out}, journal::replica::Replica};
+use millpond_actors::{
+    journal::replica::Replica,
+    panes::site_windows::{Shares, last_left_out},
+};
+pub use millpond_api::other_sites::Question;
 use millpond_api::{self as api, alerts::Alerts, windows::Panes};
-use millpond_core::{alert::{Alert, AlertState}, record::{self, Class, RecordKind}, time::Timestamp, window::{Pane, WindowSpec}};
+use millpond_core::{
+    alert::{Alert, AlertState},
+    record::{self, Class, RecordKind},
+    time::Timestamp,
+    window::{Pane, WindowSpec},
+};
 use millpond_query::{self as query, ApiError, Json, Query, newest, warnings::Warnings};
 use millpond_store::Reader;
 use serde_json::json;
-pub use millpond_api::other_sites::Question;
 
 /// Returns the result from these replicas, in the form that the same request to the own site has. `windows` are the
 /// other site's definitions.

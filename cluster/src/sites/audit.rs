@@ -15,20 +15,30 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_actors::audit::{Peers, Run, StreamId, Trail};
-use millpond_api::audit::{AuditApi, AuditRecord, Author, ROLLOUT};
-use millpond_core::{ids::Origin, record::Class, time::Span};
+use millpond_actors::audit::{Run, StreamId, Trail};
+use millpond_api::audit::{
+    AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Author, Begun, ROLLOUT, Recorded,
+};
+use millpond_core::{
+    ids::Origin,
+    planted::{self, Bug},
+    record::Class,
+    time::Span,
+};
 use millpond_proto::{
     sites::{Answer, Question},
     uplink::budget::Lane,
     wire::{self, Reply, Request},
 };
-use millpond_query::warnings::{Missing, Warning, Warnings};
-use parking_lot::{Mutex, MutexGuard};
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning, Warnings},
+};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Notify;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 
 use super::Sites;
 use crate::{
@@ -61,14 +71,24 @@ enum Message {
     Collect,
 }
 
+/// The trail of a site: a change waits for a peer, and a query for all of them.
+#[derive(Clone)]
 pub(crate) struct Exchange {
     sites: Sites,
-    site: String,
+}
+
+pub(super) struct State {
     trail: Trail,
     receivers: Mutex<Vec<Arc<Receiver>>>,
     /// A receiver has got more records, or will get none.
     progress: Notify,
-    stop: CancellationToken,
+    pub stop: CancellationToken,
+}
+
+impl State {
+    pub fn new(trail: Trail) -> State {
+        State { trail, receivers: Mutex::default(), progress: Notify::new(), stop: CancellationToken::new() }
+    }
 }
 
 /// The other end of a connection.
@@ -92,28 +112,13 @@ enum Failure {
 }
 
 impl Sites {
-    /// Runs until the guard is dropped.
-    pub(crate) fn exchange_audit(&self, site: String, trail: Trail) -> DropGuard {
-        let (receivers, progress, stop) = Default::default();
-        let exchange = Arc::new(Exchange { sites: self.clone(), site, trail, receivers, progress, stop });
-        let _ = self.0.audit.set(Arc::downgrade(&exchange));
-        let peers: Arc<dyn Peers> = Arc::new(PeersOf(exchange.clone()));
-        exchange.trail.join(Arc::downgrade(&peers));
-        let (stop, env) = (exchange.stop.clone(), self.0.env.clone());
-        let guard = stop.clone().drop_guard();
-        self.0.env.spawn(async move {
-            while !stop.is_cancelled() {
-                exchange.connect().await;
-                let _ = env.timeout(TICK, stop.cancelled()).await;
-            }
-            drop(peers);
-        });
-        guard
+    pub(crate) fn audit(&self) -> Exchange {
+        Exchange { sites: self.clone() }
     }
 
     /// Handles a request of a peer, or of a node of `site` that delivers to this cloud.
     pub(crate) fn respond_on_audit(&self, site: Option<String>, from: Origin, request: Bytes, mut replies: Replies) {
-        let Some(exchange) = self.0.audit.get().and_then(Weak::upgrade) else { return };
+        let exchange = self.audit();
         self.0.env.spawn(async move {
             let Some(positions) = exchange.respond(site.as_deref(), from, &request).await else { return };
             let body = json!(positions).to_string().into();
@@ -128,23 +133,32 @@ impl Sites {
 
     /// Records that a cloud has changed a definition of this site.
     pub(crate) fn record_rollout(&self, cloud: &str, number: u64, object: String, texts: [Option<String>; 2]) {
-        let Some(exchange) = self.0.audit.get().and_then(Weak::upgrade) else { return };
         let connected = self.0.state().upward.get(cloud).and_then(|upward| upward.connected.clone());
         let (login, via) = (cloud.to_owned(), "cloud".to_owned());
         let author = Author { login, via, address: connected.unwrap_or_default(), ..Author::default() };
         let ([before, after], request) = (texts.map(Into::into), json!({"rollout": number}));
         let record = AuditRecord { request, before, after, ..AuditRecord::new(author, ROLLOUT, object) };
-        drop(exchange.trail.record(record, None));
+        drop(self.0.audit.trail.record(record, None));
     }
 }
 
 impl Exchange {
-    fn receivers(&self) -> MutexGuard<'_, Vec<Arc<Receiver>>> {
-        self.receivers.lock()
+    /// Follows the connections until the exchange with other sites stops.
+    pub fn start(self) {
+        self.sites.0.env.clone().spawn(async move {
+            while !self.state().stop.is_cancelled() {
+                self.connect().await;
+                let _ = self.sites.0.env.timeout(TICK, self.state().stop.cancelled()).await;
+            }
+        });
+    }
+
+    fn state(&self) -> &State {
+        &self.sites.0.audit
     }
 
     /// Starts a task for each new connection, and ends those of closed ones. Returns the peers.
-    async fn connect(self: &Arc<Self>) -> Vec<Arc<Receiver>> {
+    async fn connect(&self) -> Vec<Arc<Receiver>> {
         let sites = &self.sites.0;
         let links = sites.ask_mesh(|mesh, reply| drop(reply.send(mesh.reachable()))).await.unwrap_or_default();
         let mut present: Vec<To> = links.into_iter().map(To::Peer).collect();
@@ -154,14 +168,14 @@ impl Exchange {
             present.extend(trusted.map(|trusted| To::Cloud(trusted, upward.link.clone())));
         }
         drop(state);
-        let mut receivers = self.receivers();
+        let mut receivers = self.state().receivers.lock();
         for gone in receivers.extract_if(.., |receiver| !present.contains(&receiver.to)) {
             gone.ended.cancel();
         }
         present.retain(|to| receivers.iter().all(|receiver| receiver.to != *to));
         for to in present {
             let (wake, has, is_unsupported) = Default::default();
-            let receiver = Arc::new(Receiver { to, wake, has, is_unsupported, ended: self.stop.child_token() });
+            let receiver = Arc::new(Receiver { to, wake, has, is_unsupported, ended: self.state().stop.child_token() });
             receivers.push(receiver.clone());
             let exchange = self.clone();
             sites.env.spawn(async move {
@@ -178,14 +192,14 @@ impl Exchange {
             To::Cloud(cloud, _) => bandwidth::unhurried(cloud, span),
         };
         loop {
-            let version = self.trail.version();
+            let version = self.state().trail.version();
             if receiver.has.load(Relaxed) < version {
                 match self.send(&receiver.to, &mut known).await {
                     Ok(()) => receiver.has.store(version, Relaxed),
                     Err(Failure::NoResponse) => env.sleep(pace(RETRY_AFTER)).await,
                     Err(Failure::Unsupported) => break,
                 }
-                self.progress.notify_waiters();
+                self.state().progress.notify_waiters();
             }
             let _ = env.timeout(pace(TICK), receiver.wake.notified()).await;
         }
@@ -194,12 +208,12 @@ impl Exchange {
             To::Cloud(to, _) => tracing::info!(cloud = to.site, "a cloud gets no audit trail until it is upgraded"),
         }
         receiver.is_unsupported.store(true, Relaxed);
-        self.progress.notify_waiters();
+        self.state().progress.notify_waiters();
     }
 
     /// Sends all records that the receiver lacks. `known` has the last positions that it has reported.
     async fn send(&self, to: &To, known: &mut BTreeMap<StreamId, i64>) -> Result<(), Failure> {
-        let mut heads = self.trail.heads();
+        let mut heads = self.state().trail.heads();
         heads.retain(|(stream, head)| {
             (stream.site.is_empty() || matches!(to, To::Peer(_)))
                 && known.get(stream).is_none_or(|has| *has < head.last)
@@ -212,7 +226,8 @@ impl Exchange {
             after,
             records: Vec::new(),
         };
-        let doubtful = heads.iter().filter(|(stream, _)| !self.trail.writes(stream) || !known.contains_key(stream));
+        let doubtful =
+            heads.iter().filter(|(stream, _)| !self.state().trail.writes(stream) || !known.contains_key(stream));
         for some in doubtful.collect::<Vec<_>>().chunks(STREAMS_MAX) {
             let runs = some.iter().map(|(stream, _)| empty(stream, "", 0)).collect();
             let positions = self.ask(to, &Message::Store(runs)).await?;
@@ -222,7 +237,7 @@ impl Exchange {
         for (stream, head) in heads {
             let has = known.get_mut(&stream).ok_or(Failure::NoResponse)?;
             while *has < head.last {
-                let read = self.trail.read(empty(&stream, &head.node, *has), bytes).await;
+                let read = self.state().trail.read(empty(&stream, &head.node, *has), bytes).await;
                 let run = read.map_err(|error| {
                     tracing::warn!(%error, "the audit trail could not be read");
                     Failure::NoResponse
@@ -264,16 +279,16 @@ impl Exchange {
         serde_json::from_slice(&response).map_err(|_| Failure::NoResponse)
     }
 
-    async fn respond(self: &Arc<Self>, site: Option<&str>, from: Origin, request: &[u8]) -> Option<Vec<i64>> {
+    async fn respond(&self, site: Option<&str>, from: Origin, request: &[u8]) -> Option<Vec<i64>> {
         match (serde_json::from_slice(request).ok()?, site) {
             (Message::Store(mut runs), _) if runs.len() <= STREAMS_MAX => {
                 if let Some(site) = site {
                     runs.iter_mut().for_each(|run| site.clone_into(&mut run.stream.site));
                 }
-                let stored = self.trail.accept(runs).await;
+                let stored = self.state().trail.accept(runs).await;
                 stored.inspect_err(|error| tracing::warn!(site, %from, %error, "audit records were not stored")).ok()
             }
-            (Message::Collect, None) if self.trail.catch_up().await => {
+            (Message::Collect, None) if self.state().trail.catch_up().await => {
                 let mut peers = self.connect().await;
                 peers.retain(|peer| matches!(&peer.to, To::Peer(link) if link.peer() == from));
                 self.supplied(&peers, COLLECT_TIMEOUT).await.then(Vec::new)
@@ -282,41 +297,11 @@ impl Exchange {
         }
     }
 
-    /// Waits until one of the receivers has all records.
-    async fn supplied(&self, receivers: &[Arc<Receiver>], timeout: Span) -> bool {
-        let version = self.trail.version();
-        receivers.iter().for_each(|receiver| receiver.wake.notify_one());
-        let supplied = async {
-            loop {
-                let progress = self.progress.notified();
-                let has_one = receivers.iter().any(|receiver| receiver.has.load(Relaxed) >= version);
-                if has_one || receivers.iter().all(|receiver| receiver.is_unsupported.load(Relaxed)) {
-                    return has_one;
-                }
-                progress.await;
-            }
-        };
-        self.sites.0.env.timeout(timeout, supplied).await.unwrap_or(false)
-    }
-}
-
-struct PeersOf(Arc<Exchange>);
-
-#[async_trait]
-impl Peers for PeersOf {
-    fn site(&self) -> &str {
-        &self.0.site
-    }
-
-    async fn replicate(&self) {
-        let peers = self.0.connect().await;
-        self.0.supplied(&peers, REPLICATE_TIMEOUT).await;
-    }
-
+    /// Gets the records that the peers have. Returns the warnings for those that did not respond.
     async fn collect(&self) -> Warnings {
-        let sites = &self.0.sites.0;
-        let results = concurrently(&sites.env, self.0.connect().await, |peer| {
-            let exchange = self.0.clone();
+        let sites = &self.sites.0;
+        let results = concurrently(&sites.env, self.connect().await, |peer| {
+            let exchange = self.clone();
             async move {
                 let To::Peer(link) = &peer.to else { return None };
                 Some((link.peer().to_string(), exchange.ask(&peer.to, &Message::Collect).await))
@@ -334,6 +319,46 @@ impl Peers for PeersOf {
             Some(Warning::new(member.name.clone(), Missing::Audit, format!("{} {why}", member.name)))
         });
         warnings.collect()
+    }
+
+    /// Waits until one of the receivers has all records.
+    async fn supplied(&self, receivers: &[Arc<Receiver>], timeout: Span) -> bool {
+        let version = self.state().trail.version();
+        receivers.iter().for_each(|receiver| receiver.wake.notify_one());
+        let supplied = async {
+            loop {
+                let progress = self.state().progress.notified();
+                let has_one = receivers.iter().any(|receiver| receiver.has.load(Relaxed) >= version);
+                if has_one || receivers.iter().all(|receiver| receiver.is_unsupported.load(Relaxed)) {
+                    return has_one;
+                }
+                progress.await;
+            }
+        };
+        self.sites.0.env.timeout(timeout, supplied).await.unwrap_or(false)
+    }
+}
+
+#[async_trait]
+impl AuditApi for Exchange {
+    fn begin(&self, record: AuditRecord) -> Begun {
+        self.state().trail.begin(record)
+    }
+
+    fn record(&self, record: AuditRecord, begun: Option<Begun>) -> Recorded {
+        let is_change = record.outcome == AuditOutcome::Done;
+        let (exchange, stored) = (self.clone(), self.state().trail.record(record, begun));
+        Box::pin(async move {
+            let is_stored = stored.await;
+            if is_stored && is_change && !planted::is(Bug::ShipBeforeDurable) {
+                exchange.supplied(&exchange.connect().await, REPLICATE_TIMEOUT).await;
+            }
+            is_stored
+        })
+    }
+
+    async fn records(&self, asked: AuditQuery) -> Result<AuditPage, ApiError> {
+        self.state().trail.page(asked, self.collect().await).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! Carries the requests of `millpond-firmware` to peers and clouds, without reading them.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use millpond_proto::{
     uplink::budget::Lane,
     wire::{self, Reply, Request},
 };
+use tokio::sync::{Mutex, mpsc};
 
 use super::Sites;
 use crate::{
@@ -28,12 +29,37 @@ pub trait Responder: Send + Sync {
     async fn respond(&self, site: Option<&str>, request: &[u8]) -> Option<Bytes>;
 }
 
+/// The requests that wait for [`FirmwareLinks::serve`], each with its site.
+pub(super) struct Requests(mpsc::UnboundedSender<Waiting>, Mutex<mpsc::UnboundedReceiver<Waiting>>);
+
+type Waiting = (Option<String>, Bytes, Replies);
+
+impl Default for Requests {
+    fn default() -> Requests {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        Requests(sender, receiver.into())
+    }
+}
+
 #[derive(Clone)]
 pub struct FirmwareLinks(pub(crate) Sites);
 
 impl FirmwareLinks {
-    pub fn serve(&self, responder: Weak<dyn Responder>) {
-        let _ = self.0.0.firmware.set(responder);
+    /// Responds to requests, each in a task of its own, until it is dropped.
+    pub async fn serve(self, responder: Arc<dyn Responder>) {
+        let mut requests = self.0.0.firmware.1.lock().await;
+        while let Some((site, request, mut replies)) = requests.recv().await {
+            let responder = responder.clone();
+            self.0.0.env.spawn(async move {
+                let Some(body) = responder.respond(site.as_deref(), &request).await else { return };
+                let frame = match site {
+                    Some(_) => wire::encode(&Answer::Firmware(body)),
+                    None => wire::encode(&Reply::Answer { status: 200, body }),
+                };
+                let _ = replies.send(frame).await;
+                replies.finish();
+            });
+        }
     }
 
     async fn links(&self) -> Vec<Link> {
@@ -81,16 +107,7 @@ impl FirmwareLinks {
 }
 
 impl Sites {
-    pub(crate) fn respond_on_firmware(&self, site: Option<String>, request: Bytes, mut replies: Replies) {
-        let Some(responder) = self.0.firmware.get().and_then(Weak::upgrade) else { return };
-        self.0.env.spawn(async move {
-            let Some(body) = responder.respond(site.as_deref(), &request).await else { return };
-            let frame = match site {
-                Some(_) => wire::encode(&Answer::Firmware(body)),
-                None => wire::encode(&Reply::Answer { status: 200, body }),
-            };
-            let _ = replies.send(frame).await;
-            replies.finish();
-        });
+    pub(crate) fn respond_on_firmware(&self, site: Option<String>, request: Bytes, replies: Replies) {
+        let _ = self.0.firmware.0.send((site, request, replies));
     }
 }

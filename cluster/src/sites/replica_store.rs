@@ -8,18 +8,25 @@ use std::{collections::BTreeMap, io, sync::Arc};
 use millpond_actors::journal::{ages::Ages, replica::Replica};
 use millpond_core::window::WindowSpec;
 use millpond_env::{Encoding, Env, StateFile};
-use millpond_proto::{RangeSet, replication::{JournalId, RunKey}, wire::Run};
+use millpond_proto::{
+    RangeSet,
+    replication::{JournalId, RunKey},
+    wire::Run,
+};
 use millpond_store::{Reader, ReplicaCommit, Retention};
 use parking_lot::{Mutex, MutexGuard};
 use tracing::error;
 
-use crate::{identity::is_file_name, mesh::{journal_of, replicas}};
+use crate::{
+    identity::is_file_name,
+    mesh::{journal_of, replicas},
+};
 
 /// The folder of these replicas on a node's disk.
 pub const FOLDER: &str = "sites";
 const WINDOWS: &str = "windows";
 
-pub(crate) struct SiteReplicas {
+pub struct SiteReplicas {
     env: Env,
     ages: Arc<Ages>,
     retention: Retention,

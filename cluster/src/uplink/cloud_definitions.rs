@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::bandwidth;
 use crate::{
     identity::Trusted,
-    sites::Inner,
+    sites::{Inner, Own},
     transport::{Replies, ReplyFrames, SiteLink},
 };
 
@@ -29,7 +29,7 @@ const LOOK_EVERY: Span = Span::from_millis(500);
 const SAY_EVERY: Span = Span::from_secs(5);
 
 pub(crate) async fn obey(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<SiteLink>, ended: CancellationToken) {
-    let Some(own) = sites.own.get() else { return };
+    let own = &sites.own;
     let mut applying = Applying::default();
     loop {
         let question = Question::Obey { version: VERSION, node: own.journal_id.origin.to_string() };
@@ -141,27 +141,24 @@ async fn ordered(sites: &Inner, cloud: &str, order: &Arc<Order>) -> Result<Cloud
 }
 
 fn outcome(sites: &Inner, applying: &Applying) -> Outcome {
-    let own = sites.own.get();
-    let boot = own.map_or(0, |own| (u64::from(own.journal_id.incarnation.0) << 32) | u64::from(own.boots));
-    let tally = own.map(|own| own.site.tally());
-    let (mut definitions, mut alerts, mut shadow) = (0, 0, Vec::new());
-    if let Some(tally) = &tally {
-        let tally = tally.lock();
-        (definitions, alerts) = tally.under();
-        let compared = tally.compared().take(PROBLEMS_MAX).map(|(rule, compared)| Shadow {
-            rule: rule.to_owned(),
-            fired_old: compared.fired_old,
-            fired_new: compared.fired_new,
-            only_old: compared.only_old,
-            only_new: compared.only_new,
-        });
-        shadow.extend(compared);
-    }
+    let Own { journal_id, node } = &sites.own;
+    let boot = (u64::from(journal_id.incarnation.0) << 32) | u64::from(node.opened.boots);
+    let tally = node.tally.lock();
+    let (definitions, alerts) = tally.under();
+    let compared = tally.compared().take(PROBLEMS_MAX).map(|(rule, compared)| Shadow {
+        rule: rule.to_owned(),
+        fired_old: compared.fired_old,
+        fired_new: compared.fired_new,
+        only_old: compared.only_old,
+        only_new: compared.only_new,
+    });
+    let shadow = compared.collect();
+    drop(tally);
     Outcome {
         alerts,
         boot,
         shadow,
-        definitions: own.map_or(0, |own| (u64::from(own.journal_id.incarnation.0) << 32) | u64::from(definitions)),
+        definitions: (u64::from(journal_id.incarnation.0) << 32) | u64::from(definitions),
         ..applying.outcome()
     }
 }

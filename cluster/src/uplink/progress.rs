@@ -23,16 +23,18 @@ impl Inner {
     }
 
     pub(crate) fn show_progress(&self, cloud: &str, feeding: &BTreeMap<JournalId, Arc<Feeding>>) {
-        let Some(own) = self.own.get() else { return };
+        let own = &self.own;
         let own_left = feeding.get(&own.journal_id).map_or([0, 0], |feed| feed.left());
         let all = feeding.values().map(|feed| feed.left()).fold([0, 0], |a, b| [a[0] + b[0], a[1] + b[1]]);
         self.show_undelivered(cloud, all);
-        self.show_upward(cloud, |upward| upward.progress.measured(self.env.now(), own.site.head().0, own_left, all));
+        self.show_upward(cloud, |upward| {
+            upward.progress.measured(self.env.now(), own.node.progress.head().0, own_left, all)
+        });
     }
 
     /// While the cloud cannot be reached, records since the last contact also count as undelivered.
     pub(crate) fn show_unreached(&self, cloud: &str) {
-        let head = self.own.get().map_or(0, |own| own.site.head().0);
+        let head = self.own.node.progress.head().0;
         if let Some(upward) = self.state().upward.get(cloud).filter(|upward| upward.connected.is_none()) {
             self.show_undelivered(cloud, upward.progress.undelivered_at(head));
         }

@@ -3,8 +3,13 @@
 use std::{collections::BTreeMap, hash::BuildHasher, ops::ControlFlow};
 
 use foldhash::fast::FixedState;
+use millpond_core::{
+    ids::Seq,
+    record::{self, Class, RecordKind},
+    time::Timestamp,
+    window::{LateEvent, Pane, PaneMetric, decode_panes},
+};
 use millpond_node::config::Config;
-use millpond_core::{ids::Seq, record::{self, Class, RecordKind}, time::Timestamp, window::{LateEvent, Pane, PaneMetric, decode_panes}};
 use millpond_store::Reader;
 
 use super::tally::{Tally, stamp};

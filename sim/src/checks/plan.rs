@@ -1,6 +1,12 @@
 //! What a window definition makes of a batch: which of its rows count, for which keys, and with which values.
 
-use millpond_core::{batch::{Batch, DeviceRef}, expr::Expr, schema::Pattern, value::ValueType, window::{GroupBy, WindowSpec}};
+use millpond_core::{
+    batch::{Batch, DeviceRef},
+    expr::Expr,
+    schema::Pattern,
+    value::ValueType,
+    window::{GroupBy, WindowSpec},
+};
 use millpond_node::config::Config;
 
 use super::{model::Rules, panes::Names};

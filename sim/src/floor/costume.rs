@@ -6,8 +6,11 @@
 
 use std::{fmt::Write, sync::Arc};
 
+use millpond_core::{
+    schema::MetricSpec,
+    value::{Value, ValueType},
+};
 use millpond_node::config::Config;
-use millpond_core::{schema::MetricSpec, value::{Value, ValueType}};
 
 use crate::{fleet::Reading, scenario::FleetSpec, witness::Digest};
 

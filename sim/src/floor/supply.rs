@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
-use millpond_node::config::Config;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
+use millpond_node::config::Config;
 use rand::RngExt;
 
 use super::{Controls, Floor, Item, Queue, costume::Costume};
-use crate::{fleet::{Clocks, Delivery, FaultKind, Fleet, FleetSpec as Machines, Mischief, PlannedFault, Troublemaker}, scenario::FleetSpec, witness::Sent, world::{clock::EPOCH, core::Instant}};
+use crate::{
+    fleet::{Clocks, Delivery, FaultKind, Fleet, FleetSpec as Machines, Mischief, PlannedFault, Troublemaker},
+    scenario::FleetSpec,
+    witness::Sent,
+    world::{clock::EPOCH, core::Instant},
+};
 
 /// How long devices wait with measuring when their line keeps too much already.
 const FULL_PAUSE: Span = Span::from_millis(500);

@@ -1,17 +1,29 @@
 //! Two sites exchange records: all that they may have of each other, once, and nothing else.
 
-use std::{net::{IpAddr, Ipv4Addr}, sync::Arc};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
 
-use millpond_node::config::Config;
 use millpond_client::node::HttpClient;
-use millpond_core::{planted::{Bug, plant}, record::Class, time::Span};
+use millpond_core::{
+    planted::{Bug, plant},
+    record::Class,
+    time::Span,
+};
 use millpond_env::Env;
+use millpond_node::config::Config;
 use millpond_proto::sites::policy::SharingPolicy;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::run;
-use crate::{promise::Promise, site::{Node, Phase}, tls::Authority, world::{HostSpec, World, clock::EPOCH, core::HostId, disk::DiskSpec, net::LinkSpec}};
+use crate::{
+    promise::Promise,
+    site::{Node, Phase},
+    tls::Authority,
+    world::{HostSpec, World, clock::EPOCH, core::HostId, disk::DiskSpec, net::LinkSpec},
+};
 
 /// Two sites of one box each, and a cut link; what the case needs stands in for `MORE`.
 const SITES: &str = r#"

@@ -1,16 +1,30 @@
 //! Boxes of a site that share registry, twins, commands and texts.
 
-use std::{collections::BTreeMap, net::{IpAddr, Ipv4Addr}, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
 
 use bytes::Bytes;
-use millpond_node::config::Config;
-use millpond_client::{mqtt::{Connection, Options}, node::HttpClient};
-use millpond_core::{planted::{Bug, plant}, time::Span};
+use millpond_client::{
+    mqtt::{Connection, Options},
+    node::HttpClient,
+};
+use millpond_core::{
+    planted::{Bug, plant},
+    time::Span,
+};
 use millpond_env::Env;
+use millpond_node::config::Config;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::{site::{Node, Phase, USER}, tls::Authority, world::{HostSpec, World, core::HostId, disk::DiskSpec, net::LinkSpec}};
+use crate::{
+    site::{Node, Phase, USER},
+    tls::Authority,
+    world::{HostSpec, World, core::HostId, disk::DiskSpec, net::LinkSpec},
+};
 
 const TOKEN: &str = "token";
 const BOXES: [&str; 3] = ["north", "south", "west"];

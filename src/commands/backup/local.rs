@@ -3,12 +3,16 @@
 use std::path::Path;
 
 use millpond_actors::{STORE_FILE, stopped_journal};
-use millpond_node::backup::{self, BackupError, Last, Source};
 use millpond_env::Env;
+use millpond_node::backup::{self, BackupError, Last, Source};
 use millpond_store::{OpenDevice, OpenError, Options, Reader, Store};
 
 use super::{backup_told, folder, with_bar};
-use crate::{exit::UserError, roles::edge::store_error, world::{World, os}};
+use crate::{
+    exit::UserError,
+    roles::edge::store_error,
+    world::{World, os},
+};
 
 const SITES: &str = "sites";
 

@@ -2,15 +2,21 @@
 
 use std::path::Path;
 
-use millpond_node::{backup::{LAST_FILE, Last}, config::problem::Severity};
 use millpond_actors::stopped_journal;
 use millpond_cluster::identity::{NodeIdentity, tls};
 use millpond_core::time::{Span, Timestamp};
 use millpond_gateway::listeners::ListenerSettings;
+use millpond_node::{
+    backup::{LAST_FILE, Last},
+    config::problem::Severity,
+};
 use millpond_store::{OpenError, inspect};
 
 use super::{Subject, finding::Report, shown};
-use crate::{config::{Config, Problems}, world::os};
+use crate::{
+    config::{Config, Problems},
+    world::os,
+};
 
 /// Maximum number of problems of a configuration that are listed.
 const PROBLEMS_MAX: usize = 5;

@@ -6,7 +6,14 @@ use millpond_connectors::sources::settings::RegisterTable;
 use millpond_payload::tables::{Numbers, Row};
 use toml::Value;
 
-use crate::{commands::{browse::word, out, table_file::{self, FileForm, count}}, exit::{self, Failure, UserError}};
+use crate::{
+    commands::{
+        browse::word,
+        out,
+        table_file::{self, FileForm, count},
+    },
+    exit::{self, Failure, UserError},
+};
 
 /// Print the `registers` of a Modbus source, from the manufacturer's list as CSV or xlsx
 ///

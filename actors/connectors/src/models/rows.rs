@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millpond_api::backend::Backend;
+use millpond_api::Services;
 use millpond_core::time::Timestamp;
 use millpond_query::Json;
 
@@ -42,10 +42,10 @@ impl Row {
 }
 
 /// Results are stored before the cursor is saved, so the first rows after a start may already have them.
-pub async fn remove_done(node: &dyn Backend, rows: &mut Vec<Row>) {
+pub async fn remove_done(node: &Services, rows: &mut Vec<Row>) {
     let mut newest = BTreeMap::from_iter(rows.iter().map(|row| (row.device.clone(), None)));
     for (device, time) in &mut newest {
-        *time = node.device(device).await.ok().and_then(|known| known.0.get("last_time")?.as_i64());
+        *time = node.devices.device(device).await.ok().and_then(|known| known.0.get("last_time")?.as_i64());
     }
     rows.retain(|row| Some(row.time.as_millis()) > newest[&row.device]);
 }

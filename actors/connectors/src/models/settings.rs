@@ -18,7 +18,7 @@ pub struct ModelSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<String>,
     /// Patterns of devices, or of the keys of panes. Default: all.
-    #[serde(default = "super::sinks::all")]
+    #[serde(default = "crate::sinks::settings::all")]
     pub devices: Vec<String>,
     /// A key from `millpond firmware key`. Rollouts of firmware for the type `model.NAME` that are signed with it then
     /// replace `file`. Default: none.

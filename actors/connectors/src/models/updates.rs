@@ -55,8 +55,8 @@ impl Updates<'_> {
 
     async fn report(&self, step: Option<FirmwareStep>, reason: String) -> Option<Offered> {
         let (node, device_type) = (&self.model.setup.node, self.model.setup.settings.name.clone());
-        let firmware = node.backend.firmware().ok().filter(|_| self.model.settings.public_key.is_some())?;
-        let device = format!("{}.{device_type}", node.config.node.name);
+        let firmware = Some(&node.services.firmware).filter(|_| self.model.settings.public_key.is_some())?;
+        let device = format!("{}.{device_type}", node.settings.node);
         let report =
             FirmwareReport { device_type, version: self.version.clone(), step, reason, state: Default::default() };
         firmware.report(&device, report, Span::ZERO).await.ok()
@@ -92,7 +92,7 @@ impl Updates<'_> {
                     offer.file.as_deref().and_then(|path| path.rsplit('/').next()).context("the offer has no file")?;
                 while (content.len() as u64) < offered.size {
                     // The node is still fetching it.
-                    let Ok((_, part)) = node.backend.firmware()?.read(file, content.len() as u64).await else {
+                    let Ok((_, part)) = node.services.firmware.read(file, content.len() as u64).await else {
                         return Ok(false);
                     };
                     ensure!(!part.is_empty(), "the file is shorter than the signed one");

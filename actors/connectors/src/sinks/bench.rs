@@ -3,9 +3,14 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use millpond_core::{batch::Metric, record::Class, time::Span, value::{Quality, Value, ValueType}};
+use millpond_core::{
+    batch::Metric,
+    record::Class,
+    time::Span,
+    value::{Quality, Value, ValueType},
+};
 
-use super::{settings::SinkSettings, Setup, format, item::Item, load::Load};
+use super::{Setup, format, item::Item, load::Load, settings::SinkSettings};
 use crate::Connectors;
 
 const DEVICES: usize = 10_000;

@@ -6,7 +6,10 @@ mod lines;
 mod protobuf;
 mod remote_write;
 
-use super::{settings::{Format, SinkKind, SinkSettings}, item::Item};
+use super::{
+    item::Item,
+    settings::{Format, SinkKind, SinkSettings},
+};
 
 /// Appends an item, or nothing if the format can express none of its values.
 pub type Encode = fn(&Item<'_>, &mut Vec<u8>);

@@ -11,13 +11,28 @@ use std::collections::{BTreeMap, VecDeque};
 use anyhow::{Context, Result, anyhow, ensure};
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::{ResponseError, messages::{InitProducerIdRequest, MetadataRequest, ProduceRequest, TopicName, metadata_request::MetadataRequestTopic, produce_request::{PartitionProduceData, TopicProduceData}}, protocol::StrBytes, records::{self, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType}};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        InitProducerIdRequest, MetadataRequest, ProduceRequest, TopicName,
+        metadata_request::MetadataRequestTopic,
+        produce_request::{PartitionProduceData, TopicProduceData},
+    },
+    protocol::StrBytes,
+    records::{self, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType},
+};
 use millpond_core::time::Span;
 use millpond_env::Mono;
 
-use super::{settings::{Acks, Compression}, Load, Rejected, Setup, Sink};
 use self::connection::{Connection, checked};
-use crate::{address::{Address, KAFKA}, within};
+use super::{
+    Load, Rejected, Setup, Sink,
+    settings::{Acks, Compression},
+};
+use crate::{
+    address::{Address, KAFKA},
+    within,
+};
 
 /// Brokers accept 1 MB by default. Batches that they reject are halved.
 const BATCH_BYTES_MAX: usize = 512 << 10;

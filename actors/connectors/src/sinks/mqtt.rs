@@ -2,10 +2,20 @@
 
 use anyhow::Result;
 use async_trait::async_trait;
-use millpond_client::{http::escape, mqtt::{Connection, Options}};
+use millpond_client::{
+    http::escape,
+    mqtt::{Connection, Options},
+};
 
-use super::{Load, Rejected, Setup, Sink, arrays, load::Message, settings::{Format, MqttService}};
-use crate::{address::{Address, MQTT, connect_mqtt}, within};
+use super::{
+    Load, Rejected, Setup, Sink, arrays,
+    load::Message,
+    settings::{Format, MqttService},
+};
+use crate::{
+    address::{Address, MQTT, connect_mqtt},
+    within,
+};
 
 pub struct Mqtt(pub Setup, pub Option<Connection>);
 

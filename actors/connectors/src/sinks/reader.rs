@@ -87,7 +87,7 @@ impl Reader {
     }
 
     fn wants(&self, journal: &Ready) -> bool {
-        self.items.selection.has_site(&self.setup.node.config.cloud.site(&journal.site))
+        self.items.selection.has_site(&self.setup.node.site(&journal.site))
     }
 
     /// Adds whole records until the load has `bytes`, and returns whether it has. Results go first. Blocks.

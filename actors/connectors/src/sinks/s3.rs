@@ -8,7 +8,11 @@ use millpond_client::http::Call;
 use millpond_lake::avro;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 
-use super::{settings::{Compression, Format}, Load, Rejected, Setup, Sink, format, http::gzip};
+use super::{
+    Load, Rejected, Setup, Sink, format,
+    http::gzip,
+    settings::{Compression, Format},
+};
 use crate::{login, unblock};
 
 pub struct S3(pub Setup);

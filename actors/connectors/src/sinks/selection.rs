@@ -2,8 +2,12 @@
 
 use std::borrow::Cow;
 
-use millpond_api::{tenants::SiteOfCloud, alerts::Alert, windows::Pane};
-use millpond_core::{record::Class, schema::{DeviceTypeSpec, Pattern}, value::Value};
+use millpond_api::{alerts::Alert, tenants::SiteOfCloud, windows::Pane};
+use millpond_core::{
+    record::Class,
+    schema::{DeviceTypeSpec, Pattern},
+    value::Value,
+};
 
 use super::settings::{SinkKind, SinkSettings};
 

@@ -181,6 +181,6 @@ pub struct IcebergSettings {
     pub login: Login,
 }
 
-pub(super) fn all() -> Vec<String> {
+pub(crate) fn all() -> Vec<String> {
     vec!["*".to_owned()]
 }

@@ -51,7 +51,7 @@ impl EdgeNode {
 
     fn topic(&self, kind: &str) -> String {
         let named = self.setup.settings.topic.as_deref().and_then(|topic| topic.split_once('/'));
-        let (group, node) = named.unwrap_or(("millpond", &self.setup.node.config.node.name));
+        let (group, node) = named.unwrap_or(("millpond", &self.setup.node.settings.node));
         format!("{NAMESPACE}/{group}/{kind}/{node}")
     }
 

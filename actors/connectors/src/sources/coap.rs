@@ -6,7 +6,13 @@ mod dtls;
 mod observe;
 mod resources;
 
-use std::{collections::{BTreeMap, VecDeque}, convert::Infallible, future::poll_fn, net::SocketAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    convert::Infallible,
+    future::poll_fn,
+    net::SocketAddr,
+    sync::Arc,
+};
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
@@ -18,7 +24,10 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::settings::CoapSource;
-use crate::{Node, supervisor::{Connector, Status}};
+use crate::{
+    Node,
+    supervisor::{Connector, Status},
+};
 
 /// Maximum number of requests in progress. Further ones are ignored, and their devices resend them.
 const REQUESTS_MAX: usize = 1024;

@@ -24,14 +24,14 @@ impl Listening {
     pub fn open(node: &Arc<Node>, client: &str, device: &str, filter: &str) -> Result<Listening> {
         let inbox = Inbox::open(&node.env, &node.broker, client, &format!("devices/{device}/{filter}"));
         let inbox = inbox.context("the node has too many MQTT sessions")?;
-        node.backend.listens(device, true);
+        node.services.ingest.listens(device, true);
         Ok(Listening { node: node.clone(), device: device.to_owned(), inbox })
     }
 }
 
 impl Drop for Listening {
     fn drop(&mut self) {
-        self.node.backend.listens(&self.device, false);
+        self.node.services.ingest.listens(&self.device, false);
     }
 }
 
@@ -67,7 +67,7 @@ impl Commands {
     pub async fn next(&mut self) -> Option<Command> {
         let Listening { node, device, .. } = &self.listening;
         self.is_due = false;
-        let site = node.backend.site().ok()?;
+        let site = node.services.site().ok()?;
         for command in site.commands(device, REMEMBERED).await.ok()?.commands {
             if let Some((id, result)) = self.done.iter().find(|(id, _)| *id == command.id) {
                 let _ = site.answer_command(device, id, result.clone()).await;
@@ -81,7 +81,7 @@ impl Commands {
 
     pub async fn finish(&mut self, command: Command, result: Result<Json>) {
         let result = result.unwrap_or_else(|error| json!({ "error": format!("{error:#}") }));
-        if let Ok(site) = self.listening.node.backend.site() {
+        if let Ok(site) = self.listening.node.services.site() {
             let _ = site.answer_command(&self.listening.device, &command.id, result.clone()).await;
         }
         self.done.truncate(REMEMBERED - 1);

@@ -10,8 +10,11 @@ use millpond_core::{dead_letter::Reason, schema::Pattern};
 use millpond_env::Env;
 use millpond_payload::Reading;
 
-use super::{settings::HttpSource, exposition, intake::Intake, next_due};
-use crate::{Node, login, supervisor::{Connector, Status}};
+use super::{exposition, intake::Intake, next_due, settings::HttpSource};
+use crate::{
+    Node, login,
+    supervisor::{Connector, Status},
+};
 
 pub struct Poller {
     pub node: Arc<Node>,

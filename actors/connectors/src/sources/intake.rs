@@ -43,7 +43,7 @@ impl Intake {
     }
 
     pub fn readings(&mut self, device: &str, readings: &[Reading]) {
-        let conventions = self.node.backend.conventions();
+        let conventions = self.node.services.ingest.conventions();
         let delivery = Delivery { device: Some(device), ..Delivery::new(&conventions, self.node.env.wall()) };
         for rejected in self.decoder.readings(&delivery, readings).rejected {
             self.keep(device, rejected);
@@ -56,7 +56,7 @@ impl Intake {
             let detail = format!("the payload has {} bytes, more than {PAYLOAD_BYTES_MAX}", payload.len());
             return self.reject(device.unwrap_or_default(), Reason::TooLarge, detail, payload);
         }
-        let conventions = self.node.backend.conventions();
+        let conventions = self.node.services.ingest.conventions();
         let delivery = Delivery { device, metric, zone, ..Delivery::new(&conventions, self.node.env.wall()) };
         for rejected in self.decoder.decode(&delivery, payload).rejected {
             self.keep(device.unwrap_or_default(), rejected);
@@ -101,10 +101,10 @@ impl Intake {
             let sizes =
                 batches.iter().map(|of| of.batch.weight()).chain(dead_letters.iter().map(|of| of.payload.len()));
             let bytes = sizes.sum();
-            let credit = self.node.backend.credit(bytes).await;
+            let credit = self.node.services.ingest.credit(bytes).await;
             let (receipt, outcome) = oneshot::channel();
             let (source, received) = (self.source.clone(), self.node.env.wall());
-            self.node.backend.submit(Submission {
+            self.node.services.ingest.submit(Submission {
                 batches,
                 dead_letters,
                 source,

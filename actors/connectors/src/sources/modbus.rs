@@ -12,10 +12,18 @@ use millpond_env::Mono;
 use millpond_payload::Reading;
 use millpond_query::Json;
 
-use super::{settings::{ModbusSource, Register}, commands::{Command, Commands}, intake::Intake, next_due};
-use self::bus::{Device, Illegal};
-use crate::{Node, supervisor::{Connector, Status}};
 pub use self::bus::SharedBus;
+use self::bus::{Device, Illegal};
+use super::{
+    commands::{Command, Commands},
+    intake::Intake,
+    next_due,
+    settings::{ModbusSource, Register},
+};
+use crate::{
+    Node,
+    supervisor::{Connector, Status},
+};
 
 /// How long a register that the device rejected is not read.
 const REJECTED_PAUSE: Span = Span::from_secs(600);

@@ -9,7 +9,11 @@ use millpond_core::admission::Sender;
 use millpond_gateway::mqtt::Topics;
 
 use super::{intake::Intake, settings::MqttSource};
-use crate::{Node, address::connect_mqtt, supervisor::{Connector, Status}};
+use crate::{
+    Node,
+    address::connect_mqtt,
+    supervisor::{Connector, Status},
+};
 
 pub struct Subscriber(pub Arc<Node>, pub MqttSource);
 
@@ -17,7 +21,7 @@ pub struct Subscriber(pub Arc<Node>, pub MqttSource);
 impl Connector for Subscriber {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let Subscriber(node, MqttSource { name, url, login, client_id, topics }) = self;
-        let client_id = client_id.clone().unwrap_or_else(|| format!("millpond-{}-{name}", node.config.node.name));
+        let client_id = client_id.clone().unwrap_or_else(|| format!("millpond-{}-{name}", node.settings.node));
         let options = Options { client_id, keep_session: true, manual_acks: true, ..Options::default() };
         let mut client = connect_mqtt(&node.env, url, login, options).await?;
         let (topics, mut intake) = (Topics::new(topics), Intake::new(node, "mqtt", name));

@@ -15,13 +15,22 @@ use async_trait::async_trait;
 use millpond_core::{dead_letter::Reason, time::Span};
 use millpond_query::Json;
 use opcua_client::{DataChangeCallback, Session};
-use opcua_types::{CallMethodRequest, DataValue, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters, TimestampsToReturn};
+use opcua_types::{
+    CallMethodRequest, DataValue, MonitoredItemCreateRequest, MonitoringMode, MonitoringParameters, TimestampsToReturn,
+};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::{settings::OpcuaSource, commands::{Command, Commands}, intake::Intake};
 use self::{history::Marks, nodes::Variable};
-use crate::{Node, supervisor::{Connector, Status}};
+use super::{
+    commands::{Command, Commands},
+    intake::Intake,
+    settings::OpcuaSource,
+};
+use crate::{
+    Node,
+    supervisor::{Connector, Status},
+};
 
 /// Maximum number of changes that wait in memory. Beyond that the source starts again, from the history.
 const WAITING_MAX: usize = 200_000;
@@ -35,7 +44,7 @@ pub struct Opcua(pub Arc<Node>, pub OpcuaSource);
 impl Connector for Opcua {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let this = &*self;
-        session::with(&this.0.env, &this.1, &this.0.config.node.data, |session| this.follow(session, status)).await
+        session::with(&this.0.env, &this.1, &this.0.settings.data, |session| this.follow(session, status)).await
     }
 }
 

@@ -14,9 +14,17 @@ use millpond_query::Json;
 use prost::Message;
 use serde_json::json;
 
-use self::{host::{Effect, Host}, repeats::Repeats};
+use self::{
+    host::{Effect, Host},
+    repeats::Repeats,
+};
 use super::{intake::Intake, settings::SparkplugSource};
-use crate::{Node, address::connect_mqtt, sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, will}, supervisor::{Connector, Status}};
+use crate::{
+    Node,
+    address::connect_mqtt,
+    sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, will},
+    supervisor::{Connector, Status},
+};
 
 pub struct Sparkplug(pub Arc<Node>, pub SparkplugSource);
 
@@ -28,7 +36,7 @@ impl Connector for Sparkplug {
         let since = env.wall().as_millis();
         let state = |online: bool| json!({ "online": online, "timestamp": since }).to_string();
         let (client_id, will) =
-            (format!("millpond-{}-{name}", node.config.node.name), will(&state_topic, state(false).into(), true));
+            (format!("millpond-{}-{name}", node.settings.node), will(&state_topic, state(false).into(), true));
         let options = Options { client_id, will, in_flight: u16::MAX, ..Options::default() };
         let mut client = connect_mqtt(env, url, login, options).await?;
         client.session().subscribe(&match &groups[..] {

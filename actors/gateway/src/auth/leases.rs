@@ -28,7 +28,6 @@ use super::{Auth, Credential, Login, Reason};
 const REVIEW_EVERY: Span = Span::from_secs(1);
 
 /// The right to continue with a login. It is returned when this is dropped.
-#[derive(Debug)]
 pub struct Lease {
     auth: Arc<Auth>,
     number: u64,

@@ -2,12 +2,11 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use millpond_api::audit::Author;
+use millpond_api::{audit::Author, certificates::ClientCertificate};
 use millpond_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{Grants, Role, jwt::Claims};
-use crate::listeners::ClientCertificate;
 
 /// An authenticated user. Cheap to clone.
 #[derive(Clone, Debug)]

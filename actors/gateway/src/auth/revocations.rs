@@ -11,7 +11,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use millpond_api::devices::Revocation;
+use millpond_api::{certificates::ClientCertificate, devices::Revocation};
 use millpond_core::time::Timestamp;
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_query::ApiError;
@@ -19,7 +19,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::{Auth, Reason};
-use crate::listeners::ClientCertificate;
 
 /// In the data directory.
 pub const FILE: &str = "revoked.json";

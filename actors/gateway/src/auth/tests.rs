@@ -111,7 +111,7 @@ async fn all_problems_of_users_are_told_at_once() {
         UserSettings { tenant: Some("acme".into()), ..UserSettings::with_token("e", "3", Role::Device) },
         UserSettings { role: "operater".into(), ..UserSettings::with_token("f", "4", Role::Device) },
     ];
-    let problems = auth(users).expect_err("they are all wrong");
+    let problems = auth(users).err().expect("they are all wrong");
     let places: Vec<&str> = problems.iter().map(|problem| problem.place.as_str()).collect();
     assert_eq!(
         places,

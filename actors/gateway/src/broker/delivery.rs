@@ -38,7 +38,7 @@ impl Broker {
 
     /// Writes a retained message to disk. [`deliver`](Self::deliver) it when that is done.
     pub fn retain(&self, message: &Message) -> Written {
-        match self.storage.get() {
+        match self.storage.as_ref() {
             Some((storage, _)) => storage.store.write(vec![storage.retained(message)]),
             None => Box::pin(async { true }),
         }
@@ -110,7 +110,7 @@ impl Broker {
     }
 
     fn queue(&self, session: &Arc<Session>, outgoing: Outgoing, rows: &mut Vec<Row>, writing: &mut Writing) {
-        let storage = self.storage.get();
+        let storage = self.storage.as_ref();
         let mut outbox = session.outbox();
         if outbox.ended {
             return self.counts.dropped.inc();
@@ -142,7 +142,7 @@ impl Broker {
 
     /// Writes rows, and makes messages available to their connections afterwards.
     fn write(&self, rows: Vec<Row>, writing: Writing) -> Option<Stored> {
-        let (storage, _) = self.storage.get().filter(|_| !rows.is_empty())?;
+        let (storage, _) = self.storage.as_ref().filter(|_| !rows.is_empty())?;
         let written = storage.store.write(rows);
         let (reply, stored) = oneshot::channel();
         storage.env.spawn(async move {
@@ -188,7 +188,7 @@ impl Broker {
     /// Reads the next messages of a session from disk, if there are any and none are in memory. The connection's signal
     /// is set when they are there.
     pub fn read(&self, session: &Arc<Session>, epoch: u64) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
-        let storage = self.storage.get()?.0.clone();
+        let storage = self.storage.as_ref()?.0.clone();
         let (from, until) = {
             let outbox = session.outbox();
             if outbox.epoch != epoch || outbox.ended { None } else { outbox.queue.to_read() }
@@ -234,7 +234,7 @@ impl Broker {
             return false;
         }
         outbox.received.insert(id);
-        if outbox.survives() && self.storage.get().is_some() {
+        if outbox.survives() && self.storage.is_some() {
             rows.push(put(session.key, Part::Received(id), Bytes::new()));
         }
         true

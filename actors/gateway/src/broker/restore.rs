@@ -27,9 +27,9 @@ struct Found {
 }
 
 impl Broker {
-    /// Continues with the sessions and retained messages in the store, and writes to it from now on. Call it once,
-    /// before clients can connect. `max` limits the messages that wait on disk for each client.
-    pub async fn open(&self, env: Env, store: Arc<dyn Store>, max: StoredMax) {
+    /// Continues with the sessions and retained messages in the store, and writes to it from now on. `max` limits
+    /// the messages that wait on disk for each client.
+    pub async fn open(&mut self, env: Env, store: Arc<dyn Store>, max: StoredMax) {
         let storage = Storage { env, store };
         let each = async |table, mut each: Box<dyn FnMut(&[u8], &Bytes) + Send + '_>| {
             let mut from = Vec::new();
@@ -63,7 +63,7 @@ impl Broker {
         )
         .await;
         found.into_iter().for_each(|found| self.restore(&storage, found));
-        let _ = self.storage.set((storage, max));
+        self.storage = Some((storage, max));
     }
 
     fn restore_retained(&self, storage: &Storage, key: &[u8], value: &Bytes) {

@@ -164,7 +164,7 @@ impl Broker {
 
     /// The row of a session, if it must survive a restart or has a will.
     fn head(&self, session: &Session, outbox: &mut Outbox) -> Vec<Row> {
-        let Some((storage, _)) = self.storage.get() else { return Vec::new() };
+        let Some((storage, _)) = self.storage.as_ref() else { return Vec::new() };
         if !outbox.survives() && outbox.will.is_none() {
             // Whatever the row contained before is over.
             let row = outbox.is_stored.then(|| delete(session.key, Part::Head));
@@ -266,7 +266,7 @@ impl Broker {
     pub fn suspend(&self, session: &Session, epoch: u64) -> bool {
         let mut outbox = session.outbox();
         let is_kept = outbox.survives() || outbox.will.is_some();
-        if self.storage.get().is_none() || !is_kept || outbox.epoch != epoch || outbox.ended {
+        if self.storage.is_none() || !is_kept || outbox.epoch != epoch || outbox.ended {
             return false;
         }
         outbox.connected = None;
@@ -280,7 +280,7 @@ impl Broker {
     }
 
     fn delete_finished(&self, sessions: &Sessions) {
-        let Some((storage, _)) = self.storage.get() else { return };
+        let Some((storage, _)) = self.storage.as_ref() else { return };
         let (mut rows, mut finished, mut waiting) = (Vec::new(), Vec::new(), 0);
         for session in sessions.by_client.values() {
             let mut outbox = session.outbox();
@@ -354,7 +354,7 @@ impl Broker {
 
     /// Deletes the rows of ended sessions. Other members get the messages of their shared subscriptions.
     pub async fn purge(&self) {
-        let Some((storage, _)) = self.storage.get() else { return };
+        let Some((storage, _)) = self.storage.as_ref() else { return };
         loop {
             let Some(session) = lock(&self.sessions).ended.pop() else { return };
             // After this, everything that was written for the session before is on disk.

@@ -4,6 +4,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use millpond_api::Publisher;
 use millpond_core::limits::{MQTT_INFLIGHT_OUT_MAX, MQTT_QUEUE_MAX, MQTT_SUBSCRIPTIONS_MAX};
 use millpond_env::Mono;
 use proptest::{collection::vec, prelude::*};

@@ -131,7 +131,6 @@ pub(super) fn identified(request: &Request, who: &Who) {
 
 /// Records the requests that do not pass the login check.
 pub(super) async fn refusals(State(route): State<Arc<Audited>>, mut request: Request, next: Next) -> Response {
-    let Some(trail) = route.server.node.audit() else { return next.run(request).await };
     let (login, address) = (Identified::default(), address_of(&request));
     let path = request.extract_parts::<RawPathParams>().await.ok();
     request.extensions_mut().insert(login.clone());
@@ -143,13 +142,12 @@ pub(super) async fn refusals(State(route): State<Arc<Audited>>, mut request: Req
     let mut record = route.record(login.0.get(), address);
     record.object = route.object(path.as_ref(), &[]);
     conclude(&mut record, response.status(), &answer);
-    drop(trail.record(record, None));
+    drop(route.server.node.audit.record(record, None));
     response
 }
 
 /// Records the requests that reach their handler.
 pub(super) async fn changes(State(route): State<Arc<Audited>>, request: Request, next: Next) -> Response {
-    let Some(trail) = route.server.node.audit() else { return next.run(request).await };
     let (head, sent) = request.into_parts();
     let sent = match body::read(&route.server, sent).await {
         Ok(sent) => sent,
@@ -157,7 +155,7 @@ pub(super) async fn changes(State(route): State<Arc<Audited>>, request: Request,
     };
     let (env, is_login) = (route.server.env.clone(), route.path == "/v1/session");
     let request = Request::from_parts(head, Body::from(sent.clone()));
-    let change = async move { route.change(&*trail, request, sent, next).await };
+    let change = async move { route.change(&*route.server.node.audit, request, sent, next).await };
     let mut response = if is_login {
         change.await
     } else {

@@ -65,7 +65,7 @@ pub(super) async fn receive(
 }
 
 async fn take(server: &Server, claimant: Claimant<'_>, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
-    let credit = server.env.timeout(CREDIT_WAIT, server.node.credit_for(claimant, bytes)).await;
+    let credit = server.env.timeout(CREDIT_WAIT, server.node.ingest.credit_for(claimant, bytes)).await;
     credit.map_err(|_| Problem::new(Code::Busy))?.ok_or_else(|| Problem::new(Code::Unavailable))
 }
 

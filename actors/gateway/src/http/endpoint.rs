@@ -10,7 +10,7 @@ use axum::{
     routing::{MethodRouter, delete, get, patch, post, put},
 };
 use hyper::{Uri, http::request::Parts};
-use millpond_api::{SiteApi, audit::Author, backend::Backend, cloud::CloudApi, definitions::DefinitionApi};
+use millpond_api::{Services, SiteApi, audit::Author, cloud::CloudApi};
 use millpond_core::time::Timestamp;
 use millpond_env::Mono;
 use millpond_query::budget::{Budget, Charge};
@@ -55,8 +55,8 @@ impl Call {
         crate::auth::author(Some(&self.who.login), self.address)
     }
 
-    pub fn node(&self) -> &dyn Backend {
-        &*self.server.node
+    pub fn node(&self) -> &Services {
+        &self.server.node
     }
 
     pub fn env(&self) -> &millpond_env::Env {
@@ -95,17 +95,12 @@ impl Call {
     }
 
     /// The site of this node.
-    pub fn site(&self) -> Result<Arc<dyn SiteApi>, Problem> {
+    pub fn site(&self) -> Result<&dyn SiteApi, Problem> {
         Ok(self.node().site()?)
     }
 
-    /// The definitions of the site, or of a node without one.
-    pub fn definitions(&self) -> Result<Arc<dyn DefinitionApi>, Problem> {
-        Ok(self.node().definitions()?)
-    }
-
     /// The operations of a cloud node.
-    pub fn cloud(&self) -> Result<Arc<dyn CloudApi>, Problem> {
+    pub fn cloud(&self) -> Result<&dyn CloudApi, Problem> {
         Ok(self.node().cloud()?)
     }
 

@@ -50,7 +50,7 @@ pub(super) async fn write(
         })?,
     };
     let received = body::receive(&server, (&who, params.device.as_deref()), &headers, body).await.map_err(told)?;
-    let conventions = server.node.conventions();
+    let conventions = server.node.ingest.conventions();
     let delivery = Delivery {
         device: params.device.as_deref(),
         is_lines: true,

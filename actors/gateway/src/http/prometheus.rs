@@ -108,7 +108,7 @@ impl<'a> Asking<'a> {
     }
 
     async fn metric_names(&self) -> Result<Vec<String>, Refused> {
-        Ok(self.server.node.metric_names(Some(self.tenant)).await?)
+        Ok(self.server.node.queries.metric_names(Some(self.tenant)).await?)
     }
 
     /// Those of the `devices` that have numbers of a metric between two times.
@@ -144,7 +144,7 @@ impl<'a> Asking<'a> {
             page_bytes: None,
             meter: self.meter.part(),
         };
-        match self.server.node.query(query).await {
+        match self.server.node.queries.query(query).await {
             Ok(answer) => {
                 self.warn(answer.warnings);
                 Ok(!answer.points.is_empty())
@@ -243,7 +243,7 @@ pub(super) async fn metadata(
 /// All metrics, each with one entry for each unit that schemas name or that came with its values.
 async fn described(asking: &Asking<'_>) -> Answer {
     let names = asking.metric_names().await?;
-    let units = asking.server.node.metric_units(Some(asking.tenant)).await?;
+    let units = asking.server.node.queries.metric_units(Some(asking.tenant)).await?;
     let gauge = |name: String| {
         let entry = |unit: &str| json!({ "type": "gauge", "help": "", "unit": unit });
         let entries = match units.get(&name).filter(|units| !units.is_empty()) {

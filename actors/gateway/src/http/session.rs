@@ -177,7 +177,7 @@ async fn session(server: &Server, who: &Who) -> Session {
         anonymous: who.anonymous,
         can: can.collect(),
         node: Node {
-            name: server.node.name(),
+            name: server.node.status.name(),
             version: env!("CARGO_PKG_VERSION"),
             is_site: server.node.site().is_ok(),
             is_cloud: server.node.cloud().is_ok(),

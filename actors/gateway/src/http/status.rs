@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::Server;
 
 pub(super) async fn metrics(State(server): State<Arc<Server>>) -> Response {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], server.node.metrics()).into_response()
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], server.node.status.metrics()).into_response()
 }
 
 /// Whether the process works, possibly degraded. 503 makes a supervisor restart it.
@@ -31,17 +31,6 @@ pub(super) async fn readyz(State(server): State<Arc<Server>>) -> Response {
     (status, Json(health)).into_response()
 }
 
-async fn health(server: &Server) -> Health {
-    let mut health = server.node.health().await;
-    if let Some(damage) = server.auth.damage() {
-        health.reasons.push(damage.to_owned());
-        if health.status == "ok" {
-            health.status = "degraded";
-        }
-    }
-    health
-}
-
 pub(super) async fn description() -> Json<Value> {
     Json(super::openapi_document())
 }
@@ -55,3 +44,7 @@ pub(super) const WELCOME: &str = concat!(
     "GET  /v1/query        events out\nGET  /v1/tap          live events\nGET  /metrics         for Prometheus\n\n",
     "Guides and reference: the folder docs/ of the distribution.\n"
 );
+
+async fn health(server: &Server) -> Health {
+    server.node.status.health().await.degraded_by(server.auth.damage().map(str::to_owned))
+}

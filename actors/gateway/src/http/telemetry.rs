@@ -62,7 +62,7 @@ pub(super) async fn post(
         })?),
     };
     let received = body::receive(&server, (&who, params.device.as_deref()), &headers, body).await?;
-    let conventions = server.node.conventions();
+    let conventions = server.node.ingest.conventions();
     let delivery = Delivery {
         format,
         device: params.device.as_deref(),
@@ -180,7 +180,7 @@ async fn submit(
     let (receipt, told) = oneshot::channel();
     // Dropped with the request when the client disconnects.
     let line = Line::default();
-    server.node.submit(Submission {
+    server.node.ingest.submit(Submission {
         batches,
         dead_letters,
         source,

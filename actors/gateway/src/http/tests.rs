@@ -66,7 +66,7 @@ async fn open_on(env: Env, listener: Box<dyn Listener>, settings: HttpSettings) 
     let served = serve(
         env.clone(),
         listeners,
-        node.clone(),
+        node.services(),
         auth,
         tap.clone(),
         Arc::default(),

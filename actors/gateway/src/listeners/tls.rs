@@ -12,6 +12,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use millpond_api::certificates::ClientCertificate;
 use millpond_client::tls::WallTime;
 use millpond_core::time::Span;
 use millpond_env::{Disk, Env, Stream};
@@ -29,7 +30,7 @@ use tokio_rustls::{
 };
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use super::{Certified, ClientCertificate, settings::Files};
+use super::{Certified, settings::Files};
 
 const READ_AGAIN_AFTER: Span = Span::from_secs(60);
 

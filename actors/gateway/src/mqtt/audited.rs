@@ -21,7 +21,7 @@ pub(super) fn addressee(topic: &str) -> Option<&str> {
 impl Connection {
     pub(super) fn record_command(&self, publish: &Publish, is_allowed: bool) {
         let device = addressee(&publish.topic).filter(|device| **device != *self.login.name);
-        let Some((device, trail)) = device.zip(self.server.node.audit()) else { return };
+        let Some(device) = device else { return };
         let author = Author { via: "mqtt".to_owned(), ..crate::auth::author(Some(&self.login), Some(self.address)) };
         let mut record =
             AuditRecord::new(author, format!("{PUBLISH} {}", &*publish.topic), format!("devices/{device}"));
@@ -29,6 +29,6 @@ impl Connection {
         if !is_allowed {
             (record.outcome, record.reason) = (AuditOutcome::Refused, "the login may not publish there".to_owned());
         }
-        drop(trail.record(record, None));
+        drop(self.server.node.audit.record(record, None));
     }
 }

@@ -146,7 +146,8 @@ async fn enter(server: &Arc<Server>, client: Client, placement: Placement) -> Bo
     let session_present = attached.present && admitted.version != Version::V31;
     let connack = ConnAck { session_present, code: 0, properties: answer };
     encode(admitted.version, &Packet::ConnAck(connack), &mut out);
-    let is_critical = admitted.presence.as_ref().is_some_and(|presence| server.node.is_critical(&presence.device));
+    let is_critical =
+        admitted.presence.as_ref().is_some_and(|presence| server.node.ingest.is_critical(&presence.device));
     let traffic = Traffic::new(server.env.now(), placement, is_critical);
     let mut connection = Box::new(Connection::new(server.clone(), stream, buffer, out, admitted, attached, traffic));
     filters.iter().for_each(|filter| connection.listen(filter));

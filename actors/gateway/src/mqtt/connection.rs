@@ -182,7 +182,7 @@ impl Connection {
             presence,
             session,
             epoch,
-            listening: Listening::new(server.node.clone()),
+            listening: Listening::new(server.node.ingest.clone()),
             signal,
             expiry_s,
             encoder: MessageEncoder::new(version, admitted.packet_bytes_max, admitted.aliases_max),
@@ -376,7 +376,8 @@ impl Connection {
         let (node, bytes) = (self.server.node.clone(), self.chunk.credit_bytes);
         let (tenant, client, device) = (self.login.tenant.clone(), self.client_id.clone(), self.chunk.held[0].device());
         self.credit = Some(Box::pin(async move {
-            node.credit_for(Claimant { tenant: tenant.as_deref(), client: &client, device: device.as_deref() }, bytes)
+            node.ingest
+                .credit_for(Claimant { tenant: tenant.as_deref(), client: &client, device: device.as_deref() }, bytes)
                 .await
         }));
     }
@@ -388,14 +389,14 @@ impl Connection {
             let keeper = self.chunk.comes_again.then(|| self.keeper.clone());
             let sender = self.source.sender.clone().filter(|_| !self.chunk.is_resent);
             let source = Source { sender, ..self.source.clone() };
-            let conventions = self.server.node.conventions();
+            let conventions = self.server.node.ingest.conventions();
             self.ingest.submission(&mut self.chunk.held, (&source, keeper), received, credit, &conventions)
         });
         self.chunk.held.clear();
         let Some(mut entry) = self.chunk.entry() else { return Ok(()) };
         match submission {
             Some((submission, receipt)) => {
-                self.server.node.submit(submission);
+                self.server.node.ingest.submit(submission);
                 entry.await_receipt(receipt);
             }
             // Credit is refused only when the node is stopping.

@@ -3,18 +3,18 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use millpond_api::backend::Backend;
+use millpond_api::ingest::IngestApi;
 use millpond_core::planted::{self, Bug};
 
 use super::{connection::Connection, ingest::device_of};
 
 pub(super) struct Listening {
-    node: Arc<dyn Backend>,
+    node: Arc<dyn IngestApi>,
     devices: BTreeSet<String>,
 }
 
 impl Listening {
-    pub fn new(node: Arc<dyn Backend>) -> Listening {
+    pub fn new(node: Arc<dyn IngestApi>) -> Listening {
         Listening { node, devices: BTreeSet::new() }
     }
 }

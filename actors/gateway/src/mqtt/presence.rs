@@ -31,7 +31,7 @@ impl Presence {
         // Under the lock, so that the node gets the changes of a device in their order.
         let mut connected = server.connected.0.lock();
         *connected.entry(device.clone()).or_default() += 1;
-        server.node.presence(device, true);
+        server.node.ingest.presence(device, true);
         Presence { server: server.clone(), device: device.clone() }
     }
 }
@@ -43,7 +43,7 @@ impl Drop for Presence {
         *count.get_mut() -= 1;
         if *count.get() == 0 {
             count.remove();
-            self.server.node.presence(&self.device, false);
+            self.server.node.ingest.presence(&self.device, false);
         }
     }
 }

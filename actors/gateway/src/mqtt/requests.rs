@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millpond_api::Publisher;
 use millpond_client::mqtt::codec::{
     Ack, Disconnect, Packet, Properties, Publish, Reason, Split, SubAck, Subscribe, SubscribeOptions, Text,
     Unsubscribe, decode, encode, id, split,

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use millpond_api::{
-    backend::Backend,
+    Services,
     ingest::{Receipt, Source},
 };
 use millpond_client::mqtt::codec::Text;
@@ -38,7 +38,7 @@ pub(super) const NAME: &str = "mqtt";
 
 pub(super) struct Server {
     pub env: Env,
-    pub node: Arc<dyn Backend>,
+    pub node: Arc<Services>,
     pub broker: Arc<Broker>,
     pub auth: Arc<Auth>,
     pub settings: MqttSettings,
@@ -56,7 +56,7 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn new(
         env: Env,
-        node: Arc<dyn Backend>,
+        node: Arc<Services>,
         broker: Arc<Broker>,
         auth: Arc<Auth>,
         settings: MqttSettings,
@@ -189,7 +189,7 @@ impl Server {
     /// Other payloads on this topic are ordinary messages.
     async fn report_firmware(&self, device: &str, payload: &[u8]) -> Result<(), ApiError> {
         let Ok(report) = serde_json::from_slice(payload) else { return Ok(()) };
-        self.node.firmware()?.subscribe(device, report).await
+        self.node.firmware.subscribe(device, report).await
     }
 
     async fn answer(&self, device: &str, id: &str, answer: Value) -> Result<(), ApiError> {
@@ -198,12 +198,12 @@ impl Server {
 
     async fn ingest(&self, topic: &str, address: Option<Arc<Address>>, payload: Bytes, login: Arc<str>) -> bool {
         let mut held = vec![Held { topic: Text::from(topic), payload, address, trace: None }];
-        let Some(credit) = self.node.credit(held[0].payload.len()).await else { return false };
+        let Some(credit) = self.node.ingest.credit(held[0].payload.len()).await else { return false };
         let source = Source { login, listener: NAME, sender: None };
         let mut ingest = Ingest::default();
-        let (received, conventions) = (self.env.wall(), self.node.conventions());
+        let (received, conventions) = (self.env.wall(), self.node.ingest.conventions());
         let (submission, receipt) = ingest.submission(&mut held, (&source, None), received, Some(credit), &conventions);
-        self.node.submit(submission);
+        self.node.ingest.submit(submission);
         matches!(receipt.await, Ok(Receipt::Stored { .. }))
     }
 }

@@ -8,7 +8,7 @@ mod twins;
 
 use bytes::Bytes;
 use client::{Client, Served, hello, message};
-use millpond_api::ingest::Refusal;
+use millpond_api::{Publisher, ingest::Refusal};
 use millpond_client::mqtt::codec::*;
 use millpond_core::time::Span;
 use tokio::io::AsyncWriteExt;

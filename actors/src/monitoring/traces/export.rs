@@ -45,7 +45,7 @@ impl Tracer {
     }
 
     /// Tries once to send the last spans.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         if let Some(batch) = self.batch() {
             let _ = self.post(&batch, LAST_TIMEOUT).await;
         }

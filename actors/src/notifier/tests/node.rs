@@ -1,16 +1,24 @@
 //! Who gets what from a whole node, and when.
 
-use std::{pin::Pin, sync::atomic::{AtomicI64, Ordering}, time::Duration};
+use std::{
+    pin::Pin,
+    sync::atomic::{AtomicI64, Ordering},
+    time::Duration,
+};
 
-use millpond_api::{alerts::{AlertAction, AlertQuery}, notifications::{NewAlert, NewMute}};
+use millpond_api::{
+    alerts::{AlertAction, AlertApi, AlertQuery},
+    notifications::{NewAlert, NewMute, NotificationApi},
+};
+use millpond_core::{alert::AlertSettings, rule::RuleSpec};
 use millpond_env::{Clock, Mono};
-use millpond_gateway::broker::Broker;
-use millpond_payload::tap::Tap;
-use prometheus::Registry;
-use millpond_node::config::Config;
 
 use super::*;
-use crate::{DataPlane, data_plane::tests::publish};
+use crate::{
+    DataPlane,
+    data_plane::tests::{open_plane, publish, settings},
+    settings::{Receiver, Settings, WebhookSettings},
+};
 
 /// A clock that tests can put forward.
 #[derive(Debug)]
@@ -31,6 +39,14 @@ impl Clock for Shifted {
     fn timer(&self, at: Mono) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         self.clock.timer(Mono(at.0.saturating_sub(self.by.load(Ordering::Relaxed) as u64)))
     }
+}
+
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+struct Config {
+    rules: Vec<RuleSpec>,
+    alerts: AlertSettings,
+    webhooks: Vec<WebhookSettings>,
 }
 
 /// A node with the rule that `v` is below 80, and everything that its receivers got.
@@ -88,15 +104,16 @@ impl Site {
 
     async fn id_of(&self, device: &str) -> String {
         let asked = AlertQuery { limit: 100, ..AlertQuery::default() };
-        let alerts = self.node.node.alerts(asked).await.expect("a list");
+        let alerts = self.node.alerts(asked).await.expect("a list");
         alerts.into_iter().find(|alert| alert.key == device).expect("an alert").id
     }
 }
 
 async fn open(memory: &Memory, config: &Config, clock: &Arc<Shifted>, service: &Service) -> DataPlane {
     let env = Env { clock: clock.clone(), net: Arc::new(service.clone()), ..testing::env(memory) };
-    let (broker, tap) = (Arc::new(Broker::new()), Arc::new(Tap::new()));
-    DataPlane::start(env, config.settings(1), broker, tap, Registry::new()).await.expect("the node starts")
+    let webhooks = config.webhooks.iter().map(|hook| Receiver::webhook(hook, None, None)).collect();
+    let (rules, alerts) = (config.rules.clone(), config.alerts.clone());
+    open_plane(env, Settings { rules, alerts, webhooks, ..settings(1) }).await.expect("the node starts")
 }
 
 #[tokio::test]
@@ -110,7 +127,7 @@ async fn an_alert_that_nobody_acknowledges_is_escalated() {
     }
     assert_eq!(site.got("chat", 3).await, ["firing seen", "firing unseen", "firing short"]);
     let id = site.id_of("seen").await;
-    site.node.node.alert_action(&id, AlertAction::Acknowledge, "anna").await.expect("it fires");
+    site.node.alert_action(&id, AlertAction::Acknowledge, "anna").await.expect("it fires");
     site.event("short", false).await;
     assert_eq!(site.got("chat", 4).await[3], "resolved short");
     let site = site.restart().await;
@@ -127,10 +144,10 @@ async fn an_alert_that_nobody_acknowledges_is_escalated() {
 async fn a_mute_holds_notifications_back_across_a_restart() {
     let site = Site::start("[[webhooks]]\nname = \"chat\"\nurl = \"http://chat/\"\n").await;
     let wanted = NewMute { rule: None, device: Some("repair-*".into()), lasts: Span::from_secs(7200), note: None };
-    let mute = site.node.node.mute(wanted, "anna").await.expect("it is stored");
+    let mute = site.node.mute(wanted, "anna").await.expect("it is stored");
     assert_eq!((mute.by.as_str(), mute.until - mute.since), ("anna", 7_200_000));
     let site = site.restart().await;
-    assert_eq!(site.node.node.mutes().await.expect("a list"), [mute]);
+    assert_eq!(site.node.mutes().await.expect("a list"), [mute]);
     for device in ["repair-1", "repair-2", "other"] {
         site.event(device, true).await;
     }
@@ -138,12 +155,12 @@ async fn a_mute_holds_notifications_back_across_a_restart() {
     site.event("repair-1", false).await;
     site.event("other", false).await;
     assert_eq!(site.got("chat", 2).await, ["firing other", "resolved other"]);
-    let waiting = site.node.node.receivers().await.expect("a list").remove(0);
+    let waiting = site.node.receivers().await.expect("a list").remove(0);
     assert_eq!((waiting.to.as_str(), waiting.error), ("chat", None));
     // What still fires after the mute is told then.
     site.forward(121);
     assert_eq!(site.got("chat", 3).await, ["firing other", "resolved other", "firing repair-2"]);
-    assert_eq!(site.node.node.mutes().await.expect("a list"), []);
+    assert_eq!(site.node.mutes().await.expect("a list"), []);
     site.node.stop().await;
 }
 
@@ -156,12 +173,12 @@ async fn a_reported_alert_is_told_and_keeps_its_notes() {
         message: "door open".into(),
         severity: Severity::Critical,
     };
-    let raised = site.node.node.report_alert(alert("plc"), "scada").await.expect("it is raised");
+    let raised = site.node.report_alert(alert("plc"), "scada").await.expect("it is raised");
     assert_eq!(site.got("chat", 1).await, ["firing press-1"]);
-    assert!(site.node.node.report_alert(alert("cold"), "scada").await.is_err(), "a rule of the node");
+    assert!(site.node.report_alert(alert("cold"), "scada").await.is_err(), "a rule of the node");
     let site = site.restart().await;
-    site.node.node.note_alert(&raised.id, "closed it", "anna").await.expect("it fires");
-    let resolved = site.node.node.alert_action(&raised.id, AlertAction::Resolve, "anna").await.expect("it fires");
+    site.node.note_alert(&raised.id, "closed it", "anna").await.expect("it fires");
+    let resolved = site.node.alert_action(&raised.id, AlertAction::Resolve, "anna").await.expect("it fires");
     assert_eq!((resolved.note.as_deref(), resolved.acknowledged_by.as_deref()), (Some("closed it"), Some("anna")));
     assert_eq!(site.got("chat", 2).await, ["firing press-1", "resolved press-1"]);
     site.node.stop().await;
@@ -170,14 +187,12 @@ async fn a_reported_alert_is_told_and_keeps_its_notes() {
 #[tokio::test]
 async fn a_test_tells_what_the_other_side_said() {
     let mut site = Site::start("[[webhooks]]\nname = \"chat\"\nurl = \"http://chat/secret\"\n").await;
-    let tests = site.node.node.test_receiver("chat").await.expect("a receiver");
+    let tests = site.node.test_receiver("chat").await.expect("a receiver");
     assert_eq!((tests[0].delivered, tests[0].answer.as_str(), tests[0].to.as_str()), (true, "status 200: ok", "chat"));
-    assert!(
-        site.node.node.test_receiver("chatt").await.expect_err("none").to_string().contains("did you mean `chat`?")
-    );
+    assert!(site.node.test_receiver("chatt").await.expect_err("none").to_string().contains("did you mean `chat`?"));
     (site.service.status, site.service.text) = (400, "no_text");
     let site = site.restart().await;
-    let test = site.node.node.test_receiver("chat").await.expect("a receiver").remove(0);
+    let test = site.node.test_receiver("chat").await.expect("a receiver").remove(0);
     assert_eq!((test.delivered, test.answer.as_str()), (false, "the webhook returned status 400: no_text"));
     assert!(test.hint.expect("a hint").contains("`format`"));
     site.node.stop().await;

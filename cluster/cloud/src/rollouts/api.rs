@@ -3,9 +3,15 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::rollouts::{self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi, RolloutAtSite, ShadowRule};
+use millpond_api::rollouts::{
+    self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi,
+    RolloutAtSite, ShadowRule,
+};
 use millpond_core::time::Span;
-use millpond_proto::uplink::{cloud_definitions::{Shadow, State, Text, definition_set, head_of}, rollout::{Begun, Canary, Plan, Rollout, Rollouts, Step, UndoError}};
+use millpond_proto::uplink::{
+    cloud_definitions::{Shadow, State, Text, definition_set, head_of},
+    rollout::{Begun, Canary, Plan, Rollout, Rollouts, Step, UndoError},
+};
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
 use super::{Control, ROLLOUTS, head_file};

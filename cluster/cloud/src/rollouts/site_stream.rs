@@ -2,9 +2,15 @@
 
 use std::sync::Arc;
 
-use millpond_core::ids::Origin;
-use millpond_proto::{uplink::{cloud_definitions::{Order, Outcome}, rollout::Effect}, wire};
 use millpond_cluster::transport::{Replies, ReplyFrames};
+use millpond_core::ids::Origin;
+use millpond_proto::{
+    uplink::{
+        cloud_definitions::{Order, Outcome},
+        rollout::Effect,
+    },
+    wire,
+};
 
 use super::Control;
 

@@ -2,11 +2,17 @@
 
 use std::{io, sync::Arc};
 
-use millpond_env::Disk;
-use millpond_store::{OpenDevice, Options, Table, backup::{Rebuild, RebuildError}};
 use millpond_actors::STORE_FILE;
+use millpond_env::Disk;
+use millpond_store::{
+    OpenDevice, Options, Table,
+    backup::{Rebuild, RebuildError},
+};
 
-use super::{BackupError, CONFIGURATION, Progress, manifest::{Journal, Manifest, Piece, hash, path_of}};
+use super::{
+    BackupError, CONFIGURATION, Progress,
+    manifest::{Journal, Manifest, Piece, hash, path_of},
+};
 
 /// Exists while a directory is incomplete.
 const MARK: &str = "restoring";

@@ -1,17 +1,22 @@
 //! Backups that the running node makes: regularly, and on request.
 
-use std::{path::{Component, Path, PathBuf}, sync::Arc};
+use std::{
+    path::{Component, Path, PathBuf},
+    sync::Arc,
+};
 
-use millpond_store::{Reader, ReadError};
-use parking_lot::{RwLock, Mutex, MutexGuard};
 use async_trait::async_trait;
+use millpond_actors::{DataPlaneHandle, STORE_FILE};
+pub use millpond_api::backup::LastBackup as Last;
 use millpond_api::backup::{BackupApi, BackupState, NewBackup};
+use millpond_cluster::sites::SiteReplicas;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Encoding, Env, StateFile, StateFileError, catalog::Register};
 use millpond_query::ApiError;
+use millpond_store::{ReadError, Reader};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounter, IntGauge};
 use tokio_util::sync::CancellationToken;
-pub use millpond_api::backup::LastBackup as Last;
 
 use super::{BackupError, Progress, Source, Written, settings::BackupSettings, write};
 
@@ -56,7 +61,9 @@ pub struct Backups {
     env: Env,
     node: String,
     settings: BackupSettings,
-    journals: Journals,
+    /// The node's own journal, and the replicas of other sites.
+    own: Reader,
+    of_sites: Option<Arc<SiteReplicas>>,
     metrics: Metrics,
     started: Timestamp,
     state: Mutex<State>,
@@ -78,18 +85,25 @@ struct Wanted {
 
 impl Backups {
     /// Reads when the last backup was made.
+    ///
+    /// # Errors
+    /// When its metrics are already registered.
     pub async fn open(
-        env: Env,
-        node: String,
+        plane: &DataPlaneHandle,
         settings: BackupSettings,
-        journals: Journals,
-        metrics: Metrics,
-    ) -> Arc<Backups> {
+        of_sites: Option<Arc<SiteReplicas>>,
+    ) -> prometheus::Result<Arc<Backups>> {
+        let (env, node, metrics) =
+            (plane.env.clone(), plane.settings.now().name.clone(), Metrics::new(&plane.registry)?);
         let last = last_file(&env).load().await.ok().flatten();
         metrics.last.set(last.as_ref().map_or(0, |last| last.at / 1000));
         let state = Mutex::new(State { last, ..State::default() });
         let started = env.wall();
-        Arc::new(Backups { env, node, settings, journals, metrics, started, state })
+        Ok(Arc::new(Backups { env, node, settings, own: plane.reader.clone(), of_sites, metrics, started, state }))
+    }
+
+    pub fn api(self: &Arc<Self>) -> impl BackupApi + use<> {
+        Api(self.clone())
     }
 
     /// Makes the regular backups until `stop`.
@@ -165,8 +179,9 @@ impl Backups {
     /// Makes a backup after [`claim`](Self::claim). Returns whether it is complete.
     async fn make(&self, wanted: Wanted) -> bool {
         let progress = self.state().running.clone().unwrap_or_default();
-        let (disk, journals, node, now) =
-            (self.env.disk.clone(), self.journals.all(), self.node.clone(), self.env.wall());
+        let mut journals = vec![(STORE_FILE.to_owned(), self.own.clone())];
+        journals.extend(self.of_sites.iter().flat_map(|replicas| replicas.journals()));
+        let (disk, node, now) = (self.env.disk.clone(), self.node.clone(), self.env.wall());
         let (env, target) = (self.env.clone(), wanted.target.clone());
         let work = move || {
             let folder = disk.elsewhere(&wanted.target).map_err(BackupError::Target)?;
@@ -240,10 +255,6 @@ pub fn last_of(written: &Written, target: String) -> Last {
 /// [`Backups`] as the listeners see them.
 struct Api(Arc<Backups>);
 
-pub(crate) fn schedule_api(backups: &Arc<Backups>) -> impl BackupApi + use<> {
-    Api(backups.clone())
-}
-
 #[async_trait]
 impl BackupApi for Api {
     fn state(&self) -> BackupState {
@@ -279,25 +290,6 @@ impl BackupApi for Api {
         Ok(self.state())
     }
 }
-
-
-/// The open journals of a running node, by their paths in the data directory.
-#[derive(Clone, Default)]
-pub struct Journals(Arc<RwLock<Vec<Open>>>);
-
-type Open = Box<dyn Fn() -> Vec<(String, Reader)> + Send + Sync>;
-
-impl Journals {
-    /// Adds journals that `open` lists when a backup starts.
-    pub fn add(&self, open: impl Fn() -> Vec<(String, Reader)> + Send + Sync + 'static) {
-        self.0.write().push(Box::new(open));
-    }
-
-    pub fn all(&self) -> Vec<(String, Reader)> {
-        self.0.read().iter().flat_map(|open| open()).collect()
-    }
-}
-
 
 #[cfg(test)]
 mod tests {

@@ -3,11 +3,15 @@
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
-use millpond_core::{ids::{Origin, Seq}, record::{Class, Hlc, RecordKind}, time::Timestamp};
+use millpond_actors::STORE_FILE;
+use millpond_core::{
+    ids::{Origin, Seq},
+    record::{Class, Hlc, RecordKind},
+    time::Timestamp,
+};
 use millpond_env::{BlockDevice, Disk, DiskSpace, testing::Memory};
 use millpond_store::{Append, Commit, Opened, Options, Put, Reader, Retention, Store, Table};
 use parking_lot::{Mutex, MutexGuard};
-use millpond_actors::STORE_FILE;
 
 use super::*;
 

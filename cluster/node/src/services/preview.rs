@@ -3,63 +3,71 @@
 use std::ops::ControlFlow;
 
 use millpond_api::rules::{Preview, PreviewedAlert};
-use millpond_core::{block::Decoder, definitions::{DefinitionKind, DefinitionSet}, record::{Class, RecordKind, Track}, rule::{Condition, RuleSpec, Trial}, time::Timestamp, window::decode_panes};
+use millpond_core::{
+    block::Decoder,
+    definitions::{DefinitionKind, DefinitionSet},
+    record::{Class, RecordKind, Track},
+    rule::{Condition, RuleSpec, Trial},
+    time::Timestamp,
+    window::decode_panes,
+};
 use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
 
-use super::Api;
+use super::Combined;
 
 /// Maximum number of events that are read, which takes some seconds.
 const EVENTS_MAX: u64 = 50_000_000;
 /// The name of a rule without one.
 const UNNAMED: &str = "preview";
 
-impl Api {
+impl Combined {
     pub(super) async fn preview(&self, text: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {
         let rule = self.rule_of(text)?;
         let track = if matches!(rule.when, Condition::Window { .. }) { Track::Results } else { Track::Raw };
-        let (warnings, journals) = match self.others()? {
-            Some(others) => (others.not_replicated(track, start).await?, others.copies()),
+        let (warnings, journals) = match &self.site {
+            Some(site) => (site.lacking_here(track, start).await?, site.copies()),
             None => (Warnings::default(), Vec::new()),
         };
-        let types = self.settings.now().device_types.clone();
-        self.read(move |reader| {
-            let mut preview = Preview {
-                alerts: Vec::new(),
-                events: 0,
-                start: start.as_millis(),
-                end: end.as_millis(),
-                truncated: false,
-                warnings: warnings.clone(),
-            };
-            for journal in [reader].into_iter().chain(journals.iter().map(|copy| &copy.reader)) {
-                // A device's events are in order within a journal, and rules need that order.
-                let mut trial = Trial::new(rule.clone(), types.clone()).map_err(|problems| {
-                    ApiError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
-                })?;
-                let read = match &rule.when {
-                    Condition::Window { window, .. } => panes(journal, window, (start, end), &mut trial),
-                    _ => events(journal, (start, end), &mut trial),
-                }?;
-                preview.events += read;
-                preview.truncated |= trial.is_cut || read >= EVENTS_MAX;
-                preview.alerts.extend(trial.finish(end).into_iter().map(|found| PreviewedAlert {
-                    key: found.key.to_string(),
-                    since: found.since.as_millis(),
-                    fired: found.fired.as_millis(),
-                    resolved: found.cleared.map(Timestamp::as_millis),
-                    peak: found.peak,
-                }));
-            }
-            preview.alerts.sort_by_key(|alert| alert.since);
-            Ok(preview)
-        })
-        .await
+        let types = self.plane.settings.now().device_types.clone();
+        self.plane
+            .read(move |reader| {
+                let mut preview = Preview {
+                    alerts: Vec::new(),
+                    events: 0,
+                    start: start.as_millis(),
+                    end: end.as_millis(),
+                    truncated: false,
+                    warnings: warnings.clone(),
+                };
+                for journal in [reader].into_iter().chain(journals.iter().map(|copy| &copy.reader)) {
+                    // A device's events are in order within a journal, and rules need that order.
+                    let mut trial = Trial::new(rule.clone(), types.clone()).map_err(|problems| {
+                        ApiError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+                    })?;
+                    let read = match &rule.when {
+                        Condition::Window { window, .. } => panes(journal, window, (start, end), &mut trial),
+                        _ => events(journal, (start, end), &mut trial),
+                    }?;
+                    preview.events += read;
+                    preview.truncated |= trial.is_cut || read >= EVENTS_MAX;
+                    preview.alerts.extend(trial.finish(end).into_iter().map(|found| PreviewedAlert {
+                        key: found.key.to_string(),
+                        since: found.since.as_millis(),
+                        fired: found.fired.as_millis(),
+                        resolved: found.cleared.map(Timestamp::as_millis),
+                        peak: found.peak,
+                    }));
+                }
+                preview.alerts.sort_by_key(|alert| alert.since);
+                Ok(preview)
+            })
+            .await
     }
 
     /// Reads a rule and checks it with the definitions of this node.
     fn rule_of(&self, text: &str) -> Result<RuleSpec, ApiError> {
-        let settings = self.settings.now();
+        let settings = self.plane.settings.now();
         let mut set = DefinitionSet {
             device_types: settings.device_types.clone(),
             windows: settings.windows.clone(),

@@ -2,20 +2,30 @@
 
 mod series;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use millpond_api::{alerts::{AlertAction, AlertQuery}, dead_letters::{DeadLetterQuery, Replay}, devices::{DeviceFilter, DeviceQuery}, ingest::{Source, Submission}, windows::PaneQuery};
-use millpond_core::{record::{Class, DropRange, DropReason, Hlc, RecordKind}, time::Timestamp};
-use millpond_env::testing::{self, Memory};
-use millpond_gateway::broker::Broker;
-use millpond_payload::{Conventions, Delivery, PayloadDecoder, tap::Tap};
+use millpond_api::{
+    alerts::{AlertAction, AlertQuery},
+    dead_letters::{DeadLetterQuery, Replay},
+    devices::{DeviceFilter, DeviceQuery},
+    ingest::{Source, Submission},
+    windows::PaneQuery,
+};
+use millpond_core::{
+    record::{Class, DropRange, DropReason, Hlc, RecordKind},
+    time::Timestamp,
+};
+use millpond_env::testing::Memory;
+use millpond_payload::{Conventions, Delivery, PayloadDecoder};
 use millpond_query::ApiError;
 use millpond_store::Append;
-use prometheus::Registry;
 use serde::Serialize;
 use tokio::sync::oneshot;
-use millpond_actors::{DataPlane, Settings, data_plane::tests::{publish, settings, until}};
+
+use crate::{
+    Node,
+    config::Config,
+    testing::{config, open, publish, until},
+};
 
 /// The text of an answer, with `_` for the values that differ from run to run.
 fn text<T: Serialize>(answer: &T) -> String {
@@ -53,29 +63,28 @@ fn text<T: Serialize>(answer: &T) -> String {
     text
 }
 
-async fn start() -> DataPlane {
+async fn start() -> Node {
     let parse = |text: &str| serde_json::from_str(text).expect("a definition");
     let types = r#"{ "name": "press", "devices": ["press-*"], "schema": "press" }"#;
     let schema = r#"{ "name": "press", "version": 1, "metrics": { "v": { "type": "f64", "max": 1000.0 } } }"#;
     let rule = r#"{ "name": "hot", "when": { "type": "threshold", "metric": "v", "op": ">", "value": 4.5 } }"#;
-    let settings = Settings {
+    let config = Config {
         device_types: vec![serde_json::from_str(types).expect("a type")],
         schemas: vec![serde_json::from_str(schema).expect("a schema")],
         rules: vec![parse(rule)],
-        ..settings(1)
+        ..config()
     };
-    let (broker, tap) = (Arc::new(Broker::new()), Arc::new(Tap::new()));
-    DataPlane::start(testing::env(&Memory::default()), settings, broker, tap, Registry::new()).await.expect("it starts")
+    open(&Memory::default(), config).await
 }
 
 /// Sends a payload of `press-1`.
-async fn send(node: &DataPlane, payload: &'static str) {
+async fn send(node: &Node, payload: &'static str) {
     let (mut decoder, conventions) = (PayloadDecoder::new(), Conventions::default());
     let received = Timestamp::from_millis(1_760_000_100_000);
     let delivery = Delivery { device: Some("press-1"), ..Delivery::new(&conventions, received) };
     decoder.decode(&delivery, &Bytes::from_static(payload.as_bytes()));
     let (receipt, answer) = oneshot::channel();
-    node.node.submit(Submission {
+    node.services.ingest.submit(Submission {
         batches: decoder.finish(),
         dead_letters: Vec::new(),
         source: Source { login: "ada".into(), listener: "test", sender: None },
@@ -90,10 +99,8 @@ async fn send(node: &DataPlane, payload: &'static str) {
 
 #[tokio::test]
 async fn idle_devices_have_no_actor_and_stay_connected() {
-    let registry = Registry::new();
-    let (broker, tap) = (Arc::new(Broker::new()), Arc::new(Tap::new()));
-    let started = DataPlane::start(testing::env(&Memory::default()), settings(1), broker, tap, registry.clone());
-    let node = started.await.expect("it starts");
+    let node = open(&Memory::default(), config()).await;
+    let registry = node.plane.registry.clone();
     publish(&node, &["press-1", "oven"], 0..3).await;
     let actors = || {
         let families = registry.gather();
@@ -101,12 +108,13 @@ async fn idle_devices_have_no_actor_and_stay_connected() {
         family.get_metric()[0].get_gauge().get_value()
     };
     let session = async || {
-        let device = serde_json::to_value(node.node.device("press-1").await.expect("a device")).expect("JSON");
+        let device =
+            serde_json::to_value(node.services.devices.device("press-1").await.expect("a device")).expect("JSON");
         (device["connected"] == true, device["sessions"].as_u64().unwrap_or_default())
     };
     for (is_connected, sessions) in [(true, 1), (false, 1), (true, 2)] {
-        node.node.presence("press-1", is_connected);
-        node.node.presence("oven", is_connected);
+        node.services.ingest.presence("press-1", is_connected);
+        node.services.ingest.presence("oven", is_connected);
         assert_eq!(session().await, (is_connected, sessions));
         // The question above starts the actor of `press-1` again, which stays for a while.
         until("the actor of `oven` ends", async || actors() <= 1.0).await;
@@ -120,10 +128,10 @@ async fn answers_have_the_form_that_programs_know() {
     publish(&node, &["press-1", "oven"], 0..25).await;
     send(&node, r#"{"ts":1760000001,"v":5000}"#).await;
     send(&node, r#"{"ts":1750000000,"v":3}"#).await;
-    let backend = &node.node;
+    let backend = &node.services;
     let check = |what: &str, found: String, expected: &str| assert_eq!(found, expected, "{what}");
 
-    let devices = backend.devices(DeviceQuery { limit: 10, ..DeviceQuery::default() }).await;
+    let devices = backend.devices.devices(DeviceQuery { limit: 10, ..DeviceQuery::default() }).await;
     check(
         "devices",
         text(&devices.expect("devices").items),
@@ -131,19 +139,19 @@ async fn answers_have_the_form_that_programs_know() {
     );
     check(
         "device",
-        text(&backend.device("press-1").await.expect("a device")),
+        text(&backend.devices.device("press-1").await.expect("a device")),
         r#"{"accepted":26,"clock_skew_ms":_,"connected":false,"connected_at":null,"device_id":"press-1","disconnected_at":null,"duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantine_reason":null,"quarantined":false,"rejected":1,"sessions":0,"type":"press"}"#,
     );
     check(
         "quarantine",
-        text(&backend.quarantine("oven", true).await.expect("a device")),
+        text(&backend.devices.quarantine("oven", true).await.expect("a device")),
         r#"{"accepted":25,"clock_skew_ms":_,"connected":false,"connected_at":null,"device_id":"oven","disconnected_at":null,"duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantine_reason":"by an operator","quarantined":true,"rejected":0,"sessions":0,"type":null}"#,
     );
 
     let found = async |search: &str, device_type: Option<&str>| {
         let only = DeviceFilter::new(Some(search), device_type.map(str::to_owned), None);
         let asked = DeviceQuery { only, limit: 10, ..DeviceQuery::default() };
-        let devices = backend.devices(asked).await.expect("devices").items;
+        let devices = backend.devices.devices(asked).await.expect("devices").items;
         devices.iter().map(|device| device.name().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(found(" OVE", None).await, ["oven"]);
@@ -151,27 +159,33 @@ async fn answers_have_the_form_that_programs_know() {
     assert_eq!(found("oven", Some("press")).await, [""; 0]);
     let silent = async |since: i64| {
         let only = DeviceFilter::new(None, None, Some(Timestamp::from_millis(since)));
-        backend.devices(DeviceQuery { only, limit: 10, ..DeviceQuery::default() }).await.expect("devices").items.len()
+        backend
+            .devices
+            .devices(DeviceQuery { only, limit: 10, ..DeviceQuery::default() })
+            .await
+            .expect("devices")
+            .items
+            .len()
     };
     assert_eq!((silent(0).await, silent(i64::MAX / 1_000_000).await), (0, 2));
 
     let asked = || PaneQuery { window: "each".into(), key: Some("press-1".into()), limit: 1, ..PaneQuery::default() };
-    until("a pane", async || !backend.window(asked()).await.expect("panes").items.is_empty()).await;
+    until("a pane", async || !backend.windows.window(asked()).await.expect("panes").items.is_empty()).await;
     check(
         "window",
-        text(&backend.window(asked()).await.expect("panes").items),
+        text(&backend.windows.window(asked()).await.expect("panes").items),
         r#"[{"end":1760000020000,"key":"press-1","metrics":{"v":{"count":10,"max":19.0,"mean":14.5,"min":10.0,"sum":145.0}},"open":false,"revision":0,"start":1760000010000,"window":"each"}]"#,
     );
-    until("a late event", async || !backend.late("each", 1).await.expect("late events").is_empty()).await;
+    until("a late event", async || !backend.windows.late("each", 1).await.expect("late events").is_empty()).await;
     check(
         "late",
-        text(&backend.late("each", 1).await.expect("late events")),
+        text(&backend.windows.late("each", 1).await.expect("late events")),
         r#"[{"device":"press-1","key":"press-1","metrics":{"v":3.0},"ts":1750000000000,"window":"each"}]"#,
     );
 
     let asked = || AlertQuery { rule: Some("hot".into()), limit: 1, ..AlertQuery::default() };
-    until("an alert", async || !backend.alerts(asked()).await.expect("alerts").is_empty()).await;
-    let alerts = backend.alerts(asked()).await.expect("alerts");
+    until("an alert", async || !backend.alerts.alerts(asked()).await.expect("alerts").is_empty()).await;
+    let alerts = backend.alerts.alerts(asked()).await.expect("alerts");
     check(
         "alerts",
         text(&alerts),
@@ -179,14 +193,14 @@ async fn answers_have_the_form_that_programs_know() {
     );
     let alert = serde_json::to_value(&alerts[0]).expect("JSON");
     let id = alert["id"].as_str().expect("an id");
-    let of = async |asked: AlertQuery| backend.alerts(AlertQuery { limit: 9, ..asked }).await.expect("alerts");
+    let of = async |asked: AlertQuery| backend.alerts.alerts(AlertQuery { limit: 9, ..asked }).await.expect("alerts");
     assert_eq!(of(AlertQuery { id: Some(id.into()), ..AlertQuery::default() }).await, alerts);
     assert_eq!(of(AlertQuery { id: Some("other".into()), ..AlertQuery::default() }).await, []);
     for key in ["press-1", "oven"] {
         let found = of(AlertQuery { key: Some(key.into()), ..AlertQuery::default() }).await;
         assert!(!found.is_empty() && found.iter().all(|alert| alert.key == key), "{found:?}");
     }
-    let acknowledged = backend.alert_action(id, AlertAction::Acknowledge, "ada").await.expect("an alert");
+    let acknowledged = backend.alerts.alert_action(id, AlertAction::Acknowledge, "ada").await.expect("an alert");
     check(
         "acknowledge",
         text(&acknowledged),
@@ -197,6 +211,7 @@ async fn answers_have_the_form_that_programs_know() {
         "dead letters",
         text(
             &backend
+                .dead_letters
                 .dead_letters(DeadLetterQuery { limit: 10, ..DeadLetterQuery::default() })
                 .await
                 .expect("dead letters"),
@@ -205,7 +220,7 @@ async fn answers_have_the_form_that_programs_know() {
     );
     check(
         "replay",
-        text(&backend.replay_dead_letters(Replay::default(), &|_, _| true).await.expect("an outcome")),
+        text(&backend.dead_letters.replay_dead_letters(Replay::default(), &|_, _| true).await.expect("an outcome")),
         r#"{"events":_,"remaining":1,"replayed":0,"tried":1}"#,
     );
 
@@ -219,36 +234,42 @@ async fn answers_have_the_form_that_programs_know() {
         devices: Vec::new(),
         payload: range.encode().into(),
     };
-    assert!(node.writer.write(Class::State, vec![record], Vec::new()).await);
+    assert!(node.plane.writer.write(Class::State, vec![record], Vec::new()).await);
     check(
         "drops",
-        text(&backend.drop_ranges(10).await.expect("drop ranges")),
+        text(&backend.journal.drop_ranges(10).await.expect("drop ranges")),
         r#"[{"at":_,"range":{"class":"raw","events":_,"first":1,"last":7,"reason":"age","records":_},"seq":_}]"#,
     );
     check(
         "journal",
-        text(&backend.journal().await.expect("the journal")),
+        text(&backend.journal.journal().await.expect("the journal")),
         r#"{"classes":{"alert":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"pane":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"raw":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"state":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_}},"dead_letters":1,"dead_letters_dropped":0,"file_bytes":_,"in_flight_bytes":_,"incarnation":_,"origin":_}"#,
     );
-    node.stop().await;
+    node.close().await;
 }
 
 #[tokio::test]
 async fn an_unknown_name_is_reported_with_the_one_that_was_meant() {
     let node = start().await;
     publish(&node, &["press-1", "oven"], 0..1).await;
-    let backend = &node.node;
+    let backend = &node.services;
     let check = |error: ApiError, expected: &str| assert_eq!(error, ApiError::NotFound(expected.into()));
-    check(backend.device("prss-1").await.expect_err("unknown"), "there is no device `prss-1`: did you mean `press-1`?");
     check(
-        backend.quarantine("ofen", true).await.expect_err("unknown"),
+        backend.devices.device("prss-1").await.expect_err("unknown"),
+        "there is no device `prss-1`: did you mean `press-1`?",
+    );
+    check(
+        backend.devices.quarantine("ofen", true).await.expect_err("unknown"),
         "there is no device `ofen`: did you mean `oven`?",
     );
-    check(backend.delete_device("mill").await.expect_err("unknown"), "there is no device `mill`");
-    check(backend.late("eech", 1).await.expect_err("unknown"), "there is no window `eech`: did you mean `each`?");
+    check(backend.devices.delete_device("mill").await.expect_err("unknown"), "there is no device `mill`");
     check(
-        backend.late("minute", 1).await.expect_err("unknown"),
+        backend.windows.late("eech", 1).await.expect_err("unknown"),
+        "there is no window `eech`: did you mean `each`?",
+    );
+    check(
+        backend.windows.late("minute", 1).await.expect_err("unknown"),
         "there is no window `minute`: the windows are each, all",
     );
-    node.stop().await;
+    node.close().await;
 }

@@ -4,7 +4,10 @@
 //! The lake is read as it is in its object store at the end, by its own reader, and held against the journals of the site and the copies.
 //! Beside it stands what the cloud's node answered when it was asked for readings over both.
 
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use millpond_cloud::account_of;
 use millpond_core::record::{Class, Track};
@@ -12,7 +15,15 @@ use millpond_lake::{Filter, Manifest, Source};
 use millpond_proto::RangeSet;
 
 use super::Delivered;
-use crate::{checks::{site::{Book, Reading, short}, tally::{Findings, Tally, at}}, evidence::{Evidence, JournalId, NodeEvidence}, scenario::Fault, world::{bucket::at_once, clock::EPOCH, core::Instant}};
+use crate::{
+    checks::{
+        site::{Book, Reading, short},
+        tally::{Findings, Tally, at},
+    },
+    evidence::{Evidence, JournalId, NodeEvidence},
+    scenario::Fault,
+    world::{bucket::at_once, clock::EPOCH, core::Instant},
+};
 
 /// What is settled is in the lake so long after it came, while the store is well: a round of the archive, and its pause after an error.
 const MOVES_MS: i64 = 60_000;

@@ -4,7 +4,13 @@ use millpond_cloud::account_of;
 use millpond_core::record::{Class, Track};
 
 use super::{Delivered, short};
-use crate::{checks::{site::{Book, Replica}, tally::{Findings, Tally}}, evidence::JournalId};
+use crate::{
+    checks::{
+        site::{Book, Replica},
+        tally::{Findings, Tally},
+    },
+    evidence::JournalId,
+};
 
 #[derive(Default)]
 struct Tallies {

@@ -3,13 +3,29 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use millpond_cloud::ACCOUNT;
-use millpond_core::{batch::Batch, block, ids::{Origin, RecordId, Seq}, record::{self, Class, DropRange, DropReason, Home, RecordKind}, window::Pane};
+use millpond_core::{
+    batch::Batch,
+    block,
+    ids::{Origin, RecordId, Seq},
+    record::{self, Class, DropRange, DropReason, Home, RecordKind},
+    window::Pane,
+};
 use millpond_lake::{Lake, Options as LakeOptions, Piece, Taken};
 use millpond_proto::uplink::{Head, account::Account};
 use millpond_store::{Append, Put, ReplicaCommit, ReplicaStore, Table};
 
-use super::{site::{Edit, check, records, replica, replica_at}, stage::{Stage, T0, batch, pane}};
-use crate::{checks, evidence::{Given, GivenRecord, LakeEvidence, NodeEvidence, OtherCopy}, promise::Promise, scenario::Scenario, witness::Counted, world::{bucket::at_once, core::Instant}};
+use super::{
+    site::{Edit, check, records, replica, replica_at},
+    stage::{Stage, T0, batch, pane},
+};
+use crate::{
+    checks,
+    evidence::{Given, GivenRecord, LakeEvidence, NodeEvidence, OtherCopy},
+    promise::Promise,
+    scenario::Scenario,
+    witness::Counted,
+    world::{bucket::at_once, core::Instant},
+};
 
 const SCENARIO: &str = r#"
 name = "by_hand"

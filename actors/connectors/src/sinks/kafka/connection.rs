@@ -2,12 +2,21 @@
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::{ResponseError, messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest}, protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes}};
+use kafka_protocol::{
+    ResponseError,
+    messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
+    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
+};
 use millpond_env::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::{sinks::{settings::Sasl, Setup}, address::{Address, CONNECT_TIMEOUT}, login, within};
 use super::scram::Scram;
+use crate::{
+    address::{Address, CONNECT_TIMEOUT},
+    login,
+    sinks::{Setup, settings::Sasl},
+    within,
+};
 
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 

@@ -62,15 +62,14 @@ impl Server {
             (Get, ["twin", "delta"]) => return self.get(name, Document::Delta, request, (peer, lease)).await,
             (Get, ["commands"]) => return self.get(name, Document::Commands, request, (peer, lease)).await,
             (Get, ["firmware", file]) => {
-                let (firmware, start) =
-                    (self.node.backend.firmware().map_err(refusal)?, blocks::start(request)? as u64);
+                let (firmware, start) = (&self.node.services.firmware, blocks::start(request)? as u64);
                 let (size, rest) = firmware.read(file, start).await.map_err(refusal)?;
                 return blocks::block(&rest, size.saturating_sub(start) as usize, request);
             }
             (Post, ["firmware"]) => {
                 let report =
                     serde_json::from_slice(&request.payload).map_err(|_| (BadRequest, "the payload is no report"))?;
-                let offer = self.node.backend.firmware().map_err(refusal)?.report(name, report, Span::ZERO).await;
+                let offer = self.node.services.firmware.report(name, report, Span::ZERO).await;
                 return blocks::part(json!(offer.map_err(refusal)?).to_string().as_bytes(), request);
             }
             (Post | Put, _) => {}
@@ -96,7 +95,7 @@ impl Server {
         payload: Vec<u8>,
     ) -> Result<ResponseType, Refusal> {
         let json = || serde_json::from_slice(&payload).map_err(|_| (BadRequest, "the payload is not JSON"));
-        let (site, name) = (self.node.backend.site().map_err(refusal), device.unwrap_or_default());
+        let (site, name) = (self.node.services.site().map_err(refusal), device.unwrap_or_default());
         match path {
             ["telemetry"] => {
                 let mut intake = Intake::new(&self.node, "coap", &self.settings.name);
@@ -130,7 +129,7 @@ impl Server {
     }
 
     pub async fn content(&self, device: &str, document: Document) -> Result<String, Refusal> {
-        let site = self.node.backend.site().map_err(refusal)?;
+        let site = self.node.services.site().map_err(refusal)?;
         let (content, empty) = match document {
             Document::Delta => (site.twin(device).await.map(|twin| twin.delta), "{}"),
             Document::Commands => {

@@ -10,10 +10,17 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use millpond_core::time::Span;
 use millpond_env::{Env, SerialMode, Stream};
 use rmodbus::{ErrorKind, ModbusProto, client::ModbusRequest};
-use tokio::{io::{AsyncReadExt, AsyncWriteExt}, sync::Mutex};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    sync::Mutex,
+};
 
-use crate::{sources::settings::{ModbusSource, RegisterTable}, address::{Address, Scheme}, within};
 use super::registers::has_bits;
+use crate::{
+    address::{Address, Scheme},
+    sources::settings::{ModbusSource, RegisterTable},
+    within,
+};
 
 /// The longest wait for a further late response, as a multiple of the timeout.
 const LATE_TIMEOUTS_MAX: u32 = 5;

@@ -3,7 +3,10 @@
 use millpond_payload::Datum;
 use millpond_query::Json;
 
-use crate::sources::settings::{ByteOrder, Register, RegisterTable, RegisterType::{self, *}};
+use crate::sources::settings::{
+    ByteOrder, Register, RegisterTable,
+    RegisterType::{self, *},
+};
 
 /// A request spans this many unused registers at most. On a serial line they take about as long as another request.
 const GAP_MAX: u32 = 32;

@@ -113,7 +113,7 @@ impl Marks {
                     page_bytes: None,
                     meter: Default::default(),
                 };
-                let found = match self.node.backend.query(query).await {
+                let found = match self.node.services.queries.query(query).await {
                     Err(ApiError::NotFound(_)) => break,
                     found => found?,
                 };

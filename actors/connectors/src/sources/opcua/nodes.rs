@@ -1,11 +1,17 @@
 //! Finds variables and methods in the address space of a server.
 
-use std::{collections::{BTreeSet, VecDeque}, ops::RangeInclusive};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::RangeInclusive,
+};
 
 use anyhow::{Context, Result, ensure};
 use millpond_core::time::Timestamp;
 use opcua_client::Session;
-use opcua_types::{Argument, BrowseDescription, BrowseDirection, EUInformation, NodeClass, NodeId, ObjectId, ReferenceDescription, ReferenceTypeId, TimestampsToReturn, Variant};
+use opcua_types::{
+    Argument, BrowseDescription, BrowseDirection, EUInformation, NodeClass, NodeId, ObjectId, ReferenceDescription,
+    ReferenceTypeId, TimestampsToReturn, Variant,
+};
 
 use crate::sources::settings::OpcuaSource;
 

@@ -8,7 +8,12 @@ use millpond_env::Env;
 use opcua_client::{ClientBuilder, IdentityToken, Session};
 use opcua_types::{MessageSecurityMode, StatusCode};
 
-use crate::{sources::settings::{OpcuaSecurity, OpcuaSource}, address::CONNECT_TIMEOUT, login, unblock, within};
+use crate::{
+    address::CONNECT_TIMEOUT,
+    login,
+    sources::settings::{OpcuaSecurity, OpcuaSource},
+    unblock, within,
+};
 
 /// The first client creates the certificate that all use.
 static CERTIFICATE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());

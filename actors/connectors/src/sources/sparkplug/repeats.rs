@@ -67,7 +67,7 @@ async fn stored_millis(
         page_bytes: None,
         meter: Default::default(),
     };
-    match node.backend.query(query).await {
+    match node.services.queries.query(query).await {
         Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => Ok(BTreeSet::new()),
         found => Ok(found?.points.iter().map(|(ms, _)| ms.round() as i64).collect()),
     }

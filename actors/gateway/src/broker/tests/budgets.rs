@@ -8,7 +8,7 @@ use super::{stored::MemoryStore, *};
 async fn start(store: &MemoryStore, bytes_max: u64) -> Broker {
     let settings =
         MemorySettings { subscriptions_bytes_max: bytes_max, retained_bytes_max: bytes_max, ..Default::default() };
-    let broker = Broker::with(Budgets::new(&settings));
+    let mut broker = Broker::with(Budgets::new(&settings));
     broker.open(testing::blank_env(), Arc::new(store.clone()), StoredMax { count: 100, bytes: 1 << 20 }).await;
     broker
 }

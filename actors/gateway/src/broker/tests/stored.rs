@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use async_trait::async_trait;
+use millpond_api::Publisher;
 use millpond_env::testing;
 
 use super::*;
@@ -79,7 +80,7 @@ impl Store for MemoryStore {
 const MAX: StoredMax = StoredMax { count: 20_000, bytes: 8 << 20 };
 
 async fn start(store: &MemoryStore) -> Broker {
-    let broker = Broker::new();
+    let mut broker = Broker::new();
     broker.open(testing::blank_env(), Arc::new(store.clone()), MAX).await;
     broker
 }

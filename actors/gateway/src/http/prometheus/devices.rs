@@ -41,7 +41,7 @@ impl Devices {
     }
 
     pub async fn all(asking: &Asking<'_>, with_sites: bool) -> Result<Devices, Refused> {
-        let types = asking.server.node.device_types();
+        let types = asking.server.node.queries.device_types();
         let sites = if with_sites { sites(asking).await? } else { BTreeMap::new() };
         let type_names = types.iter().map(|of| of.name.clone()).collect();
         Ok(Devices { types: DeviceTypes::new(&types), type_names, sites })
@@ -127,7 +127,7 @@ async fn sites(asking: &Asking<'_>) -> Result<BTreeMap<String, String>, Refused>
             limit: many::DEVICES_PAGE,
             ..DeviceQuery::default()
         };
-        let listed = asking.server.node.devices(asked).await?;
+        let listed = asking.server.node.devices.devices(asked).await?;
         asking.warn(listed.warnings.of_names());
         let listed = listed.items;
         for device in &listed {

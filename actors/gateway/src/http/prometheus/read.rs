@@ -173,7 +173,7 @@ pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen]
             aggregate: aggregates,
             meter: asking.meter.part(),
         };
-        let Some(totals) = asking.server.node.totals(asked).await? else { continue };
+        let Some(totals) = asking.server.node.queries.totals(asked).await? else { continue };
         asking.meter.add(totals.len() * (LINE_BYTES + all.count * size_of::<f64>()))?;
         let across = aggregate.across;
         let value = |total: &Total| match across {
@@ -231,7 +231,7 @@ async fn values(asking: &Asking<'_>, leaf: &Leaf, chosen: &Chosen, all: Range, p
     if leaf.selector.metric == ALERTS {
         let asked =
             AlertQuery { tenant: Some(asking.tenant.to_owned()), limit: LIST_LINES_MAX, ..AlertQuery::default() };
-        let alerts = asking.server.node.alerts(asked).await?;
+        let alerts = asking.server.node.alerts.alerts(asked).await?;
         return Ok(Values { devices: Vec::new(), alerts, combined: Vec::new(), first, range, part });
     }
     let mut devices: BTreeMap<String, Vec<Vec<(i64, f64)>>> = BTreeMap::new();
@@ -317,6 +317,7 @@ impl Window {
             let answer = match asking
                 .server
                 .node
+                .queries
                 .query(Query { device_id: device.clone(), meter: query.meter.part(), ..query.clone() })
                 .await
             {
@@ -357,7 +358,7 @@ impl Window {
         let selection = Selection { devices, device_type: None, by: By::Device };
         let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max: VALUES_MAX };
         let mut found = Vec::new();
-        let all = asking.server.node.series(asked).await?;
+        let all = asking.server.node.queries.series(asked).await?;
         asking.warn(all.warnings);
         for mut series in all.items {
             if series.truncated {

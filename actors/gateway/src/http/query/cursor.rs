@@ -5,7 +5,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use millpond_api::{backend::Backend, other_sites::Question};
+use millpond_api::{Services, other_sites::Question};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
 use millpond_query::{ApiError, Query, QueryAnswer, Summarized, budget::Meter, warnings::Warnings};
@@ -21,7 +21,7 @@ const AGAIN_AFTER: Span = Span::from_millis(500);
 #[derive(Clone)]
 pub struct Source {
     pub env: Env,
-    pub node: Arc<dyn Backend>,
+    pub node: Arc<Services>,
     /// Another site.
     pub site: Option<String>,
 }
@@ -131,7 +131,7 @@ impl Cursor {
 
 impl Source {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
-        let Some(site) = &self.site else { return self.node.query(query).await };
+        let Some(site) = &self.site else { return self.node.queries.query(query).await };
         let (device_id, metric, meter) = (query.device_id.clone(), query.metric.clone(), query.meter.clone());
         let mut found = self.node.site()?.query_other_site(site, Question::Query { query }).await?;
         meter.add(millpond_query::budget::bytes_of(&found))?;

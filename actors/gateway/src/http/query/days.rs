@@ -24,7 +24,7 @@ pub async fn ask(server: &Server, query: Query, calendar: &Calendar) -> Result<Q
     let (mut truncated, mut found, mut summarized) = (false, Vec::new(), Vec::new());
     let mut warnings = Warnings::default();
     for aggregate in parts_of(aggregate) {
-        let answer = server.node.query(in_parts(&query, *aggregate)).await?;
+        let answer = server.node.queries.query(in_parts(&query, *aggregate)).await?;
         (truncated, summarized) = (truncated || answer.truncated, answer.summarized);
         warnings.add(answer.warnings);
         let points = answer.points.iter().filter_map(|(ms, value)| Some((*ms, value.as_f64()?)));
@@ -52,7 +52,7 @@ pub async fn series(server: &Server, asked: SeriesQuery, calendar: &Calendar) ->
     let mut warnings = Warnings::default();
     for aggregate in parts_of(aggregate) {
         let parts = SeriesQuery { query: in_parts(&asked.query, *aggregate), ..asked.clone() };
-        for series in server.node.series(parts).await?.noting(&mut warnings) {
+        for series in server.node.queries.series(parts).await?.noting(&mut warnings) {
             let points = series.points.iter().map(|(at, value)| (*at as f64 / 1e6, *value));
             let (truncated, parts) = found.entry(series.name).or_default();
             *truncated |= series.truncated;

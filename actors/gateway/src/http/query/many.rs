@@ -63,9 +63,9 @@ async fn is_known(server: &Server, tenant: Option<&str>, device: &str) -> Result
     if let Some(tenant) = tenant {
         let only = DeviceFilter::new(Some(device), None, None);
         let asked = DeviceQuery { after: None, tenant: Some(tenant.to_owned()), only, limit: DEVICES_PAGE };
-        return Ok(server.node.devices(asked).await?.items.iter().any(|known| known.name() == device));
+        return Ok(server.node.devices.devices(asked).await?.items.iter().any(|known| known.name() == device));
     }
-    match server.node.device(device).await {
+    match server.node.devices.device(device).await {
         Ok(_) => Ok(true),
         Err(ApiError::NotFound(_)) => Ok(false),
         Err(error) => Err(error.into()),
@@ -121,7 +121,7 @@ async fn aggregated(
     let asked =
         SeriesQuery { selection: selection.clone(), query, series_max: SERIES_MAX, values_max: QUERY_POINTS_MAX };
     let series = match calendar {
-        None => server.node.series(asked).await?,
+        None => server.node.queries.series(asked).await?,
         Some(calendar) => days::series(server, asked, &calendar).await?,
     };
     let points: usize = series.items.iter().map(|series| series.points.len()).sum();
@@ -194,7 +194,7 @@ async fn devices(server: &Server, selection: &Selection, tenant: Option<&str>) -
     if device_type.is_none() && !devices.is_empty() && devices.iter().all(|name| !name.contains('*')) {
         return Ok(Listed::complete(devices.clone()));
     }
-    let types = DeviceTypes::new(&server.node.device_types());
+    let types = DeviceTypes::new(&server.node.queries.device_types());
     let patterns: Vec<Pattern> = devices.iter().map(|name| Pattern::new(name)).collect();
     let is_selected = |name: &str| {
         let is_named = patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name));
@@ -215,7 +215,7 @@ pub async fn all_devices(server: &Server, tenant: Option<&str>) -> Result<Listed
             limit: DEVICES_PAGE,
             ..DeviceQuery::default()
         };
-        let listed = server.node.devices(asked).await?.noting(&mut warnings);
+        let listed = server.node.devices.devices(asked).await?.noting(&mut warnings);
         names.extend(listed.iter().map(|device| device.name().to_owned()));
         if listed.len() < DEVICES_PAGE {
             names.dedup();

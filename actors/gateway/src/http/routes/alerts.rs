@@ -40,27 +40,27 @@ async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
         let question = Question::Alerts { state, rule, limit };
         return Ok(OfSite::Other(call.site()?.query_other_site(site, question).await?));
     }
-    let alerts = call.node().alerts(AlertQuery { state, rule, key: device, id: None, tenant, limit }).await?;
+    let alerts = call.node().alerts.alerts(AlertQuery { state, rule, key: device, id: None, tenant, limit }).await?;
     Ok(OfSite::Own(Alerts { alerts }))
 }
 
 async fn one(call: Call) -> Result<Alert, Problem> {
     let (id, tenant) = (call.path("alert"), call.who.tenant(None)?);
     let asked = AlertQuery { id: Some(id.to_owned()), tenant, limit: 1, ..AlertQuery::default() };
-    let found = call.node().alerts(asked).await?.into_iter().next();
+    let found = call.node().alerts.alerts(asked).await?.into_iter().next();
     found.ok_or_else(|| ApiError::NotFound(format!("there is no alert `{id}`")).into())
 }
 
 async fn act(call: Call, body: NoteBody, action: AlertAction) -> Result<Alert, Problem> {
     if let Some(note) = body.checked()? {
-        call.node().note_alert(call.path("alert"), note, &call.who.login.name).await?;
+        call.node().alerts.note_alert(call.path("alert"), note, &call.who.login.name).await?;
     }
-    Ok(call.node().alert_action(call.path("alert"), action, &call.who.login.name).await?)
+    Ok(call.node().alerts.alert_action(call.path("alert"), action, &call.who.login.name).await?)
 }
 
 async fn state(call: Call, _: Value) -> Result<Value, ApiError> {
     let asked = AlertQuery { id: Some(call.path("alert").to_owned()), limit: 1, ..AlertQuery::default() };
-    Ok(call.node().alerts(asked).await?.first().map(|alert| summary(json!(alert))).into())
+    Ok(call.node().alerts.alerts(asked).await?.first().map(|alert| summary(json!(alert))).into())
 }
 
 /// An alert in the audit trail.

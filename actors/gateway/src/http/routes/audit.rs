@@ -2,7 +2,6 @@
 
 use millpond_api::audit::{AuditOutcome, AuditPage, AuditQuery};
 use millpond_core::schema::Pattern;
-use millpond_query::ApiError;
 use serde::Deserialize;
 
 use crate::http::{Access::Admin, At, Call, Code, END, LIMIT, Problem, Route, START, TENANT, endpoint, limit, param};
@@ -49,7 +48,7 @@ async fn list(call: Call) -> Result<AuditPage, Problem> {
         before: asked.before,
         limit: limit(asked.limit),
     };
-    Ok(call.node().audit().ok_or(ApiError::Unavailable)?.records(asked).await?)
+    Ok(call.node().audit.records(asked).await?)
 }
 
 pub(super) fn routes() -> Vec<Route> {

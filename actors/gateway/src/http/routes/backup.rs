@@ -1,8 +1,6 @@
 //! Routes: backups of the running node.
 
-use std::sync::Arc;
-
-use millpond_api::backup::{BackupApi, BackupState, NewBackup};
+use millpond_api::backup::{BackupState, NewBackup};
 
 use crate::http::{
     Access::{Admin, Viewer},
@@ -10,15 +8,11 @@ use crate::http::{
 };
 
 async fn state(call: Call) -> Result<BackupState, Problem> {
-    Ok(backups(&call)?.state())
+    Ok(call.node().backups.state())
 }
 
 async fn begin(call: Call, JsonBody(wanted): JsonBody<NewBackup>) -> Result<BackupState, Problem> {
-    Ok(backups(&call)?.begin(wanted).await?)
-}
-
-fn backups(call: &Call) -> Result<Arc<dyn BackupApi>, Problem> {
-    Ok(call.node().backups()?)
+    Ok(call.node().backups.begin(wanted).await?)
 }
 
 pub(super) fn routes() -> Vec<Route> {

@@ -80,7 +80,7 @@ async fn invite(call: Call, OptionalBody(new): OptionalBody<NewClaimCode>) -> Re
 }
 
 async fn claim(server: &Server, from: IpAddr, Claim { code, secret }: Claim) -> Result<DeviceToken, Problem> {
-    let (env, site) = (&server.env, &*server.node.site()?);
+    let (env, site) = (&server.env, server.node.site()?);
     let refused = |device: &str, reason| {
         server.auth.note_refusal(&Refusal::new(Way::ClaimCode, device, from, reason));
         Problem::new(Code::LoginNeeded).because("the code is wrong, used or expired")

@@ -8,6 +8,6 @@ pub(super) fn routes() -> Vec<Route> {
         "/v1/reload",
         Admin,
         "Reads the configuration file again, and applies what does not need a restart: users, rules, windows, schemas and device types.",
-        |call| async move { Ok(call.node().reload(call.author()).await?) },
+        |call| async move { Ok(call.node().configuration.reload(call.author()).await?) },
     ).object("configuration")]
 }

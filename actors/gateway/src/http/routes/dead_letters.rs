@@ -29,7 +29,7 @@ pub(super) fn routes() -> Vec<Route> {
             |call| async move {
                 let Asked { reason, device, after, limit: lines } = call.params()?;
                 let asked = DeadLetterQuery { reason, device, after, limit: limit(lines), meter: call.meter()? };
-                Ok(DeadLetters { dead_letters: call.node().dead_letters(asked).await? })
+                Ok(DeadLetters { dead_letters: call.node().dead_letters.dead_letters(asked).await? })
             },
         )
         .params(
@@ -49,7 +49,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Resubmits dead letters. Those that are accepted are deleted from the list.",
             |call, OptionalBody(replay)| async move {
                 let may_send = |letter: &_, device: &_| may_replay(call.auth(), letter, device);
-                Ok(call.node().replay_dead_letters(replay, &may_send).await?)
+                Ok(call.node().dead_letters.replay_dead_letters(replay, &may_send).await?)
             },
         ),
     ]

@@ -12,7 +12,9 @@ use crate::http::{
 /// The site stops at the first problem of a text that it cannot read.
 fn with_all_problems(call: &Call, text: &str, error: ApiError) -> ApiError {
     let problems = match &error {
-        ApiError::Invalid(_) => call.node().definition_problems(call.path("kind"), call.path("name"), text),
+        ApiError::Invalid(_) => {
+            call.node().configuration.definition_problems(call.path("kind"), call.path("name"), text)
+        }
         _ => Vec::new(),
     };
     if problems.is_empty() { error } else { ApiError::Invalid(problems.join("; ")) }
@@ -20,7 +22,7 @@ fn with_all_problems(call: &Call, text: &str, error: ApiError) -> ApiError {
 
 /// The definition that applies: that of the site, or else the configured one.
 async fn text(call: Call, _: Value) -> Result<Value, ApiError> {
-    let Definitions { texts, configured, .. } = call.node().definitions()?.definitions(call.path("kind")).await?;
+    let Definitions { texts, configured, .. } = call.node().definitions.definitions(call.path("kind")).await?;
     Ok(texts.into_iter().chain(configured).find(|text| text.name == call.path("name")).map(|found| found.text).into())
 }
 
@@ -66,10 +68,10 @@ pub(super) fn routes() -> Vec<Route> {
                 kind,
                 Viewer,
                 "Lists definitions of a kind: rules, windows, schemas or device_types.",
-                |call| async move { Ok(call.definitions()?.definitions(call.path("kind")).await?) },
+                |call| async move { Ok(call.node().definitions.definitions(call.path("kind")).await?) },
             ),
             endpoint("get", one, Viewer, "Returns one definition, with the head of its kind.", |call| async move {
-                Ok(call.definitions()?.definition(call.path("kind"), call.path("name")).await?)
+                Ok(call.node().definitions.definition(call.path("kind"), call.path("name")).await?)
             }),
             endpoint_with_body(
                 "put",
@@ -78,13 +80,13 @@ pub(super) fn routes() -> Vec<Route> {
                 "Writes a definition, as TOML or JSON: in a site for all nodes.",
                 |call, DefinitionBody(text)| async move {
                     let (kind, name) = (call.path("kind"), call.path("name"));
-                    let changed = call.definitions()?.put_definition(kind, name, &text).await;
+                    let changed = call.node().definitions.put_definition(kind, name, &text).await;
                     Ok(changed.map_err(|error| with_all_problems(&call, &text, error))?)
                 },
             )
             .state(text),
             endpoint("delete", one, Admin, "Removes a definition.", |call| async move {
-                Ok(call.definitions()?.remove_definition(call.path("kind"), call.path("name")).await?)
+                Ok(call.node().definitions.remove_definition(call.path("kind"), call.path("name")).await?)
             })
             .state(text),
         ]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millpond_api::{
-    backend::Backend,
+    Services,
     devices::{Deleted, DeviceFilter, DeviceQuery, Devices, Latest, LatestValue},
 };
 use millpond_core::{
@@ -38,7 +38,7 @@ pub(super) fn routes() -> Vec<Route> {
             let silent_since = silent.map(|silent| call.wall().saturating_sub(silent));
             let only = DeviceFilter::new(search.as_deref(), device_type, silent_since);
             let asked = DeviceQuery { after, only, tenant: call.who.tenant(tenant)?, limit: limit(lines) };
-            let Listed { items: devices, warnings } = call.node().devices(asked).await?;
+            let Listed { items: devices, warnings } = call.node().devices.devices(asked).await?;
             Ok(Devices { devices, warnings })
         })
         .params(
@@ -55,7 +55,7 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .of_tenants(),
         endpoint("get", "/v1/devices/{device}", Viewer, "Returns the state of a device.", |call| async move {
-            Ok(call.node().device(call.path("device")).await?)
+            Ok(call.node().devices.device(call.path("device")).await?)
         }),
         endpoint(
             "get",
@@ -87,14 +87,14 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/devices/{device}/quarantine",
             Admin,
             "Puts a device into quarantine: its events become dead letters.",
-            |call| async move { Ok(call.node().quarantine(call.path("device"), true).await?) },
+            |call| async move { Ok(call.node().devices.quarantine(call.path("device"), true).await?) },
         ).state(quarantine).after(|device| only(device, &["quarantined"])),
         endpoint(
             "post",
             "/v1/devices/{device}/release",
             Admin,
             "Releases a device from quarantine.",
-            |call| async move { Ok(call.node().quarantine(call.path("device"), false).await?) },
+            |call| async move { Ok(call.node().devices.quarantine(call.path("device"), false).await?) },
         ).state(quarantine).after(|device| only(device, &["quarantined"])),
     ]
 }
@@ -103,28 +103,25 @@ pub(super) fn routes() -> Vec<Route> {
 async fn entry(call: Call, _: Value) -> Result<Value, ApiError> {
     let fields = match call.node().site() {
         Ok(site) => site.registry_entry(call.path("device")).await?,
-        Err(_) => call.node().device(call.path("device")).await?.0,
+        Err(_) => call.node().devices.device(call.path("device")).await?.0,
     };
     Ok(if fields.is_empty() { Value::Null } else { fields.into() })
 }
 
 async fn quarantine(call: Call, _: Value) -> Result<Value, ApiError> {
-    Ok(only(call.node().device(call.path("device")).await?.0.into(), &["quarantined"]))
+    Ok(only(call.node().devices.device(call.path("device")).await?.0.into(), &["quarantined"]))
 }
 
-async fn delete(node: &dyn Backend, device: &str) -> Result<Deleted, ApiError> {
-    let had_firmware = match node.firmware() {
-        Ok(firmware) => firmware.forget(device).await?,
-        Err(_) => false,
-    };
-    match node.delete_device(device).await {
+async fn delete(node: &Services, device: &str) -> Result<Deleted, ApiError> {
+    let had_firmware = node.firmware.forget(device).await?;
+    match node.devices.delete_device(device).await {
         Err(ApiError::NotFound(_)) if had_firmware => Ok(Deleted { device_id: device.to_owned(), deleted: true }),
         deleted => deleted,
     }
 }
 
-async fn latest(node: &dyn Backend, device: &str, meter: Meter) -> Result<Latest, ApiError> {
-    let known = node.device(device).await?.0;
+async fn latest(node: &Services, device: &str, meter: Meter) -> Result<Latest, ApiError> {
+    let known = node.devices.device(device).await?.0;
     // Only the device's home node knows the time of its last event. Without that node, all times are searched.
     let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
     let end = last.map(|last| Timestamp::from_millis(last.saturating_add(1)));
@@ -141,7 +138,7 @@ async fn latest(node: &dyn Backend, device: &str, meter: Meter) -> Result<Latest
         page_bytes: None,
         meter,
     };
-    let (answer, conventions) = (node.query(query).await?, node.conventions());
+    let (answer, conventions) = (node.queries.query(query).await?, node.ingest.conventions());
     let newest_ms = answer.points.last().map(|(time, _)| *time);
     let oldest_ms = newest_ms.unwrap_or_default() - NEWEST_WITHIN.as_millis() as f64;
     let mut values = BTreeMap::new();

@@ -34,7 +34,7 @@ async fn download(
         .clone()
         .try_acquire_owned()
         .map_err(|_| Problem::new(Code::Busy).because("too many downloads"))?;
-    let firmware = server.node.firmware()?;
+    let firmware = server.node.firmware.clone();
     let (size, _) = firmware.read(&file, u64::MAX).await?;
     let part = headers.get(RANGE).and_then(|value| range(value.to_str().ok()?, size));
     let Range { start, end } = part.clone().unwrap_or(0..size);

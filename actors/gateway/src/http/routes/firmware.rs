@@ -18,12 +18,12 @@ struct Wait {
 }
 
 async fn image(call: Call, _: Value) -> Result<Value, ApiError> {
-    let mut images = call.node().firmware()?.overview().images.into_iter().map(|image| image.signed);
+    let mut images = call.node().firmware.overview().images.into_iter().map(|image| image.signed);
     Ok(json!(images.find(|image| image.device_type == call.path("type") && image.version == call.path("version"))))
 }
 
 async fn rollout(call: Call, _: Value) -> Result<Value, ApiError> {
-    let found = call.node().firmware()?.overview().rollouts.into_iter().find(|rollout| rollout.id == call.path("id"));
+    let found = call.node().firmware.overview().rollouts.into_iter().find(|rollout| rollout.id == call.path("id"));
     Ok(only(json!(found), &["type", "firmware_version", "phase", "wave"]))
 }
 
@@ -34,26 +34,26 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/ota",
             Viewer,
             "Lists firmware images, and rollouts with their progress.",
-            |call| async move { Ok(call.node().firmware()?.overview()) },
+            |call| async move { Ok(call.node().firmware.overview()) },
         ),
         endpoint_with_body(
             "post",
             "/v1/ota/pieces",
             Admin,
             "Stores a piece of a firmware image.",
-            |call, content| async move { Ok(call.node().firmware()?.add_piece(content).await?) },
+            |call, content| async move { Ok(call.node().firmware.add_piece(content).await?) },
         ),
         endpoint_with_body(
             "post",
             "/v1/ota/images",
             Admin,
             "Adds a signed firmware image whose pieces are stored.",
-            |call, JsonBody(image)| async move { Ok(call.node().firmware()?.add_image(image).await?) },
+            |call, JsonBody(image)| async move { Ok(call.node().firmware.add_image(image).await?) },
         )
         .object("ota/images/{type}/{version}")
         .request_fields(&["signed", "public_key"]),
         endpoint("delete", "/v1/ota/images/{type}/{version}", Admin, "Removes a firmware image.", |call| async move {
-            Ok(call.node().firmware()?.remove_image(call.path("type"), call.path("version")).await?)
+            Ok(call.node().firmware.remove_image(call.path("type"), call.path("version")).await?)
         })
         .state(image),
         endpoint_with_body(
@@ -61,11 +61,11 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/ota/rollout",
             Admin,
             "Starts a rollout of firmware.",
-            |call, JsonBody(rollout)| async move { Ok(call.node().firmware()?.roll_out(rollout).await?) },
+            |call, JsonBody(rollout)| async move { Ok(call.node().firmware.roll_out(rollout).await?) },
         )
         .object("ota/rollout/{id}"),
         endpoint("post", "/v1/ota/rollout/{id}/undo", Operator, "Rolls firmware back.", |call| async move {
-            Ok(call.node().firmware()?.roll_back(call.path("id"), &call.who.login.name).await?)
+            Ok(call.node().firmware.roll_back(call.path("id"), &call.who.login.name).await?)
         })
         .state(rollout),
         endpoint_with_body(
@@ -81,7 +81,7 @@ pub(super) fn routes() -> Vec<Route> {
                 let permit = wait.and_then(|_| call.may_wait());
                 let wait =
                     wait.filter(|_| permit.is_some()).unwrap_or(Span::ZERO).clamp(Span::ZERO, Span::from_secs(300));
-                Ok(call.node().firmware()?.report(device, report, wait).await?)
+                Ok(call.node().firmware.report(device, report, wait).await?)
             },
         )
         .changes_nothing()

@@ -11,7 +11,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/budget",
             Viewer,
             "Estimates how long events and their summaries are kept.",
-            |call| async move { Ok(call.node().budget(call.params()?).await?) },
+            |call| async move { Ok(call.node().journal.budget(call.params()?).await?) },
         )
         .params(
             const {
@@ -23,7 +23,7 @@ pub(super) fn routes() -> Vec<Route> {
         ),
         endpoint("get", "/v1/drops", Viewer, "Lists ranges of deleted records, with the reasons.", |call| async move {
             let asked: Limited = call.params()?;
-            Ok(Drops { drops: call.node().drop_ranges(asked.limit()).await? })
+            Ok(Drops { drops: call.node().journal.drop_ranges(asked.limit()).await? })
         })
         .params(const { &[LIMIT] }),
         endpoint(
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/journal",
             Viewer,
             "Returns sequence numbers, sizes, cursors and quotas of the journal.",
-            |call| async move { Ok(call.node().journal().await?) },
+            |call| async move { Ok(call.node().journal.journal().await?) },
         ),
     ]
 }

@@ -46,15 +46,15 @@ fn text<'a>(name: &str, value: &'a str) -> Result<&'a str, Problem> {
 }
 
 async fn receivers(call: Call) -> Result<Receivers, Problem> {
-    Ok(Receivers { receivers: call.node().receivers().await? })
+    Ok(Receivers { receivers: call.node().notifications.receivers().await? })
 }
 
 async fn test(call: Call) -> Result<Tests, Problem> {
-    Ok(Tests { tests: call.node().test_receiver(call.path("receiver")).await? })
+    Ok(Tests { tests: call.node().notifications.test_receiver(call.path("receiver")).await? })
 }
 
 async fn mutes(call: Call) -> Result<Mutes, Problem> {
-    Ok(Mutes { mutes: call.node().mutes().await? })
+    Ok(Mutes { mutes: call.node().notifications.mutes().await? })
 }
 
 async fn mute(call: Call, JsonBody(wanted): JsonBody<NewMute>) -> Result<Mute, Problem> {
@@ -68,11 +68,11 @@ async fn mute(call: Call, JsonBody(wanted): JsonBody<NewMute>) -> Result<Mute, P
     if *lasts < Span::from_secs(1) || *lasts > MUTE_LONGEST {
         return Err(bad(format!("`for` must be from 1s to {MUTE_LONGEST}")));
     }
-    Ok(call.node().mute(wanted, &call.who.login.name).await?)
+    Ok(call.node().notifications.mute(wanted, &call.who.login.name).await?)
 }
 
 async fn unmute(call: Call) -> Result<Mute, Problem> {
-    Ok(call.node().unmute(call.path("mute"), &call.who.login.name).await?)
+    Ok(call.node().notifications.unmute(call.path("mute"), &call.who.login.name).await?)
 }
 
 async fn report(call: Call, JsonBody(alert): JsonBody<NewAlert>) -> Result<Alert, Problem> {
@@ -86,7 +86,7 @@ async fn report(call: Call, JsonBody(alert): JsonBody<NewAlert>) -> Result<Alert
         )));
     }
     text("message", &alert.message)?;
-    Ok(call.node().report_alert(alert, &call.who.login.name).await?)
+    Ok(call.node().alerts.report_alert(alert, &call.who.login.name).await?)
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -110,7 +110,7 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .object("mutes/{id}"),
         endpoint("delete", "/v1/mutes/{mute}", Operator, "Ends a mute.", unmute).state(|call, _| async move {
-            Ok(json!(call.node().mutes().await?.iter().find(|mute| mute.id == call.path("mute"))))
+            Ok(json!(call.node().notifications.mutes().await?.iter().find(|mute| mute.id == call.path("mute"))))
         }),
         endpoint(
             "get",

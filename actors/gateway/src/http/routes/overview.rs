@@ -21,16 +21,16 @@ pub(super) fn routes() -> Vec<Route> {
         "Returns the node's health, and how many events, devices, alerts and dead letters it has.",
         |call| async move {
             let node = call.node();
-            let (health, activity) = (node.health().await, node.activity().await?);
-            let journal = node.journal().await?;
+            let (health, activity) = (node.status.health().await, node.status.activity().await?);
+            let journal = node.journal.journal().await?;
             let count = async |state: &str| {
                 let asked = AlertQuery { state: Some(state.into()), limit: ALERTS_MAX, ..AlertQuery::default() };
-                Ok::<_, Problem>(node.alerts(asked).await?.len())
+                Ok::<_, Problem>(node.alerts.alerts(asked).await?.len())
             };
             Ok(Overview {
                 status: health.status,
                 reasons: health.reasons,
-                name: node.name(),
+                name: node.status.name(),
                 version: env!("CARGO_PKG_VERSION"),
                 events: activity.events,
                 devices: DeviceCount { known: activity.devices, connected: call.broker().connected() },

@@ -25,7 +25,7 @@ pub(super) fn routes() -> Vec<Route> {
                 let Range { start, end } = call.params()?;
                 let end = end.map_or(call.wall(), |At(end)| end);
                 let start = start.map_or(Timestamp(end.0.saturating_sub(DEFAULT_RANGE.0)), |At(start)| start);
-                Ok(call.node().preview_rule(&text, start, end).await?)
+                Ok(call.node().queries.preview_rule(&text, start, end).await?)
             },
         )
         .changes_nothing()

@@ -40,7 +40,7 @@ pub(super) fn routes() -> Vec<Route> {
                     return Ok(OfSite::Other(call.site()?.query_other_site(site, question).await?));
                 }
                 let asked = PaneQuery { window: window.clone(), key, tenant, start, end, limit, meter: call.meter()? };
-                let Listed { items: panes, warnings } = call.node().window(asked).await?;
+                let Listed { items: panes, warnings } = call.node().windows.window(asked).await?;
                 Ok(OfSite::Own(Panes { panes, warnings, window }))
             },
         )
@@ -54,7 +54,7 @@ pub(super) fn routes() -> Vec<Route> {
             |call| async move {
                 let asked: Limited = call.params()?;
                 let window = call.path("window").to_owned();
-                Ok(LateEvents { late: call.node().late(&window, asked.limit()).await?, window })
+                Ok(LateEvents { late: call.node().windows.late(&window, asked.limit()).await?, window })
             },
         )
         .params(const { &[LIMIT] }),

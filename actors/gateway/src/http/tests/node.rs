@@ -4,22 +4,26 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_api::{
-    SiteApi,
-    alerts::{Alert, AlertAction, AlertQuery},
-    backend::Backend,
-    cloud::CloudApi,
-    dead_letters::{DeadLetter, DeadLetterQuery, Replay, Replayed},
-    devices::{Device, DeviceQuery},
-    ingest::{Receipt, Refusal, Submission},
-    journal::{DroppedRecords, JournalApi},
-    notifications::NotificationApi,
-    overview::Health,
-    series::SeriesApi,
-    windows::{LateEvent, Pane, PaneQuery},
+    Services,
+    alerts::{Alert, AlertAction, AlertApi, AlertQuery},
+    audit::Author,
+    configuration::{ConfigurationApi, Reloaded},
+    dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, Replay, Replayed},
+    devices::{Deleted, Device, DeviceApi, DeviceQuery},
+    ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
+    journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi},
+    notifications::NewAlert,
+    overview::{Activity, Health, StatusApi},
+    queries::QueryApi,
+    rules::Preview,
+    windows::{LateEvent, Pane, PaneQuery, WindowApi},
 };
 use millpond_core::{alert, dead_letter, rule::Severity, time::Timestamp};
+use millpond_payload::Conventions;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
+    series::{Series, SeriesQuery, TypePatterns},
+    totals::{Totals, TotalsQuery},
     warnings::{Listed, Warnings},
 };
 use parking_lot::Mutex;
@@ -65,6 +69,24 @@ impl MemoryBackend {
         self.seen.lock()
     }
 
+    pub fn services(self: &Arc<Self>) -> Arc<Services> {
+        let site = Arc::new(MemorySite(self.seen.clone()));
+        Arc::new(Services {
+            queries: self.clone(),
+            devices: self.clone(),
+            windows: self.clone(),
+            alerts: self.clone(),
+            dead_letters: self.clone(),
+            journal: self.clone(),
+            status: self.clone(),
+            configuration: self.clone(),
+            definitions: site.clone(),
+            site: Some(site.clone()),
+            cloud: Some(site),
+            ..crate::testing::services(self.clone())
+        })
+    }
+
     pub fn credit_left(&self) -> usize {
         self.credit.available_permits()
     }
@@ -74,21 +96,66 @@ impl MemoryBackend {
     }
 }
 
-impl NotificationApi for MemoryBackend {}
-impl SeriesApi for MemoryBackend {}
+fn named(device: &str) -> Device {
+    let name = ("device_id".to_owned(), json!(device));
+    Device([name].into_iter().collect())
+}
 
-#[async_trait]
-impl JournalApi for MemoryBackend {
-    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
-        self.called(format!("drops {limit}"));
-        Ok(vec![])
+fn alert(id: &str) -> alert::Alert {
+    alert::Alert {
+        id: id.to_owned(),
+        rule: "hot".into(),
+        key: "press".into(),
+        severity: Severity::Warning,
+        state: alert::AlertState::Firing,
+        since: Timestamp(0),
+        fired: None,
+        resolved: None,
+        resolved_by: None,
+        cleared: None,
+        acknowledged: None,
+        metric: "t".into(),
+        value: 1.0,
+        peak: 1.0,
+        message: String::new(),
+        facts: BTreeMap::new(),
+        repeats: 0,
+        notified: None,
+        digested: false,
+        end_due: None,
+        changed: Timestamp(0),
     }
 }
 
+/// The receipt of a test that refuses submissions.
+pub(super) fn refused(refusal: Refusal) -> Option<Receipt> {
+    Some(Receipt::Refused(refusal))
+}
+
+pub(super) fn stored(accepted: u64, duplicates: u64, rejected: u64) -> Option<Receipt> {
+    Some(Receipt::Stored { accepted, duplicates, rejected })
+}
+
+pub(super) fn field<'a>(document: &'a Value, key: &str) -> &'a str {
+    document[key].as_str().unwrap_or_default()
+}
+
 #[async_trait]
-impl Backend for MemoryBackend {
+impl IngestApi for MemoryBackend {
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.credit.clone().acquire_many_owned(bytes as u32).await.ok()
+    }
+
+    async fn credit_for(&self, _: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.credit(bytes).await
+    }
+
+    fn is_critical(&self, _: &str) -> bool {
+        false
+    }
+
+    fn conventions(&self) -> Arc<Conventions> {
+        Arc::default()
     }
 
     fn submit(&self, submission: Submission) {
@@ -116,6 +183,11 @@ impl Backend for MemoryBackend {
 
     fn presence(&self, _: &str, _: bool) {}
 
+    fn listens(&self, _: &str, _: bool) {}
+}
+
+#[async_trait]
+impl QueryApi for MemoryBackend {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
         let truncated = query.limit < 2;
@@ -169,13 +241,16 @@ impl Backend for MemoryBackend {
         }
     }
 
-    async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
-        let DeviceQuery { after, tenant, limit, .. } = asked;
-        self.called(match tenant {
-            None => format!("devices {after:?} {limit}"),
-            Some(tenant) => format!("devices {after:?} {limit} of {tenant}"),
-        });
-        Ok(Listed::complete(vec![named("a")]))
+    async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn totals(&self, _: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError> {
+        Ok(None)
+    }
+
+    fn device_types(&self) -> Vec<TypePatterns> {
+        Vec::new()
     }
 
     async fn metric_names(&self, _: Option<&str>) -> Result<Vec<String>, ApiError> {
@@ -186,15 +261,39 @@ impl Backend for MemoryBackend {
         Ok(BTreeMap::from([("temperature".into(), ["Cel".into()].into())]))
     }
 
+    async fn preview_rule(&self, _: &str, _: Timestamp, _: Timestamp) -> Result<Preview, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl DeviceApi for MemoryBackend {
+    async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
+        let DeviceQuery { after, tenant, limit, .. } = asked;
+        self.called(match tenant {
+            None => format!("devices {after:?} {limit}"),
+            Some(tenant) => format!("devices {after:?} {limit} of {tenant}"),
+        });
+        Ok(Listed::complete(vec![named("a")]))
+    }
+
     async fn device(&self, device: &str) -> Result<Device, ApiError> {
         Ok(named(device))
+    }
+
+    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
+        self.called(format!("delete {device}"));
+        Ok(Deleted { device_id: device.into(), deleted: true })
     }
 
     async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError> {
         self.called(format!("quarantine {device} {on}"));
         Ok(named(device))
     }
+}
 
+#[async_trait]
+impl WindowApi for MemoryBackend {
     async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         let PaneQuery { window, key, tenant, start, end, limit, .. } = asked;
         let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
@@ -207,7 +306,10 @@ impl Backend for MemoryBackend {
         self.called(format!("late {name} {limit}"));
         Ok(vec![])
     }
+}
 
+#[async_trait]
+impl AlertApi for MemoryBackend {
     async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError> {
         let AlertQuery { state, rule, tenant, limit, .. } = asked;
         let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
@@ -220,6 +322,17 @@ impl Backend for MemoryBackend {
         Ok(Alert::from(&alert(id)))
     }
 
+    async fn note_alert(&self, _: &str, _: &str, _: &str) -> Result<(), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn report_alert(&self, _: NewAlert, _: &str) -> Result<Alert, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl DeadLetterApi for MemoryBackend {
     async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError> {
         let DeadLetterQuery { reason, device, after, limit, .. } = asked;
         self.called(format!("dead letters {reason:?} {device:?} {after:?} {limit}"));
@@ -235,22 +348,37 @@ impl Backend for MemoryBackend {
         self.called(format!("replay {ids:?} {reason:?}"));
         Ok(Replayed { events: 0, remaining: 0, replayed: 0, tried: 0 })
     }
+}
 
-    fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String> {
-        vec![format!("the first problem of {kind} {name}"), format!("the second one of {text:?}")]
+#[async_trait]
+impl JournalApi for MemoryBackend {
+    async fn journal(&self) -> Result<Journal, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
-    fn site(&self) -> Result<Arc<dyn SiteApi>, ApiError> {
-        Ok(Arc::new(MemorySite(self.seen.clone())))
+    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
+        self.called(format!("drops {limit}"));
+        Ok(vec![])
     }
 
-    fn cloud(&self) -> Result<Arc<dyn CloudApi>, ApiError> {
-        Ok(Arc::new(MemorySite(self.seen.clone())))
+    async fn budget(&self, _: BudgetChange) -> Result<Budget, ApiError> {
+        Err(ApiError::Unavailable)
     }
+}
 
+#[async_trait]
+impl StatusApi for MemoryBackend {
     async fn health(&self) -> Health {
         let ready = !self.seen().not_ready;
         Health { status: if ready { "ok" } else { "failing" }, ready, reasons: vec![] }
+    }
+
+    fn name(&self) -> String {
+        String::new()
+    }
+
+    async fn activity(&self) -> Result<Activity, ApiError> {
+        Ok(Activity::default())
     }
 
     fn metrics(&self) -> String {
@@ -258,46 +386,13 @@ impl Backend for MemoryBackend {
     }
 }
 
-fn named(device: &str) -> Device {
-    let name = ("device_id".to_owned(), json!(device));
-    Device([name].into_iter().collect())
-}
-
-fn alert(id: &str) -> alert::Alert {
-    alert::Alert {
-        id: id.to_owned(),
-        rule: "hot".into(),
-        key: "press".into(),
-        severity: Severity::Warning,
-        state: alert::AlertState::Firing,
-        since: Timestamp(0),
-        fired: None,
-        resolved: None,
-        resolved_by: None,
-        cleared: None,
-        acknowledged: None,
-        metric: "t".into(),
-        value: 1.0,
-        peak: 1.0,
-        message: String::new(),
-        facts: BTreeMap::new(),
-        repeats: 0,
-        notified: None,
-        digested: false,
-        end_due: None,
-        changed: Timestamp(0),
+#[async_trait]
+impl ConfigurationApi for MemoryBackend {
+    async fn reload(&self, _: Author) -> Result<Reloaded, ApiError> {
+        Err(ApiError::Unavailable)
     }
-}
 
-/// The receipt of a test that refuses submissions.
-pub(super) fn refused(refusal: Refusal) -> Option<Receipt> {
-    Some(Receipt::Refused(refusal))
-}
-
-pub(super) fn stored(accepted: u64, duplicates: u64, rejected: u64) -> Option<Receipt> {
-    Some(Receipt::Stored { accepted, duplicates, rejected })
-}
-
-pub(super) fn field<'a>(document: &'a Value, key: &str) -> &'a str {
-    document[key].as_str().unwrap_or_default()
+    fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String> {
+        vec![format!("the first problem of {kind} {name}"), format!("the second one of {text:?}")]
+    }
 }

@@ -3,8 +3,18 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::{cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlQuery}, commands::{CommandApi, CommandStatus, NewCommand, Status}, definitions::{Changed, Choice, Definition, DefinitionApi, Resolved}, devices::{Deleted, DeviceApi}, members::{MemberApi, Members}, other_sites::OtherSiteApi, rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts}, twins::{Reported, Twin, TwinApi}};
-use millpond_query::{sql::SqlAnswer, ApiError};
+use millpond_api::{
+    SiteApi,
+    cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlQuery},
+    commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
+    definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
+    devices::{Device, Fields, RegistryApi, Revocation},
+    members::{Ledger, MemberApi, Members},
+    other_sites::{OtherSiteApi, Question, Uplinks},
+    rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
+    twins::{Reported, Twin, TwinApi},
+};
+use millpond_query::{ApiError, Json, sql::SqlAnswer};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -29,29 +39,30 @@ impl MemorySite {
 }
 
 #[async_trait]
-impl MemberApi for MemorySite {
-    async fn members(&self) -> Result<Members, ApiError> {
-        self.called("members".into());
-        Ok(Members { site: "mill".into(), members: vec![] })
+impl CommandApi for MemorySite {
+    async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError> {
+        let NewCommand { id, name, body, deadline_s } = command;
+        self.called(format!("command {device} {id:?} {name} {body} {deadline_s:?}"));
+        Ok(CommandStatus { id: "c-1".into(), status: Status::Delivered { answer: Value::Null } })
+    }
+
+    async fn commands(&self, _: &str, _: usize) -> Result<Commands, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn command_status(&self, _: &str, _: &str) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn answer_command(&self, _: &str, _: &str, _: Value) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::NoSite)
     }
 }
 
 #[async_trait]
-impl DefinitionApi for MemorySite {
-    async fn definition(&self, kind: &str, name: &str) -> Result<Definition, ApiError> {
-        let Changed { kind, name, head } = self.changed("definition", kind, name);
-        Ok(Definition { kind, name, text: String::new(), head })
-    }
-
-    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<Changed, ApiError> {
-        if text == "bad" {
-            return Err(ApiError::Invalid("the first problem".into()));
-        }
-        Ok(self.changed(&format!("put {text:?} as"), kind, name))
-    }
-
-    async fn remove_definition(&self, kind: &str, name: &str) -> Result<Changed, ApiError> {
-        Ok(self.changed("remove", kind, name))
+impl ConflictApi for MemorySite {
+    async fn conflicts(&self) -> Result<Conflicts, ApiError> {
+        Err(ApiError::NoSite)
     }
 
     async fn resolve_conflict(&self, choice: Choice) -> Result<Resolved, ApiError> {
@@ -62,10 +73,52 @@ impl DefinitionApi for MemorySite {
 }
 
 #[async_trait]
-impl DeviceApi for MemorySite {
-    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
-        self.called(format!("delete {device}"));
-        Ok(Deleted { device_id: device.into(), deleted: true })
+impl RegistryApi for MemorySite {
+    async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn registry_entry(&self, _: &str) -> Result<Fields, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn set_login(&self, _: &str, _: Option<Value>, _: Value) -> Result<Device, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn revoke_certificates(&self, _: &str, _: Revocation) -> Result<(), ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn revoked_certificates(&self, _: &str) -> Result<Option<Revocation>, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn logins_version(&self) -> Result<u64, ApiError> {
+        Err(ApiError::NoSite)
+    }
+}
+
+#[async_trait]
+impl MemberApi for MemorySite {
+    async fn members(&self) -> Result<Members, ApiError> {
+        self.called("members".into());
+        Ok(Members { site: "mill".into(), members: vec![] })
+    }
+
+    async fn ledger(&self) -> Result<Ledger, ApiError> {
+        Err(ApiError::NoSite)
+    }
+}
+
+#[async_trait]
+impl OtherSiteApi for MemorySite {
+    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
+        Err(ApiError::NoSite)
     }
 }
 
@@ -91,16 +144,27 @@ impl TwinApi for MemorySite {
 }
 
 #[async_trait]
-impl CommandApi for MemorySite {
-    async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError> {
-        let NewCommand { id, name, body, deadline_s } = command;
-        self.called(format!("command {device} {id:?} {name} {body} {deadline_s:?}"));
-        Ok(CommandStatus { id: "c-1".into(), status: Status::Delivered { answer: Value::Null } })
+impl DefinitionApi for MemorySite {
+    async fn definitions(&self, _: &str) -> Result<Definitions, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn definition(&self, kind: &str, name: &str) -> Result<Definition, ApiError> {
+        let Changed { kind, name, head } = self.changed("definition", kind, name);
+        Ok(Definition { kind, name, text: String::new(), head })
+    }
+
+    async fn put_definition(&self, kind: &str, name: &str, text: &str) -> Result<Changed, ApiError> {
+        if text == "bad" {
+            return Err(ApiError::Invalid("the first problem".into()));
+        }
+        Ok(self.changed(&format!("put {text:?} as"), kind, name))
+    }
+
+    async fn remove_definition(&self, kind: &str, name: &str) -> Result<Changed, ApiError> {
+        Ok(self.changed("remove", kind, name))
     }
 }
-
-#[async_trait]
-impl OtherSiteApi for MemorySite {}
 
 #[async_trait]
 impl CloudApi for MemorySite {
@@ -155,3 +219,5 @@ impl RolloutApi for MemorySite {
         Err(ApiError::Invalid("rollout 7 was undone or replaced before".into()))
     }
 }
+
+impl SiteApi for MemorySite {}

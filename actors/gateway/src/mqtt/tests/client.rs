@@ -54,9 +54,10 @@ pub(super) struct Served {
 impl Served {
     pub(super) fn start(settings: MqttSettings, users: Vec<UserSettings>) -> Served {
         let env = testing::blank_env();
-        let (node, broker, store) = (FakeBackend::new(), Arc::new(Broker::new()), MemoryStore::default());
+        let (node, mut broker, store) = (FakeBackend::new(), Broker::new(), MemoryStore::default());
         let opened = broker.open(env.clone(), Arc::new(store.clone()), settings.stored_max());
         opened.now_or_never().expect("the store is in memory");
+        let broker = Arc::new(broker);
         let auth = Arc::new(
             Auth::new(&env, &AuthSettings { users, ..AuthSettings::default() }, Vec::new()).expect("users are fine"),
         );
@@ -66,7 +67,7 @@ impl Served {
         let (server, streams) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
         let listeners = Listeners::new(Box::new(Pipes(streams)), settings.anonymous);
-        let serving = serve(env, listeners, node.clone(), broker.clone(), auth, settings, metrics, stop.clone());
+        let serving = serve(env, listeners, node.services(), broker.clone(), auth, settings, metrics, stop.clone());
         Served { node, broker, store, server, stop, served: tokio::spawn(serving) }
     }
 

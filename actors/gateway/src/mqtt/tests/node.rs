@@ -4,24 +4,17 @@ use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_api::{
-    SiteApi,
-    alerts::{Alert, AlertAction, AlertQuery},
-    backend::Backend,
-    commands::{CommandApi, CommandStatus, Status},
-    dead_letters::{DeadLetter, DeadLetterQuery, Replay, Replayed},
-    definitions::DefinitionApi,
-    devices::{Device, DeviceApi, DeviceQuery},
-    ingest::{Receipt, Refusal, Submission},
-    journal::JournalApi,
-    members::MemberApi,
-    notifications::NotificationApi,
-    other_sites::OtherSiteApi,
-    overview::Health,
-    series::SeriesApi,
-    twins::{Reported, TwinApi},
-    windows::{LateEvent, Pane, PaneQuery},
+    Services, SiteApi,
+    commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
+    definitions::{Choice, ConflictApi, Conflicts, Resolved},
+    devices::{Device, Fields, RegistryApi, Revocation},
+    ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
+    members::{Ledger, MemberApi, Members},
+    other_sites::{OtherSiteApi, Question, Uplinks},
+    twins::{Reported, Twin, TwinApi},
 };
-use millpond_query::{ApiError, Query, QueryAnswer, warnings::Listed};
+use millpond_payload::Conventions;
+use millpond_query::{ApiError, Json};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -54,6 +47,13 @@ impl FakeBackend {
         Arc::new(FakeBackend { credit: Arc::new(Semaphore::new(16 << 20)), seen: Arc::default() })
     }
 
+    pub(crate) fn services(self: &Arc<Self>) -> Arc<Services> {
+        Arc::new(Services {
+            site: Some(Arc::new(FakeSite(self.seen.clone()))),
+            ..crate::testing::services(self.clone())
+        })
+    }
+
     pub(crate) fn seen(&self) -> parking_lot::MutexGuard<'_, Seen> {
         self.seen.lock()
     }
@@ -70,40 +70,126 @@ struct FakeSite(Arc<Mutex<Seen>>);
 impl FakeSite {
     fn told(&self, told: String) -> Result<(), ApiError> {
         let mut seen = self.0.lock();
+        let response = seen.site.clone().ok_or(ApiError::NoSite)?;
         seen.told.push(told);
-        seen.site.clone().unwrap_or(Err(ApiError::NoSite))
-    }
-}
-
-#[async_trait]
-impl TwinApi for FakeSite {
-    async fn report_state(&self, _: &Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError> {
-        self.told(format!("{device} reports {patch}"))?;
-        Ok(Reported { device_id: device.to_owned(), reported_at: None })
+        response
     }
 }
 
 #[async_trait]
 impl CommandApi for FakeSite {
+    async fn send_command(&self, _: &str, _: NewCommand) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn commands(&self, _: &str, _: usize) -> Result<Commands, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn command_status(&self, _: &str, _: &str) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
     async fn answer_command(&self, device: &str, id: &str, answer: Value) -> Result<CommandStatus, ApiError> {
         self.told(format!("{device} answers {id}: {answer}"))?;
         Ok(CommandStatus { id: id.to_owned(), status: Status::Delivered { answer } })
     }
 }
 
-impl DefinitionApi for FakeSite {}
-impl DeviceApi for FakeSite {}
-impl MemberApi for FakeSite {}
-impl OtherSiteApi for FakeSite {}
+#[async_trait]
+impl ConflictApi for FakeSite {
+    async fn conflicts(&self) -> Result<Conflicts, ApiError> {
+        Err(ApiError::NoSite)
+    }
 
-impl NotificationApi for FakeBackend {}
-impl SeriesApi for FakeBackend {}
-impl JournalApi for FakeBackend {}
+    async fn resolve_conflict(&self, _: Choice) -> Result<Resolved, ApiError> {
+        Err(ApiError::NoSite)
+    }
+}
 
 #[async_trait]
-impl Backend for FakeBackend {
+impl RegistryApi for FakeSite {
+    async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn registry_entry(&self, _: &str) -> Result<Fields, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn set_login(&self, _: &str, _: Option<Value>, _: Value) -> Result<Device, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn revoke_certificates(&self, _: &str, _: Revocation) -> Result<(), ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn revoked_certificates(&self, _: &str) -> Result<Option<Revocation>, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn logins_version(&self) -> Result<u64, ApiError> {
+        Err(ApiError::NoSite)
+    }
+}
+
+#[async_trait]
+impl MemberApi for FakeSite {
+    async fn members(&self) -> Result<Members, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn ledger(&self) -> Result<Ledger, ApiError> {
+        Err(ApiError::NoSite)
+    }
+}
+
+#[async_trait]
+impl OtherSiteApi for FakeSite {
+    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
+        Err(ApiError::NoSite)
+    }
+}
+
+#[async_trait]
+impl TwinApi for FakeSite {
+    async fn twin(&self, _: &str) -> Result<Twin, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn set_desired(&self, _: &Arc<str>, _: &str, _: Value) -> Result<Twin, ApiError> {
+        Err(ApiError::NoSite)
+    }
+
+    async fn report_state(&self, _: &Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError> {
+        self.told(format!("{device} reports {patch}"))?;
+        Ok(Reported { device_id: device.to_owned(), reported_at: None })
+    }
+}
+
+impl SiteApi for FakeSite {}
+
+#[async_trait]
+impl IngestApi for FakeBackend {
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.credit.clone().acquire_many_owned(bytes as u32).await.ok()
+    }
+
+    async fn credit_for(&self, _: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.credit(bytes).await
+    }
+
+    fn is_critical(&self, _: &str) -> bool {
+        false
+    }
+
+    fn conventions(&self) -> Arc<Conventions> {
+        Arc::default()
     }
 
     fn submit(&self, submission: Submission) {
@@ -131,52 +217,7 @@ impl Backend for FakeBackend {
         self.seen().presence.push((device.to_owned(), connected));
     }
 
-    fn site(&self) -> Result<Arc<dyn SiteApi>, ApiError> {
-        if self.seen().site.is_some() { Ok(Arc::new(FakeSite(self.seen.clone()))) } else { Err(ApiError::NoSite) }
-    }
-
     fn listens(&self, device: &str, on: bool) {
         self.seen().listening.push((device.to_owned(), on));
-    }
-
-    async fn query(&self, _: Query) -> Result<QueryAnswer, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn devices(&self, _: DeviceQuery) -> Result<Listed<Device>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn device(&self, _: &str) -> Result<Device, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn quarantine(&self, _: &str, _: bool) -> Result<Device, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn window(&self, _: PaneQuery) -> Result<Listed<Pane>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn late(&self, _: &str, _: usize) -> Result<Vec<LateEvent>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn alerts(&self, _: AlertQuery) -> Result<Vec<Alert>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn alert_action(&self, _: &str, _: AlertAction, _: &str) -> Result<Alert, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn dead_letters(&self, _: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn replay_dead_letters(
-        &self,
-        _: Replay,
-        _: millpond_api::dead_letters::MaySend<'_>,
-    ) -> Result<Replayed, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-    async fn health(&self) -> Health {
-        Health { status: "ok", ready: true, reasons: Vec::new() }
-    }
-    fn metrics(&self) -> String {
-        String::new()
     }
 }

@@ -1,15 +1,28 @@
-use std::{ops::ControlFlow, sync::Arc};
+use std::ops::ControlFlow;
 
 use millpond_api::ingest::{Receipt, Source, Submission};
-use millpond_core::{batch::BatchBuilder, ids::Seq, record::{self, Class, Hlc, LeftOut, RecordKind}, time::{Span, Timestamp}, value::{Quality, Value}};
-use millpond_env::testing::{self, Memory};
-use millpond_gateway::broker::Broker;
-use millpond_payload::{Inbound, tap::Tap};
-use millpond_query::{Query, QueryAggregate, series::{By, Selection, Series, SeriesQuery, TypePatterns, *}, totals::TotalsQuery};
+use millpond_core::{
+    batch::BatchBuilder,
+    ids::Seq,
+    record::{self, Class, Hlc, LeftOut, RecordKind},
+    time::{Span, Timestamp},
+    value::{Quality, Value},
+};
+use millpond_env::testing::Memory;
+use millpond_payload::Inbound;
+use millpond_query::{
+    Query, QueryAggregate,
+    series::{By, Selection, Series, SeriesQuery, TypePatterns, *},
+    totals::TotalsQuery,
+};
 use millpond_store::Append;
-use prometheus::Registry;
 use tokio::sync::oneshot;
-use millpond_actors::{data_plane::tests::settings, DataPlane, Settings};
+
+use crate::{
+    Node,
+    config::Config,
+    testing::{config, open},
+};
 
 const BASE: Timestamp = Timestamp::from_millis(1_760_000_000_000);
 const ALL: [QueryAggregate; 7] = [
@@ -22,19 +35,18 @@ const ALL: [QueryAggregate; 7] = [
     QueryAggregate::Last,
 ];
 
-async fn start() -> DataPlane {
+async fn start() -> Node {
     let of = |text: &str| serde_json::from_str(text).expect("a device type");
     let device_types = vec![
         of(r#"{ "name": "oven", "devices": ["oven-*"] }"#),
         of(r#"{ "name": "press", "devices": ["press-*", "oven-9"] }"#),
     ];
-    let settings = Settings { device_types, ..settings(1) };
-    let (broker, tap) = (Arc::new(Broker::new()), Arc::new(Tap::new()));
-    DataPlane::start(testing::env(&Memory::default()), settings, broker, tap, Registry::new()).await.expect("it starts")
+    let config = Config { device_types, ..config() };
+    open(&Memory::default(), config).await
 }
 
 /// Sends readings: (device, seconds after [`BASE`], value, quality).
-async fn send(node: &DataPlane, readings: &[(&str, i64, Value<'_>, Quality)]) {
+async fn send(node: &Node, readings: &[(&str, i64, Value<'_>, Quality)]) {
     let mut rows = BatchBuilder::default();
     for (number, (device, second, value, quality)) in readings.iter().enumerate() {
         rows.begin(device);
@@ -45,7 +57,7 @@ async fn send(node: &DataPlane, readings: &[(&str, i64, Value<'_>, Quality)]) {
         rows.end();
     }
     let (receipt, answer) = oneshot::channel();
-    node.node.submit(Submission {
+    node.services.ingest.submit(Submission {
         batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
         dead_letters: Vec::new(),
         source: Source { login: "test".into(), listener: "test", sender: None },
@@ -59,7 +71,7 @@ async fn send(node: &DataPlane, readings: &[(&str, i64, Value<'_>, Quality)]) {
 }
 
 /// Readings of several devices in several records, some of them late, some bad, some text.
-async fn fill(node: &DataPlane) {
+async fn fill(node: &Node) {
     let good = |device, second, value| (device, second, Value::F64(value), Quality::Good);
     for part in [0, 60, 30, 90] {
         let devices = [("oven-1", 0.1), ("oven-2", 20.25), ("press-1", -3.5), ("drill", 1e9)];
@@ -93,8 +105,8 @@ fn asked(aggregate: QueryAggregate, by: By, devices: &[&str]) -> SeriesQuery {
     SeriesQuery { selection, query, series_max: 100, values_max: 10_000 }
 }
 
-async fn names(node: &DataPlane, asked: SeriesQuery) -> Vec<String> {
-    node.node.series(asked).await.expect("series").items.into_iter().map(|series| series.name).collect()
+async fn names(node: &Node, asked: SeriesQuery) -> Vec<String> {
+    node.services.queries.series(asked).await.expect("series").items.into_iter().map(|series| series.name).collect()
 }
 
 #[tokio::test]
@@ -105,11 +117,11 @@ async fn each_device_has_the_same_values_as_alone() {
         for step in [Some(Span::from_secs(20)), None] {
             let mut asked = asked(aggregate, By::Device, &[]);
             asked.query.step = step;
-            let found = node.node.series(asked.clone()).await.expect("series").items;
+            let found = node.services.queries.series(asked.clone()).await.expect("series").items;
             assert_eq!(found.len(), 4);
             for series in found {
                 let query = Query { device_id: series.name.clone(), ..asked.query.clone() };
-                let alone = node.node.query(query).await.expect("an answer").points;
+                let alone = node.services.queries.query(query).await.expect("an answer").points;
                 let alone: Vec<_> = alone.iter().map(|(ms, value)| (*ms, value.as_f64().expect("a number"))).collect();
                 let points: Vec<_> = series.points.iter().map(|(at, value)| (*at as f64 / 1e6, *value)).collect();
                 assert_eq!(points.len(), alone.len(), "{aggregate:?} of {}", series.name);
@@ -120,7 +132,7 @@ async fn each_device_has_the_same_values_as_alone() {
             }
         }
     }
-    node.stop().await;
+    node.close().await;
 }
 
 #[tokio::test]
@@ -135,7 +147,7 @@ async fn devices_are_selected_by_name_pattern_and_type() {
     let mut of_type = of(By::Device, &["*-1"]);
     of_type.selection.device_type = Some("press".into());
     assert_eq!(names(&node, of_type).await, ["press-1"]);
-    node.stop().await;
+    node.close().await;
 }
 
 #[tokio::test]
@@ -149,10 +161,10 @@ async fn senders_that_take_turns_keep_their_values() {
     }
     let mut asked = SeriesQuery { series_max: 300, values_max: 300, ..asked(QueryAggregate::Mean, By::Device, &[]) };
     (asked.query.start, asked.query.end, asked.query.step) = (BASE, BASE.saturating_add(Span::from_secs(601)), None);
-    let series = node.node.series(asked).await.expect("series").items;
+    let series = node.services.queries.series(asked).await.expect("series").items;
     assert_eq!(series.len(), 300);
     series.iter().for_each(|one| assert_eq!(one.points[0].1.to_string(), one.name));
-    node.stop().await;
+    node.close().await;
 }
 
 #[tokio::test]
@@ -160,9 +172,9 @@ async fn all_readings_of_a_step_count_alike() {
     let node = start().await;
     let good = |device, second, value| (device, second, Value::F64(value), Quality::Good);
     send(&node, &[good("a", 4, 1.0), good("a", 5, 2.0), good("a", 6, 3.0), good("b", 7, 10.0)]).await;
-    let found = node.node.series(asked(QueryAggregate::Mean, By::None, &[])).await.expect("series").items;
+    let found = node.services.queries.series(asked(QueryAggregate::Mean, By::None, &[])).await.expect("series").items;
     assert_eq!((found.len(), found[0].points.clone()), (1, vec![(BASE.0 + 3_000_000_000, 4.0)]));
-    node.stop().await;
+    node.close().await;
 }
 
 /// The totals, computed from the series of each device.
@@ -197,13 +209,13 @@ async fn totals_are_those_of_the_series() {
             range: Span::from_secs(range),
             aggregate,
         };
-        let found = node.node.totals(asked.clone()).await.expect("totals").expect("a single node");
+        let found = node.services.queries.totals(asked.clone()).await.expect("totals").expect("a single node");
         let mut each = self::asked(aggregate, By::Device, &[]);
         each.query.start = asked.first.saturating_sub(asked.range);
         each.query.end = BASE.saturating_add(Span::from_secs(140));
         // Steps start where the ranges do.
         each.query.step = Some(if aggregate == QueryAggregate::Last { Span::from_millis(1) } else { asked.range });
-        let series = node.node.series(each).await.expect("series").items;
+        let series = node.services.queries.series(each).await.expect("series").items;
         let found: Vec<(u32, f64)> = found[0].at.iter().map(|total| (total.count, total.sum)).collect();
         for (found, expected) in found.iter().zip(totals_of(&series, &asked)) {
             assert!(
@@ -223,10 +235,10 @@ async fn totals_are_those_of_the_series() {
         range: Span::from_secs(300),
         aggregate: QueryAggregate::Last,
     };
-    let found = node.node.totals(by_type).await.expect("totals").expect("a single node");
+    let found = node.services.queries.totals(by_type).await.expect("totals").expect("a single node");
     let counts: Vec<_> = found.iter().map(|totals| (totals.name.as_str(), totals.at[0].count)).collect();
     assert_eq!(counts, [("", 1), ("oven", 2), ("press", 1)]);
-    node.stop().await;
+    node.close().await;
 }
 
 #[tokio::test]
@@ -235,7 +247,7 @@ async fn events_that_count_in_another_journal_are_no_part_of_a_series() {
     let good = |device, second, value| (device, second, Value::F64(value), Quality::Good);
     send(&node, &[good("a", 4, 1.0), good("a", 5, 2.0), good("b", 5, 4.0)]).await;
     let mut first = 0;
-    let scan = node.reader.scan(Class::Raw, Seq(0), |row| {
+    let scan = node.plane.reader.scan(Class::Raw, Seq(0), |row| {
         first = row.seq.0;
         ControlFlow::Break(())
     });
@@ -250,28 +262,28 @@ async fn events_that_count_in_another_journal_are_no_part_of_a_series() {
         devices: Vec::new(),
         payload: record::encode(&left).into(),
     };
-    assert!(node.writer.write(Class::State, vec![record], Vec::new()).await);
-    let found = node.node.series(asked(QueryAggregate::Sum, By::None, &[])).await.expect("series").items;
+    assert!(node.plane.writer.write(Class::State, vec![record], Vec::new()).await);
+    let found = node.services.queries.series(asked(QueryAggregate::Sum, By::None, &[])).await.expect("series").items;
     assert_eq!(found[0].points[0].1, 6.0);
-    node.stop().await;
+    node.close().await;
 }
 
 #[tokio::test]
 async fn a_query_ends_at_its_limits() {
     let node = start().await;
     fill(&node).await;
-    let error = |asked| async { node.node.series(asked).await.expect_err("too much").to_string() };
+    let error = |asked| async { node.services.queries.series(asked).await.expect_err("too much").to_string() };
     let few = SeriesQuery { series_max: 3, ..asked(QueryAggregate::Max, By::Device, &[]) };
     assert!(error(few).await.contains("by=type"));
     let few = SeriesQuery { values_max: 3, ..asked(QueryAggregate::Max, By::Device, &[]) };
     assert!(error(few).await.contains("longer step"));
     let mut cut = asked(QueryAggregate::Max, By::None, &[]);
-    let whole = node.node.series(cut.clone()).await.expect("series").items;
+    let whole = node.services.queries.series(cut.clone()).await.expect("series").items;
     cut.query.limit = 2;
-    let found = node.node.series(cut).await.expect("series").items;
+    let found = node.services.queries.series(cut).await.expect("series").items;
     assert_eq!((found[0].truncated, &found[0].points[..]), (true, &whole[0].points[..2]));
     assert!(!whole[0].truncated);
-    node.stop().await;
+    node.close().await;
 }
 
 #[test]

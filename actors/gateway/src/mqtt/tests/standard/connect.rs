@@ -1,5 +1,7 @@
 //! CONNECT, CONNACK and DISCONNECT.
 
+use millpond_api::Publisher;
+
 use super::*;
 
 /// A CONNECT with these flags; the payload follows an empty list of properties.

@@ -1,5 +1,7 @@
 //! Delivery with QoS 0, 1 and 2: acknowledgements, repetitions, order and quotas.
 
+use millpond_api::Publisher;
+
 use super::*;
 
 /// MQTT-2.2.1-2, 2.2.1-4, 3.3.1-2, 3.3.1-3, 4.3.1-1, 4.3.2-1, 4.3.2-2, 4.3.3-1, 4.3.3-2, 4.2.0-1

@@ -1,5 +1,7 @@
 //! PUBLISH: its fields, its properties, and retained messages.
 
+use millpond_api::Publisher;
+
 use super::*;
 
 /// MQTT-3.3.1-4, 3.3.2-1, 3.3.2-2, 3.3.2-8, 3.3.2-13, 3.3.2-14, 3.3.2-19, 3.3.4-6, 3.6.1-1, 4.7.0-1, 4.7.3-1, 4.7.3-2

@@ -1,5 +1,7 @@
 //! SUBSCRIBE, UNSUBSCRIBE, and which topics a filter matches.
 
+use millpond_api::Publisher;
+
 use super::*;
 
 /// MQTT-3.8.1-1, 3.8.3-1, 3.8.3-2, 3.8.3-4, 3.8.3-5, 3.10.1-1, 3.10.3-1, 3.10.3-2

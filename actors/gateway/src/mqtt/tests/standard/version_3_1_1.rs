@@ -1,5 +1,7 @@
 //! The statements of the MQTT 3.1.1 standard that a server must meet. Their numbers differ from those of 5.0.
 
+use millpond_api::Publisher;
+
 use super::*;
 
 const STATEMENTS: [(&str, u32); 39] = [

@@ -1,26 +1,48 @@
-//! Queries over many devices.
+//! Queries over the events of one device, or of many.
+
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use millpond_api::{backend::Backend, devices::DeviceQuery, series::SeriesApi};
+use millpond_actors::journal::read::search;
+use millpond_api::{
+    devices::{DeviceApi, DeviceQuery},
+    queries::QueryApi,
+    rules::Preview,
+};
+use millpond_cloud::Cloud;
 use millpond_core::{limits::LIST_LINES_MAX, time::Timestamp};
-use millpond_query::{self as query, ApiError, Found, Journal, Query, series::{Rows, Series, SeriesQuery, Sought, TypePatterns}, totals::{Totals, TotalsQuery}, warnings::{Listed, Warnings}};
+use millpond_query::{
+    self as query, ApiError, DEFAULT_TENANT, Found, Journal, MetricUnits, Query, QueryAnswer,
+    series::{Rows, Series, SeriesQuery, Sought, TypePatterns},
+    totals::{Totals, TotalsQuery},
+    warnings::{Listed, Warnings},
+};
 use tokio::sync::oneshot;
 
-use super::{Api, is_of_another};
+use super::is_of_another;
+use crate::services::Combined;
 
 /// Number of devices whose events in a cloud are queried concurrently.
 const CLOUD_QUERIES: usize = 8;
 
 #[async_trait]
-impl SeriesApi for Api {
+impl QueryApi for Combined {
+    async fn query(&self, question: Query) -> Result<QueryAnswer, ApiError> {
+        let (mut found, warnings) = self.search(&question).await?;
+        if let Some(cloud) = &self.cloud {
+            query::join(&mut found, cloud.find(&question).await?);
+        }
+        Ok(QueryAnswer { warnings, ..query::answer(&question, found) })
+    }
+
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let question = query::series::question(&asked, self.device_types());
         let sought = query::series::sought(&question).ok_or(ApiError::Unavailable)?;
         let (Found::Rows(mut rows), mut warnings) = self.search(&question).await? else {
             return Err(ApiError::Unavailable);
         };
-        if self.site.others().is_some_and(|others| others.cloud().is_ok()) {
-            self.add_rows_of_cloud(&asked.query, &sought, &mut rows, &mut warnings).await?;
+        if let Some(cloud) = &self.cloud {
+            self.add_rows_of_cloud(cloud, &asked.query, &sought, &mut rows, &mut warnings).await?;
         }
         Ok(Listed { items: rows.answer(&question, asked.series_max)?, warnings })
     }
@@ -35,7 +57,7 @@ impl SeriesApi for Api {
         let later = TotalsQuery { first, count: asked.count - half, ..asked.clone() };
         let halves = [TotalsQuery { count: half, ..asked }, later].map(|half| {
             let types = self.device_types();
-            self.read(move |reader| match half.count {
+            self.plane.read(move |reader| match half.count {
                 0 => Ok(Some(Vec::new())),
                 _ => query::totals::find(&Journal::whole(reader.clone()), &half, types.clone()),
             })
@@ -47,28 +69,65 @@ impl SeriesApi for Api {
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
-        let settings = self.settings.now();
+        let settings = self.plane.settings.now();
         let types = settings.device_types.iter();
         types.map(|of| TypePatterns { name: of.name.clone(), devices: of.devices.clone() }).collect()
     }
+
+    /// Names from the schemas, from the newest records, and from the sites of a cloud.
+    async fn metric_names(&self, tenant: Option<&str>) -> Result<Vec<String>, ApiError> {
+        let mut names: BTreeSet<String> = self.metric_units(tenant).await?.into_keys().collect();
+        if let Some(cloud) = &self.cloud {
+            names.extend(cloud.metric_names(tenant.unwrap_or(DEFAULT_TENANT)).await?);
+        }
+        Ok(names.into_iter().collect())
+    }
+
+    async fn metric_units(&self, tenant: Option<&str>) -> Result<MetricUnits, ApiError> {
+        if is_of_another(tenant) {
+            return Ok(MetricUnits::new());
+        }
+        let mut units = self.plane.read(query::metric_units).await?;
+        if let Some(site) = &self.site {
+            query::join_units(&mut units, site.metric_units().await?);
+        }
+        for (name, metric) in self.plane.settings.now().schemas.iter().flat_map(|schema| &schema.metrics) {
+            units.entry(name.clone()).or_default().extend(metric.unit.clone());
+        }
+        Ok(units)
+    }
+
+    async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {
+        self.preview(rule, start, end).await
+    }
 }
 
-impl Api {
+impl Combined {
+    /// Searches the events of this node and its site. They belong to the default tenant only.
+    async fn search(&self, question: &Query) -> Result<(Found, Warnings), ApiError> {
+        let found = match &self.site {
+            _ if is_of_another(question.tenant.as_deref()) => query::find(&[], question)?,
+            Some(site) => return site.search_site(question).await,
+            None => search(&self.plane.env, vec![Journal::whole(self.plane.reader.clone())], question).await?,
+        };
+        Ok((found, Warnings::default()))
+    }
+
     /// Whether other nodes, or replicas on this one, may have events of this node's devices.
     async fn has_other_journals(&self) -> Result<bool, ApiError> {
-        let Some(others) = self.others()? else { return Ok(false) };
-        Ok(others.cloud().is_ok() || others.has_other_journals().await?)
+        let Some(site) = &self.site else { return Ok(false) };
+        Ok(self.cloud.is_some() || site.has_other_journals().await?)
     }
 
     /// Adds the events that sites delivered to this cloud. Its archive is sorted by device, so each is queried.
     async fn add_rows_of_cloud(
         &self,
+        cloud: &Cloud,
         query: &Query,
         sought: &Sought,
         rows: &mut Rows,
         warnings: &mut Warnings,
     ) -> Result<(), ApiError> {
-        let Some(others) = self.site.others() else { return Ok(()) };
         let (mut after, mut gauge) = (None, query.meter.gauge());
         loop {
             let asked = DeviceQuery {
@@ -88,16 +147,16 @@ impl Api {
                 let meter = query.meter.part();
                 let found = some.iter().map(|(device, series)| {
                     let (tell, found) = oneshot::channel();
-                    let (others, query) =
-                        (others.clone(), Query { device_id: device.clone(), meter: meter.clone(), ..query.clone() });
-                    self.env.spawn(async move {
-                        let _ = tell.send(others.find(&query).await);
+                    let (cloud, query) =
+                        (cloud.clone(), Query { device_id: device.clone(), meter: meter.clone(), ..query.clone() });
+                    self.plane.env.spawn(async move {
+                        let _ = tell.send(cloud.find(&query).await);
                     });
                     (series, found)
                 });
                 for (series, found) in found.collect::<Vec<_>>() {
-                    let found = found.await.unwrap_or(Some(Err(ApiError::Unavailable)));
-                    if let Some((Found::Steps(steps), _)) = found.transpose()?.map(Found::split) {
+                    let found = found.await.unwrap_or(Err(ApiError::Unavailable));
+                    if let (Found::Steps(steps), _) = found?.split() {
                         rows.add_steps(series, &steps);
                     }
                 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use millpond_core::time::Timestamp;
 use ring::digest::{SHA256, digest};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde::{Deserialize, Serialize};
-use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// Begins the serial numbers of `millpond certificate`. Epoch milliseconds (8 bytes) and 8 unique bytes follow.

@@ -1,0 +1,36 @@
+//! Stored events.
+
+use async_trait::async_trait;
+use millpond_core::time::Timestamp;
+use millpond_query::{
+    ApiError, MetricUnits, Query, QueryAnswer,
+    series::{Series, SeriesQuery, TypePatterns},
+    totals::{Totals, TotalsQuery},
+    warnings::Listed,
+};
+
+use crate::rules::Preview;
+
+/// Queries over the events of the node, its site and, on a cloud node, the sites.
+#[async_trait]
+pub trait QueryApi: Send + Sync {
+    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError>;
+
+    /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
+    async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
+
+    /// Combines devices. `None` when other nodes may have values of the same devices: combine their [series](Self::series).
+    async fn totals(&self, query: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError>;
+
+    /// The device types in their order. A device has the first type with a matching pattern.
+    fn device_types(&self) -> Vec<TypePatterns>;
+
+    /// Names of the metrics that devices (of a tenant) send, as far as they are known without reading all events.
+    async fn metric_names(&self, tenant: Option<&str>) -> Result<Vec<String>, ApiError>;
+
+    /// Units of these metrics, as far as they are known.
+    async fn metric_units(&self, tenant: Option<&str>) -> Result<MetricUnits, ApiError>;
+
+    /// The alerts that a rule would have raised.
+    async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError>;
+}

@@ -1,0 +1,59 @@
+//! Where listeners and sources bring events.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use millpond_api::ingest::{Claimant, IngestApi, Submission};
+use millpond_payload::Conventions;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::{
+    DataPlaneHandle,
+    device::{DeviceMsg, DirectoryMsg},
+    ingest::handover::Homes,
+};
+
+impl DataPlaneHandle {
+    /// The same data plane on a node of a site: devices that come from other nodes pass the handover.
+    pub fn in_site(&self, homes: Arc<dyn Homes>) -> DataPlaneHandle {
+        DataPlaneHandle { homes: Some(homes), ..self.clone() }
+    }
+}
+
+#[async_trait]
+impl IngestApi for DataPlaneHandle {
+    fn conventions(&self) -> Arc<Conventions> {
+        self.settings.conventions()
+    }
+
+    async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.ingress.listeners().take(bytes).await
+    }
+
+    async fn credit_for(&self, claimant: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let is_critical = || self.is_critical(claimant.device.unwrap_or(claimant.client));
+        self.ingress.listeners().take_for(self.env.now(), claimant, is_critical, bytes).await
+    }
+
+    fn is_critical(&self, device: &str) -> bool {
+        self.settings.importances().is_critical(device)
+    }
+
+    fn submit(&self, mut submission: Submission) {
+        if let Some(tracer) = &self.tracer {
+            tracer.receive(&mut submission);
+        }
+        match &self.homes {
+            Some(homes) => self.handover.submit(&self.env, homes, &self.ingress, submission),
+            None => self.ingress.submit(submission),
+        }
+    }
+
+    fn presence(&self, device: &str, connected: bool) {
+        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Presence { connected }));
+    }
+
+    fn listens(&self, device: &str, on: bool) {
+        self.homes.iter().for_each(|homes| homes.listens(device, on));
+    }
+}

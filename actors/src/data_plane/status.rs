@@ -1,0 +1,52 @@
+//! The state of the data plane.
+
+use async_trait::async_trait;
+use millpond_api::overview::{Activity, Health, StatusApi};
+use millpond_core::{age::EARLIEST, time::Span};
+use millpond_query::ApiError;
+use prometheus::TextEncoder;
+
+use crate::DataPlaneHandle;
+
+#[async_trait]
+impl StatusApi for DataPlaneHandle {
+    fn name(&self) -> String {
+        self.settings.now().name.clone()
+    }
+
+    async fn activity(&self) -> Result<Activity, ApiError> {
+        let retention = &self.settings.now().retention;
+        Ok(Activity {
+            events: self.metrics.shards.accepted.get(),
+            devices: self.count_devices().await?,
+            quota_bytes: retention.max_bytes(),
+            clock: self.env.clock.synchronization(),
+        })
+    }
+
+    async fn health(&self) -> Health {
+        let (mut health, wall) = (self.health.health(self.env.now()), self.env.wall());
+        if wall < EARLIEST {
+            health.reasons.push(format!("the clock shows {wall}: events without a time get this one"));
+        }
+        if let Some(clock) = self.env.clock.synchronization().filter(|clock| clock.ignored != Span::ZERO) {
+            let by = Span::from_millis(clock.ignored.as_millis());
+            health
+                .reasons
+                .push(format!("the system's clock was set by {by} without a time server: the node ignores that"));
+        }
+        health.reasons.extend(self.env.state_file_problems().await);
+        health.degraded_by(None)
+    }
+
+    fn metrics(&self) -> String {
+        self.metrics.in_flight_bytes.set(self.ingress.in_flight_bytes() as i64);
+        self.metrics.windows_in_flight_bytes.set(self.ingress.windows().used() as i64);
+        self.metrics.windows_in_flight_limit_bytes.set(self.ingress.windows().limit() as i64);
+        self.env.clock.synchronization().inspect(|clock| self.metrics.clock.show(clock));
+        if let Ok(usage) = self.reader.stats() {
+            self.metrics.store_bytes.set(usage.file_bytes as i64);
+        }
+        TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
+    }
+}

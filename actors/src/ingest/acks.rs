@@ -1,0 +1,65 @@
+//! Holds acknowledgements back until the mesh confirms that the site has the records (`ack = "site"`).
+
+use std::{collections::VecDeque, sync::Arc};
+
+use millpond_core::ids::Seq;
+use parking_lot::Mutex;
+
+use crate::{ingest::ingress::Ticket, pipeline::shard::gather::Counts, settings::Ack};
+
+#[derive(Debug)]
+pub struct PendingAcks {
+    ack: Ack,
+    waiting: Mutex<Waiting>,
+}
+
+#[derive(Debug, Default)]
+struct Waiting {
+    /// The required number of other nodes has all records up to this one.
+    confirmed: Seq,
+    /// Tickets that wait for the record with this number to be confirmed.
+    tickets: VecDeque<(Seq, Arc<Ticket>, Counts)>,
+}
+
+impl PendingAcks {
+    pub(crate) fn new(ack: Ack) -> PendingAcks {
+        PendingAcks { ack, waiting: Mutex::default() }
+    }
+
+    /// A part of a submission whose records end at `through` is on this node's disk. Reports it to the ticket,
+    /// immediately or when the site has the records too.
+    pub(crate) fn stored(&self, through: Seq, ticket: Arc<Ticket>, counts: Counts) {
+        if self.ack == Ack::Site {
+            let mut waiting = self.waiting.lock();
+            if waiting.confirmed < through {
+                waiting.tickets.push_back((through, ticket, counts));
+                return;
+            }
+        }
+        ticket.stored(counts);
+    }
+
+    /// Reports that the required number of other nodes has all records up to `head`.
+    pub fn confirm(&self, head: Seq) {
+        let done: VecDeque<(Seq, Arc<Ticket>, Counts)> = {
+            let mut waiting = self.waiting.lock();
+            waiting.confirmed = waiting.confirmed.max(head);
+            // Each shard reports its tickets in the order of the journal, but the shards are not synchronized.
+            let (done, left) =
+                std::mem::take(&mut waiting.tickets).into_iter().partition(|(through, ..)| *through <= head);
+            waiting.tickets = left;
+            done
+        };
+        done.into_iter().for_each(|(_, ticket, counts)| ticket.stored(counts));
+    }
+
+    /// The required number of other nodes has all records up to this one.
+    pub fn confirmed(&self) -> Seq {
+        self.waiting.lock().confirmed
+    }
+
+    /// Number of submissions that wait for the site's confirmation.
+    pub fn unconfirmed(&self) -> usize {
+        self.waiting.lock().tickets.len()
+    }
+}

@@ -1,0 +1,126 @@
+//! How far the node's journal has come, for the mesh, the uplinks and the sinks.
+
+use std::sync::{
+    Arc, Weak,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
+
+use millpond_core::{ids::Seq, record::Track};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+#[derive(Debug, Default)]
+pub struct JournalProgress {
+    head: AtomicU64,
+    checkpoint: AtomicU64,
+    moved: Notify,
+    listeners: Mutex<Vec<Weak<Notify>>>,
+    /// Events are final up to this record.
+    settled: AtomicU64,
+    /// They were compared with all peers up to this one.
+    compared: AtomicU64,
+    /// By track: a cloud has all records up to this one.
+    delivered: [AtomicU64; 2],
+    /// The last record that excludes events.
+    left_out: AtomicU64,
+}
+
+impl JournalProgress {
+    pub(crate) fn new(head: Seq, settled: Seq) -> JournalProgress {
+        let (head, settled, compared) = (head.0.into(), settled.0.into(), settled.0.into());
+        JournalProgress { head, settled, compared, ..JournalProgress::default() }
+    }
+
+    /// The last record of this node that is on disk.
+    pub fn head(&self) -> Seq {
+        Seq(self.head.load(Ordering::Acquire))
+    }
+
+    /// The cursor of the newest checkpoint since the node started; 0 before the first.
+    pub fn checkpoint(&self) -> Seq {
+        Seq(self.checkpoint.load(Ordering::Acquire))
+    }
+
+    /// Resolves when head or checkpoint have changed since the last call resolved. For one waiter.
+    pub async fn moved(&self) {
+        self.moved.notified().await;
+    }
+
+    /// Returns a notifier for one waiter, which signals each change of the head until it is dropped.
+    pub fn listen(&self) -> Arc<Notify> {
+        let listener = Arc::new(Notify::new());
+        let mut listeners = self.listeners.lock();
+        listeners.retain(|listener| listener.strong_count() > 0);
+        listeners.push(Arc::downgrade(&listener));
+        listener
+    }
+
+    pub(crate) fn committed(&self, head: Seq) {
+        self.head.store(head.0, Ordering::Release);
+        self.moved.notify_one();
+        let listeners = self.listeners.lock();
+        listeners.iter().filter_map(Weak::upgrade).for_each(|listener| listener.notify_one());
+    }
+
+    pub(crate) fn saved(&self, cursor: Seq) {
+        self.checkpoint.store(cursor.0, Ordering::Release);
+        self.moved.notify_one();
+    }
+
+    /// By track: a cloud has all records up to this one, with nothing filtered or masked.
+    pub fn delivered(&self) -> [Seq; 2] {
+        self.delivered.each_ref().map(|last| Seq(last.load(Ordering::Acquire)))
+    }
+
+    pub fn set_delivered(&self, track: Track, last: Seq) {
+        self.delivered[track as usize].fetch_max(last.0, Ordering::AcqRel);
+    }
+
+    /// Events are final up to this record, so that sinks and the archive may have them. A node without a site needs no
+    /// deduplication with others.
+    pub fn settled(&self) -> Seq {
+        Seq(self.settled.load(Ordering::Acquire))
+    }
+
+    pub fn settle(&self, through: Seq) {
+        self.settled.fetch_max(through.0, Ordering::AcqRel);
+    }
+
+    /// No events up to this record will be excluded any more. It stays behind [`settled`](Self::settled) while a peer is
+    /// away.
+    pub fn compared(&self) -> Seq {
+        Seq(self.compared.load(Ordering::Acquire))
+    }
+
+    pub fn set_compared(&self, through: Seq) {
+        self.settle(through);
+        self.compared.fetch_max(through.0, Ordering::AcqRel);
+    }
+
+    /// The last record of this node that excludes events from its windows; 0 for none.
+    pub fn left_out(&self) -> Seq {
+        Seq(self.left_out.load(Ordering::Acquire))
+    }
+
+    pub fn has_left_out(&self, record: Seq) {
+        self.left_out.fetch_max(record.0, Ordering::AcqRel);
+    }
+}
+
+/// Suspends checkpoints while windows are about to be defined or rebuilt: a checkpoint would contain their old state.
+#[derive(Debug, Default)]
+pub struct CheckpointGate(AtomicBool);
+
+impl CheckpointGate {
+    pub fn suspend(&self) {
+        self.0.store(true, Ordering::Release);
+    }
+
+    pub fn resume(&self) {
+        self.0.store(false, Ordering::Release);
+    }
+
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+}

@@ -1,0 +1,83 @@
+//! The devices of the node, its site and, on a cloud node, the sites.
+
+use async_trait::async_trait;
+use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery};
+use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
+use millpond_query::{ApiError, Json, warnings::Listed};
+
+use super::is_of_another;
+use crate::services::Combined;
+
+#[async_trait]
+impl DeviceApi for Combined {
+    async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
+        let mut listed = Listed::complete(Vec::new());
+        // The cloud's own site belongs to the default tenant.
+        if !is_of_another(asked.tenant.as_deref()) {
+            listed.items = self.plane.devices_here(asked.clone()).await?;
+            if let Some(site) = &self.site {
+                let here = listed.items.into_iter().map(|device| device.0.into()).collect();
+                let Listed { items, warnings } = site.merge_devices(asked.clone(), here).await?;
+                listed = Listed { items: items.into_iter().filter_map(of_json).collect(), warnings };
+            }
+        }
+        if let Some(cloud) = &self.cloud {
+            let of_sites = cloud.devices(asked.tenant.as_deref()).await?.into_iter();
+            let of_sites = of_sites.filter(|device| asked.only.matches_json(device)).filter_map(of_json);
+            listed.items.extend(of_sites.filter(|device| device.name() > asked.after.as_deref().unwrap_or_default()));
+            listed.items.sort_by(|a, b| a.name().cmp(b.name()));
+            listed.items.truncate(asked.limit);
+        }
+        Ok(listed)
+    }
+
+    async fn device(&self, device: &str) -> Result<Device, ApiError> {
+        let mut found = if_known(self.plane.device_here(device).await)?;
+        if let Some(site) = &self.site {
+            found = if_known(site.merge_device(device, found.map(|device| device.0.into())).await)?.and_then(of_json);
+        }
+        if let (None, Some(cloud)) = (&found, &self.cloud) {
+            found = cloud.devices(None).await?.into_iter().find(|row| row["device_id"] == device).and_then(of_json);
+        }
+        self.or_unknown(device, found).await
+    }
+
+    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
+        let deleted = match &self.site {
+            Some(site) => site.delete_device(device).await,
+            None => self.plane.delete_here(device).await,
+        };
+        self.or_unknown(device, if_known(deleted)?).await
+    }
+
+    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError> {
+        self.or_unknown(device, if_known(self.plane.quarantine_here(device, on).await)?).await
+    }
+}
+
+impl Combined {
+    /// The error for a device that does not exist has the name that was probably meant.
+    async fn or_unknown<T>(&self, device: &str, found: Option<T>) -> Result<T, ApiError> {
+        if let Some(found) = found {
+            return Ok(found);
+        }
+        let asked = DeviceQuery { limit: LIST_LINES_MAX, ..DeviceQuery::default() };
+        let known = self.devices(asked).await.map(|known| known.items).unwrap_or_default();
+        let meant = did_you_mean(device, known.iter().map(Device::name)).map(|meant| format!(": {meant}"));
+        Err(ApiError::NotFound(format!("there is no device `{device}`{}", meant.unwrap_or_default())))
+    }
+}
+
+fn if_known<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
+    match result {
+        Err(ApiError::NotFound(_)) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+fn of_json(device: Json) -> Option<Device> {
+    match device {
+        Json::Object(fields) => Some(Device(fields)),
+        _ => None,
+    }
+}

@@ -1,0 +1,70 @@
+//! The panes of the site, and late events.
+
+use async_trait::async_trait;
+use millpond_actors::panes::site_windows;
+use millpond_api::{
+    self as api,
+    windows::{PaneQuery, WindowApi},
+};
+use millpond_core::{
+    problem::did_you_mean,
+    record::{self, Class, RecordKind},
+    window::{LateEvent, WindowSpec},
+};
+use millpond_query::{ApiError, newest, warnings::Listed};
+
+use crate::services::Combined;
+
+#[async_trait]
+impl WindowApi for Combined {
+    async fn window(&self, asked: PaneQuery) -> Result<Listed<api::windows::Pane>, ApiError> {
+        let spec = self.known_window(&asked.window)?;
+        let meter = asked.meter.clone();
+        let asked = PaneQuery { meter: meter.part(), ..asked };
+        let Listed { items, warnings } = match &self.site {
+            Some(site) => site.list_panes(spec, asked).await?,
+            None => {
+                let own = self.plane.own_journal();
+                Listed::complete(site_windows::list(&self.plane.env, spec, asked, own, Vec::new()).await?.panes)
+            }
+        };
+        meter.add(items.iter().map(api::windows::Pane::memory_bytes).sum())?;
+        Ok(Listed { items: items.into_iter().map(|pane| api::windows::Pane::from(&pane)).collect(), warnings })
+    }
+
+    async fn late(&self, name: &str, limit: usize) -> Result<Vec<api::windows::LateEvent>, ApiError> {
+        self.known_window(name)?;
+        let name = name.to_string();
+        self.plane
+            .read(move |reader| {
+                let mut found = Vec::new();
+                newest(reader, Class::Pane, |row| {
+                    let late = if row.kind == RecordKind::Late {
+                        record::decode::<Vec<LateEvent>>(row.payload).unwrap_or_default()
+                    } else {
+                        Vec::new()
+                    };
+                    found.extend(late.iter().rev().filter(|event| *event.window == *name).map(Into::into));
+                    found.len() < limit
+                })?;
+                found.truncate(limit);
+                Ok(found)
+            })
+            .await
+    }
+}
+
+impl Combined {
+    fn known_window(&self, name: &str) -> Result<WindowSpec, ApiError> {
+        let settings = self.plane.settings.now();
+        let known = settings.windows.iter().find(|spec| spec.name == name).cloned();
+        known.ok_or_else(|| {
+            let names: Vec<&str> = settings.windows.iter().map(|spec| spec.name.as_str()).collect();
+            let hint = did_you_mean(name, names.iter().copied()).unwrap_or_else(|| match names.is_empty() {
+                true => "none is defined".to_owned(),
+                false => format!("the windows are {}", names.join(", ")),
+            });
+            ApiError::NotFound(format!("there is no window `{name}`: {hint}"))
+        })
+    }
+}
