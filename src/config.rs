@@ -170,7 +170,7 @@ fn read(env: &Env, mut tree: Tree, mut problems: Vec<Problem>, more: Checks) -> 
         schema::check(&json_schema(), "", &mut tree.root, &tree.sources, &mut problems);
     }
     if problems.is_empty() {
-        match serde_json::from_value::<Config>(tree.root.to_json()) {
+        match Config::from_json(tree.root.to_json()) {
             Ok(read) => {
                 meaning::check(env, &read, &tree, &mut problems);
                 more(&read, &tree, &mut problems);

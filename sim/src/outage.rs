@@ -12,6 +12,7 @@ use std::{
 use millpond_client::node::HttpClient;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
+use millpond_node::config::Config;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -208,8 +209,8 @@ impl Outage {
             "#
         );
         let scenario = Scenario::parse(&text).map_err(|error| error.to_string())?;
-        let configs: Result<_, toml::de::Error> =
-            scenario.nodes.iter().map(|node| node.config.clone().try_into()).collect();
+        let configs: Result<_, _> =
+            scenario.nodes.iter().map(|node| Config::from_json(serde_json::json!(node.config))).collect();
         Ok(Plan { configs: configs.map_err(|error| error.to_string())?, scenario })
     }
 }

@@ -90,6 +90,14 @@ pub struct Config {
 }
 
 impl Config {
+    /// The only way to decode a configuration, so that it is compiled once.
+    ///
+    /// # Errors
+    /// The first key or value that does not fit.
+    pub fn from_json(tree: serde_json::Value) -> serde_json::Result<Config> {
+        serde_json::from_value(tree)
+    }
+
     /// The settings of the node behind the listeners. `cores` is the number of cores of the machine.
     pub fn settings(&self, cores: usize) -> Settings {
         Settings {

@@ -3,11 +3,14 @@
 use std::{net::IpAddr, sync::Arc};
 
 use axum::{
-    Json,
     extract::{FromRequestParts, RawPathParams},
-    handler::Handler,
     response::{IntoResponse, Response},
     routing::{MethodRouter, delete, get, patch, post, put},
+};
+use bytes::Bytes;
+use futures_util::{
+    FutureExt,
+    future::{self, BoxFuture},
 };
 use hyper::{Uri, http::request::Parts};
 use millpond_api::{Services, SiteApi, audit::Author, cloud::CloudApi};
@@ -161,7 +164,7 @@ impl<T: DeserializeOwned + JsonSchema + Default + 'static> ReadBody for Optional
     }
 }
 
-impl ReadBody for bytes::Bytes {
+impl ReadBody for Bytes {
     fn read(bytes: &[u8]) -> Result<Self, String> {
         Ok(Self::copy_from_slice(bytes))
     }
@@ -194,22 +197,18 @@ pub(crate) fn endpoint<A, F>(
     path: &'static str,
     access: Access,
     summary: &'static str,
-    run: impl Fn(Call) -> F + Clone + Send + Sync + 'static,
+    run: impl Fn(Call) -> F + Send + Sync + 'static,
 ) -> Route
 where
     A: Serialize + JsonSchema + 'static,
     F: Future<Output = Result<A, Problem>> + Send + 'static,
 {
-    let handler = async move |call: Call| {
-        // The response to a change is never refused.
-        let payer = (method == "get").then(|| (call.broker().budgets.queries.clone(), call.who.login.id().clone()));
-        charged(serde_json::to_vec(&run(call).await?), payer)
-    };
+    let run = move |call, _| Box::pin(run(call).map(|answer| answer.map(|answer| serde_json::to_vec(&answer)))) as _;
     Route::new(
         method,
         path,
         access,
-        routed(method, handler),
+        routed(method, false, Arc::new(run)),
         summary,
         Answer::Type(SchemaGenerator::subschema_for::<A>),
     )
@@ -221,20 +220,19 @@ pub(crate) fn endpoint_with_body<B, A, F>(
     path: &'static str,
     access: Access,
     summary: &'static str,
-    run: impl Fn(Call, B) -> F + Clone + Send + Sync + 'static,
+    run: impl Fn(Call, B) -> F + Send + Sync + 'static,
 ) -> Route
 where
     B: ReadBody + Send,
     A: Serialize + JsonSchema + 'static,
     F: Future<Output = Result<A, Problem>> + Send + 'static,
 {
-    let handler = async move |call: Call, body: axum::body::Body| {
-        let bytes = body::read(&call.server, body).await?;
-        let body = B::read(&bytes).map_err(|error| Problem::new(Code::BadRequestBody).because(error))?;
-        run(call, body).await.map(Json)
+    let run = move |call, bytes: Bytes| match B::read(&bytes) {
+        Ok(body) => Box::pin(run(call, body).map(|answer| answer.map(|answer| serde_json::to_vec(&answer)))) as _,
+        Err(error) => Box::pin(future::ready(Err(Problem::new(Code::BadRequestBody).because(error)))) as _,
     };
     let answer = Answer::Type(SchemaGenerator::subschema_for::<A>);
-    Route::new(method, path, access, routed(method, handler), summary, answer)
+    Route::new(method, path, access, routed(method, true, Arc::new(run)), summary, answer)
         .body(BodyOf { content: B::content, is_required: B::IS_REQUIRED })
 }
 
@@ -252,11 +250,20 @@ fn charged(json: serde_json::Result<Vec<u8>>, payer: Option<(Budget, Arc<str>)>)
     }
     let json = json.map_err(|error| Problem::new(Code::Failed).because(error.to_string()))?;
     let charge = payer.filter(|_| json.len() > FREE_BYTES).map(|(budget, login)| budget.take(&login, json.len()));
-    let body = bytes::Bytes::from_owner(Charged { _charge: charge.transpose()?, json });
+    let body = Bytes::from_owner(Charged { _charge: charge.transpose()?, json });
     Ok(([(hyper::header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-fn routed<H: Handler<T, Arc<Server>>, T: 'static>(method: &str, handler: H) -> MethodRouter<Arc<Server>> {
+/// What an endpoint does with a request and its body. All endpoints have this type, so axum's handler is compiled once.
+type Run = Arc<dyn Fn(Call, Bytes) -> BoxFuture<'static, Result<serde_json::Result<Vec<u8>>, Problem>> + Send + Sync>;
+
+fn routed(method: &'static str, has_body: bool, run: Run) -> MethodRouter<Arc<Server>> {
+    let handler = async move |call: Call, body: axum::body::Body| {
+        // The response to a change is never refused.
+        let payer = (method == "get").then(|| (call.broker().budgets.queries.clone(), call.who.login.id().clone()));
+        let body = if has_body { body::read(&call.server, body).await? } else { Bytes::new() };
+        charged(run(call, body).await?, payer)
+    };
     match method {
         "post" => post(handler),
         "put" => put(handler),
