@@ -1,11 +1,18 @@
 //! Saves and restores the state of a slicer.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use serde::{Deserialize, Serialize};
 
-use super::*;
+use super::{Held, Key, Slicer, Source};
 use crate::{
     compressed::Each,
-    window::{CheckpointError, PartMetric, checkpoint},
+    time::Timestamp,
+    window::{
+        CheckpointError, Delta, GroupBy, Part, PartMetric, Progress, checkpoint,
+        plan::{Layouts, Plans},
+        slots::{Block, Slots},
+    },
 };
 
 #[derive(Serialize, Deserialize)]

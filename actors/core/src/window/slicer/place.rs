@@ -1,10 +1,19 @@
 //! Determines the place of rows: the current slice of their key, an older one, or the late stream.
 
-use super::*;
+use std::sync::Arc;
+
+use super::{Held, Key, Route, Scratch, Slicer};
 use crate::{
-    batch::Column,
+    batch::{Batch, Column, ColumnValues, Run},
     simd,
+    time::Timestamp,
     value::{EXACT_MAX, Value},
+    window::{
+        LateEvent,
+        grid::{Grid, Shape, event_time},
+        plan::{Layouts, Mapping},
+        slots::{Block, Slots},
+    },
 };
 
 /// The place of a row.

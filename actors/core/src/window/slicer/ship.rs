@@ -1,7 +1,14 @@
 //! Sends rows to the window actor: complete windows in columns, others as deltas.
 
-use super::*;
-use crate::window::complete::{Complete, Row};
+use super::{Held, Slicer};
+use crate::{
+    time::Timestamp,
+    window::{
+        Change, Delta, Part, Progress,
+        complete::{Complete, Row},
+        slots::Block,
+    },
+};
 
 impl Slicer {
     /// Creates a delta from the held rows of a key, with its late events and, if `with_current` is set, its current
