@@ -48,9 +48,33 @@ struct Row {
     cut: Option<i64>,
 }
 
-/// The number of the step since the epoch; the count, or the time of the value; the value; what a sum lost by rounding.
+/// The values of one step.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Cell(i64, i64, f64, f64);
+#[serde(from = "SentCell", into = "SentCell")]
+struct Cell {
+    /// Counted from the epoch.
+    step: i64,
+    /// The time of a first or last value; otherwise the number of values.
+    count_or_time: i64,
+    value: f64,
+    /// What a sum lost by rounding.
+    lost: f64,
+}
+
+/// Peers get the fields without their names.
+type SentCell = (i64, i64, f64, f64);
+
+impl From<SentCell> for Cell {
+    fn from((step, count_or_time, value, lost): SentCell) -> Cell {
+        Cell { step, count_or_time, value, lost }
+    }
+}
+
+impl From<Cell> for SentCell {
+    fn from(cell: Cell) -> SentCell {
+        (cell.step, cell.count_or_time, cell.value, cell.lost)
+    }
+}
 
 /// The query that a peer gets.
 pub fn question(asked: &SeriesQuery, types: Vec<TypePatterns>) -> Query {
@@ -81,49 +105,50 @@ pub fn find(journals: &[Journal], query: &Query, sought: &Sought) -> Result<Foun
 impl Cell {
     fn of(aggregate: QueryAggregate, step: i64, time: i64, value: f64) -> Cell {
         let is_timed = matches!(aggregate, QueryAggregate::First | QueryAggregate::Last);
-        Cell(step, if is_timed { time } else { 1 }, value, 0.0)
+        Cell { step, count_or_time: if is_timed { time } else { 1 }, value, lost: 0.0 }
     }
 
     /// The same from a step of a single device.
     fn of_step(aggregate: QueryAggregate, number: i64, step: &Step) -> Cell {
-        let count = step.count as i64;
-        match aggregate {
-            QueryAggregate::Count | QueryAggregate::Sum | QueryAggregate::Mean => Cell(number, count, step.sum, 0.0),
-            QueryAggregate::Min => Cell(number, count, step.min, 0.0),
-            QueryAggregate::Max => Cell(number, count, step.max, 0.0),
-            QueryAggregate::First => Cell(number, step.first.0, step.first.1, 0.0),
-            QueryAggregate::Last => Cell(number, step.last.0, step.last.1, 0.0),
-        }
+        let (count_or_time, value) = match aggregate {
+            QueryAggregate::Count | QueryAggregate::Sum | QueryAggregate::Mean => (step.count as i64, step.sum),
+            QueryAggregate::Min => (step.count as i64, step.min),
+            QueryAggregate::Max => (step.count as i64, step.max),
+            QueryAggregate::First => step.first,
+            QueryAggregate::Last => step.last,
+        };
+        Cell { step: number, count_or_time, value, lost: 0.0 }
     }
 
     /// Adds later values of the same step.
     #[inline(always)]
     fn merge(&mut self, aggregate: QueryAggregate, more: Cell) {
         match aggregate {
-            QueryAggregate::Count => self.1 += more.1,
+            QueryAggregate::Count => {}
             QueryAggregate::Sum | QueryAggregate::Mean => {
                 // Knuth's TwoSum: the sum of many values does not depend on their order.
-                let sum = self.2 + more.2;
-                let part = sum - self.2;
-                let lost = (self.2 - (sum - part)) + (more.2 - part);
-                *self = Cell(self.0, self.1 + more.1, sum, self.3 + (more.3 + lost));
+                let sum = self.value + more.value;
+                let part = sum - self.value;
+                self.lost += more.lost + ((self.value - (sum - part)) + (more.value - part));
+                self.value = sum;
             }
-            QueryAggregate::Min => *self = Cell(self.0, self.1 + more.1, self.2.min(more.2), 0.0),
-            QueryAggregate::Max => *self = Cell(self.0, self.1 + more.1, self.2.max(more.2), 0.0),
-            QueryAggregate::First if more.1 >= self.1 => {}
-            QueryAggregate::Last if more.1 < self.1 => {}
-            QueryAggregate::First | QueryAggregate::Last => *self = more,
+            QueryAggregate::Min => self.value = self.value.min(more.value),
+            QueryAggregate::Max => self.value = self.value.max(more.value),
+            QueryAggregate::First if more.count_or_time >= self.count_or_time => return,
+            QueryAggregate::Last if more.count_or_time < self.count_or_time => return,
+            QueryAggregate::First | QueryAggregate::Last => return *self = more,
         }
+        self.count_or_time += more.count_or_time;
     }
 
     fn value(&self, aggregate: QueryAggregate) -> f64 {
         // The rounding error of an infinite sum is NaN.
-        let sum = if self.2.is_finite() { self.2 + self.3 } else { self.2 };
+        let sum = if self.value.is_finite() { self.value + self.lost } else { self.value };
         match aggregate {
-            QueryAggregate::Count => self.1 as f64,
+            QueryAggregate::Count => self.count_or_time as f64,
             QueryAggregate::Sum => sum,
-            QueryAggregate::Mean => sum / self.1 as f64,
-            _ => self.2,
+            QueryAggregate::Mean => sum / self.count_or_time as f64,
+            _ => self.value,
         }
     }
 }
@@ -134,10 +159,10 @@ impl Row {
     fn add(&mut self, aggregate: QueryAggregate, cell: Cell, steps_max: usize) -> usize {
         let steps = self.cells.len();
         match self.cells.last_mut() {
-            Some(last) if last.0 == cell.0 => last.merge(aggregate, cell),
-            Some(last) if last.0 > cell.0 => return self.insert(aggregate, cell, steps_max),
-            _ if self.cut.is_some_and(|cut| cell.0 >= cut) => {}
-            _ if steps >= steps_max => self.cut = Some(cell.0),
+            Some(last) if last.step == cell.step => last.merge(aggregate, cell),
+            Some(last) if last.step > cell.step => return self.insert(aggregate, cell, steps_max),
+            _ if self.cut.is_some_and(|cut| cell.step >= cut) => {}
+            _ if steps >= steps_max => self.cut = Some(cell.step),
             _ => {
                 self.cells.push(cell);
                 return 1;
@@ -149,12 +174,12 @@ impl Row {
     fn insert(&mut self, aggregate: QueryAggregate, cell: Cell, steps_max: usize) -> usize {
         // Devices send at different times, so values of two steps alternate around the start of a step.
         if let [.., before, _] = self.cells.as_mut_slice()
-            && before.0 == cell.0
+            && before.step == cell.step
         {
             before.merge(aggregate, cell);
             return 0;
         }
-        match self.cells.binary_search_by_key(&cell.0, |cell| cell.0) {
+        match self.cells.binary_search_by_key(&cell.step, |cell| cell.step) {
             Ok(at) => {
                 self.cells[at].merge(aggregate, cell);
                 return 0;
@@ -164,7 +189,7 @@ impl Row {
         if self.cells.len() <= steps_max {
             return 1;
         }
-        self.cut = self.cells.pop().map(|cell| cell.0);
+        self.cut = self.cells.pop().map(|cell| cell.step);
         0
     }
 }
@@ -188,7 +213,7 @@ impl Rows {
             };
             let held = &mut self.rows[at];
             let is_later = match (held.cells.last(), row.cells.first()) {
-                (Some(last), Some(first)) => last.0 < first.0 && held.cut.is_none(),
+                (Some(last), Some(first)) => last.step < first.step && held.cut.is_none(),
                 _ => false,
             };
             if is_later {
@@ -201,7 +226,7 @@ impl Rows {
             if let Some(cut) = row.cut {
                 let cut = held.cut.map_or(cut, |held| held.min(cut));
                 held.cut = Some(cut);
-                held.cells.truncate(held.cells.partition_point(|cell| cell.0 < cut));
+                held.cells.truncate(held.cells.partition_point(|cell| cell.step < cut));
             }
         }
     }
@@ -224,7 +249,7 @@ impl Rows {
         self.rows.retain(|row| !row.cells.is_empty());
         self.rows.sort_by(|a, b| a.name.cmp(&b.name));
         let length = step_length(query);
-        let point = |cell: &Cell| (cell.0.saturating_mul(length).max(query.start.0), cell.value(self.aggregate));
+        let point = |cell: &Cell| (cell.step.saturating_mul(length).max(query.start.0), cell.value(self.aggregate));
         let series = |row: Row| {
             let truncated = row.cut.is_some() || row.cells.len() > query.limit;
             Series { points: row.cells.iter().take(query.limit).map(point).collect(), name: row.name, truncated }
@@ -515,7 +540,7 @@ impl<'a> Scan<'a> {
                     next = Some((time, value));
                     break;
                 }
-                cell.merge(aggregate, Cell::of(aggregate, cell.0, time.0, value));
+                cell.merge(aggregate, Cell::of(aggregate, cell.step, time.0, value));
             }
             self.values += self.rows[to as usize].add(aggregate, cell, steps_max);
         }
@@ -648,7 +673,7 @@ mod tests {
         for step in [5, 7, 3, 5, 9, 1, 8] {
             row.add(QueryAggregate::Sum, Cell::of(QueryAggregate::Sum, step, 0, 1.0), 3);
         }
-        let steps: Vec<_> = row.cells.iter().map(|cell| (cell.0, cell.2)).collect();
+        let steps: Vec<_> = row.cells.iter().map(|cell| (cell.step, cell.value)).collect();
         assert_eq!((steps, row.cut), (vec![(1, 1.0), (3, 1.0), (5, 2.0)], Some(7)));
     }
 
@@ -664,5 +689,11 @@ mod tests {
         };
         assert_eq!((sum(&[1e16, 1.0, -1e16]), sum(&[1e16, -1e16, 1.0])), (1.0, 1.0));
         assert_eq!(sum(&[f64::INFINITY, 1.0]), f64::INFINITY);
+    }
+
+    #[test]
+    fn peers_get_a_cell_as_a_list() {
+        let bytes = b"\x94\x07\x01\xcb\x40\x04\0\0\0\0\0\0\xcb\0\0\0\0\0\0\0\0";
+        assert_eq!(millpond_core::record::encode(&Cell::of(QueryAggregate::Sum, 7, 0, 2.5)), bytes);
     }
 }
