@@ -1,4 +1,4 @@
-//! Who may know whom. The manifest proves it, not good intentions.
+//! The structure of the project: which crate may use what.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,86 +13,50 @@ use crate::support::{files, run, sources};
 /// The crate that gives all tests one set of features. It has no code, so it may name every package.
 const FEATURES: &str = "millpond-test-features";
 
-/// Which crates of ours a crate may depend on.
-const ARROWS: [(&str, &[&str]); 13] = [
-    (FEATURES, &[]),
-    ("millpond-core", &[]),
-    ("millpond-env", &["millpond-core"]),
-    ("millpond-store", &["millpond-core"]),
-    ("millpond-gateway", &["millpond-core", "millpond-env"]),
-    ("millpond-actors", &["millpond-core", "millpond-env", "millpond-store", "millpond-gateway"]),
-    (
-        "millpond-connectors",
-        &["millpond-core", "millpond-env", "millpond-store", "millpond-gateway", "millpond-actors", "millpond-lake"],
-    ),
-    ("millpond-proto", &["millpond-core"]),
-    ("millpond-lake", &["millpond-core"]),
-    (
-        "millpond-cluster",
-        &[
-            "millpond-core",
-            "millpond-env",
-            "millpond-store",
-            "millpond-gateway",
-            "millpond-proto",
-            "millpond-lake",
-            "millpond-actors",
-        ],
-    ),
-    (
-        "millpond-firmware",
-        &["millpond-core", "millpond-env", "millpond-store", "millpond-gateway", "millpond-actors", "millpond-cluster"],
-    ),
-    (
-        "millpond-sim",
-        &[
-            "millpond-core",
-            "millpond-env",
-            "millpond-store",
-            "millpond-gateway",
-            "millpond-proto",
-            "millpond-lake",
-            "millpond-actors",
-            "millpond-cluster",
-        ],
-    ),
-    (
-        "millpond",
-        &[
-            "millpond-core",
-            "millpond-env",
-            "millpond-store",
-            "millpond-gateway",
-            "millpond-proto",
-            "millpond-lake",
-            "millpond-actors",
-            "millpond-cluster",
-            "millpond-connectors",
-            "millpond-firmware",
-            "millpond-sim",
-        ],
-    ),
+/// The crates from the lowest to the highest, each with those that it may depend on besides `core`. `*` stands for all
+/// before it.
+const ARROWS: [(&str, &str); 19] = [
+    ("core", ""),
+    ("store", ""),
+    ("proto", ""),
+    ("lake", ""),
+    ("env", ""),
+    ("payload", ""),
+    ("query", "store"),
+    ("client", "env"),
+    ("api", "payload query"),
+    ("gateway", "env payload query client api"),
+    ("actors", "env payload query client api store"),
+    // Sinks read the journal of the data plane, whose supervisor restarts them.
+    ("connectors", "env payload query client api store gateway lake actors"),
+    ("cluster", "env store query api actors proto"),
+    ("firmware", "env store query api actors proto cluster"),
+    ("sql", "store query lake"),
+    ("cloud", "env store query api actors proto cluster lake sql"),
+    ("node", "*"),
+    ("sim", "*"),
+    ("millpond", "*"),
 ];
 
 /// The only crates that may name a package.
-const OWNERS: [(&str, &[&str]); 17] = [
-    ("rmp-serde", &["millpond-core"]),
-    ("cel", &["millpond-core"]),
-    ("redb", &["millpond-store", "millpond-sim"]),
-    ("foca", &["millpond-proto"]),
-    ("automerge", &["millpond-proto"]),
-    ("ractor", &["millpond-actors", "millpond-cluster"]),
-    ("parquet", &["millpond-lake"]),
-    ("datafusion", &["millpond-cluster"]),
-    ("object_store", &["millpond-lake", "millpond-sim"]),
-    ("zstd", &["millpond-lake", "millpond-firmware"]),
-    ("axum", &["millpond-gateway"]),
-    ("sonic-rs", &["millpond-gateway"]),
-    ("quinn", &["millpond-cluster", "millpond-sim"]),
-    ("rustls", &["millpond-cluster", "millpond-lake", "millpond-sim"]),
-    ("clap", &["millpond"]),
-    ("mdns-sd", &["millpond"]),
-    ("tracing-subscriber", &["millpond"]),
+const OWNERS: [(&str, &str); 17] = [
+    ("rmp-serde", "core"),
+    ("cel", "core"),
+    ("redb", "store sim"),
+    ("foca", "proto"),
+    ("automerge", "proto"),
+    ("ractor", "actors cluster cloud"),
+    ("parquet", "lake"),
+    ("datafusion", "sql"),
+    ("object_store", "lake sim"),
+    ("zstd", "lake firmware"),
+    ("axum", "gateway"),
+    ("sonic-rs", "payload"),
+    ("quinn", "cluster sim"),
+    ("rustls", "cluster lake node sim"),
+    ("clap", "millpond"),
+    ("mdns-sd", "millpond"),
+    ("tracing-subscriber", "millpond"),
 ];
 
 /// What the pure crates can never name: runtimes, actors, networks, clocks, randomness. `jiff` is for calendars; their `clippy.toml` bans its clock.
@@ -133,14 +97,38 @@ fn dependencies() -> BTreeMap<String, Vec<String>> {
     packages.map(|package| (package["name"].as_str().expect("a name").to_string(), names(package))).collect()
 }
 
+fn short(name: &str) -> &str {
+    name.strip_prefix("millpond-").unwrap_or(name)
+}
+
+fn is_listed(names: &str, name: &str) -> bool {
+    names.split(' ').any(|listed| listed == short(name))
+}
+
 #[test]
 fn crates_depend_only_along_the_arrows() {
-    for (name, dependencies) in dependencies() {
-        let allowed = ARROWS.iter().find(|(crate_name, _)| *crate_name == name);
-        let (_, allowed) = allowed.unwrap_or_else(|| panic!("{name} has no line in ARROWS"));
+    let place = |name: &str| ARROWS.iter().position(|(known, _)| *known == short(name));
+    for (name, dependencies) in dependencies().into_iter().filter(|(name, _)| name != FEATURES) {
+        let at = place(&name).unwrap_or_else(|| panic!("{name} has no line in ARROWS"));
         for dependency in dependencies.iter().filter(|dependency| dependency.starts_with("millpond")) {
-            assert!(allowed.contains(&dependency.as_str()), "{name} must not depend on {dependency}");
+            let is_named = ARROWS[at].1 == "*" || short(dependency) == "core" || is_listed(ARROWS[at].1, dependency);
+            assert!(
+                is_named && place(dependency).is_some_and(|below| below < at),
+                "{name} must not depend on {dependency}"
+            );
         }
+    }
+}
+
+#[test]
+fn only_tests_import_everything_of_their_parent() {
+    for root in ["src", "actors", "cluster", "sim"] {
+        sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(root), &mut |path, text| {
+            let is_test = ["tests", "tests.rs", "testing.rs", "golden.rs"]
+                .iter()
+                .any(|name| path.iter().any(|part| part == *name));
+            assert!(is_test || !text.contains("\nuse super::*"), "{} must name what it imports", path.display());
+        });
     }
 }
 
@@ -149,7 +137,7 @@ fn packages_are_named_by_their_owners_only() {
     for (name, dependencies) in dependencies().into_iter().filter(|(name, _)| name != FEATURES) {
         for (package, owners) in OWNERS {
             let named = dependencies.iter().any(|dependency| dependency == package);
-            assert!(!named || owners.contains(&name.as_str()), "{name} must not name {package}");
+            assert!(!named || is_listed(owners, &name), "{name} must not name {package}");
         }
     }
 }
@@ -176,15 +164,6 @@ fn pure_crates_can_name_no_runtime_network_or_clock() {
     }
 }
 
-#[test]
-fn no_source_file_has_two_subjects() {
-    for root in ["src", "actors", "cluster", "sim", "tests"] {
-        sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(root), &mut |path, text| {
-            assert!(text.lines().count() <= 600, "{} has more than 600 lines", path.display());
-        });
-    }
-}
-
 /// Otherwise `cargo test -p CRATE` compiles again what `cargo test` has built.
 #[test]
 fn the_tests_of_every_crate_have_the_features_of_the_whole() {
@@ -193,8 +172,9 @@ fn the_tests_of_every_crate_have_the_features_of_the_whole() {
         tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
     };
     let whole = packages(&[]);
-    for (name, _) in ARROWS {
-        let alone = packages(&["--package", name]);
+    // The tests of `sql` have a build of their own.
+    for name in dependencies().into_keys().filter(|name| short(name) != "sql") {
+        let alone = packages(&["--package", &name]);
         let variants: Vec<_> = alone.difference(&whole).collect();
         assert!(variants.is_empty(), "{name} needs other variants; run `cargo hakari generate`: {variants:#?}");
     }

@@ -1,4 +1,4 @@
-//! Time to decode one event, by format: `cargo bench -p millpond-gateway --bench payload`.
+//! Time to decode one event, by format: `cargo bench -p millpond-payload --bench payload`.
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use std::{hint::black_box, time::Instant};
