@@ -39,7 +39,7 @@ use millpond_env::{Env, Mono, catalog::Register};
 use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
 use parking_lot::{Mutex, MutexGuard};
-use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
+use prometheus::{IntCounter, IntCounterVec, IntGauge};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -101,9 +101,8 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub fn new(registry: &dyn Register) -> prometheus::Result<Metrics> {
-        use crate::monitoring::metrics::add;
         let counters = |name, help, label, values: &[&str]| {
-            let counters = add(registry, IntCounterVec::new(Opts::new(name, help), &[label])?)?;
+            let counters = registry.counters(name, help, &[label])?;
             values.iter().for_each(|value| drop(counters.with_label_values(&[value])));
             Ok::<_, prometheus::Error>(counters)
         };
@@ -115,14 +114,14 @@ impl Metrics {
                 "share",
                 &Share::ALL.map(Share::name),
             )?,
-            lost: add(registry, IntCounter::new("millpond_audit_lost_records_total", lost)?)?,
+            lost: registry.counter("millpond_audit_lost_records_total", lost)?,
             deleted: counters(
                 "millpond_audit_deleted_records_total",
                 "Records that `retention.audit` has deleted: by age or quota.",
                 "reason",
                 &["age", "quota"],
             )?,
-            bytes: add(registry, IntGauge::new("millpond_audit_bytes", "Size of the audit trail.")?)?,
+            bytes: registry.gauge("millpond_audit_bytes", "Size of the audit trail.")?,
         })
     }
 }

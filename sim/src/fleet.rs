@@ -65,11 +65,6 @@ impl Fleet {
         self.due.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// When machine `index` takes its next reading.
-    pub fn next_due_of(&self, index: usize) -> Option<Timestamp> {
-        self.machines.get(index).map(Machine::next_due)
-    }
-
     /// Appends the readings that fall due until `now`, inclusive, in order of time.
     pub fn step(&mut self, now: Timestamp, out: &mut Vec<Reading>) {
         while let Some(Reverse((at, index))) = self.due.peek().copied() {

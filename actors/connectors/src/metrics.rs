@@ -1,7 +1,7 @@
 //! The metrics of sources and sinks.
 
 use millpond_env::catalog::Register;
-use prometheus::{IntCounterVec, IntGaugeVec, Opts};
+use prometheus::{IntCounterVec, IntGaugeVec};
 
 pub struct Metrics {
     pub(crate) source_up: IntGaugeVec,
@@ -20,14 +20,8 @@ impl Metrics {
     /// # Errors
     /// When a name is already registered.
     pub fn new(registry: &dyn Register) -> prometheus::Result<Metrics> {
-        let counter = |label: &str, name: &str, help: &str| {
-            let counter = IntCounterVec::new(Opts::new(name, help), &[label])?;
-            registry.register(Box::new(counter.clone())).map(|()| counter)
-        };
-        let gauge = |label: &str, name: &str, help: &str| {
-            let gauge = IntGaugeVec::new(Opts::new(name, help), &[label])?;
-            registry.register(Box::new(gauge.clone())).map(|()| gauge)
-        };
+        let counter = |label: &str, name: &str, help: &str| registry.counters(name, help, &[label]);
+        let gauge = |label: &str, name: &str, help: &str| registry.gauges(name, help, &[label]);
         Ok(Metrics {
             source_up: gauge("source", "millpond_source_up", "1 while a source works")?,
             source_failures: counter(

@@ -2,16 +2,41 @@
 
 use std::cell::RefCell;
 
-use prometheus::{Registry, core::Collector, proto::MetricType};
+use prometheus::{
+    IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, Result, core::Collector, proto::MetricType,
+};
 
 pub trait Register {
     /// # Errors
     /// When the name is already registered.
-    fn register(&self, metric: Box<dyn Collector>) -> prometheus::Result<()>;
+    fn register(&self, metric: Box<dyn Collector>) -> Result<()>;
+}
+
+/// Each of these registers a metric and returns it. It fails when the name is malformed or already registered.
+impl dyn Register + '_ {
+    pub fn add<C: Collector + Clone + 'static>(&self, metric: C) -> Result<C> {
+        self.register(Box::new(metric.clone())).map(|()| metric)
+    }
+
+    pub fn counter(&self, name: &str, help: &str) -> Result<IntCounter> {
+        self.add(IntCounter::new(name, help)?)
+    }
+
+    pub fn gauge(&self, name: &str, help: &str) -> Result<IntGauge> {
+        self.add(IntGauge::new(name, help)?)
+    }
+
+    pub fn counters(&self, name: &str, help: &str, labels: &[&str]) -> Result<IntCounterVec> {
+        self.add(IntCounterVec::new(Opts::new(name, help), labels)?)
+    }
+
+    pub fn gauges(&self, name: &str, help: &str, labels: &[&str]) -> Result<IntGaugeVec> {
+        self.add(IntGaugeVec::new(Opts::new(name, help), labels)?)
+    }
 }
 
 impl Register for Registry {
-    fn register(&self, metric: Box<dyn Collector>) -> prometheus::Result<()> {
+    fn register(&self, metric: Box<dyn Collector>) -> Result<()> {
         Registry::register(self, metric)
     }
 }
@@ -30,7 +55,7 @@ pub struct Described {
 }
 
 impl Register for Catalog {
-    fn register(&self, metric: Box<dyn Collector>) -> prometheus::Result<()> {
+    fn register(&self, metric: Box<dyn Collector>) -> Result<()> {
         for (description, family) in metric.desc().into_iter().zip(metric.collect()) {
             self.0.borrow_mut().push(Described {
                 name: description.fq_name.clone(),

@@ -44,7 +44,7 @@ use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
 use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
 use millpond_env::{Mono, catalog::Register};
 use millpond_query::budget::{Budgets, Exceeded, NODE};
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 pub use queue::StoredMax;
 use replays::Replay;
 use retained::Retained;
@@ -268,7 +268,7 @@ impl Broker {
         self.generation.fetch_add(1, Ordering::AcqRel);
         let is_shared = tree::shared(filter).is_some();
         if !is_shared && (options.retain_handling == 0 || (options.retain_handling == 1 && is_new)) {
-            let until = lock(&self.retained).changes();
+            let until = self.retained.lock().changes();
             outbox.replays.push_back(Replay { filter: filter.into(), qos: options.qos, id, after: None, until });
         }
         outbox.signal.set();
@@ -319,7 +319,7 @@ impl Broker {
             };
             let Some(replay) = next else { return };
             let (page, after) =
-                lock(&self.retained).page(&replay.filter, replay.after.as_ref(), replay.until, REPLAY_PAGE, now);
+                self.retained.lock().page(&replay.filter, replay.after.as_ref(), replay.until, REPLAY_PAGE, now);
             let mut outbox = session.outbox();
             for message in page {
                 let subscription_ids = if replay.id == 0 { Vec::new() } else { vec![replay.id] };
@@ -337,10 +337,6 @@ impl Broker {
         let before = self.subscriptions.fetch_add(change as usize, Ordering::AcqRel);
         self.counts.subscriptions.set(before.wrapping_add(change as usize) as i64);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 impl Publisher for Broker {

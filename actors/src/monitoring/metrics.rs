@@ -12,9 +12,7 @@ use millpond_core::{
 };
 use millpond_env::catalog::Register;
 use millpond_store::Committed;
-use prometheus::{
-    Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector,
-};
+use prometheus::{Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use crate::data_plane::supervision::Branch;
 
@@ -105,10 +103,9 @@ impl Metrics {
     /// # Errors
     /// When a name is already registered.
     pub fn new(registry: &dyn Register) -> prometheus::Result<Arc<Metrics>> {
-        let counter = |name: &str, help: &str| add(registry, IntCounter::new(name, help)?);
-        let counters =
-            |name: &str, help: &str, label: &str| add(registry, IntCounterVec::new(Opts::new(name, help), &[label])?);
-        let gauge = |name: &str, help: &str| add(registry, IntGauge::new(name, help)?);
+        let counter = |name: &str, help: &str| registry.counter(name, help);
+        let counters = |name: &str, help: &str, label: &str| registry.counters(name, help, &[label]);
+        let gauge = |name: &str, help: &str| registry.gauge(name, help);
         let seconds = vec![0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
         let commit_seconds =
             HistogramOpts::new("millpond_journal_commit_seconds", "Time of a commit on the journal's thread.")
@@ -120,11 +117,11 @@ impl Metrics {
             "millpond_noisy_device_events_per_second",
             "Rates of the devices that send at least 100 times their usual rate; at most ten for each shard.",
         );
-        let float = |name: &str, help: &str| add(registry, Gauge::new(name, help)?);
+        let float = |name: &str, help: &str| registry.add(Gauge::new(name, help)?);
         let metrics = Metrics {
             journal: JournalMetrics {
-                commit_seconds: add(registry, Histogram::with_opts(commit_seconds)?)?,
-                commit_units: add(registry, Histogram::with_opts(commit_units)?)?,
+                commit_seconds: registry.add(Histogram::with_opts(commit_seconds)?)?,
+                commit_units: registry.add(Histogram::with_opts(commit_units)?)?,
                 records: counter("millpond_journal_records_total", "Records committed.")?,
                 bytes: counter("millpond_journal_bytes_total", "Bytes of journal values written.")?,
                 dropped_records: counters(
@@ -169,7 +166,7 @@ impl Metrics {
                     "millpond_sampling_skipped_values_total",
                     "Acknowledged values that sampling did not store.",
                 )?,
-                noisy: add(registry, GaugeVec::new(noisy, &["device"])?)?,
+                noisy: registry.add(GaugeVec::new(noisy, &["device"])?)?,
             },
             alerts: AlertMetrics {
                 changes: counters("millpond_alert_changes_total", "Changes of alerts, by new state.", "state")?,
@@ -205,16 +202,13 @@ impl Metrics {
                     "Measured offset of the clock that is not corrected yet.",
                 )?,
                 error_max: float("millpond_clock_error_max_seconds", "Limit for the error of a synchronized clock.")?,
-                last_jump: add(
-                    registry,
-                    Gauge::new(
-                        "millpond_clock_last_jump_seconds",
-                        "Size of the last jump of the wall clock; negative when it was set back.",
-                    )?,
-                )?,
+                last_jump: registry.add(Gauge::new(
+                    "millpond_clock_last_jump_seconds",
+                    "Size of the last jump of the wall clock; negative when it was set back.",
+                )?)?,
             },
             summaries: SummaryMetrics {
-                bytes: add(registry, IntGaugeVec::new(summary_bytes, &["resolution"])?)?,
+                bytes: registry.add(IntGaugeVec::new(summary_bytes, &["resolution"])?)?,
                 limit_bytes: gauge("millpond_summaries_limit_bytes", "The value of `retention.summaries.max_bytes`.")?,
                 waiting_bytes: gauge(
                     "millpond_summaries_waiting_bytes",
@@ -272,11 +266,6 @@ pub fn describe(catalog: &dyn Register) -> prometheus::Result<()> {
     crate::audit::Metrics::new(catalog)?;
     super::traces::spans_counter(catalog)?;
     Ok(())
-}
-
-pub(crate) fn add<C: Collector + Clone + 'static>(registry: &dyn Register, collector: C) -> prometheus::Result<C> {
-    registry.register(Box::new(collector.clone()))?;
-    Ok(collector)
 }
 
 impl JournalMetrics {

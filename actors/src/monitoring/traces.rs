@@ -19,7 +19,7 @@ use millpond_api::ingest::{Receipt, Refusal, Submission};
 use millpond_core::{ids::Seq, time::Span, trace::TraceContext};
 use millpond_env::{Env, Mono, StdRng, catalog::Register};
 use parking_lot::{Mutex, MutexGuard};
-use prometheus::{IntCounterVec, Opts};
+use prometheus::IntCounterVec;
 use rand::RngExt;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -70,9 +70,7 @@ pub struct OpenSpan {
 
 pub(crate) fn spans_counter(registry: &dyn Register) -> prometheus::Result<IntCounterVec> {
     let help = "Spans by outcome: sent, rejected by the collector, or dropped at a limit.";
-    let counter = IntCounterVec::new(Opts::new("millpond_trace_spans_total", help), &["outcome"])?;
-    registry.register(Box::new(counter.clone()))?;
-    Ok(counter)
+    registry.counters("millpond_trace_spans_total", help, &["outcome"])
 }
 
 impl Tracer {

@@ -1,7 +1,7 @@
 //! Metrics of the sites that deliver to the cloud.
 
 use millpond_env::catalog::Register;
-use prometheus::{IntCounterVec, IntGaugeVec, Opts};
+use prometheus::{IntCounterVec, IntGaugeVec};
 
 use crate::JournalLine;
 
@@ -21,9 +21,9 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub fn new(registry: &dyn Register) -> Result<Metrics, prometheus::Error> {
-        let counter = |name: &str, help: &str| IntCounterVec::new(Opts::new(name, help), &["site"]);
-        let gauge = |name: &str, help: &str| IntGaugeVec::new(Opts::new(name, help), &["site"]);
-        let metrics = Metrics {
+        let counter = |name: &str, help: &str| registry.counters(name, help, &["site"]);
+        let gauge = |name: &str, help: &str| registry.gauges(name, help, &["site"]);
+        Ok(Metrics {
             records: counter("millpond_cloud_records_total", "Records of a site that were delivered and stored")?,
             events: counter("millpond_cloud_events_total", "Events in these records")?,
             twice: counter(
@@ -40,27 +40,17 @@ impl Metrics {
             )?,
             delivering: gauge("millpond_cloud_delivered_lives", "Journals of a site that a node is delivering now")?,
             refused: counter("millpond_cloud_refused_deliveries_total", "Malformed deliveries")?,
-            head: IntGaugeVec::new(
-                Opts::new(
-                    "millpond_cloud_site_head",
-                    "1 for the state of a site's definition set, 0 for the other states: none (the site gets \
+            head: registry.gauges(
+                "millpond_cloud_site_head",
+                "1 for the state of a site's definition set, 0 for the other states: none (the site gets \
                         no definitions), away, ordered, received, applied, rejected",
-                ),
                 &["site", "state"],
             )?,
             restarts: counter(
                 "millpond_cloud_site_restarts_total",
                 "Restarts of a site's actor after a failure; it continues with what is on disk",
             )?,
-        };
-        for gauge in [&metrics.at_site, &metrics.missing, &metrics.delivering, &metrics.head] {
-            registry.register(Box::new(gauge.clone()))?;
-        }
-        let counters = [&metrics.records, &metrics.events, &metrics.twice, &metrics.refused, &metrics.restarts];
-        for counter in counters {
-            registry.register(Box::new(counter.clone()))?;
-        }
-        Ok(metrics)
+        })
     }
 
     /// Creates the counters of a site as soon as it is known, because Prometheus misses the first increase of a counter

@@ -20,12 +20,6 @@ pub struct Partial {
 type Mark = (i64, f64);
 
 impl Partial {
-    pub fn add_value(&mut self, time: Timestamp, value: &Value<'_>) {
-        if let Some(value) = value.as_f64() {
-            self.add(time.0, value);
-        }
-    }
-
     #[inline]
     pub fn add(&mut self, time: i64, value: f64) {
         if !value.is_finite() {

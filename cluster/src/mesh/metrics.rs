@@ -9,7 +9,7 @@ use millpond_proto::{
     troubles::{Kind, Level},
     wire::Run,
 };
-use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector};
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::actor::Mesh;
 
@@ -42,134 +42,79 @@ pub(super) struct MeshMetrics {
 impl MeshMetrics {
     pub fn new(registry: &dyn Register) -> Result<MeshMetrics, prometheus::Error> {
         Ok(MeshMetrics {
-            members: register(
-                registry,
-                IntGauge::new("millpond_site_members", "Nodes of the site that are up, this one included")?,
+            members: registry.gauge("millpond_site_members", "Nodes of the site that are up, this one included")?,
+            links: registry.gauge("millpond_site_links", "Connections to peers")?,
+            malformed: registry.counter("millpond_site_malformed_total", "Malformed messages from peers")?,
+            ignored: registry.counter(
+                "millpond_site_ignored_runs_total",
+                "Runs of records that were already stored or not needed",
             )?,
-            links: register(registry, IntGauge::new("millpond_site_links", "Connections to peers")?)?,
-            malformed: register(
-                registry,
-                IntCounter::new("millpond_site_malformed_total", "Malformed messages from peers")?,
+            panics: registry.counter("millpond_site_panics_total", "Panics of the mesh, after which the node ends")?,
+            rejected_definitions: registry.gauge(
+                "millpond_site_rejected_definitions",
+                "Problems in the site's newest definitions; while above 0, earlier ones apply",
             )?,
-            ignored: register(
+            adopted_panes: registry
+                .counter("millpond_site_adopted_panes_total", "Partial panes published on behalf of failed nodes")?,
+            kept_records: counters(
                 registry,
-                IntCounter::new(
-                    "millpond_site_ignored_runs_total",
-                    "Runs of records that were already stored or not needed",
-                )?,
+                "millpond_site_copied_records_total",
+                "Records of other nodes received for replicas",
             )?,
-            panics: register(
-                registry,
-                IntCounter::new("millpond_site_panics_total", "Panics of the mesh, after which the node ends")?,
-            )?,
-            rejected_definitions: register(
-                registry,
-                IntGauge::new(
-                    "millpond_site_rejected_definitions",
-                    "Problems in the site's newest definitions; while above 0, earlier ones apply",
-                )?,
-            )?,
-            adopted_panes: register(
-                registry,
-                IntCounter::new(
-                    "millpond_site_adopted_panes_total",
-                    "Partial panes published on behalf of failed nodes",
-                )?,
-            )?,
-            kept_records: register(
-                registry,
-                counters("millpond_site_copied_records_total", "Records of other nodes received for replicas")?,
-            )?,
-            kept_bytes: register(registry, counters("millpond_site_copied_bytes_total", "Bytes of these records")?)?,
-            missing: register(
-                registry,
-                IntGaugeVec::new(
-                    Opts::new(
-                        "millpond_site_missing_records",
-                        "Sequence numbers of an origin that exist but are not stored here; for raw on a node that \
+            kept_bytes: counters(registry, "millpond_site_copied_bytes_total", "Bytes of these records")?,
+            missing: registry.gauges(
+                "millpond_site_missing_records",
+                "Sequence numbers of an origin that exist but are not stored here; for raw on a node that \
                         holds no replica, all of them",
-                    ),
-                    &["origin", "track"],
-                )?,
+                &["origin", "track"],
             )?,
-            unconfirmed: register(
-                registry,
-                IntGauge::new(
-                    "millpond_site_unconfirmed_submissions",
-                    "Submissions on disk whose acknowledgement waits for peers",
-                )?,
+            unconfirmed: registry.gauge(
+                "millpond_site_unconfirmed_submissions",
+                "Submissions on disk whose acknowledgement waits for peers",
             )?,
-            unsettled: register(
-                registry,
-                IntGauge::new(
-                    "millpond_site_unsettled_records",
-                    "Records not yet compared with other nodes for duplicate events; grows while a known node \
+            unsettled: registry.gauge(
+                "millpond_site_unsettled_records",
+                "Records not yet compared with other nodes for duplicate events; grows while a known node \
                         is away",
-                )?,
             )?,
-            left_out: register(
-                registry,
-                IntCounter::new(
-                    "millpond_site_left_out_events_total",
-                    "Events excluded from this node's windows because they count at another node",
-                )?,
+            left_out: registry.counter(
+                "millpond_site_left_out_events_total",
+                "Events excluded from this node's windows because they count at another node",
             )?,
-            unverified: register(
-                registry,
-                IntGauge::new(
-                    "millpond_site_unverified_devices",
-                    "Devices whose events were accepted before other nodes reported what they had",
-                )?,
+            unverified: registry.gauge(
+                "millpond_site_unverified_devices",
+                "Devices whose events were accepted before other nodes reported what they had",
             )?,
-            certificate: register(
-                registry,
-                IntGauge::new(
-                    "millpond_site_certificate_seconds",
-                    "Seconds until this node's certificate expires. The node renews it in the last third of \
+            certificate: registry.gauge(
+                "millpond_site_certificate_seconds",
+                "Seconds until this node's certificate expires. The node renews it in the last third of \
                         its validity; below 0, peers reject it",
-                )?,
             )?,
-            troubles: register(
-                registry,
-                IntGaugeVec::new(
-                    Opts::new("millpond_site_troubles", "Problems of the site that this node's health reports"),
-                    &["kind"],
-                )?,
+            troubles: registry.gauges(
+                "millpond_site_troubles",
+                "Problems of the site that this node's health reports",
+                &["kind"],
             )?,
-            lacking_copies: register(
-                registry,
-                IntGauge::new(
-                    "millpond_site_records_lacking_copies",
-                    "Records of this node and of failed nodes that have too few copies; falls while they are copied",
-                )?,
+            lacking_copies: registry.gauge(
+                "millpond_site_records_lacking_copies",
+                "Records of this node and of failed nodes that have too few copies; falls while they are copied",
             )?,
-            held_back: register(
-                registry,
-                IntGauge::new(
-                    "millpond_site_held_back_seconds",
-                    "How long events have been waiting to become final, before sinks and the archive get them",
-                )?,
+            held_back: registry.gauge(
+                "millpond_site_held_back_seconds",
+                "How long events have been waiting to become final, before sinks and the archive get them",
             )?,
-            forwarded_twice: register(
-                registry,
-                IntCounter::new(
-                    "millpond_site_forwarded_twice_events_total",
-                    "Events that were final at this node and at another one, so that sinks may have them twice",
-                )?,
+            forwarded_twice: registry.counter(
+                "millpond_site_forwarded_twice_events_total",
+                "Events that were final at this node and at another one, so that sinks may have them twice",
             )?,
-            repaired: register(
-                registry,
-                IntCounter::new(
-                    "millpond_site_repairs_total",
-                    "Damaged places in the journal and in replicas that the node has repaired",
-                )?,
+            repaired: registry.counter(
+                "millpond_site_repairs_total",
+                "Damaged places in the journal and in replicas that the node has repaired",
             )?,
-            clock_ahead: register(
-                registry,
-                IntGaugeVec::new(
-                    Opts::new("millpond_site_clock_ahead_ms", "How far a peer's wall clock is ahead of this node's"),
-                    &["peer"],
-                )?,
+            clock_ahead: registry.gauges(
+                "millpond_site_clock_ahead_ms",
+                "How far a peer's wall clock is ahead of this node's",
+                &["peer"],
             )?,
         })
     }
@@ -193,15 +138,10 @@ impl MeshMetrics {
 
 /// Creates the counters of both tracks at once, because Prometheus misses the first increase of a counter that appears
 /// with it.
-fn counters(name: &str, help: &str) -> Result<IntCounterVec, prometheus::Error> {
-    let counters = IntCounterVec::new(Opts::new(name, help), &["track"])?;
+fn counters(registry: &dyn Register, name: &str, help: &str) -> Result<IntCounterVec, prometheus::Error> {
+    let counters = registry.counters(name, help, &["track"])?;
     Track::ALL.iter().for_each(|track| drop(counters.with_label_values(&[track.name()])));
     Ok(counters)
-}
-
-fn register<C: Collector + Clone + 'static>(registry: &dyn Register, metric: C) -> Result<C, prometheus::Error> {
-    registry.register(Box::new(metric.clone()))?;
-    Ok(metric)
 }
 
 impl Mesh {
@@ -228,6 +168,9 @@ impl Mesh {
 }
 
 pub(super) fn path_datagrams(registry: &dyn Register) -> Result<IntCounterVec, prometheus::Error> {
-    let opts = Opts::new("millpond_site_path_datagrams_total", "Datagrams received over each network of `site.paths`");
-    register(registry, IntCounterVec::new(opts, &["path"])?)
+    registry.counters(
+        "millpond_site_path_datagrams_total",
+        "Datagrams received over each network of `site.paths`",
+        &["path"],
+    )
 }

@@ -42,81 +42,63 @@ impl Metrics {
     }
 
     pub fn new(registry: &dyn Register) -> Result<Metrics, prometheus::Error> {
-        let opts = |name: &str, help: &str| Opts::new(name, help);
-        let metrics = Metrics {
-            lag: IntGaugeVec::new(
-                opts(
-                    "millpond_other_site_lag_records",
-                    "Sequence numbers that another site offered in its last response and that are not stored \
+        Ok(Metrics {
+            lag: registry.gauges(
+                "millpond_other_site_lag_records",
+                "Sequence numbers that another site offered in its last response and that are not stored \
                         here yet; in an outage the site may have more",
-                ),
                 &["site"],
             )?,
-            silent: IntGaugeVec::new(
-                opts(
-                    "millpond_other_site_silent_seconds",
-                    "Time since a node of another site last reported its records; normally a few seconds",
-                ),
+            silent: registry.gauges(
+                "millpond_other_site_silent_seconds",
+                "Time since a node of another site last reported its records; normally a few seconds",
                 &["site"],
             )?,
-            taken: IntCounterVec::new(
-                opts("millpond_other_site_taken_records_total", "Records of another site that were fetched and stored"),
+            taken: registry.counters(
+                "millpond_other_site_taken_records_total",
+                "Records of another site that were fetched and stored",
                 &["site"],
             )?,
-            given: IntCounterVec::new(
-                opts(
-                    "millpond_other_site_given_records_total",
-                    "Records served to nodes of another site, whole or in part",
-                ),
+            given: registry.counters(
+                "millpond_other_site_given_records_total",
+                "Records served to nodes of another site, whole or in part",
                 &["site"],
             )?,
-            refused: IntCounterVec::new(
-                opts(
-                    "millpond_other_site_refused_requests_total",
-                    "Requests from another site that were not permitted, asked for missing records, or were malformed",
-                ),
+            refused: registry.counters(
+                "millpond_other_site_refused_requests_total",
+                "Requests from another site that were not permitted, asked for missing records, or were malformed",
                 &["site"],
             )?,
-            connected: IntGaugeVec::new(
-                opts("millpond_uplink_connected", "1 while this node is connected to the cloud"),
+            connected: registry.gauges(
+                "millpond_uplink_connected",
+                "1 while this node is connected to the cloud",
                 &["cloud"],
             )?,
-            undelivered: IntGaugeVec::new(
-                opts(
-                    "millpond_uplink_undelivered_records",
-                    "Sequence numbers that this node must deliver, for itself or for other nodes, and that \
+            undelivered: registry.gauges(
+                "millpond_uplink_undelivered_records",
+                "Sequence numbers that this node must deliver, for itself or for other nodes, and that \
                         the cloud has not acknowledged. While the cloud cannot be reached: the number at the \
                         last contact, and all records since",
-                ),
                 &["cloud", "track"],
             )?,
-            delivered_bytes: IntCounterVec::new(
-                opts(
-                    "millpond_uplink_sent_bytes_total",
-                    "Bytes of records sent to the cloud, by lane: results, live and backlog",
-                ),
+            delivered_bytes: registry.counters(
+                "millpond_uplink_sent_bytes_total",
+                "Bytes of records sent to the cloud, by lane: results, live and backlog",
                 &["cloud", "lane"],
             )?,
-            endurance: GaugeVec::new(
-                opts(
+            endurance: registry.add(GaugeVec::new(
+                Opts::new(
                     "millpond_uplink_offline_budget_hours",
                     "Hours until the node deletes undelivered records, if it cannot reach the cloud; \
                         estimated from the space for the class, the rate of new records, and the maximum age",
                 ),
                 &["cloud", "class"],
-            )?,
-            order_applied: IntGaugeVec::new(
-                opts("millpond_uplink_order_applied", "1 while the node applies the cloud's definitions, otherwise 0"),
+            )?)?,
+            order_applied: registry.gauges(
+                "millpond_uplink_order_applied",
+                "1 while the node applies the cloud's definitions, otherwise 0",
                 &["cloud"],
             )?,
-        };
-        registry.register(Box::new(metrics.endurance.clone()))?;
-        for gauge in [&metrics.lag, &metrics.silent, &metrics.connected, &metrics.undelivered, &metrics.order_applied] {
-            registry.register(Box::new(gauge.clone()))?;
-        }
-        for counter in [&metrics.taken, &metrics.given, &metrics.refused, &metrics.delivered_bytes] {
-            registry.register(Box::new(counter.clone()))?;
-        }
-        Ok(metrics)
+        })
     }
 }

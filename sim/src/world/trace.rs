@@ -137,11 +137,6 @@ impl Tracer {
     pub fn tail(&self) -> impl DoubleEndedIterator<Item = &Line> {
         self.tail.iter().flat_map(|tail| &tail.lines)
     }
-
-    /// Takes the events kept since the last call.
-    pub fn take_tail(&mut self) -> Vec<Line> {
-        self.tail.as_mut().map(|tail| tail.lines.drain(..).collect()).unwrap_or_default()
-    }
 }
 
 /// Text as it is, other bytes in hexadecimal.

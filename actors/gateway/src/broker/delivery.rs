@@ -11,7 +11,7 @@ use millpond_query::budget::{Charge, Exceeded};
 use tokio::sync::oneshot;
 
 use super::{
-    Broker, Message, Outgoing, Row, Session, SessionKey, Stored, Written, lock,
+    Broker, Message, Outgoing, Row, Session, SessionKey, Stored, Written,
     queue::{Queued, Received},
     store::{BrokerTable, Part, delete, key_of, put, read_key},
     tree::{Match, Subscriber},
@@ -30,7 +30,7 @@ impl Broker {
     /// # Errors
     /// When the login has reached its share. The message must not be retained.
     pub fn reserve(&self, login: &Arc<str>, message: &mut Message) -> Result<Charge, Exceeded> {
-        let growth = lock(&self.retained).growth(message);
+        let growth = self.retained.lock().growth(message);
         let reserved = self.budgets.retained.take(login, growth).inspect_err(|_| self.counts.not_retained.inc())?;
         message.retainer = Some(login.clone());
         Ok(reserved)
@@ -53,12 +53,12 @@ impl Broker {
         from: Option<SessionKey>,
         mut rows: Vec<Row>,
     ) -> Option<Stored> {
-        let _order = lock(&self.order);
+        let _order = self.order.lock();
         let mut writing = Writing::new();
         for message in messages {
             let message = Arc::new(message);
             if message.retain {
-                let mut retained = lock(&self.retained);
+                let mut retained = self.retained.lock();
                 retained.put(message.clone(), &self.budgets.retained);
                 self.counts.retained.set(retained.len() as i64);
             }
@@ -165,11 +165,11 @@ impl Broker {
 
     /// Gives messages of members that have left a shared subscription to the others.
     pub(super) fn pass_on(&self) {
-        let left = std::mem::take(&mut *lock(&self.left));
+        let left = std::mem::take(&mut *self.left.lock());
         if left.is_empty() {
             return;
         }
-        let _order = lock(&self.order);
+        let _order = self.order.lock();
         let (mut rows, mut writing) = (Vec::new(), Writing::new());
         for outgoing in left {
             let member = {

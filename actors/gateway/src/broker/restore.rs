@@ -9,7 +9,6 @@ use millpond_env::Env;
 use super::{
     Broker, Session, SessionKey, Store, StoredMax,
     delivery::READ_BYTES,
-    lock,
     session::Outbox,
     store::{BrokerTable, Head, Part, Storage, Subscription, read_key},
     tree::{self, Subscriber},
@@ -67,7 +66,7 @@ impl Broker {
     }
 
     fn restore_retained(&self, storage: &Storage, key: &[u8], value: &Bytes) {
-        let mut retained = lock(&self.retained);
+        let mut retained = self.retained.lock();
         let is_kept =
             storage.read_retained(key, value).map(|message| retained.put(message, &self.budgets.retained)).is_some();
         self.counts.retained.set(retained.len() as i64);
@@ -75,7 +74,7 @@ impl Broker {
     }
 
     fn restore(&self, storage: &Storage, Found { key, head, session }: Found) {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         sessions.began = sessions.began.max(key.0);
         // Only the rows of a session that has ended have no head.
         let Some(head) = head else { return sessions.ended.push(key) };

@@ -13,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Attach, Attached, Broker, DueWill, Rival, Row, Session, SessionKey, Signal, Will,
     delivery::READ_BYTES,
-    lock,
     session::Outbox,
     store::{BrokerTable, Head, Part, delete, put, read_key},
 };
@@ -82,7 +81,7 @@ pub struct SessionState {
 impl Broker {
     /// About `limit` sessions by client identifier, from after this one on. All sessions of the last one are included.
     pub fn sessions(&self, after: &str, limit: usize, now: Mono) -> Vec<SessionState> {
-        let sessions = lock(&self.sessions);
+        let sessions = self.sessions.lock();
         let all = sessions.by_client.values().filter(|session| &*session.client_id > after);
         let last = all.clone().take(limit).last().map(|session| &session.client_id);
         let state = |session: &Arc<Session>| {
@@ -103,7 +102,7 @@ impl Broker {
 
     /// Number of connected clients.
     pub fn connected(&self) -> usize {
-        lock(&self.sessions).by_client.values().filter(|session| session.outbox().connected.is_some()).count()
+        self.sessions.lock().by_client.values().filter(|session| session.outbox().connected.is_some()).count()
     }
 
     /// Gives the client its session, old or new, and takes it from the connection that had it. `None` when there are
@@ -116,7 +115,7 @@ impl Broker {
 
     fn attach_now(&self, request: Attach) -> Option<Attached> {
         let mut wills = Vec::new();
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         let own = Rival { login: request.login.clone(), peer: request.peer };
         let is_rival = |other: &Rival| (&other.login, other.peer.ip()) != (&own.login, own.peer.ip());
         let rival = sessions.connected(&request.client_id).find(is_rival);
@@ -193,7 +192,7 @@ impl Broker {
         expiry_s: Option<u32>,
         now: Mono,
     ) -> (bool, Option<DueWill>) {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         let mut outbox = session.outbox();
         if outbox.epoch != epoch || outbox.ended {
             return (false, None);
@@ -226,7 +225,7 @@ impl Broker {
     pub fn sweep(&self, now: Mono) -> Vec<DueWill> {
         let mut wills = Vec::new();
         let (mut expired, mut rows) = (Vec::new(), Vec::new());
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         for session in sessions.by_client.values() {
             let mut outbox = session.outbox();
             let is_away = outbox.connected.is_none();
@@ -247,7 +246,7 @@ impl Broker {
         sessions.wills.retain(|_, under_way| under_way.iter().any(|token| !token.is_cancelled()));
         let wills = wills.into_iter().map(|(client_id, will)| sessions.due(&client_id, will)).collect();
         drop(sessions);
-        let mut retained = lock(&self.retained);
+        let mut retained = self.retained.lock();
         let expired = retained.expired(now);
         rows.extend(expired.iter().map(|topic| Row {
             table: BrokerTable::Retained,
@@ -276,7 +275,7 @@ impl Broker {
 
     /// Deletes messages that their clients have acknowledged.
     pub fn flush(&self) {
-        self.delete_finished(&lock(&self.sessions));
+        self.delete_finished(&self.sessions.lock());
     }
 
     fn delete_finished(&self, sessions: &Sessions) {
@@ -338,7 +337,7 @@ impl Broker {
         self.count_subscriptions(-(filters.len() as isize));
         self.generation.fetch_add(1, Ordering::AcqRel);
         outbox.signal.set();
-        lock(&self.left).extend(outbox.queue.shared());
+        self.left.lock().extend(outbox.queue.shared());
         if outbox.is_stored {
             self.save(vec![delete(session.key, Part::Head)]);
             sessions.ended.push(session.key);
@@ -356,7 +355,7 @@ impl Broker {
     pub async fn purge(&self) {
         let Some((storage, _)) = self.storage.as_ref() else { return };
         loop {
-            let Some(session) = lock(&self.sessions).ended.pop() else { return };
+            let Some(session) = self.sessions.lock().ended.pop() else { return };
             // After this, everything that was written for the session before is on disk.
             storage.store.write(vec![delete(session, Part::Head)]).await;
             let mut from = session.0.to_be_bytes().to_vec();
@@ -368,7 +367,7 @@ impl Broker {
                 from = [last, &[0][..]].concat();
                 let messages = own.iter().filter(|(key, _)| matches!(read_key(key), Some((_, Part::Message(_)))));
                 let messages = messages.filter_map(|(_, value)| storage.read_message(value));
-                lock(&self.left).extend(messages.filter(|message| message.group.is_some()));
+                self.left.lock().extend(messages.filter(|message| message.group.is_some()));
                 let row = |(key, _)| Row { table: BrokerTable::Sessions, key, value: None };
                 storage.store.write(own.into_iter().map(row).collect()).await;
             }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use millpond_query::budget::NODE;
 
-use super::{Broker, Session, lock, tree};
+use super::{Broker, Session, tree};
 use crate::auth::{Auth, Login, LoginKind};
 
 impl Broker {
     /// All sessions but those of the node itself.
     pub fn sessions_of_logins(&self) -> Vec<Arc<Session>> {
-        lock(&self.sessions).by_client.values().filter(|session| &*session.login != NODE).cloned().collect()
+        self.sessions.lock().by_client.values().filter(|session| &*session.login != NODE).cloned().collect()
     }
 
     /// Ends the subscriptions of a session that its login may not have.
@@ -35,7 +35,7 @@ impl Broker {
 
     /// Deletes a session with its subscriptions and waiting messages. Its will is not published.
     pub fn end(&self, session: &Arc<Session>) {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         if !session.outbox().ended {
             self.remove(&mut sessions, session);
         }

@@ -1,7 +1,7 @@
 //! Metrics of the HTTP listener.
 
 use millpond_env::catalog::Register;
-use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts};
+use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 
 /// Counters of the listener. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -23,23 +23,13 @@ impl HttpMetrics {
     /// # Errors
     /// When a name is already registered.
     pub fn new(registry: &dyn Register) -> prometheus::Result<HttpMetrics> {
-        let counter = |name: &str, help: &str| -> prometheus::Result<IntCounter> {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
-        };
-        let counters = |name: &str, help: &str, labels: &[&str]| -> prometheus::Result<IntCounterVec> {
-            let counters = IntCounterVec::new(Opts::new(name, help), labels)?;
-            registry.register(Box::new(counters.clone()))?;
-            Ok(counters)
-        };
-        let connections = IntGauge::new("millpond_http_connections", "Open HTTP connections")?;
-        registry.register(Box::new(connections.clone()))?;
+        let counter = |name: &str, help: &str| registry.counter(name, help);
+        let counters = |name: &str, help: &str, labels: &[&str]| registry.counters(name, help, labels);
+        let connections = registry.gauge("millpond_http_connections", "Open HTTP connections")?;
         let seconds =
             HistogramOpts::new("millpond_http_request_seconds", "Time until the head of the response, by route")
                 .buckets(vec![0.0005, 0.002, 0.005, 0.02, 0.05, 0.2, 0.5, 1.0, 5.0]);
-        let seconds = HistogramVec::new(seconds, &["route"])?;
-        registry.register(Box::new(seconds.clone()))?;
+        let seconds = registry.add(HistogramVec::new(seconds, &["route"])?)?;
         let events = counters("millpond_http_events_total", "Events of telemetry requests, by outcome", &["outcome"])?;
         // Prometheus only sees a counter increase if it has seen the counter before.
         ["accepted", "duplicate", "rejected"].iter().for_each(|outcome| drop(events.with_label_values(&[*outcome])));

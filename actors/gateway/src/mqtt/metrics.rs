@@ -2,7 +2,7 @@
 
 use millpond_client::mqtt::codec::Reason;
 use millpond_env::catalog::Register;
-use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts};
+use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge};
 
 /// Why connections are refused.
 const REFUSED: [&str; 3] = ["limit", "login", "protocol"];
@@ -64,24 +64,17 @@ impl MqttMetrics {
     /// # Errors
     /// When a name is already registered.
     pub fn new(registry: &dyn Register) -> prometheus::Result<MqttMetrics> {
-        let counter = |name: &str, help: &str| -> prometheus::Result<IntCounter> {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
-        };
+        let counter = |name: &str, help: &str| registry.counter(name, help);
         let by_reason = |name: &str, help: &str, reasons: &[&str]| -> prometheus::Result<IntCounterVec> {
-            let counter = IntCounterVec::new(Opts::new(name, help), &["reason"])?;
+            let counter = registry.counters(name, help, &["reason"])?;
             // Prometheus only sees a counter increase if it has seen the counter before.
             reasons.iter().for_each(|reason| drop(counter.with_label_values(&[*reason])));
-            registry.register(Box::new(counter.clone()))?;
             Ok(counter)
         };
-        let connections = IntGauge::new("millpond_mqtt_connections", "Connected MQTT clients")?;
-        registry.register(Box::new(connections.clone()))?;
+        let connections = registry.gauge("millpond_mqtt_connections", "Connected MQTT clients")?;
         let batch = HistogramOpts::new("millpond_mqtt_submission_publishes", "Publishes decoded into one submission")
             .buckets(vec![1.0, 4.0, 16.0, 64.0, 256.0, 1024.0]);
-        let batch = Histogram::with_opts(batch)?;
-        registry.register(Box::new(batch.clone()))?;
+        let batch = registry.add(Histogram::with_opts(batch)?)?;
         Ok(MqttMetrics {
             connections,
             batch,

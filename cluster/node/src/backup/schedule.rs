@@ -41,18 +41,14 @@ impl Metrics {
     /// # Errors
     /// When a name is already registered.
     pub fn new(registry: &dyn Register) -> prometheus::Result<Metrics> {
-        let metrics = Metrics {
-            last: IntGauge::new(
+        Ok(Metrics {
+            last: registry.gauge(
                 "millpond_backup_last_success_timestamp_seconds",
                 "Time of the last complete backup, in seconds since 1970; 0 when there is none.",
             )?,
-            new_bytes: IntCounter::new("millpond_backup_written_bytes_total", "Bytes written to backup folders.")?,
-            failures: IntCounter::new("millpond_backup_failures_total", "Backups that failed.")?,
-        };
-        registry.register(Box::new(metrics.last.clone()))?;
-        registry.register(Box::new(metrics.new_bytes.clone()))?;
-        registry.register(Box::new(metrics.failures.clone()))?;
-        Ok(metrics)
+            new_bytes: registry.counter("millpond_backup_written_bytes_total", "Bytes written to backup folders.")?,
+            failures: registry.counter("millpond_backup_failures_total", "Backups that failed.")?,
+        })
     }
 }
 

@@ -37,7 +37,7 @@ async fn a_login_that_retains_too_much_leaves_room_for_others_also_after_a_resta
     assert_eq!(retain(&broker, "oven", "drawing", 200_000).await, Ok(()));
 
     let broker = start(&store, 1 << 20).await;
-    assert_eq!(lock(&broker.retained).len(), 29, "stored messages stay under a lower limit");
+    assert_eq!(broker.retained.lock().len(), 29, "stored messages stay under a lower limit");
     for (topic, bytes) in [("picture/1", 100_000), ("picture/2", 0), ("status", 10)] {
         assert_eq!(retain(&broker, "camera", topic, bytes).await, Ok(()), "{topic} does not grow");
     }
@@ -91,5 +91,5 @@ fn the_default_holds_a_fleet_behind_one_login() {
             broker.deliver([message], None, Vec::new());
         }
     }
-    assert_eq!(lock(&broker.retained).len(), 30_000);
+    assert_eq!(broker.retained.lock().len(), 30_000);
 }

@@ -23,12 +23,12 @@ struct Memory {
 
 impl MemoryStore {
     pub(crate) fn refuse(&self, refuses: bool) {
-        lock(&self.0).refuses = refuses;
+        self.0.lock().refuses = refuses;
     }
 
     /// The topics and payloads of retained messages.
     pub(crate) fn retained(&self) -> Vec<(String, Bytes)> {
-        let rows = lock(&self.0).rows.clone();
+        let rows = self.0.lock().rows.clone();
         let storage = Storage { env: testing::blank_env(), store: Arc::new(self.clone()) };
         let rows = rows.into_iter().filter(|((table, _), _)| *table == BrokerTable::Retained);
         let messages = rows.filter_map(|((_, key), value)| storage.read_retained(&key, &value));
@@ -36,19 +36,19 @@ impl MemoryStore {
     }
 
     fn len(&self) -> usize {
-        lock(&self.0).rows.len()
+        self.0.lock().rows.len()
     }
 
     /// Advances the store's clock.
     pub(crate) fn pass(&self, seconds: i64) {
-        lock(&self.0).age_ms += seconds * 1000;
+        self.0.lock().age_ms += seconds * 1000;
     }
 }
 
 #[async_trait]
 impl Store for MemoryStore {
     fn write(&self, rows: Vec<Row>) -> Written {
-        let mut memory = lock(&self.0);
+        let mut memory = self.0.lock();
         let is_written = !memory.refuses;
         for Row { table, key, value } in rows.into_iter().filter(|_| is_written) {
             match value {
@@ -60,7 +60,7 @@ impl Store for MemoryStore {
     }
 
     async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Vec<(Vec<u8>, Bytes)> {
-        let memory = lock(&self.0);
+        let memory = self.0.lock();
         let mut left = bytes as i64;
         let range = memory.rows.range((Bound::Included((table, from)), Bound::Unbounded));
         let own = range.take_while(|((of, _), _)| *of == table);
@@ -73,7 +73,7 @@ impl Store for MemoryStore {
     }
 
     fn age_ms(&self) -> i64 {
-        lock(&self.0).age_ms
+        self.0.lock().age_ms
     }
 }
 
