@@ -2,9 +2,13 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use millpond_connectors::sources::{
-    browse::{Browse, Offer},
-    settings::{Login, OpcuaSecurity, RegisterTable},
+use millpond_connectors::{
+    Login,
+    sources::{
+        browse::{Browse, Offer},
+        modbus::RegisterTable,
+        opcua::OpcuaSecurity,
+    },
 };
 use millpond_core::time::Span;
 use serde_json::Value;

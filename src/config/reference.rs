@@ -28,6 +28,10 @@ pub fn reference_page() -> String {
         let _ = writeln!(page, "\n## `{title}`\n");
         paragraph(&mut page, property);
         if let Some(body) = resolve(definitions, target) {
+            if body.get("oneOf").is_some() {
+                let _ = writeln!(page, "Each entry is a {}.", type_of(definitions, target, &mut later));
+                continue;
+            }
             if is_list {
                 paragraph(&mut page, body);
             }
@@ -41,20 +45,11 @@ pub fn reference_page() -> String {
         let body = &definitions[&name];
         let _ = writeln!(page, "\n### {name}\n");
         paragraph(&mut page, body);
-        match body.get("oneOf").and_then(Value::as_array) {
-            Some(variants) => variants.iter().for_each(|variant| {
-                let tag = variant["properties"]
-                    .as_object()
-                    .into_iter()
-                    .flatten()
-                    .find_map(|(k, p)| Some((k, p.get("const")?)));
-                if let Some((key, word)) = tag {
-                    let _ = writeln!(page, "\n#### `{key} = {word}`\n");
-                    paragraph(&mut page, variant);
-                    keys(&mut page, definitions, variant, None, &mut later);
-                }
-            }),
-            None => keys(&mut page, definitions, body, None, &mut later),
+        keys(&mut page, definitions, body, None, &mut later);
+        for (key, word, variant) in schema::tagged(body["oneOf"].as_array().map_or(&[], Vec::as_slice)) {
+            let _ = writeln!(page, "\n#### `{key} = \"{word}\"`\n");
+            paragraph(&mut page, variant);
+            keys(&mut page, definitions, variant, None, &mut later);
         }
     }
     page
@@ -77,6 +72,9 @@ fn paragraph(page: &mut String, schema: &Value) {
 
 fn keys(page: &mut String, definitions: &Value, body: &Value, default: Option<&Value>, later: &mut Vec<String>) {
     let Some(properties) = body.get("properties").and_then(Value::as_object) else { return };
+    if properties.values().all(|property| property.get("const").is_some()) {
+        return;
+    }
     let required: Vec<&str> = body["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     let _ = writeln!(page, "| key | type | default | meaning |\n|---|---|---|---|");
     for (key, property) in properties {

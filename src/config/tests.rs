@@ -259,3 +259,38 @@ fn schemas_that_the_node_would_refuse_are_found() {
         assert!(found.contains("MP0310") && found.contains("edge.toml"), "{found}");
     }
 }
+
+#[test]
+fn a_sink_has_the_common_keys_and_those_of_its_kind() {
+    let sink = |more: &str| format!("[[sinks]]\nname = 'a'\ntarget = 'postgres://db/plant'\n{more}");
+    // What `config show` of earlier versions prints for every kind.
+    assert_eq!(places(&sink("kind = 'postgres'\ntable = 't'\nformat = 'json'\nacks = 'all'\nsasl = 'plain'")), []);
+    assert_eq!(places(&sink("kind = 'postgres'\nacks = 'leader'")), [("MP0306", 5, 8, "'leader'".into())]);
+    assert_eq!(places(&sink("kind = 'postgres'\ntabel = 't'")), [("MP0302", 5, 1, "tabel".into())]);
+    for (more, expected) in [
+        ("kind = 'postgres'\ntabel = 't'", "did you mean `table`"),
+        ("kind = 'postgres'\nbatch_wiat = '1s'", "did you mean `batch_wait`"),
+        ("kind = 'postgress'\ntable = 't'", "did you mean `postgres`"),
+        ("kind = 'postgres'\nregion = 'eu'", "only applies to the kinds [\"s3\"]"),
+        ("table = 't'", "`kind` is missing"),
+    ] {
+        let found = problems(&sink(more), &[]);
+        assert!(found.list.len() == 1 && found.render(false).contains(expected), "{}", found.render(false));
+    }
+}
+
+#[test]
+fn the_problems_of_all_connectors_are_found_at_once() {
+    let text = r#"
+        sinks = [{ name = "a", kind = "kafka", target = "broker:9092", mask = ["device"], topic = "{line}" }]
+        cloud.sinks = [{ name = "a", kind = "file", target = "../a.jsonl" }]
+        [[sources.modbus]]
+        name = "a"
+        url = "rtu:///dev/ttyS0"
+        serial = "9600"
+        registers = [{ name = "t", address = 65535, type = "f32", table = "input", writable = true }]
+    "#;
+    let found = millpond_connectors::problems(&toml::from_str::<Config>(text).unwrap().connectors());
+    let keys = Vec::from_iter(found.iter().filter_map(|problem| problem.place.rsplit('.').next()));
+    assert_eq!(keys, ["url", "address", "writable", "target", "topic", "mask", "name", "target"]);
+}

@@ -209,7 +209,7 @@ pub(crate) struct Target {
     host: String,
     port: u16,
     /// The value of the `Host` header.
-    pub authority: String,
+    authority: String,
     path: String,
 }
 

@@ -30,7 +30,7 @@ pub struct HttpClient {
 }
 
 impl HttpClient {
-    /// `url` is `[http://]HOST[:PORT]` or `https://HOST[:PORT]`; a path in it is ignored.
+    /// `url` is `[http://]HOST[:PORT]` or `https://HOST[:PORT]`; a login or a path in it is ignored.
     pub fn new(env: Env, url: &str, token: Option<&str>) -> Result<HttpClient, HttpError> {
         HttpClient::trusting(env, url, token, None)
     }
@@ -42,9 +42,10 @@ impl HttpClient {
         token: Option<&str>,
         authorities: Option<&[u8]>,
     ) -> Result<HttpClient, HttpError> {
-        let target = if url.contains("://") { Target::parse(url)? } else { Target::parse(&format!("http://{url}"))? };
-        let trust = target.secure.then(|| Trust::new(&env, authorities)).transpose()?;
-        let origin = format!("{}://{}", if target.secure { "https" } else { "http" }, target.authority);
+        let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+        let server = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rsplit('@').next());
+        let origin = format!("{}://{}", scheme.to_lowercase(), server.unwrap_or_default());
+        let trust = Target::parse(&origin)?.secure.then(|| Trust::new(&env, authorities)).transpose()?;
         Ok(HttpClient { client: Client { env, trust, timeout: TIMEOUT }, origin, token: token.map(str::to_owned) })
     }
 

@@ -5,7 +5,10 @@ use millpond_client::mqtt::{Connection, MqttError, Options};
 use millpond_core::time::Span;
 use millpond_env::{Env, Stream};
 
-use crate::{login, sources::settings::Login, within};
+use crate::{
+    login::{self, Login},
+    within,
+};
 
 pub const CONNECT_TIMEOUT: Span = Span::from_secs(10);
 
@@ -13,10 +16,7 @@ pub const CONNECT_TIMEOUT: Span = Span::from_secs(10);
 #[derive(Clone, Copy)]
 pub struct Scheme(pub &'static str, pub u16, pub u16);
 
-pub const KAFKA: Scheme = Scheme("kafka", 9092, 9093);
 pub const MQTT: Scheme = Scheme("mqtt", 1883, 8883);
-pub const NATS: Scheme = Scheme("nats", 4222, 4222);
-pub const POSTGRES: Scheme = Scheme("postgres", 5432, 5432);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
@@ -100,6 +100,9 @@ pub async fn connect_mqtt(env: &Env, url: &str, login: &Login, options: Options)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const KAFKA: Scheme = Scheme("kafka", 9092, 9093);
+    const POSTGRES: Scheme = Scheme("postgres", 5432, 5432);
 
     #[test]
     fn ports_have_defaults_and_secrets_are_not_repeated() {

@@ -1,145 +1,42 @@
-//! Publishes each state of the archive as Iceberg tables, and commits them to a REST catalog.
+//! The archive of a cloud as Iceberg tables.
 
-use std::{convert::Infallible, sync::Arc};
+#[cfg(feature = "iceberg")]
+pub(crate) mod publisher;
 
-use anyhow::{Context, Result, ensure};
-use async_trait::async_trait;
-use millpond_client::http::{Call, Client, Response, escape, query_string};
-use millpond_core::time::Span;
-use millpond_env::Env;
-use millpond_lake::iceberg::{self, Table};
-use millpond_query::Json;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use crate::{
-    Cloud, Connectors, Node, login,
-    sinks::settings::IcebergSettings,
-    supervisor::{Connector, Role, Status},
+    login::Login,
+    problems::{Problems, feature},
 };
 
-/// No configured sink can have this name.
-const NAME: &str = "cloud.iceberg";
-const TIMEOUT: Span = Span::from_secs(30);
-
-pub(crate) fn start(connectors: &mut Connectors, cloud: Cloud) {
-    connectors.start(Role::Sink, NAME, Box::new(Publisher(connectors.node.clone(), cloud)));
+/// Each tenant has a table in the folder `iceberg/TENANT` of the archive. It can also be in a catalog.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct IcebergSettings {
+    /// Where readers find the archive, if not where the node does, such as `file:///mnt/lake`. Default: `cloud.lake`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// Address of a REST catalog, without `/v1`. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub catalog: Option<String>,
+    /// The catalog's warehouse, if it has several. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warehouse: Option<String>,
+    /// The namespace of the tables, which have the names of the tenants. Default: `millpond`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// For the catalog: a token as `password`, or the identifier and secret of an OAuth client as `user` and `password`.
+    pub login: Login,
 }
 
-struct Publisher(Arc<Node>, Cloud);
-
-#[async_trait]
-impl Connector for Publisher {
-    async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
-        let (env, settings, lake) = (&self.0.env, &self.0.settings.iceberg, &self.1.lake);
-        let mut published = 0;
-        loop {
-            let manifest = lake.manifest();
-            if manifest.number > published {
-                let tables =
-                    lake.publish_tables(&manifest, settings.location.as_ref().unwrap_or(&self.1.location)).await?;
-                if let Some(url) = &settings.catalog {
-                    let catalog = Catalog::open(env, settings, url).await.context("the catalog cannot be used")?;
-                    for table in &tables {
-                        catalog.commit(table).await.with_context(|| format!("the catalog's table {}", table.tenant))?;
-                    }
-                }
-                published = manifest.number;
-            }
-            status.up().await;
-            env.sleep(Span::from_secs(1)).await;
-        }
+impl IcebergSettings {
+    pub(crate) fn problems(&self, check: &mut Problems) {
+        let Some(catalog) = &self.catalog else { return };
+        check.place = "cloud.iceberg".into();
+        check.built("catalog", feature!("iceberg"));
+        check.http("catalog", catalog);
+        self.login.problems(check);
     }
-}
-
-struct Catalog<'a> {
-    client: Client,
-    settings: &'a IcebergSettings,
-    base: String,
-    token: Option<String>,
-}
-
-impl<'a> Catalog<'a> {
-    async fn open(env: &Env, settings: &'a IcebergSettings, url: &str) -> Result<Catalog<'a>> {
-        let (base, token) = (format!("{}/v1", url.trim_end_matches('/')), login::password(env, &settings.login).await?);
-        let client = login::http_client(env, &settings.login, url, TIMEOUT).await?;
-        let mut catalog = Catalog { client, settings, base, token };
-        if let Some(client) = &settings.login.user {
-            let (client, secret) = (escape(client), escape(&catalog.token.take().unwrap_or_default()));
-            let form = format!("grant_type=client_credentials&scope=catalog&client_id={client}&client_secret={secret}");
-            let granted =
-                document(catalog.call("POST", "oauth/tokens", "application/x-www-form-urlencoded", form).await?)?;
-            catalog.token = granted["access_token"].as_str().map(Into::into);
-        }
-        let config = document(
-            catalog.get(&format!("config{}", query_string(&[("warehouse", settings.warehouse.clone())]))).await?,
-        )?;
-        if let Some(prefix) = config["overrides"]["prefix"].as_str().or(config["defaults"]["prefix"].as_str()) {
-            catalog.base = format!("{}/{prefix}", catalog.base);
-        }
-        Ok(catalog)
-    }
-
-    async fn call(&self, method: &'static str, path: &str, content: &str, body: String) -> Result<Response> {
-        let mut headers = vec![("Content-Type".to_owned(), content.to_owned())];
-        headers.extend(self.token.iter().map(|token| ("Authorization".to_owned(), format!("Bearer {token}"))));
-        let call = Call { method, url: format!("{}/{path}", self.base), headers, body: body.into() };
-        Ok(self.client.fetch(&call, login::RESPONSE_BYTES_MAX).await?)
-    }
-
-    async fn get(&self, path: &str) -> Result<Response> {
-        self.call("GET", path, "application/json", String::new()).await
-    }
-
-    async fn post(&self, path: &str, body: Json) -> Result<Response> {
-        self.call("POST", path, "application/json", body.to_string()).await
-    }
-
-    /// Replaces the catalog's snapshot, unless it is as new.
-    async fn commit(&self, table: &Table) -> Result<()> {
-        let namespace = self.settings.namespace.as_deref().unwrap_or("millpond");
-        let tables = format!("namespaces/{}/tables", escape(namespace));
-        let path = format!("{tables}/{}", escape(&table.tenant));
-        let mut loaded = self.get(&path).await?;
-        if loaded.status == 404 {
-            // It fails if the namespace exists.
-            self.post("namespaces", json!({ "namespace": [namespace] })).await?;
-            loaded = self.post(&tables, json!({ "name": table.tenant, "schema": iceberg::first_schema() })).await?;
-        }
-        let (theirs, ours) = (&document(loaded)?["metadata"], &table.metadata);
-        let earlier = theirs["snapshots"].as_array().map_or(&[][..], Vec::as_slice);
-        ensure!(
-            earlier.iter().all(|snapshot| snapshot["summary"][iceberg::MANIFEST_KEY].is_string()),
-            "another program has written to it"
-        );
-        if theirs["last-sequence-number"].as_u64() >= ours["last-sequence-number"].as_u64() {
-            return Ok(());
-        }
-        let (mut snapshot, mut schema) = (ours["snapshots"][0].clone(), ours["schemas"][0].clone());
-        // Catalogs reject snapshots that are older than their last change.
-        snapshot["timestamp-ms"] =
-            theirs["last-updated-ms"].as_i64().max(Some(self.client.env.wall().as_millis())).into();
-        let (schemas, mut updates) = (theirs["schemas"].as_array().map_or(&[][..], Vec::as_slice), Vec::new());
-        if let Some(same) = schemas.iter().find(|known| known["fields"] == schema["fields"]) {
-            updates.push(json!({ "action": "set-current-schema", "schema-id": same["schema-id"] }));
-        } else {
-            schema["schema-id"] =
-                schemas.iter().filter_map(|known| known["schema-id"].as_i64()).max().map(|id| id + 1).into();
-            updates.push(json!({ "action": "add-schema", "schema": schema, "last-column-id": ours["last-column-id"] }));
-            updates.push(json!({ "action": "set-current-schema", "schema-id": -1 }));
-        }
-        snapshot.as_object_mut().map(|snapshot| snapshot.remove("schema-id"));
-        updates.push(json!({ "action": "set-properties", "updates": ours["properties"] }));
-        updates.push(json!({ "action": "add-snapshot", "snapshot": snapshot }));
-        updates.push(json!({ "action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": snapshot["snapshot-id"] }));
-        updates.extend(
-            earlier.iter().map(|old| json!({ "action": "remove-snapshots", "snapshot-ids": [old["snapshot-id"]] })),
-        );
-        let unchanged = json!({ "type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": theirs["refs"]["main"]["snapshot-id"] });
-        self.post(&path, json!({ "requirements": [unchanged], "updates": updates })).await?.ok()?;
-        Ok(())
-    }
-}
-
-fn document(response: Response) -> Result<Json> {
-    serde_json::from_slice(&response.ok()?).context("the response is not JSON")
 }

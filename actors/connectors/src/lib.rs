@@ -2,34 +2,19 @@
 //! forward what the journal has. A model is both.
 //!
 //! ```text
-//! sources/modbus, opcua, … ─ intake ─ journal ─ sinks/reader ─ selection ─ format ─ load ─ sinks/kafka, nats, …
+//! sources/modbus, opcua, … ─ intake ─ journal ─ sinks/reader ─ selection ─ format ─ load ─ sinks/kafka, file, …
 //! ```
 //!
 //! Each connector is a task that [`supervisor`] restarts. All I/O goes through `Env`, except that of the OPC UA library.
-// What connectors share is unused when some of them are not built.
-#![cfg_attr(
-    not(all(
-        feature = "coap",
-        feature = "http-sources",
-        feature = "iceberg",
-        feature = "kafka",
-        feature = "modbus",
-        feature = "nats",
-        feature = "postgres",
-        feature = "s3-sink",
-        feature = "sparkplug",
-        feature = "time-series"
-    )),
-    allow(dead_code, unused_imports, unused_variables)
-)]
+// What connectors share is unused when some of them are not built. Tests have all.
+#![cfg_attr(not(test), allow(dead_code, unused_imports, unused_variables))]
 
 mod address;
-mod check;
-#[cfg(feature = "iceberg")]
 mod iceberg;
 mod login;
 mod metrics;
 pub mod models;
+mod problems;
 pub mod sinks;
 pub mod sources;
 #[cfg(feature = "sparkplug")]
@@ -39,35 +24,30 @@ mod supervisor;
 use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Result, anyhow};
+pub use iceberg::IcebergSettings;
+pub use login::Login;
+pub use metrics::Metrics;
 use millpond_actors::{DataPlaneHandle, settings::Current, supervision::Supervisor};
 use millpond_api::{Services, tenants::SiteOfCloud};
-use millpond_core::time::Span;
+use millpond_core::{problem::SpecProblem, time::Span};
 use millpond_env::Env;
 use millpond_gateway::{auth::Auth, broker::Broker};
 use millpond_lake::Lake;
 use millpond_query::feed::Feed;
-
-use self::{
-    models::settings::ModelSettings,
-    sinks::settings::{IcebergSettings, SinkSettings},
-    sources::settings::Sources,
-};
-
-pub use check::problems;
-pub use metrics::Metrics;
 pub use supervisor::Connectors;
+
+use self::{models::ModelSettings, problems::Problems, sinks::SinkSpec, sources::Sources};
 
 /// What connectors use of the configuration, where the keys are described.
 #[derive(Clone, Debug, Default)]
-#[cfg_attr(test, derive(serde::Deserialize), serde(default))]
 pub struct Settings {
     /// The name of the node, and its data directory.
     pub node: String,
     pub data: PathBuf,
     pub sources: Sources,
-    pub sinks: Vec<SinkSettings>,
+    pub sinks: Vec<SinkSpec>,
     pub models: Vec<ModelSettings>,
-    pub cloud_sinks: Vec<SinkSettings>,
+    pub cloud_sinks: Vec<SinkSpec>,
     pub cloud_sites: Vec<SiteOfCloud>,
     pub iceberg: IcebergSettings,
 }
@@ -108,7 +88,17 @@ pub struct Cloud {
     pub location: String,
 }
 
-/// Starts the connectors of a configuration without [`problems`]. It does not wait for other systems.
+pub fn problems(settings: &Settings) -> Vec<SpecProblem> {
+    let mut check = Problems::default();
+    settings.sources.problems(&mut check);
+    check.each("sinks", &settings.sinks, SinkSpec::problems);
+    check.each("cloud.sinks", &settings.cloud_sinks, SinkSpec::problems);
+    check.each("models", &settings.models, ModelSettings::problems);
+    settings.iceberg.problems(&mut check);
+    check.found
+}
+
+/// Starts the connectors of a configuration without [`problems()`]. It does not wait for other systems.
 ///
 /// # Errors
 /// When the file of a sink cannot be opened.
@@ -136,7 +126,7 @@ pub fn start(running: &DataPlaneHandle, config: &Settings, parts: Parts) -> Resu
             sinks::start(&mut connectors, settings, cloud.sites.clone(), sinks::Scope::Sites)?;
         }
         #[cfg(feature = "iceberg")]
-        iceberg::start(&mut connectors, cloud);
+        iceberg::publisher::start(&mut connectors, cloud);
     }
     sources::start(&mut connectors, &config.sources);
     connectors.end_alerts_of_removed();

@@ -8,11 +8,49 @@ use millpond_client::{
 };
 use millpond_core::time::Span;
 use millpond_env::Env;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use crate::sources::settings::Login;
+use crate::problems::Problems;
 
 /// Maximum size of an HTTP response.
 pub const RESPONSE_BYTES_MAX: usize = 16 << 20;
+
+/// How the node logs in to a server, and how it recognizes it. It reads the files for each connection.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Login {
+    /// The user; for S3 the identifier of the access key. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The password or secret key; without a user, a token. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+    /// File with the password, in place of `password`. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_file: Option<String>,
+    /// PEM file with certificates to trust for TLS, besides those of Mozilla's list. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
+    /// PEM file with the node's client certificate for TLS. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<String>,
+    /// PEM file with its private key. Default: `certificate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+}
+
+impl Login {
+    pub(crate) fn problems(&self, check: &mut Problems) {
+        check.that(
+            self.password.is_none() || self.password_file.is_none(),
+            "login.password",
+            "`password_file` is set, too",
+            "remove one of them",
+        );
+        check.that(self.key.is_none() || self.certificate.is_some(), "login.key", "a key needs a `certificate`", "");
+    }
+}
 
 pub async fn password(env: &Env, login: &Login) -> Result<Option<String>> {
     match &login.password_file {

@@ -1,23 +1,27 @@
 //! Runs trained models on what the journal has, and stores their outputs as events. Ingest never waits for a model.
 
 mod rows;
-pub mod settings;
 mod updates;
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
-use millpond_core::time::Span;
+use millpond_core::{record::Class, time::Span};
 use millpond_payload::{Datum, Reading};
 use millpond_query::feed::Feed;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use self::{rows::Row, settings::ModelSettings, updates::Updates};
+use self::{rows::Row, updates::Updates};
 use crate::{
-    Connectors,
-    sinks::{Scope, Setup, cursors, reader::Reader},
+    Connectors, Node,
+    problems::Problems,
+    sinks::{
+        Scope, cursors, format,
+        reader::Reader,
+        selection::{Selection, SelectionSettings, all},
+    },
     sources::intake::Intake,
     supervisor::{Connector, Role, Status},
     unblock, within,
@@ -30,6 +34,73 @@ const LOAD_BYTES: usize = 1 << 20;
 const ROWS_MAX: usize = 256;
 /// After this number of failures, the rows are skipped.
 const ATTEMPTS_MAX: usize = 3;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ModelSettings {
+    /// Name of the model. Its results for the device `press-1` are the metrics of the device `NAME.press-1`.
+    pub name: String,
+    /// The ONNX file. Its one input has a row of 32-bit floats for each event or pane.
+    pub file: String,
+    /// The columns of a row: metrics, or with `window` aggregates such as `force.mean`. Events that lack one, or have
+    /// the quality `bad`, get no result.
+    pub inputs: Vec<String>,
+    /// Runs on the closed panes of this window, also on their revisions. Default: on events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window: Option<String>,
+    /// Patterns of devices, or of the keys of panes. Default: all.
+    #[serde(default = "all")]
+    pub devices: Vec<String>,
+    /// A key from `millpond firmware key`. Rollouts of firmware for the type `model.NAME` that are signed with it then
+    /// replace `file`. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_key: Option<String>,
+    /// Time limit for up to 256 rows, from 10ms to 1h. Default: 5s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Span>,
+    /// Memory limit of the model's process in bytes. Default: 134217728 (128 MiB).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
+}
+
+impl ModelSettings {
+    pub(crate) fn problems(&self, check: &mut Problems) {
+        check.name("model", &self.name);
+        check.that(
+            !self.inputs.is_empty(),
+            "inputs",
+            "the model has no inputs",
+            "list them in the order of its training",
+        );
+        let are_aggregates = self.window.is_none() || self.inputs.iter().all(|input| input.contains('.'));
+        check.that(are_aggregates, "inputs", "an input from a window needs an aggregate", "for example force.mean");
+        let is_key = |key: &String| key.len() == 64 && key.bytes().all(|byte| byte.is_ascii_hexdigit());
+        check.that(self.public_key.iter().all(is_key), "public_key", "it is not 64 hexadecimal digits", "");
+        let is_in_range =
+            self.timeout.is_none_or(|limit| (Span::from_millis(10)..=Span::from_secs(3600)).contains(&limit));
+        check.that(is_in_range, "timeout", "it is not from 10ms to 1h", "");
+    }
+
+    /// The items that its rows are made of.
+    fn selection(&self) -> Selection {
+        let (class, metrics) =
+            if self.window.is_some() { (Class::Pane, all()) } else { (Class::Raw, self.inputs.clone()) };
+        let (devices, device_types, mask) = (self.devices.clone(), all(), Vec::new());
+        let [sites, tenants, regions] = [all(), all(), all()];
+        let settings = SelectionSettings {
+            classes: None,
+            sites,
+            tenants,
+            regions,
+            devices,
+            device_types,
+            metrics,
+            mask,
+            mask_key: None,
+        };
+        Selection::new(&settings, &[class])
+    }
+}
 
 /// The program provides it.
 #[async_trait]
@@ -58,16 +129,15 @@ pub(crate) fn start(
     runtime: Arc<dyn Runtime>,
 ) -> Result<()> {
     let name = format!("model.{}", settings.name);
-    let (class, metrics) =
-        if settings.window.is_some() { ("pane", json!(["*"])) } else { ("raw", json!(settings.inputs)) };
-    let selection = json!({ "name": name, "kind": "file", "target": "", "classes": [class], "devices": settings.devices, "metrics": metrics });
-    let setup = Setup { node: connectors.node.clone(), settings: Arc::new(serde_json::from_value(selection)?) };
-    connectors.start(Role::Source, &name, Box::new(Model { setup, settings: settings.clone(), feed, runtime }));
+    let model = Model { node: connectors.node.clone(), name: name.clone(), settings: settings.clone(), feed, runtime };
+    connectors.start(Role::Source, &name, Box::new(model));
     Ok(())
 }
 
 struct Model {
-    setup: Setup,
+    node: Arc<Node>,
+    /// `model.NAME`.
+    name: String,
     settings: ModelSettings,
     feed: Arc<dyn Feed>,
     runtime: Arc<dyn Runtime>,
@@ -76,7 +146,7 @@ struct Model {
 #[async_trait]
 impl Connector for Model {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
-        let (node, name) = (&self.setup.node, &self.setup.settings.name);
+        let (node, name) = (&self.node, &self.name);
         let (env, path) = (&node.env, format!("sinks/{name}"));
         let mut saved = cursors::load(env, &path).await?;
         if saved.is_empty() {
@@ -84,7 +154,8 @@ impl Connector for Model {
             saved.extend(self.feed.journals().await.iter().map(|of| ((of.origin, of.incarnation), [of.results; 2])));
             cursors::save(env, &path, &saved).await?;
         }
-        let (mut reader, mut intake) = (Reader::new(&self.setup, Scope::Own, saved), Intake::new(node, "model", name));
+        let mut reader = Reader::new(node, name, self.settings.selection(), format::json::line, Scope::Own, saved);
+        let mut intake = Intake::new(node, "model", name);
         let (mut updates, mut may_repeat) = (Updates::open(self).await?, true);
         updates.poll().await;
         let mut session = self.load(&updates.content().await?).await?;
@@ -144,8 +215,7 @@ impl Model {
     /// Also tries it on a row of zeros.
     async fn load(&self, content: &[u8]) -> Result<Box<dyn Session>> {
         let loaded = self.runtime.load(content, self.settings.memory_bytes.unwrap_or(128 << 20));
-        let mut session =
-            within(&self.setup.node.env, LOAD_TIMEOUT, loaded).await.context("the model cannot be loaded")?;
+        let mut session = within(&self.node.env, LOAD_TIMEOUT, loaded).await.context("the model cannot be loaded")?;
         self.infer(&mut *session, &[Row { inputs: vec![0.0; self.settings.inputs.len()], ..Row::default() }]).await?;
         Ok(session)
     }
@@ -157,9 +227,7 @@ impl Model {
             self.settings.timeout.unwrap_or(Span::from_secs(5)),
         );
         let mut results = vec![Vec::new(); rows.len()];
-        for (output, values) in
-            within(&self.setup.node.env, limit, session.run(&inputs)).await.context("the model failed")?
-        {
+        for (output, values) in within(&self.node.env, limit, session.run(&inputs)).await.context("the model failed")? {
             let values: Vec<Datum> = match values {
                 Values::Floats(all) => all.into_iter().map(|value| Datum::Float(value.into())).collect(),
                 Values::Integers(all) => all.into_iter().map(Datum::Signed).collect(),

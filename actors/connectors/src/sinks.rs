@@ -6,45 +6,46 @@
 //! 3. The cursor is saved after the other system has confirmed a load. What waits is in the journal, not in memory.
 //! 4. An item is skipped only when the other system can never accept it. That is counted and logged.
 
-#[cfg(any(feature = "mqtt", feature = "nats"))]
 mod arrays;
 mod bench;
 pub(crate) mod cursors;
 mod file;
-mod format;
+pub(crate) mod format;
 mod http;
+mod influxdb;
 mod item;
-#[cfg(feature = "kafka")]
 mod kafka;
 pub(crate) mod load;
-#[cfg(feature = "mqtt")]
 mod mqtt;
-#[cfg(feature = "nats")]
 mod nats;
-#[cfg(feature = "postgres")]
 mod postgres;
+mod prometheus;
 pub(crate) mod reader;
-#[cfg(feature = "s3-sink")]
 mod s3;
-mod selection;
-pub mod settings;
-#[cfg(feature = "sparkplug")]
+pub(crate) mod selection;
 mod sparkplug;
+mod webhook;
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
-use millpond_core::time::Span;
+use millpond_core::{record::Class, time::Span};
 use millpond_query::feed::{Feed, Ready};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use self::{
+    cursors::Cursors,
+    format::Encode,
     load::Load,
     reader::Reader,
-    settings::{SinkKind, SinkSettings},
+    selection::{Selection, SelectionSettings},
 };
 use crate::{
     Connectors, Node,
+    login::Login,
+    problems::Problems,
     supervisor::{Connector, Role, Status},
     unblock,
 };
@@ -52,8 +53,131 @@ use crate::{
 /// How often a sink looks for new records.
 const POLL: Span = Span::from_millis(100);
 
+/// A destination for records. It gets each item at least once, with a key that identifies duplicates.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(extend("unevaluatedProperties" = false))]
+pub struct SinkSpec {
+    /// Name of the sink: letters, digits, `-` and `_`. The node saves the sink's cursor under this name. With a new
+    /// name, it starts at the oldest record.
+    pub name: String,
+    #[serde(flatten)]
+    settings: SinkSettings,
+    /// Address of the other system, in the form that its `kind` describes.
+    target: String,
+    /// User, password and certificates.
+    #[serde(default)]
+    login: Login,
+    /// The name by which brokers and databases know the client. Default: `millpond-NODE-NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    client_id: Option<String>,
+    /// Additional headers of HTTP requests, such as `Authorization`, or of messages where the kind says so. Default: empty.
+    #[serde(default)]
+    headers: BTreeMap<String, String>,
+    #[serde(flatten)]
+    selection: SelectionSettings,
+    /// The node delivers when the items have about this size before compression. Default: 1048576 (1 MiB), unless the
+    /// kind names another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1024, max = 268_435_456))]
+    batch_bytes: Option<u32>,
+    /// How long it waits for more items before it delivers fewer, from 10ms to 1d. Default: 500ms, unless the kind names
+    /// another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    batch_wait: Option<Span>,
+}
+
+// The kind of a sink, with the keys that only this kind has.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+enum SinkSettings {
+    File(file::Settings),
+    Webhook(webhook::Settings),
+    Kafka(kafka::Settings),
+    Nats(nats::Settings),
+    Postgres(postgres::Settings),
+    Mqtt(mqtt::Settings),
+    Sparkplug(sparkplug::Settings),
+    Influxdb(influxdb::Settings),
+    Prometheus(prometheus::Settings),
+    S3(s3::Settings),
+}
+
+impl SinkSpec {
+    fn kind(&self) -> &dyn Kind {
+        match &self.settings {
+            SinkSettings::File(settings) => settings,
+            SinkSettings::Webhook(settings) => settings,
+            SinkSettings::Kafka(settings) => settings,
+            SinkSettings::Nats(settings) => settings,
+            SinkSettings::Postgres(settings) => settings,
+            SinkSettings::Mqtt(settings) => settings,
+            SinkSettings::Sparkplug(settings) => settings,
+            SinkSettings::Influxdb(settings) => settings,
+            SinkSettings::Prometheus(settings) => settings,
+            SinkSettings::S3(settings) => settings,
+        }
+    }
+
+    pub(crate) fn problems(&self, check: &mut Problems) {
+        check.name("sink", &self.name);
+        self.kind().problems(self, check);
+        self.login.problems(check);
+        check.headers(&self.headers);
+        self.batch_wait.inspect(|wait| check.interval("batch_wait", *wait));
+        let has_key = self.selection.mask_key.as_ref().is_some_and(|key| key.len() >= 16);
+        check.that(
+            has_key || self.selection.mask.is_empty(),
+            "mask",
+            "needs a `mask_key` of at least 16 characters",
+            "",
+        );
+    }
+}
+
+/// What the settings of each kind of sink provide.
+trait Kind {
+    fn problems(&self, sink: &SinkSpec, check: &mut Problems);
+
+    fn defaults(&self) -> Defaults {
+        Defaults::default()
+    }
+
+    /// A kind implements it only when the program is built with its feature.
+    fn open(&self, _setup: Setup) -> Result<Box<dyn Sink>> {
+        anyhow::bail!("the program was built without this kind of sink")
+    }
+}
+
+/// How a kind of sink gets its loads, where the configuration sets nothing else.
+struct Defaults {
+    classes: &'static [Class],
+    batch_bytes: u32,
+    batch_wait: Span,
+    /// With a backlog, the next load is read while the other system works. That takes memory for two loads.
+    reads_ahead: bool,
+}
+
+impl Default for Defaults {
+    fn default() -> Defaults {
+        let classes = &[Class::Alert, Class::Pane, Class::Raw];
+        Defaults { classes, batch_bytes: 1 << 20, batch_wait: Span::from_millis(500), reads_ahead: true }
+    }
+}
+
 #[async_trait]
 trait Sink: Send {
+    fn encoding(&self) -> Encode;
+
+    /// The cursors of the last [`plan`](Self::plan), if the sink saves them. The first load after a restart ends there.
+    async fn planned(&mut self) -> Result<Cursors> {
+        Ok(Cursors::new())
+    }
+
+    /// Announces where the next load ends.
+    async fn plan(&mut self, _end: &Cursors) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns when the other system has all items, except the rejected ones. After an error it gets the same load again.
     async fn deliver(&mut self, load: &Load) -> Result<Rejected>;
 
@@ -85,54 +209,28 @@ pub(crate) enum Scope {
 
 /// A sink's settings on its node.
 #[derive(Clone)]
-pub(crate) struct Setup {
-    pub node: Arc<Node>,
-    pub settings: Arc<SinkSettings>,
+struct Setup {
+    node: Arc<Node>,
+    spec: Arc<SinkSpec>,
 }
 
 impl Setup {
     fn open(&self) -> Result<Box<dyn Sink>> {
-        let setup = self.clone();
-        Ok(match self.settings.kind {
-            SinkKind::File => Box::new(file::File::open(&setup)?),
-            SinkKind::Webhook => Box::new(http::Webhook(setup)),
-            #[cfg(feature = "time-series")]
-            SinkKind::Influxdb | SinkKind::Prometheus => Box::new(http::TimeSeries(setup)),
-            #[cfg(feature = "kafka")]
-            SinkKind::Kafka => Box::new(kafka::Kafka::new(setup)),
-            #[cfg(feature = "mqtt")]
-            SinkKind::Mqtt => Box::new(mqtt::Mqtt(setup, None)),
-            #[cfg(feature = "nats")]
-            SinkKind::Nats => Box::new(nats::Nats::new(setup)),
-            #[cfg(feature = "postgres")]
-            SinkKind::Postgres => Box::new(postgres::Postgres(setup, None)),
-            #[cfg(feature = "s3-sink")]
-            SinkKind::S3 => Box::new(s3::S3(setup)),
-            #[cfg(feature = "sparkplug")]
-            SinkKind::Sparkplug => Box::new(sparkplug::EdgeNode::new(setup)),
-            #[allow(unreachable_patterns, reason = "it depends on the features")]
-            kind => anyhow::bail!("the program was built without {kind:?}"),
-        })
+        self.spec.kind().open(self.clone())
     }
 
     fn batch_bytes(&self) -> usize {
-        let default = if self.settings.kind == SinkKind::S3 { 32 << 20 } else { 1 << 20 };
-        self.settings.batch_bytes.unwrap_or(default) as usize
+        self.spec.batch_bytes.unwrap_or(self.spec.kind().defaults().batch_bytes) as usize
     }
 
     fn client_id(&self) -> String {
-        let own = || format!("millpond-{}-{}", self.node.settings.node, self.settings.name);
-        self.settings.client_id.clone().unwrap_or_else(own)
+        let own = || format!("millpond-{}-{}", self.node.settings.node, self.spec.name);
+        self.spec.client_id.clone().unwrap_or_else(own)
     }
 }
 
-pub(crate) fn start(
-    connectors: &mut Connectors,
-    settings: &SinkSettings,
-    feed: Arc<dyn Feed>,
-    scope: Scope,
-) -> Result<()> {
-    let (name, setup) = (&settings.name, Setup { node: connectors.node.clone(), settings: Arc::new(settings.clone()) });
+pub(crate) fn start(connectors: &mut Connectors, spec: &SinkSpec, feed: Arc<dyn Feed>, scope: Scope) -> Result<()> {
+    let (name, setup) = (&spec.name, Setup { node: connectors.node.clone(), spec: Arc::new(spec.clone()) });
     setup.open().with_context(|| format!("the sink {name} could not be opened"))?;
     // Prometheus misses the first increase of a counter that appears with it.
     let metrics = &setup.node.metrics;
@@ -152,16 +250,13 @@ struct Forwarder {
 #[async_trait]
 impl Connector for Forwarder {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
-        let (env, settings) = (&self.setup.node.env, &self.setup.settings);
-        let (path, is_s3) = (format!("sinks/{}", settings.name), settings.kind == SinkKind::S3);
-        let wait = if is_s3 { Span::from_secs(300) } else { Span::from_millis(500) };
-        let (bytes, wait) = (self.setup.batch_bytes(), settings.batch_wait.unwrap_or(wait));
+        let Setup { node, spec } = &self.setup;
+        let (env, path, defaults) = (&node.env, format!("sinks/{}", spec.name), spec.kind().defaults());
+        let (bytes, wait) = (self.setup.batch_bytes(), spec.batch_wait.unwrap_or(defaults.batch_wait));
         let mut sink = self.setup.open()?;
-        let mut saved = cursors::load(env, &path).await?;
-        let mut reader = Reader::new(&self.setup, self.scope, saved.clone());
-        // An object is named after its records. A repeated one must have the same, so that it replaces the first.
-        let planned_path = format!("{path}.next");
-        let planned = cursors::load(env, &planned_path).await?;
+        let (mut saved, planned) = (cursors::load(env, &path).await?, sink.planned().await?);
+        let selection = Selection::new(&spec.selection, defaults.classes);
+        let mut reader = Reader::new(node, &spec.name, selection, sink.encoding(), self.scope, saved.clone());
         (reader, _) = self.read(reader, cursors::limit(self.feed.journals().await, &planned), usize::MAX).await?;
         let mut is_full = false;
         loop {
@@ -179,12 +274,13 @@ impl Connector for Forwarder {
             }
             let (load, reached) = (reader.take(), reader.cursors.clone());
             if !load.is_empty() {
-                if is_s3 {
-                    cursors::save(env, &planned_path, &reached).await?;
-                }
-                // With a backlog, the next load is read while the other system works. Those for S3 are too large for that.
+                sink.plan(&reached).await?;
                 let next = async {
-                    if is_full && !is_s3 { self.read_on(reader, &saved, bytes).await } else { Ok((reader, false)) }
+                    if is_full && defaults.reads_ahead {
+                        self.read_on(reader, &saved, bytes).await
+                    } else {
+                        Ok((reader, false))
+                    }
                 };
                 let (next, mut delivered) = futures_util::future::join(next, sink.deliver(&load)).await;
                 (reader, is_full) = next?;
@@ -208,7 +304,7 @@ impl Connector for Forwarder {
 }
 
 impl Forwarder {
-    async fn read_on(&self, reader: Reader, saved: &cursors::Cursors, bytes: usize) -> Result<(Reader, bool)> {
+    async fn read_on(&self, reader: Reader, saved: &Cursors, bytes: usize) -> Result<(Reader, bool)> {
         let journals = self.feed.journals().await;
         self.report(&reader, &journals, saved);
         self.read(reader, journals, bytes).await
@@ -223,14 +319,14 @@ impl Forwarder {
     }
 
     /// Reports how far the sink is.
-    fn report(&self, reader: &Reader, journals: &[Ready], saved: &cursors::Cursors) {
-        let name = &self.setup.settings.name;
+    fn report(&self, reader: &Reader, journals: &[Ready], saved: &Cursors) {
+        let name = &self.setup.spec.name;
         self.setup.node.metrics.sink_waiting.with_label_values(&[name]).set(reader.waiting(journals, saved) as i64);
         self.feed.forwarded(name, reader.forwarded(journals, saved));
     }
 
     fn count(&self, load: &Load, Rejected { count, example }: &Rejected) {
-        let (metrics, name) = (&self.setup.node.metrics, &self.setup.settings.name);
+        let (metrics, name) = (&self.setup.node.metrics, &self.setup.spec.name);
         metrics.sink_records.with_label_values(&[name]).inc_by(load.records);
         metrics.sink_items.with_label_values(&[name]).inc_by((load.len() - count) as u64);
         if *count > 0 {
@@ -238,4 +334,9 @@ impl Forwarder {
             tracing::warn!(name, count, example, "the sink rejected items; skipping them");
         }
     }
+}
+
+/// Whether a sink can have this `kind`.
+pub fn is_kind(name: &str) -> bool {
+    serde_json::from_value::<SinkSettings>(serde_json::json!({ "kind": name })).is_ok()
 }

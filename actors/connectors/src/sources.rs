@@ -1,51 +1,78 @@
 //! Gets values from equipment and servers, and stores them as events of devices.
 
 pub mod browse;
-#[cfg(feature = "coap")]
 mod coap;
 mod commands;
-#[cfg(feature = "http-sources")]
-mod exposition;
-#[cfg(feature = "http-sources")]
 mod http;
 pub(crate) mod intake;
-#[cfg(feature = "modbus")]
-pub(crate) mod modbus;
-#[cfg(feature = "mqtt")]
+pub mod modbus;
 mod mqtt;
-#[cfg(feature = "opcua")]
-mod opcua;
-pub mod settings;
-#[cfg(feature = "sparkplug")]
+pub mod opcua;
 mod sparkplug;
 
 use millpond_core::time::Span;
 use millpond_env::Mono;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use self::settings::Sources;
-use crate::{Connectors, supervisor::Role::Source};
+use crate::{Connectors, problems::Problems, supervisor::Role::Source};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Sources {
+    /// Devices whose registers the node reads.
+    pub modbus: Vec<modbus::Settings>,
+    /// OPC UA servers to which the node subscribes.
+    pub opcua: Vec<opcua::Settings>,
+    /// Brokers at which the node is a host application for Sparkplug B.
+    pub sparkplug: Vec<sparkplug::Settings>,
+    /// Other MQTT brokers to which the node subscribes.
+    pub mqtt: Vec<mqtt::Settings>,
+    /// Endpoints with metrics in the text format of Prometheus.
+    pub prometheus: Vec<http::Settings>,
+    /// Addresses that respond with JSON or another payload.
+    pub http: Vec<http::Settings>,
+    /// UDP ports for devices that use CoAP.
+    pub coap: Vec<coap::Settings>,
+}
+
+impl Sources {
+    pub(crate) fn problems(&self, check: &mut Problems) {
+        check.each("sources.modbus", &self.modbus, |source, check| source.problems(&self.modbus, check));
+        check.each("sources.opcua", &self.opcua, opcua::Settings::problems);
+        check.each("sources.sparkplug", &self.sparkplug, sparkplug::Settings::problems);
+        check.each("sources.mqtt", &self.mqtt, mqtt::Settings::problems);
+        check.each("sources.prometheus", &self.prometheus, |source, check| source.problems(true, check));
+        check.each("sources.http", &self.http, |source, check| source.problems(false, check));
+        check.each("sources.coap", &self.coap, coap::Settings::problems);
+    }
+}
+
+fn seconds<const N: i64>() -> Span {
+    Span::from_secs(N)
+}
 
 pub(crate) fn start(connectors: &mut Connectors, sources: &Sources) {
     let node = connectors.node.clone();
     #[cfg(feature = "modbus")]
     {
-        let mut buses = std::collections::BTreeMap::<_, modbus::SharedBus>::new();
+        let mut buses = std::collections::BTreeMap::<_, modbus::bus::SharedBus>::new();
         for of in &sources.modbus {
             let bus = buses.entry(&of.url).or_default().clone();
-            connectors.start(Source, &of.name, Box::new(modbus::Modbus::new(&node, of, bus)));
+            connectors.start(Source, &of.name, Box::new(modbus::poller::Modbus::new(&node, of, bus)));
         }
     }
     #[cfg(feature = "opcua")]
     for of in &sources.opcua {
-        connectors.start(Source, &of.name, Box::new(opcua::Opcua(node.clone(), of.clone())));
+        connectors.start(Source, &of.name, Box::new(opcua::subscriber::Opcua(node.clone(), of.clone())));
     }
     #[cfg(feature = "sparkplug")]
     for of in &sources.sparkplug {
-        connectors.start(Source, &of.name, Box::new(sparkplug::Sparkplug(node.clone(), of.clone())));
+        connectors.start(Source, &of.name, Box::new(sparkplug::application::Sparkplug(node.clone(), of.clone())));
     }
     #[cfg(feature = "mqtt")]
     for of in &sources.mqtt {
-        connectors.start(Source, &of.name, Box::new(mqtt::Subscriber(node.clone(), of.clone())));
+        connectors.start(Source, &of.name, Box::new(mqtt::subscriber::Subscriber(node.clone(), of.clone())));
     }
     #[cfg(feature = "http-sources")]
     for (all, is_prometheus) in [(&sources.prometheus, true), (&sources.http, false)] {
@@ -53,13 +80,13 @@ pub(crate) fn start(connectors: &mut Connectors, sources: &Sources) {
             connectors.start(
                 Source,
                 &of.name,
-                Box::new(http::Poller { node: node.clone(), settings: of.clone(), is_prometheus }),
+                Box::new(http::poller::Poller { node: node.clone(), settings: of.clone(), is_prometheus }),
             );
         }
     }
     #[cfg(feature = "coap")]
     for of in &sources.coap {
-        connectors.start(Source, &of.name, Box::new(coap::Coap(node.clone(), of.clone())));
+        connectors.start(Source, &of.name, Box::new(coap::server::Coap(node.clone(), of.clone())));
     }
 }
 
@@ -72,9 +99,9 @@ fn next_due(due: Mono, every: Span, now: Mono) -> Mono {
 #[doc(hidden)]
 pub fn decode_any(bytes: &[u8]) {
     #[cfg(feature = "coap")]
-    coap::decode_any(bytes);
+    coap::server::decode_any(bytes);
     #[cfg(feature = "http-sources")]
-    exposition::samples(&String::from_utf8_lossy(bytes)).for_each(drop);
+    http::exposition::samples(&String::from_utf8_lossy(bytes)).for_each(drop);
     #[cfg(feature = "modbus")]
     modbus::bus::decode_any(bytes);
     #[cfg(feature = "sparkplug")]

@@ -15,11 +15,7 @@ use millpond_actors::{
 };
 use millpond_api::tenants::SiteOfCloud;
 use millpond_cluster::settings::SiteSettings;
-use millpond_connectors::{
-    models::settings as models,
-    sinks::settings::{IcebergSettings, SinkSettings},
-    sources::settings::Sources,
-};
+use millpond_connectors::{IcebergSettings, models, sinks::SinkSpec, sources::Sources};
 use millpond_core::{
     admission::Policy,
     alert::AlertSettings,
@@ -48,7 +44,7 @@ pub struct Config {
     /// Equipment and servers from which the node gets values by other protocols.
     pub sources: Sources,
     /// Other systems to which the node forwards its own events, panes and alerts.
-    pub sinks: Vec<SinkSettings>,
+    pub sinks: Vec<SinkSpec>,
     /// Users and their permissions.
     pub auth: AuthSettings,
     /// Limits on the memory for queries, subscriptions, retained messages and twins, and the share of each login.
@@ -218,7 +214,7 @@ pub struct CloudSettings {
     pub sites: Vec<SiteOfCloud>,
     /// Destinations for records from the sites. Each record is delivered at least once, with a key that identifies
     /// duplicates.
-    pub sinks: Vec<SinkSettings>,
+    pub sinks: Vec<SinkSpec>,
     /// The archive as Apache Iceberg tables.
     pub iceberg: IcebergSettings,
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
 
-use millpond_connectors::sources::settings::RegisterTable;
+use millpond_connectors::sources::modbus::RegisterTable;
 use millpond_payload::tables::{Numbers, Row};
 use toml::Value;
 

@@ -11,8 +11,7 @@ use crate::{
 
 /// Print the sources and sinks that correspond to a configuration of Vector, in TOML
 ///
-/// It translates the sources prometheus_scrape and http_client, and the sinks aws_s3, kafka, nats, prometheus_remote_write and http. Everything else is
-/// listed on stderr.
+/// The guide on connecting servers lists the components that it translates. Everything else is listed on stderr.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:
   millpond import vector vector.toml >> edge.toml")]
@@ -164,9 +163,12 @@ impl Translation {
                 more.extend([("sasl", sasl), ("compression", keys.text_if(&["compression"], |name| name != "lz4"))]);
                 ("kafka", format!("kafka{tls}://{}", keys.text(&["bootstrap_servers"])?))
             }
-            "nats" => ("nats", format!("nats{tls}://{}", keys.text(&["url"])?.replace("nats://", ""))),
             "prometheus_remote_write" => ("prometheus", keys.text(&["endpoint"])?),
             "http" => ("webhook", keys.text(&["uri"])?),
+            // A system that both programs call the same, and whose name is the scheme of its addresses.
+            _ if millpond_connectors::sinks::is_kind(kind) => {
+                (kind, format!("{kind}{tls}://{}", keys.text(&["url"])?.replace(&format!("{kind}://"), "")))
+            }
             _ => return None,
         };
         keys.text_if(&["encoding.codec"], |codec| codec == "json");

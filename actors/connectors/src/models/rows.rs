@@ -6,7 +6,7 @@ use millpond_api::Services;
 use millpond_core::time::Timestamp;
 use millpond_query::Json;
 
-use super::settings::ModelSettings;
+use super::ModelSettings;
 use crate::sinks::load::Message;
 
 #[derive(Default)]

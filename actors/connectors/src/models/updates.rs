@@ -31,11 +31,7 @@ impl Updates<'_> {
 
     /// The version and the content of the model that a rollout has installed.
     fn file(&self) -> StateFile<(String, Bytes)> {
-        StateFile::new(
-            &self.model.setup.node.env,
-            format!("models/{}", self.model.settings.name),
-            Encoding::MessagePack,
-        )
+        StateFile::new(&self.model.node.env, format!("models/{}", self.model.settings.name), Encoding::MessagePack)
     }
 
     async fn installed(&self) -> Result<Option<(String, Bytes)>> {
@@ -46,7 +42,7 @@ impl Updates<'_> {
     pub async fn content(&self) -> Result<Bytes> {
         match self.installed().await? {
             Some((_, content)) => Ok(content),
-            None => configured_files::file(&self.model.setup.node.env, &self.model.settings.file)
+            None => configured_files::file(&self.model.node.env, &self.model.settings.file)
                 .await
                 .map(Bytes::from)
                 .map_err(Error::msg),
@@ -54,7 +50,7 @@ impl Updates<'_> {
     }
 
     async fn report(&self, step: Option<FirmwareStep>, reason: String) -> Option<Offered> {
-        let (node, device_type) = (&self.model.setup.node, self.model.setup.settings.name.clone());
+        let (node, device_type) = (&self.model.node, self.model.name.clone());
         let firmware = Some(&node.services.firmware).filter(|_| self.model.settings.public_key.is_some())?;
         let device = format!("{}.{device_type}", node.settings.node);
         let report =
@@ -68,7 +64,7 @@ impl Updates<'_> {
 
     /// Returns whether there is another model now.
     pub async fn poll(&mut self) -> bool {
-        let now = self.model.setup.node.env.now();
+        let now = self.model.node.env.now();
         if now < self.due {
             return false;
         }
@@ -82,7 +78,7 @@ impl Updates<'_> {
     }
 
     async fn install(&mut self, offer: Offered) -> Result<bool> {
-        let (node, mut content) = (&self.model.setup.node, Vec::new());
+        let (node, mut content) = (&self.model.node, Vec::new());
         let version = match (offer.roll_back_to.as_deref(), offer.signed) {
             (Some(CONFIGURED), _) => CONFIGURED.to_owned(),
             (_, None) => return Ok(false),
@@ -98,7 +94,7 @@ impl Updates<'_> {
                     ensure!(!part.is_empty(), "the file is shorter than the signed one");
                     content.extend(part);
                 }
-                let mut found = signature::describe(&self.model.setup.settings.name, &offered.version, &content);
+                let mut found = signature::describe(&self.model.name, &offered.version, &content);
                 found.signature = offered.signature;
                 ensure!(
                     self.model.settings.public_key.iter().any(|key| signature::is_valid(&found, key)),

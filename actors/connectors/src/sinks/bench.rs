@@ -10,7 +10,7 @@ use millpond_core::{
     value::{Quality, Value, ValueType},
 };
 
-use super::{Setup, format, item::Item, load::Load, settings::SinkSettings};
+use super::{Setup, SinkSpec, format::Encode, item::Item, load::Load};
 use crate::Connectors;
 
 const DEVICES: usize = 10_000;
@@ -20,9 +20,10 @@ impl Connectors {
     ///
     /// # Errors
     /// When a delivery fails, or the destination rejects an event.
-    pub async fn produce(&self, settings: &SinkSettings, events: usize) -> Result<Span> {
-        let setup = Setup { node: self.node.clone(), settings: Arc::new(settings.clone()) };
-        let (mut sink, loads, env) = (setup.open()?, loads(&setup, events), &self.node.env);
+    pub async fn produce(&self, spec: &SinkSpec, events: usize) -> Result<Span> {
+        let setup = Setup { node: self.node.clone(), spec: Arc::new(spec.clone()) };
+        let mut sink = setup.open()?;
+        let (loads, env) = (loads(&setup, sink.encoding(), events), &self.node.env);
         let began = env.now();
         for load in &loads {
             let rejected = sink.deliver(load).await?;
@@ -32,9 +33,9 @@ impl Connectors {
     }
 }
 
-fn loads(setup: &Setup, events: usize) -> Vec<Load> {
+fn loads(setup: &Setup, encode: Encode, events: usize) -> Vec<Load> {
     let metric = Metric { name: "force".into(), value_type: ValueType::F64, unit: "".into() };
-    let (start, encode) = (setup.node.env.wall(), format::of(&setup.settings));
+    let start = setup.node.env.wall();
     let (mut loads, mut load) = (Vec::new(), Load::default());
     for n in 0..events {
         let (round, device) = (n / DEVICES, n % DEVICES);

@@ -2,31 +2,44 @@
 
 pub mod avro;
 pub mod json;
-mod lines;
-mod protobuf;
-mod remote_write;
+pub mod lines;
+pub mod protobuf;
 
-use super::{
-    item::Item,
-    settings::{Format, SinkKind, SinkSettings},
-};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{SinkSpec, item::Item};
+use crate::problems::Problems;
 
 /// Appends an item, or nothing if the format can express none of its values.
 pub type Encode = fn(&Item<'_>, &mut Vec<u8>);
 
-pub fn of(settings: &SinkSettings) -> Encode {
-    match (settings.kind, settings.format) {
-        #[cfg(feature = "postgres")]
-        (SinkKind::Postgres, _) => super::postgres::row,
-        #[cfg(feature = "sparkplug")]
-        (SinkKind::Sparkplug, _) => super::sparkplug::payload,
-        (SinkKind::Prometheus, _) => remote_write::series,
-        (SinkKind::Influxdb, _) | (_, Format::LineProtocol) => lines::line,
-        (SinkKind::File | SinkKind::Webhook, _) | (SinkKind::S3, Format::Json) => json::line,
-        (SinkKind::S3, Format::Protobuf) => protobuf::in_list,
-        (_, Format::Json) => json::object,
-        (_, Format::Msgpack) => json::msgpack,
-        (_, Format::Protobuf) => protobuf::message,
-        (_, Format::Avro) => avro::datum,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Format {
+    #[default]
+    Json,
+    Msgpack,
+    Protobuf,
+    Avro,
+    LineProtocol,
+}
+
+impl Format {
+    /// For an item that is a message of its own.
+    pub fn encoding(self) -> Encode {
+        match self {
+            Format::Json => json::object,
+            Format::Msgpack => json::msgpack,
+            Format::Protobuf => protobuf::message,
+            Format::Avro => avro::datum,
+            Format::LineProtocol => lines::line,
+        }
+    }
+
+    pub fn problems(self, sink: &SinkSpec, check: &mut Problems) {
+        if self == Format::LineProtocol {
+            sink.selection.only_events(check);
+        }
     }
 }

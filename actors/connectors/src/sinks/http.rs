@@ -1,4 +1,4 @@
-//! Sinks that get a POST request for each load: webhooks, InfluxDB and Prometheus.
+//! What the sinks share that send a POST request for each load.
 
 use std::io::Write;
 
@@ -8,41 +8,30 @@ use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use millpond_client::http::{Call, Response};
 
-use super::{Load, Rejected, Setup, Sink, settings::SinkKind};
+use super::{Load, Rejected, Setup, Sink, format::Encode};
 use crate::login;
 
-pub struct Webhook(pub Setup);
-
-#[async_trait]
-impl Sink for Webhook {
-    async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
-        let record = |at| load.message(at).key.rsplit_once('/').unwrap_or_default().0;
-        let key = format!("{}..{}", record(0), record(load.len() - 1));
-        let headers = [("Content-Type", "application/x-ndjson"), ("Idempotency-Key", &key)];
-        post(&self.0, load, &headers, load.bodies.clone()).await?.ok()?;
-        Ok(Rejected::default())
-    }
+/// A database of time series.
+pub struct TimeSeries {
+    pub setup: Setup,
+    pub encode: Encode,
+    pub compress: fn(&[u8]) -> Result<Bytes>,
+    /// Precedes a token in `Authorization`.
+    pub token_scheme: &'static str,
+    pub headers: &'static [(&'static str, &'static str)],
 }
 
-#[cfg(feature = "time-series")]
-pub struct TimeSeries(pub Setup);
-
-#[cfg(feature = "time-series")]
 #[async_trait]
 impl Sink for TimeSeries {
+    fn encoding(&self) -> Encode {
+        self.encode
+    }
+
     /// One invalid sample can make a server reject a whole request, so a rejected request is halved. Samples that it
     /// gets twice replace themselves.
     async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
-        const LINES: &[(&str, &str)] = &[("Content-Type", "text/plain; charset=utf-8"), ("Content-Encoding", "gzip")];
-        const SERIES: &[(&str, &str)] = &[
-            ("Content-Type", "application/x-protobuf"),
-            ("Content-Encoding", "snappy"),
-            ("X-Prometheus-Remote-Write-Version", "0.1.0"),
-        ];
-        let send = async |body: Bytes| match self.0.settings.kind {
-            SinkKind::Influxdb => post(&self.0, load, LINES, gzip(&body)?).await,
-            _ => post(&self.0, load, SERIES, snap::raw::Encoder::new().compress_vec(&body)?.into()).await,
-        };
+        let send =
+            async |body: Bytes| post(&self.setup, load, self.token_scheme, self.headers, (self.compress)(&body)?).await;
         let (mut parts, mut rejected) = (Vec::from_iter(Some(0..load.len())), Rejected::default());
         while let Some(part) = parts.pop() {
             let response = send(load.bodies_of(&part)).await?;
@@ -70,12 +59,17 @@ pub fn gzip(bytes: &[u8]) -> Result<Bytes> {
     Ok(encoder.finish()?.into())
 }
 
-async fn post(Setup { node, settings }: &Setup, load: &Load, own: &[(&str, &str)], body: Bytes) -> Result<Response> {
-    let scheme = if settings.kind == SinkKind::Influxdb { "Token" } else { "Bearer" };
-    let mut headers = Vec::from_iter(settings.headers.clone());
-    headers.extend(login::authorization(&node.env, &settings.login, scheme).await?);
+pub async fn post(
+    Setup { node, spec }: &Setup,
+    load: &Load,
+    scheme: &str,
+    own: &[(&str, &str)],
+    body: Bytes,
+) -> Result<Response> {
+    let mut headers = Vec::from_iter(spec.headers.clone());
+    headers.extend(login::authorization(&node.env, &spec.login, scheme).await?);
     headers.extend(own.iter().map(|(name, value)| (name.to_string(), value.to_string())));
-    let call = Call { method: "POST", url: settings.target.clone(), headers, body };
-    let client = login::http_client(&node.env, &settings.login, &call.url, load.timeout()).await?;
+    let call = Call { method: "POST", url: spec.target.clone(), headers, body };
+    let client = login::http_client(&node.env, &spec.login, &call.url, load.timeout()).await?;
     Ok(client.fetch(&call, login::RESPONSE_BYTES_MAX).await?)
 }

@@ -1,6 +1,6 @@
 //! Reads the records after a sink's cursors into a load.
 
-use std::{collections::BTreeMap, fmt::Write, ops::ControlFlow};
+use std::{collections::BTreeMap, fmt::Write, ops::ControlFlow, sync::Arc};
 
 use anyhow::Result;
 use millpond_core::{
@@ -22,19 +22,22 @@ use millpond_store::RecordRef;
 use serde_json::json;
 
 use super::{
-    Scope, Setup,
+    Scope,
     cursors::{self, Cursors},
-    format::{self, Encode},
+    format::Encode,
     item::Item,
     load::Load,
     selection::Selection,
 };
+use crate::Node;
 
 /// Maximum number of records of a class in one read of the store.
 const RECORDS_MAX: usize = 4096;
 
 pub struct Reader {
-    setup: Setup,
+    node: Arc<Node>,
+    /// Of the sink or model.
+    name: String,
     scope: Scope,
     items: Items,
     pub cursors: Cursors,
@@ -52,10 +55,16 @@ struct Notes {
 }
 
 impl Reader {
-    pub fn new(setup: &Setup, scope: Scope, cursors: Cursors) -> Reader {
-        let (selection, encode) = (Selection::new(&setup.settings), format::of(&setup.settings));
+    pub fn new(
+        node: &Arc<Node>,
+        name: &str,
+        selection: Selection,
+        encode: Encode,
+        scope: Scope,
+        cursors: Cursors,
+    ) -> Reader {
         let items = Items { selection, encode, load: Load::default() };
-        Reader { setup: setup.clone(), scope, items, cursors, notes: BTreeMap::new(), turn: 0 }
+        Reader { node: node.clone(), name: name.to_owned(), scope, items, cursors, notes: BTreeMap::new(), turn: 0 }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -87,12 +96,12 @@ impl Reader {
     }
 
     fn wants(&self, journal: &Ready) -> bool {
-        self.items.selection.has_site(&self.setup.node.site(&journal.site))
+        self.items.selection.has_site(&self.node.site(&journal.site))
     }
 
     /// Adds whole records until the load has `bytes`, and returns whether it has. Results go first. Blocks.
     pub fn read(&mut self, mut journals: Vec<Ready>, bytes: usize) -> Result<bool> {
-        self.items.selection.define(&self.setup.node.definitions.now().device_types);
+        self.items.selection.define(&self.node.definitions.now().device_types);
         journals.retain(|journal| self.wants(journal));
         self.turn = (self.turn + 1) % journals.len().max(1);
         journals.rotate_left(self.turn);
@@ -149,8 +158,8 @@ impl Reader {
 
     fn lose(&self, records: u64, why: &str) {
         if records > 0 {
-            let name = &self.setup.settings.name;
-            self.setup.node.metrics.sink_lost.with_label_values(&[name]).inc_by(records);
+            let name = &self.name;
+            self.node.metrics.sink_lost.with_label_values(&[name]).inc_by(records);
             tracing::error!(name, records, why, "the sink does not get some records");
         }
     }
@@ -296,9 +305,12 @@ mod tests {
 
     #[test]
     fn excluded_and_forgotten_events_are_not_forwarded_and_the_others_keep_their_keys() {
-        let settings = toml::from_str("name = 'a'\nkind = 'file'\ntarget = 'a.jsonl'").unwrap();
-        let mut items =
-            Items { selection: Selection::new(&settings), encode: format::of(&settings), load: Load::default() };
+        let settings = toml::from_str("").unwrap();
+        let mut items = Items {
+            selection: Selection::new(&settings, &[Class::Raw]),
+            encode: crate::sinks::format::json::line,
+            load: Load::default(),
+        };
         let mut builder = BatchBuilder::default();
         for (device, seq) in [("press", 1), ("press", 2), ("oven", 2), ("badge", 1)] {
             builder.begin(device);

@@ -8,11 +8,56 @@ use millpond_core::{
     schema::{DeviceTypeSpec, Pattern},
     value::Value,
 };
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use super::settings::{SinkKind, SinkSettings};
+use crate::problems::Problems;
 
 /// In `mask`, it stands for the names of devices.
 const DEVICE: &str = "device";
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SelectionSettings {
+    /// Classes of records to deliver: `alert`, `pane`, `raw`. Default: all three, unless the kind names others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub classes: Option<Vec<Class>>,
+    /// Sites whose records are delivered; `*` stands for any run of characters. Default: all.
+    #[serde(default = "all")]
+    pub sites: Vec<String>,
+    /// The same for the tenants of the sites in `cloud.sites`. Default: all.
+    #[serde(default = "all")]
+    pub tenants: Vec<String>,
+    /// The same for their regions. Default: all.
+    #[serde(default = "all")]
+    pub regions: Vec<String>,
+    /// The same for devices, and for the keys of panes and alerts. Default: all.
+    #[serde(default = "all")]
+    pub devices: Vec<String>,
+    /// The same for their types, as this node defines them. Default: all.
+    #[serde(default = "all")]
+    pub device_types: Vec<String>,
+    /// The same for metrics. Default: all.
+    #[serde(default = "all")]
+    pub metrics: Vec<String>,
+    /// Metrics whose values are replaced by tokens, and `device` for the names of devices. Default: empty.
+    #[serde(default)]
+    pub mask: Vec<String>,
+    /// A secret of at least 16 characters, required with `mask`. With the same secret, equal values get equal tokens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mask_key: Option<String>,
+}
+
+impl SelectionSettings {
+    /// For sinks that cannot express panes and alerts.
+    pub(super) fn only_events(&self, check: &mut Problems) {
+        let are_events = self.classes.iter().flatten().all(|class| *class == Class::Raw);
+        check.that(are_events, "classes", "this format only has events", "use [\"raw\"]");
+    }
+}
+
+pub fn all() -> Vec<String> {
+    vec!["*".to_owned()]
+}
 
 struct Patterns(Vec<Pattern>);
 
@@ -40,12 +85,8 @@ pub struct Selection {
 }
 
 impl Selection {
-    pub fn new(settings: &SinkSettings) -> Selection {
-        let classes = settings.classes.clone().unwrap_or_else(|| match settings.kind {
-            SinkKind::File | SinkKind::Webhook => vec![Class::Alert, Class::Pane],
-            SinkKind::Influxdb | SinkKind::Prometheus | SinkKind::Sparkplug => vec![Class::Raw],
-            _ => vec![Class::Alert, Class::Pane, Class::Raw],
-        });
+    pub fn new(settings: &SelectionSettings, default_classes: &[Class]) -> Selection {
+        let classes = settings.classes.as_deref().unwrap_or(default_classes);
         Selection {
             classes: Class::ALL.into_iter().filter(|class| classes.contains(class)).collect(),
             places: [&settings.sites, &settings.tenants, &settings.regions].map(|texts| Patterns::new(texts)),

@@ -8,7 +8,8 @@ use millpond_env::Env;
 use millpond_query::Json;
 use serde_json::{from_value, json};
 
-use super::settings::{Login, OpcuaSecurity, RegisterTable};
+use super::{modbus::RegisterTable, opcua::OpcuaSecurity};
+use crate::login::Login;
 
 pub struct Browse {
     pub url: String,
@@ -121,10 +122,11 @@ impl Browse {
     async fn http(&self, env: &Env) -> Result<Offer> {
         use millpond_payload::{Conventions, Delivery, PayloadDecoder};
         let settings = from_value(json!({ "name": "", "url": self.url, "login": self.login }))?;
-        let (body, columns) = (super::http::get(env, &settings, "*/*").await?, &["metric", "value"]);
+        let (body, columns) = (super::http::poller::get(env, &settings, "*/*").await?, &["metric", "value"]);
         let text = String::from_utf8_lossy(&body);
-        let mut rows =
-            Vec::from_iter(super::exposition::samples(&text).flatten().map(|of| vec![json!(of.name), json!(of.value)]));
+        let mut rows = Vec::from_iter(
+            super::http::exposition::samples(&text).flatten().map(|of| vec![json!(of.name), json!(of.value)]),
+        );
         if !rows.is_empty() {
             return Ok(Offer { section: "prometheus", columns, rows });
         }

@@ -103,6 +103,9 @@ impl Walk<'_> {
         if let Some(variants) = schema.get("oneOf").and_then(Value::as_array) {
             match words(variants) {
                 Some(words) => self.word(&words, node, key),
+                None if schema.get("properties").is_some() => {
+                    self.variant_with_common_keys(schema, variants, node, key)
+                }
                 None => self.variant(variants, node, key),
             }
             return;
@@ -212,16 +215,38 @@ impl Walk<'_> {
         }
     }
 
+    /// A table with keys for all variants, and with those of the variant that one key names.
+    fn variant_with_common_keys(&mut self, schema: &Value, variants: &[Value], node: &mut Node, key: Key<'_>) {
+        let tagged = tagged(variants);
+        let chosen = tagged.iter().find(|(tag, word, _)| node.child(tag).is_some_and(|tag| tag.to_json() == *word));
+        let (Some((tag, _, variant)), Kind::Table(entries)) = (chosen, &mut node.kind) else {
+            self.variant(variants, node, key);
+            return self.table(schema, node, key, None);
+        };
+        let mut whole = schema.clone();
+        whole["additionalProperties"] = false.into();
+        for (name, property) in variant["properties"].as_object().into_iter().flatten() {
+            whole["properties"][name] = property.clone();
+        }
+        entries.retain(|entry| {
+            let property = |variant: &'_ Value| variant["properties"].get(&entry.key).cloned();
+            let owners =
+                Vec::from_iter(tagged.iter().filter_map(|(_, word, variant)| Some((*word, property(variant)?))));
+            let is_of_others = property(&whole).is_none() && !owners.is_empty();
+            // Its default changes nothing, and `config show` of earlier versions prints it for all variants.
+            if is_of_others && owners.iter().all(|(_, property)| property["default"] != entry.node.to_json()) {
+                let words = Value::from_iter(owners.iter().map(|(word, _)| *word));
+                let message = format!("`{}`: only applies to the {tag}s {words}", join(key.name, &entry.key));
+                self.problems.push(Problem::error("MP0306", message).at(entry.node.place.clone()));
+            }
+            !is_of_others
+        });
+        self.table(&whole, node, key, None);
+    }
+
     /// A table whose variant is named by one of its keys.
     fn variant(&mut self, variants: &[Value], node: &mut Node, key: Key<'_>) {
-        let tagged: Vec<(&str, &str, &Value)> = variants
-            .iter()
-            .filter_map(|variant| {
-                let properties = variant.get("properties")?.as_object()?;
-                let (tag, word) = properties.iter().find_map(|(tag, p)| Some((tag, p.get("const")?.as_str()?)))?;
-                Some((tag.as_str(), word, variant))
-            })
-            .collect();
+        let tagged = tagged(variants);
         let Some((tag, _, _)) = tagged.first().copied() else { return };
         let words: Vec<&str> = tagged.iter().map(|(_, word, _)| *word).collect();
         if !matches!(node.kind, Kind::Table(_)) {
@@ -289,6 +314,15 @@ impl Walk<'_> {
     ) {
         self.problems.push(Problem::error(code, message).at(place.cloned()).label(label).hint(hint));
     }
+}
+
+/// Each variant, after the key and the word that name it.
+pub fn tagged(variants: &[Value]) -> Vec<(&str, &str, &Value)> {
+    let tagged = variants.iter().filter_map(|variant| {
+        let properties = variant.get("properties")?.as_object()?;
+        properties.iter().find_map(|(tag, property)| Some((tag.as_str(), property.get("const")?.as_str()?, variant)))
+    });
+    tagged.collect()
 }
 
 /// Whether a switch stands where it is accepted beside what the key mostly has.

@@ -10,11 +10,11 @@ use kafka_protocol::{
 use millpond_env::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::scram::Scram;
+use super::{Sasl, scram::Scram};
 use crate::{
     address::{Address, CONNECT_TIMEOUT},
     login,
-    sinks::{Setup, settings::Sasl},
+    sinks::Setup,
     within,
 };
 
@@ -32,24 +32,24 @@ pub fn checked(code: i16) -> Result<()> {
 }
 
 impl Connection {
-    pub async fn open(setup: &Setup, address: &Address) -> Result<Connection> {
-        let stream = address.connect(&setup.node.env, &setup.settings.login).await?;
+    pub async fn open(setup: &Setup, sasl: Sasl, address: &Address) -> Result<Connection> {
+        let stream = address.connect(&setup.node.env, &setup.spec.login).await?;
         let mut connection = Connection { stream, client_id: setup.client_id().into(), sent: 0 };
-        within(&setup.node.env, CONNECT_TIMEOUT, connection.log_in(setup)).await.context("the login failed")?;
+        within(&setup.node.env, CONNECT_TIMEOUT, connection.log_in(setup, sasl)).await.context("the login failed")?;
         Ok(connection)
     }
 
-    async fn log_in(&mut self, Setup { node, settings }: &Setup) -> Result<()> {
-        let Some(user) = &settings.login.user else { return Ok(()) };
-        let password = login::password(&node.env, &settings.login).await?.unwrap_or_default();
-        let mechanism = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"][settings.sasl as usize];
+    async fn log_in(&mut self, Setup { node, spec }: &Setup, sasl: Sasl) -> Result<()> {
+        let Some(user) = &spec.login.user else { return Ok(()) };
+        let password = login::password(&node.env, &spec.login).await?.unwrap_or_default();
+        let mechanism = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"][sasl as usize];
         let response = self.request(&SaslHandshakeRequest::default().with_mechanism(mechanism.into()), 1).await?;
         checked(response.error_code).with_context(|| format!("the broker offers {:?}", response.mechanisms))?;
-        if settings.sasl == Sasl::Plain {
+        if sasl == Sasl::Plain {
             return self.authenticate(format!("\0{user}\0{password}")).await.map(drop);
         }
         let nonce = blake3::hash(&node.env.entropy.seed("scram")).to_hex();
-        let scram = Scram { sasl: settings.sasl, user, password: &password, nonce: &nonce };
+        let scram = Scram { sasl, user, password: &password, nonce: &nonce };
         let (proof, expected) = scram.respond(&self.authenticate(scram.first()).await?)?;
         ensure!(self.authenticate(proof).await? == expected, "the broker does not know the password");
         Ok(())

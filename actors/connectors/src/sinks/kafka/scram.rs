@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use base64ct::{Base64, Encoding};
 use ring::{digest::digest, hmac, pbkdf2};
 
-use crate::sinks::settings::Sasl;
+use super::Sasl;
 
 pub struct Scram<'a> {
     pub sasl: Sasl,

@@ -15,10 +15,9 @@ use tokio::{
     sync::Mutex,
 };
 
-use super::registers::has_bits;
+use super::{RegisterTable, Settings, registers::has_bits};
 use crate::{
     address::{Address, Scheme},
-    sources::settings::{ModbusSource, RegisterTable},
     within,
 };
 
@@ -83,7 +82,7 @@ pub enum Port {
 }
 
 impl Port {
-    pub fn of(settings: &ModbusSource) -> Result<Port> {
+    pub fn of(settings: &Settings) -> Result<Port> {
         let network =
             |scheme, proto| Ok(Port::Network(Address::parse(&settings.url, Scheme(scheme, 502, 502))?, proto));
         match settings.url.split_once("://") {
@@ -109,7 +108,7 @@ fn mode(text: &str) -> Option<SerialMode> {
 
 pub struct Device {
     pub env: Env,
-    pub settings: ModbusSource,
+    pub settings: Settings,
     pub bus: SharedBus,
 }
 

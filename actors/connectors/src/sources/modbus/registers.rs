@@ -3,7 +3,7 @@
 use millpond_payload::Datum;
 use millpond_query::Json;
 
-use crate::sources::settings::{
+use super::{
     ByteOrder, Register, RegisterTable,
     RegisterType::{self, *},
 };

@@ -13,7 +13,7 @@ use opcua_types::{
     ReferenceTypeId, TimestampsToReturn, Variant,
 };
 
-use crate::sources::settings::OpcuaSource;
+use super::Settings;
 
 /// Small servers accept no more nodes in a request.
 pub const PER_REQUEST: usize = 100;
@@ -122,7 +122,7 @@ pub async fn below(session: &Session, place: &str) -> Result<Vec<Found>> {
     Ok(found)
 }
 
-pub async fn variables(session: &Session, settings: &OpcuaSource) -> Result<Vec<Variable>> {
+pub async fn variables(session: &Session, settings: &Settings) -> Result<Vec<Variable>> {
     let mut variables = Vec::new();
     for (name, place) in &settings.variables {
         let id = resolve(session, place).await?;

@@ -8,12 +8,8 @@ use millpond_env::Env;
 use opcua_client::{ClientBuilder, IdentityToken, Session};
 use opcua_types::{MessageSecurityMode, StatusCode};
 
-use crate::{
-    address::CONNECT_TIMEOUT,
-    login,
-    sources::settings::{OpcuaSecurity, OpcuaSource},
-    unblock, within,
-};
+use super::{OpcuaSecurity, Settings};
+use crate::{address::CONNECT_TIMEOUT, login, unblock, within};
 
 /// The first client creates the certificate that all use.
 static CERTIFICATE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -21,7 +17,7 @@ static CERTIFICATE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 /// Runs `work` until it returns or the connection is lost. `data` is the data directory.
 pub async fn with<T, F: Future<Output = Result<T>>>(
     env: &Env,
-    settings: &OpcuaSource,
+    settings: &Settings,
     data: &Path,
     work: impl FnOnce(Arc<Session>) -> F,
 ) -> Result<T> {

@@ -9,14 +9,16 @@ use millpond_core::value::Value;
 use millpond_payload::Datum;
 use prost::Message;
 
-use super::{Load, Rejected, Setup, Sink, item::Item, mqtt::is_in_level};
+use super::Settings;
 use crate::{
     address::connect_mqtt,
+    sinks::{Load, Rejected, Setup, Sink, format::Encode, item::Item, mqtt::publisher::is_in_level},
     sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, SESSION, will},
 };
 
 pub struct EdgeNode {
     setup: Setup,
+    settings: Settings,
     client: Option<Connection>,
     session: u8,
     seq: u8,
@@ -25,7 +27,7 @@ pub struct EdgeNode {
 }
 
 /// The payload of an event, without a sequence number.
-pub fn payload(item: &Item<'_>, out: &mut Vec<u8>) {
+fn payload(item: &Item<'_>, out: &mut Vec<u8>) {
     let at = item.time.as_millis().max(0) as u64;
     let metrics = item.cells.iter().map(|(metric, value)| {
         let value = match *value {
@@ -43,14 +45,14 @@ pub fn payload(item: &Item<'_>, out: &mut Vec<u8>) {
 }
 
 impl EdgeNode {
-    pub fn new(setup: Setup) -> EdgeNode {
+    pub fn new(setup: Setup, settings: Settings) -> EdgeNode {
         // The death of the last process should not match the birth of this one.
         let session = setup.node.env.entropy.seed("sparkplug")[0];
-        EdgeNode { setup, client: None, session, seq: 0, devices: BTreeMap::new() }
+        EdgeNode { setup, settings, client: None, session, seq: 0, devices: BTreeMap::new() }
     }
 
     fn topic(&self, kind: &str) -> String {
-        let named = self.setup.settings.topic.as_deref().and_then(|topic| topic.split_once('/'));
+        let named = self.settings.topic.as_deref().and_then(|topic| topic.split_once('/'));
         let (group, node) = named.unwrap_or(("millpond", &self.setup.node.settings.node));
         format!("{NAMESPACE}/{group}/{kind}/{node}")
     }
@@ -68,8 +70,8 @@ impl EdgeNode {
         let death = Payload { timestamp: Some(self.now()), metrics: vec![self.session_metric()], ..Payload::default() };
         let will = will(&self.topic("NDEATH"), death.encode_to_vec(), false);
         let options = Options { client_id: self.setup.client_id(), will, ..Options::default() };
-        let (commands, Setup { node, settings }) = (self.topic("NCMD"), &self.setup);
-        let client = connect_mqtt(&node.env, &settings.target, &settings.login, options).await?;
+        let (commands, Setup { node, spec }) = (self.topic("NCMD"), &self.setup);
+        let client = connect_mqtt(&node.env, &spec.target, &spec.login, options).await?;
         self.client.insert(client).session().subscribe(&[commands]);
         self.publish_births();
         Ok(())
@@ -109,6 +111,10 @@ impl EdgeNode {
 
 #[async_trait]
 impl Sink for EdgeNode {
+    fn encoding(&self) -> Encode {
+        payload
+    }
+
     /// Sparkplug requires QoS 0. The response to a ping shows that the broker has read the messages before it.
     async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
         if self.client.is_none() {

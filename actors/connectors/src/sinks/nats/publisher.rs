@@ -12,14 +12,17 @@ use millpond_query::Json;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use super::{
-    Load, Rejected, Setup, Sink,
-    arrays::{self, Array},
-    load::Message,
-};
+use super::{SCHEME, Settings};
 use crate::{
-    address::{Address, CONNECT_TIMEOUT, NATS},
-    login, within,
+    address::{Address, CONNECT_TIMEOUT},
+    login,
+    sinks::{
+        Load, Rejected, Setup, Sink,
+        arrays::{self, Array},
+        format::Encode,
+        load::Message,
+    },
+    within,
 };
 
 /// Messages are written in groups of this size, and two groups can be unconfirmed.
@@ -35,6 +38,7 @@ const TOO_LARGE: u64 = 10054;
 
 pub struct Nats {
     setup: Setup,
+    settings: Settings,
     /// With the time of its last use.
     connection: Option<(Connection, Mono)>,
     /// A stream does not announce its limit, so this shrinks when it refuses an array.
@@ -48,20 +52,24 @@ struct Connection {
 }
 
 impl Nats {
-    pub fn new(setup: Setup) -> Nats {
-        Nats { setup, connection: None, array_bytes_max: usize::MAX }
+    pub fn new(setup: Setup, settings: Settings) -> Nats {
+        Nats { setup, settings, connection: None, array_bytes_max: usize::MAX }
     }
 }
 
 #[async_trait]
 impl Sink for Nats {
+    fn encoding(&self) -> Encode {
+        self.settings.format.encoding()
+    }
+
     async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
         let env = &self.setup.node.env;
         let mut connection = match self.connection.take() {
             Some((connection, used)) if env.now().since(used) < PAUSE_MAX => connection,
             _ => Connection::open(&self.setup).await?,
         };
-        let publish = connection.publish(&self.setup, load, &mut self.array_bytes_max);
+        let publish = connection.publish(&self.setup, &self.settings, load, &mut self.array_bytes_max);
         let rejected = within(env, load.timeout(), publish).await?;
         self.connection = Some((connection, env.now()));
         Ok(rejected)
@@ -70,8 +78,8 @@ impl Sink for Nats {
 
 impl Connection {
     async fn open(setup: &Setup) -> Result<Connection> {
-        let (env, login) = (&setup.node.env, &setup.settings.login);
-        let address = Address::parse(&setup.settings.target, NATS)?;
+        let (env, login) = (&setup.node.env, &setup.spec.login);
+        let address = Address::parse(&setup.spec.target, SCHEME)?;
         let (host, stream) = address.connect_plain(env).await?;
         let mut stream = BufReader::new(stream);
         let info = within(env, CONNECT_TIMEOUT, line(&mut stream)).await?;
@@ -98,13 +106,19 @@ impl Connection {
         Ok(self.stream.flush().await?)
     }
 
-    async fn publish(&mut self, setup: &Setup, load: &Load, array_bytes_max: &mut usize) -> Result<Rejected> {
-        let template = setup.settings.topic.as_deref().unwrap_or("millpond.{class}.{device}");
-        let more: String = setup.settings.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    async fn publish(
+        &mut self,
+        setup: &Setup,
+        settings: &Settings,
+        load: &Load,
+        array_bytes_max: &mut usize,
+    ) -> Result<Rejected> {
+        let template = settings.topic.as_deref().unwrap_or("millpond.{class}.{device}");
+        let more: String = setup.spec.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let headers = format!("NATS/1.0\r\n{more}Nats-Msg-Id: ");
         let subject_of =
             |message: &Message<'_>| message.topic(template, |c| !matches!(c, '.' | '*' | '>') && !c.is_whitespace());
-        let arrays = setup.settings.items_per_message.map(|items_max| {
+        let arrays = settings.items_per_message.map(|items_max| {
             let room = self.payload_max.saturating_sub(headers.len() + ID_BYTES_MAX);
             arrays::join(load.messages(), subject_of, items_max.into(), room.min(*array_bytes_max))
         });

@@ -3,11 +3,6 @@
 //! Each connection has a new session. It subscribes first, then reads the history since the last stored value of each
 //! variable, and then takes the changes that the history did not have.
 
-mod history;
-pub mod nodes;
-pub mod session;
-pub mod values;
-
 use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
@@ -21,14 +16,18 @@ use opcua_types::{
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use self::{history::Marks, nodes::Variable};
 use super::{
-    commands::{Command, Commands},
-    intake::Intake,
-    settings::OpcuaSource,
+    Settings,
+    history::Marks,
+    nodes::{self, Variable},
+    session, values,
 };
 use crate::{
     Node,
+    sources::{
+        commands::{Command, Commands},
+        intake::Intake,
+    },
     supervisor::{Connector, Status},
 };
 
@@ -38,7 +37,7 @@ const WAITING_MAX: usize = 200_000;
 const QUEUE: u32 = 1000;
 const SAVE_EVERY: Span = Span::from_secs(60);
 
-pub struct Opcua(pub Arc<Node>, pub OpcuaSource);
+pub struct Opcua(pub Arc<Node>, pub Settings);
 
 #[async_trait]
 impl Connector for Opcua {
@@ -94,7 +93,7 @@ impl Opcua {
         variables: &[Variable],
         intake: &mut Intake,
     ) -> Result<mpsc::Receiver<(usize, DataValue)>> {
-        let (OpcuaSource { name, every, .. }, (sender, changes)) = (&self.1, mpsc::channel(WAITING_MAX));
+        let (Settings { name, every, .. }, (sender, changes)) = (&self.1, mpsc::channel(WAITING_MAX));
         let mut sender = Some(sender);
         let callback = DataChangeCallback::new(move |value, item| {
             sender.take_if(|sender| sender.try_send((item.client_handle().wrapping_sub(1) as usize, value)).is_err());

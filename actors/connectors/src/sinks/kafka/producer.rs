@@ -3,9 +3,6 @@
 //! A partition has one batch in flight. Its retry has the same sequence numbers, so the broker stores it once. After a
 //! restart the node is a new producer, and consumers recognize the last load by the header `millpond-key`.
 
-mod connection;
-mod scram;
-
 use std::collections::{BTreeMap, VecDeque};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -24,13 +21,13 @@ use kafka_protocol::{
 use millpond_core::time::Span;
 use millpond_env::Mono;
 
-use self::connection::{Connection, checked};
 use super::{
-    Load, Rejected, Setup, Sink,
-    settings::{Acks, Compression},
+    Acks, Compression, SCHEME, Sasl, Settings,
+    connection::{Connection, checked},
 };
 use crate::{
-    address::{Address, KAFKA},
+    address::Address,
+    sinks::{Load, Rejected, Setup, Sink, format::Encode},
     within,
 };
 
@@ -44,6 +41,7 @@ type Partition = (String, i32);
 
 pub struct Kafka {
     setup: Setup,
+    settings: Settings,
     cluster: Option<Cluster>,
     /// Identifier and epoch.
     producer: Option<(i64, i16)>,
@@ -57,6 +55,7 @@ pub struct Kafka {
 struct Cluster {
     since: Mono,
     address: Address,
+    sasl: Sasl,
     any: Connection,
     brokers: BTreeMap<i32, (String, u16)>,
     connections: BTreeMap<i32, Connection>,
@@ -66,14 +65,18 @@ struct Cluster {
 
 #[async_trait]
 impl Sink for Kafka {
+    fn encoding(&self) -> Encode {
+        self.settings.format.encoding()
+    }
+
     async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
         let env = self.setup.node.env.clone();
         let mut cluster = match self.cluster.take() {
             Some(cluster) if env.now().since(cluster.since) < REFRESH_AFTER => cluster,
-            _ => Cluster::open(&self.setup).await?,
+            _ => Cluster::open(&self.setup, self.settings.sasl).await?,
         };
         let work = async {
-            if self.producer.is_none() && self.setup.settings.acks == Acks::All {
+            if self.producer.is_none() && self.settings.acks == Acks::All {
                 let request =
                     InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
                 let response = cluster.any.request(&request, 1).await?;
@@ -96,13 +99,13 @@ impl Sink for Kafka {
 }
 
 impl Kafka {
-    pub fn new(setup: Setup) -> Kafka {
+    pub fn new(setup: Setup, settings: Settings) -> Kafka {
         let (sequences, pending, rejected) = Default::default();
-        Kafka { setup, cluster: None, producer: None, sequences, pending, rejected }
+        Kafka { setup, settings, cluster: None, producer: None, sequences, pending, rejected }
     }
 
     async fn divide(&mut self, cluster: &mut Cluster, load: &Load) -> Result<()> {
-        let template = self.setup.settings.topic.as_deref().unwrap_or("millpond.{class}");
+        let template = self.settings.topic.as_deref().unwrap_or("millpond.{class}");
         let mut divided = BTreeMap::<Partition, (usize, VecDeque<Vec<usize>>)>::new();
         for at in 0..load.len() {
             let message = load.message(at);
@@ -139,7 +142,7 @@ impl Kafka {
                 None => topics.push(TopicProduceData::default().with_name(name(topic)).with_partition_data(vec![data])),
             }
         }
-        let acks = if self.setup.settings.acks == Acks::All { -1 } else { 1 };
+        let acks = if self.settings.acks == Acks::All { -1 } else { 1 };
         let leaders: Vec<i32> = requests.keys().copied().collect();
         for (leader, topics) in requests {
             let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(20_000).with_topic_data(topics);
@@ -186,13 +189,13 @@ impl Kafka {
     }
 
     fn batch(&self, partition: &Partition, load: &Load) -> Result<Bytes> {
-        let Setup { node, settings } = &self.setup;
+        let Setup { node, spec } = &self.setup;
         let (producer_id, producer_epoch) =
             self.producer.unwrap_or((records::NO_PRODUCER_ID, records::NO_PRODUCER_EPOCH));
         let first = self.producer.map_or(records::NO_SEQUENCE, |_| self.sequences.get(partition).copied().unwrap_or(0));
         let bytes = |text: &str| Some(Bytes::copy_from_slice(text.as_bytes()));
         let more: Vec<_> =
-            settings.headers.iter().map(|(name, value)| (StrBytes::from(name.clone()), bytes(value))).collect();
+            spec.headers.iter().map(|(name, value)| (StrBytes::from(name.clone()), bytes(value))).collect();
         // Brokers delete by this time, so with event times a backlog could be deleted on arrival.
         let timestamp = node.env.wall().as_millis();
         let record = |(offset, at): (usize, &usize)| {
@@ -214,7 +217,7 @@ impl Kafka {
                 headers: more.iter().cloned().chain([key]).collect(),
             }
         };
-        let compression = match settings.compression {
+        let compression = match self.settings.compression {
             Some(Compression::None) => records::Compression::None,
             Some(Compression::Gzip) => records::Compression::Gzip,
             Some(Compression::Zstd) => records::Compression::Zstd,
@@ -228,14 +231,14 @@ impl Kafka {
 }
 
 impl Cluster {
-    async fn open(setup: &Setup) -> Result<Cluster> {
-        let (env, mut address) = (&setup.node.env, Address::parse(&setup.settings.target, KAFKA)?);
+    async fn open(setup: &Setup, sasl: Sasl) -> Result<Cluster> {
+        let (env, mut address) = (&setup.node.env, Address::parse(&setup.spec.target, SCHEME)?);
         // A broker that accepts connections but does not work must not be the only one that is tried.
         let first = usize::from(env.entropy.seed("kafka")[0]) % address.servers.len();
         address.servers.rotate_left(first);
-        let any = Connection::open(setup, &address).await?;
+        let any = Connection::open(setup, sasl, &address).await?;
         let (brokers, connections, leaders) = Default::default();
-        Ok(Cluster { since: env.now(), address, any, brokers, connections, leaders })
+        Ok(Cluster { since: env.now(), address, sasl, any, brokers, connections, leaders })
     }
 
     async fn leaders(&mut self, topic: &str) -> Result<&[i32]> {
@@ -259,7 +262,7 @@ impl Cluster {
             Some(connection) => connection,
             None => {
                 let servers = vec![self.brokers.get(&broker).context("a partition has no leader")?.clone()];
-                Connection::open(setup, &Address { servers, ..self.address.clone() }).await?
+                Connection::open(setup, self.sasl, &Address { servers, ..self.address.clone() }).await?
             }
         };
         Ok(self.connections.entry(broker).or_insert(connection))

@@ -10,15 +10,16 @@ use millpond_core::{dead_letter::Reason, schema::Pattern};
 use millpond_env::Env;
 use millpond_payload::Reading;
 
-use super::{exposition, intake::Intake, next_due, settings::HttpSource};
+use super::{Settings, exposition};
 use crate::{
     Node, login,
+    sources::{intake::Intake, next_due},
     supervisor::{Connector, Status},
 };
 
 pub struct Poller {
     pub node: Arc<Node>,
-    pub settings: HttpSource,
+    pub settings: Settings,
     pub is_prometheus: bool,
 }
 
@@ -46,7 +47,7 @@ impl Connector for Poller {
     }
 }
 
-pub async fn get(env: &Env, settings: &HttpSource, accept: &str) -> Result<Bytes> {
+pub async fn get(env: &Env, settings: &Settings, accept: &str) -> Result<Bytes> {
     let mut headers = vec![("Accept".to_owned(), accept.to_owned())];
     headers.extend(settings.headers.clone());
     headers.extend(login::authorization(env, &settings.login, "Bearer").await?);
@@ -55,7 +56,7 @@ pub async fn get(env: &Env, settings: &HttpSource, accept: &str) -> Result<Bytes
     Ok(client.fetch(&call, login::RESPONSE_BYTES_MAX).await?.ok()?)
 }
 
-fn add_samples(intake: &mut Intake, settings: &HttpSource, body: &[u8]) -> Result<()> {
+fn add_samples(intake: &mut Intake, settings: &Settings, body: &[u8]) -> Result<()> {
     let (text, mut malformed) = (String::from_utf8_lossy(body), Vec::new());
     let samples = exposition::samples(&text).filter_map(|sample| sample.map_err(|line| malformed.push(line)).ok());
     let mut readings: Vec<Reading> = samples.collect();

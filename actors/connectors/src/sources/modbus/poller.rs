@@ -1,8 +1,5 @@
 //! Reads the registers of a Modbus device, and writes them on command.
 
-pub mod bus;
-pub mod registers;
-
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -12,16 +9,18 @@ use millpond_env::Mono;
 use millpond_payload::Reading;
 use millpond_query::Json;
 
-pub use self::bus::SharedBus;
-use self::bus::{Device, Illegal};
 use super::{
-    commands::{Command, Commands},
-    intake::Intake,
-    next_due,
-    settings::{ModbusSource, Register},
+    Register, Settings,
+    bus::{Device, Illegal, SharedBus},
+    registers,
 };
 use crate::{
     Node,
+    sources::{
+        commands::{Command, Commands},
+        intake::Intake,
+        next_due,
+    },
     supervisor::{Connector, Status},
 };
 
@@ -42,7 +41,7 @@ struct Group {
 }
 
 impl Modbus {
-    pub fn new(node: &Arc<Node>, settings: &ModbusSource, bus: SharedBus) -> Modbus {
+    pub fn new(node: &Arc<Node>, settings: &Settings, bus: SharedBus) -> Modbus {
         Modbus { node: node.clone(), device: Device { env: node.env.clone(), settings: settings.clone(), bus } }
     }
 

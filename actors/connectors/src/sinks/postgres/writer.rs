@@ -8,10 +8,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_postgres::{Client, Config, NoTls, config::SslMode, error::SqlState};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{Load, Rejected, Setup, Sink, format::json, item::Item};
+use super::{SCHEME, Settings};
 use crate::{
-    address::{Address, POSTGRES},
-    login, within,
+    address::Address,
+    login,
+    sinks::{
+        Load, Rejected, Setup, Sink,
+        format::{Encode, json},
+        item::Item,
+    },
+    within,
 };
 
 const COLUMNS: &str = "key, site, class, device, quality, time, data";
@@ -21,10 +27,14 @@ const DEFINITIONS: &str = "key text COLLATE \"C\" NOT NULL, time timestamptz NOT
 const EPOCH_US: i64 = 946_684_800_000_000;
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
-pub struct Postgres(pub Setup, pub Option<(Client, DropGuard)>);
+pub struct Postgres {
+    pub setup: Setup,
+    pub settings: Settings,
+    pub connection: Option<(Client, DropGuard)>,
+}
 
 /// A row in the binary format of `COPY`.
-pub fn row(item: &Item<'_>, out: &mut Vec<u8>) {
+fn row(item: &Item<'_>, out: &mut Vec<u8>) {
     // The first byte is the version of `jsonb`.
     let mut data = Vec::with_capacity(256);
     data.push(1);
@@ -51,14 +61,18 @@ fn replace_nul(mut json: &mut [u8]) {
 
 #[async_trait]
 impl Sink for Postgres {
+    fn encoding(&self) -> Encode {
+        row
+    }
+
     async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
-        let parts = self.0.settings.table.as_deref().unwrap_or("millpond").split('.');
+        let parts = self.settings.table.as_deref().unwrap_or("millpond").split('.');
         let table = parts.map(|part| format!("\"{}\"", part.replace('"', "\"\""))).collect::<Vec<_>>().join(".");
-        let open = self.1.take().filter(|(client, _)| !client.is_closed());
+        let open = self.connection.take().filter(|(client, _)| !client.is_closed());
         let work = async {
             let (client, guard) = match open {
                 Some(open) => open,
-                None => connect(&self.0, &table).await?,
+                None => connect(&self.setup, &table).await?,
             };
             // Without a transaction, the server would confirm the rows before it commits them.
             client.batch_execute("BEGIN").await?;
@@ -78,7 +92,7 @@ impl Sink for Postgres {
             client.batch_execute("COMMIT").await?;
             Ok((client, guard))
         };
-        self.1 = Some(within(&self.0.node.env, load.timeout(), work).await?);
+        self.connection = Some(within(&self.setup.node.env, load.timeout(), work).await?);
         Ok(Rejected::default())
     }
 }
@@ -97,8 +111,8 @@ async fn copy(client: &Client, table: &str, load: &Load) -> Result<(), tokio_pos
 }
 
 async fn connect(setup: &Setup, table: &str) -> Result<(Client, DropGuard)> {
-    let (env, login) = (&setup.node.env, &setup.settings.login);
-    let address = Address::parse(&setup.settings.target, POSTGRES)?;
+    let (env, login) = (&setup.node.env, &setup.spec.login);
+    let address = Address::parse(&setup.spec.target, SCHEME)?;
     let (host, mut stream) = address.connect_plain(env).await?;
     if address.has_tls {
         stream.write_all(&TLS_REQUEST).await?;

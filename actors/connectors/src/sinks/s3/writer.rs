@@ -8,20 +8,52 @@ use millpond_client::http::Call;
 use millpond_lake::avro;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 
-use super::{
-    Load, Rejected, Setup, Sink, format,
-    http::gzip,
-    settings::{Compression, Format},
+use super::{ObjectCompression, Settings};
+use crate::{
+    login,
+    sinks::{
+        Load, Rejected, Setup, Sink,
+        cursors::{self, Cursors},
+        format::{self, Encode, Format},
+        http::gzip,
+    },
+    unblock,
 };
-use crate::{login, unblock};
 
-pub struct S3(pub Setup);
+pub struct S3 {
+    pub setup: Setup,
+    pub settings: Settings,
+}
+
+impl S3 {
+    /// The file with the end of the last load that was begun.
+    fn planned_path(&self) -> String {
+        format!("sinks/{}.next", self.setup.spec.name)
+    }
+}
 
 #[async_trait]
 impl Sink for S3 {
+    fn encoding(&self) -> Encode {
+        match self.settings.format {
+            Format::Json => format::json::line,
+            Format::Protobuf => format::protobuf::in_list,
+            other => other.encoding(),
+        }
+    }
+
+    /// An object is named after its records. A repeated one must have the same, so that it replaces the first.
+    async fn planned(&mut self) -> Result<Cursors> {
+        cursors::load(&self.setup.node.env, &self.planned_path()).await
+    }
+
+    async fn plan(&mut self, end: &Cursors) -> Result<()> {
+        cursors::save(&self.setup.node.env, &self.planned_path(), end).await
+    }
+
     async fn deliver(&mut self, load: &Load) -> Result<Rejected> {
-        let (env, settings) = (&self.0.node.env, &self.0.settings);
-        let (format, compresses) = (settings.format, settings.compression != Some(Compression::None));
+        let (env, spec, settings) = (&self.setup.node.env, &self.setup.spec, &self.settings);
+        let (format, compresses) = (settings.format, settings.compression != Some(ObjectCompression::None));
         let (bodies, count) = (load.bodies.clone(), load.len());
         let (body, suffix) = unblock(env, move || match format {
             Format::Avro => Ok((avro::file(format::avro::SCHEMA, &[], count, &bodies).into(), "")),
@@ -31,22 +63,22 @@ impl Sink for S3 {
         .await?;
         let extension = ["ndjson", "msgpack", "pb", "avro", "lp"][format as usize];
 
-        let (scheme, rest) = settings.target.split_once("://").unwrap_or_default();
+        let (scheme, rest) = spec.target.split_once("://").unwrap_or_default();
         let (host, path) = rest.split_once('/').context("the address has no bucket")?;
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         let object = format!("{}/{}.{extension}{suffix}", prefix.trim_matches('/'), name(load));
         let region = settings.region.clone().unwrap_or_else(|| "us-east-1".to_owned());
         let bucket = Bucket::new(format!("{scheme}://{host}").parse()?, UrlStyle::Path, bucket.to_owned(), region)?;
-        let secret = login::password(env, &settings.login).await?;
-        let credentials = settings.login.user.clone().zip(secret).map(|(key, secret)| Credentials::new(key, secret));
+        let secret = login::password(env, &spec.login).await?;
+        let credentials = spec.login.user.clone().zip(secret).map(|(key, secret)| Credentials::new(key, secret));
         let mut put = bucket.put_object(credentials.as_ref(), object.trim_start_matches('/'));
-        for (name, value) in &settings.headers {
+        for (name, value) in &spec.headers {
             put.headers_mut().insert(name.to_lowercase(), value);
         }
         let url =
             put.sign_with_time(Duration::from_secs(3600), &jiff::Timestamp::from_millisecond(env.wall().as_millis())?);
-        let call = Call { method: "PUT", url: url.into(), headers: Vec::from_iter(settings.headers.clone()), body };
-        let client = login::http_client(env, &settings.login, &call.url, load.timeout()).await?;
+        let call = Call { method: "PUT", url: url.into(), headers: Vec::from_iter(spec.headers.clone()), body };
+        let client = login::http_client(env, &spec.login, &call.url, load.timeout()).await?;
         client.fetch(&call, login::RESPONSE_BYTES_MAX).await?.ok()?;
         Ok(Rejected::default())
     }

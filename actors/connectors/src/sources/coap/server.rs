@@ -23,7 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::settings::CoapSource;
+use super::Settings;
 use crate::{
     Node,
     supervisor::{Connector, Status},
@@ -36,11 +36,11 @@ const EXCHANGES_MAX: usize = 32_768;
 const EXCHANGE_LIFETIME: Span = Span::from_secs(247);
 const DATAGRAM_BYTES_MAX: usize = 16 << 10;
 
-pub struct Coap(pub Arc<Node>, pub CoapSource);
+pub struct Coap(pub Arc<Node>, pub Settings);
 
 struct Server {
     node: Arc<Node>,
-    settings: CoapSource,
+    settings: Settings,
     socket: Arc<dyn Datagrams>,
     /// The devices that DTLS has identified, by sender.
     identified: BTreeMap<SocketAddr, String>,

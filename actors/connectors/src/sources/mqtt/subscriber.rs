@@ -8,19 +8,20 @@ use millpond_client::mqtt::Options;
 use millpond_core::admission::Sender;
 use millpond_gateway::mqtt::Topics;
 
-use super::{intake::Intake, settings::MqttSource};
+use super::Settings;
 use crate::{
     Node,
     address::connect_mqtt,
+    sources::intake::Intake,
     supervisor::{Connector, Status},
 };
 
-pub struct Subscriber(pub Arc<Node>, pub MqttSource);
+pub struct Subscriber(pub Arc<Node>, pub Settings);
 
 #[async_trait]
 impl Connector for Subscriber {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
-        let Subscriber(node, MqttSource { name, url, login, client_id, topics }) = self;
+        let Subscriber(node, Settings { name, url, login, client_id, topics }) = self;
         let client_id = client_id.clone().unwrap_or_else(|| format!("millpond-{}-{name}", node.settings.node));
         let options = Options { client_id, keep_session: true, manual_acks: true, ..Options::default() };
         let mut client = connect_mqtt(&node.env, url, login, options).await?;

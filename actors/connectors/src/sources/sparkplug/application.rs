@@ -1,8 +1,5 @@
 //! A host application for Sparkplug B.
 
-pub mod host;
-mod repeats;
-
 use std::{convert::Infallible, sync::Arc};
 
 use anyhow::Result;
@@ -14,24 +11,25 @@ use millpond_query::Json;
 use prost::Message;
 use serde_json::json;
 
-use self::{
+use super::{
+    Settings,
     host::{Effect, Host},
     repeats::Repeats,
 };
-use super::{intake::Intake, settings::SparkplugSource};
 use crate::{
     Node,
     address::connect_mqtt,
+    sources::intake::Intake,
     sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, will},
     supervisor::{Connector, Status},
 };
 
-pub struct Sparkplug(pub Arc<Node>, pub SparkplugSource);
+pub struct Sparkplug(pub Arc<Node>, pub Settings);
 
 #[async_trait]
 impl Connector for Sparkplug {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
-        let Sparkplug(node, SparkplugSource { name, url, login, groups }) = self;
+        let Sparkplug(node, Settings { name, url, login, groups }) = self;
         let (env, state_topic) = (&node.env, format!("{NAMESPACE}/STATE/{name}"));
         let since = env.wall().as_millis();
         let state = |online: bool| json!({ "online": online, "timestamp": since }).to_string();

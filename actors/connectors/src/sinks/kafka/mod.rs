@@ -1,0 +1,84 @@
+//! The sink `kafka`.
+
+#[cfg(feature = "kafka")]
+mod connection;
+#[cfg(feature = "kafka")]
+mod producer;
+#[cfg(feature = "kafka")]
+mod scram;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Kind, SinkSpec, format::Format};
+use crate::{
+    address::Scheme,
+    problems::{Problems, feature},
+};
+
+const SCHEME: Scheme = Scheme("kafka", 9092, 9093);
+
+/// Kafka 2.1 and later. `target` is `kafka://HOST:9092,HOST:9092`, or `kafka+tls://…`. Each message has the `headers`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct Settings {
+    /// Encoding of the items. Default: `json`.
+    #[serde(default)]
+    format: Format,
+    /// The topic, with the placeholders `{site}`, `{class}` and `{device}`. Default: `millpond.{class}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
+    /// The replicas that must have a message. Only with `all` the producer is idempotent. Default: `all`.
+    #[serde(default)]
+    acks: Acks,
+    /// The SASL mechanism for `login.user`. Default: `plain`.
+    #[serde(default)]
+    sasl: Sasl,
+    /// Compression of the batches. Default: `snappy`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    compression: Option<Compression>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Acks {
+    #[default]
+    All,
+    Leader,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Sasl {
+    #[default]
+    Plain,
+    #[serde(rename = "scram-sha-256")]
+    ScramSha256,
+    #[serde(rename = "scram-sha-512")]
+    ScramSha512,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Compression {
+    None,
+    Gzip,
+    Snappy,
+    Zstd,
+}
+
+impl Kind for Settings {
+    fn problems(&self, sink: &SinkSpec, check: &mut Problems) {
+        check.built("kind", feature!("kafka"));
+        check.address("target", &sink.target, SCHEME, &sink.login);
+        self.format.problems(sink, check);
+        check.topic(&self.topic, |topic| {
+            topic.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
+        });
+    }
+
+    #[cfg(feature = "kafka")]
+    fn open(&self, setup: super::Setup) -> anyhow::Result<Box<dyn super::Sink>> {
+        Ok(Box::new(producer::Kafka::new(setup, self.clone())))
+    }
+}
