@@ -1,4 +1,4 @@
-//! Delivers this site's records to a cloud. There is one task for each trust file with an uplink.
+//! Delivers this site's records to a cloud. There is one actor for each trust file with an uplink.
 //!
 //! ```text
 //!   own journal ──► feed ────────────────┬─ results ─┐
@@ -17,7 +17,9 @@ mod read;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_actors::supervision::Child;
 use millpond_core::{
     backoff::Backoff,
     ids::Seq,
@@ -25,7 +27,7 @@ use millpond_core::{
     record::{Class, Track},
     time::Span,
 };
-use millpond_env::Mono;
+use millpond_env::{Env, Mono};
 use millpond_proto::{
     RangeSet,
     replication::JournalId,
@@ -75,54 +77,71 @@ const LIVE_PAUSE_MAX: Span = Span::from_secs(5);
 /// How often the head of the journal is sent while nothing changes.
 const HEAD_EVERY: Span = Span::from_secs(5);
 
-pub(crate) async fn deliver(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: CancellationToken) {
-    let retry = Backoff { max: bandwidth::unhurried(&trusted, RETRY.max), ..RETRY };
-    let mut jitter = sites.env.rng(&format!("uplink/{}", trusted.site));
-    let (mut uplink, mut failures) = (0, 0);
-    loop {
-        let begun = sites.env.now();
-        let session = CancellationToken::new();
-        let outcome = tokio::select! {
-            biased;
-            () = ended.cancelled() => Ok(()),
-            outcome = deliver_to(&sites, &trusted, uplink, &session) => outcome,
-            () = choice::earlier_is_up(&sites, &trusted, uplink) => Ok(()),
-        };
-        session.cancel();
-        let next = if outcome.is_ok() { 0 } else { (uplink + 1) % trusted.uplink.len().max(1) };
-        sites.show_upward(&trusted.site, |upward| upward.connected = None);
-        sites.show_unreached(&trusted.site);
-        if ended.is_cancelled() {
-            return;
+/// Connects to a cloud, again after each failure, and owns the tasks of the connection.
+pub(crate) struct UplinkActor {
+    pub sites: Arc<Inner>,
+    pub trusted: Arc<Trusted>,
+}
+
+#[async_trait]
+impl Child for UplinkActor {
+    async fn run(&mut self, env: Env) {
+        let UplinkActor { sites, trusted } = &*self;
+        env.spawn(watch(sites.clone(), trusted.clone()));
+        let retry = Backoff { max: bandwidth::unhurried(trusted, RETRY.max), ..RETRY };
+        let mut jitter = env.rng(&format!("uplink/{}", trusted.site));
+        let (mut uplink, mut failures) = (0, 0);
+        loop {
+            let (begun, session) = (env.now(), CancellationToken::new());
+            let outcome = tokio::select! {
+                biased;
+                outcome = deliver_to(&env, sites, trusted, uplink, &session) => outcome,
+                () = choice::earlier_is_up(sites, trusted, uplink) => Ok(()),
+            };
+            session.cancel();
+            let next = if outcome.is_ok() { 0 } else { (uplink + 1) % trusted.uplink.len().max(1) };
+            self.show_disconnected();
+            if let Err(why) = outcome {
+                let address = trusted.uplink.get(uplink).map(String::as_str).unwrap_or_default();
+                tracing::debug!(cloud = trusted.site, address, why, "the cloud cannot be reached; retrying");
+                sites.show_upward(&trusted.site, |upward| upward.why = why);
+            }
+            uplink = next;
+            if env.now().since(begun) > RETRY.max {
+                failures = 0;
+            }
+            env.sleep(retry.pause(failures, jitter.random())).await;
+            failures += 1;
         }
-        if let Err(why) = outcome {
-            let address = trusted.uplink.get(uplink).map(String::as_str).unwrap_or_default();
-            tracing::debug!(cloud = trusted.site, address, why, "the cloud cannot be reached; retrying");
-            sites.show_upward(&trusted.site, |upward| upward.why = why);
+    }
+
+    async fn panicked(&mut self) {
+        self.show_disconnected();
+    }
+}
+
+impl UplinkActor {
+    fn show_disconnected(&self) {
+        self.sites.show_upward(&self.trusted.site, |upward| upward.connected = None);
+        self.sites.show_unreached(&self.trusted.site);
+    }
+}
+
+impl Drop for UplinkActor {
+    fn drop(&mut self) {
+        // A cloud that is no longer trusted must not reappear in the list.
+        if self.sites.state().upward.contains_key(&self.trusted.site) {
+            self.show_disconnected();
         }
-        uplink = next;
-        if sites.env.now().since(begun) > RETRY.max {
-            failures = 0;
-        }
-        tokio::select! {
-            biased;
-            () = ended.cancelled() => return,
-            () = sites.env.sleep(retry.pause(failures, jitter.random())) => {}
-        }
-        failures += 1;
     }
 }
 
 /// Estimates how long the node can work without the cloud.
-pub(crate) async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: CancellationToken) {
+async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>) {
     let mut endurance = Endurance::default();
     sites.restore_budget(&trusted).await;
     loop {
-        tokio::select! {
-            biased;
-            () = ended.cancelled() => return,
-            () = sites.env.sleep(WATCH_EVERY) => {}
-        }
+        sites.env.sleep(WATCH_EVERY).await;
         sites.save_budget(&trusted).await;
         let own = &sites.own;
         let reader = own.node.reader.clone();
@@ -152,6 +171,7 @@ pub(crate) async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: Cance
 
 /// Delivers over one connection until it closes.
 async fn deliver_to(
+    env: &Env,
     sites: &Arc<Inner>,
     trusted: &Arc<Trusted>,
     uplink: usize,
@@ -166,7 +186,7 @@ async fn deliver_to(
     // The cloud's last response about the records that it has.
     let mut known: Option<Vec<Brought>> = None;
     let mut feeding: BTreeMap<JournalId, Arc<Feeding>> = BTreeMap::new();
-    sites.env.spawn(cloud_definitions::obey(sites.clone(), trusted.clone(), link.clone(), session.child_token()));
+    env.spawn(cloud_definitions::obey(sites.clone(), trusted.clone(), link.clone(), session.child_token()));
     let mut dry: BTreeMap<JournalId, Finished> = BTreeMap::new();
     let least = bandwidth::unhurried(trusted, LOOK_EVERY);
     loop {
@@ -229,7 +249,7 @@ async fn deliver_to(
             });
             for lane in Lane::ALL {
                 if lane != Lane::Live || offer.journal_id == own.journal_id {
-                    sites.env.spawn(feed.clone().run(lane));
+                    env.spawn(feed.clone().run(lane));
                 }
             }
             feeding.insert(offer.journal_id, feed);

@@ -7,6 +7,7 @@ mod other_sites;
 mod planted;
 mod queries;
 mod site;
+mod supervision;
 mod survivors;
 mod twins;
 

@@ -13,8 +13,8 @@ use crate::{Cloud, JournalLine, archive::Archive};
 #[async_trait]
 impl CloudApi for Cloud {
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
-        let mut names = self.0.control.sites();
-        names.extend(self.0.replicas.all().into_iter().map(|(site, _)| site));
+        let mut names = self.inner.control.sites();
+        names.extend(self.inner.replicas.all().into_iter().map(|(site, _)| site));
         names.retain(|site| self.is_of(tenant, site));
         names.sort();
         names.dedup();
@@ -29,7 +29,9 @@ impl CloudApi for Cloud {
         let lines = match self.lines(site).await.filter(|_| self.is_of(tenant, site)) {
             Some(lines) => lines,
             // The site is connected but has not delivered anything yet.
-            None if self.is_of(tenant, site) && self.0.control.sites().iter().any(|known| known == site) => Vec::new(),
+            None if self.is_of(tenant, site) && self.inner.control.sites().iter().any(|known| known == site) => {
+                Vec::new()
+            }
             None => return Err(ApiError::NotFound(format!("there are no records of a site `{site}` here"))),
         };
         Ok(SiteLedger { site: site.to_owned(), rows: lines.into_iter().map(row_of).collect() })
@@ -41,13 +43,13 @@ impl CloudApi for Cloud {
     }
 
     async fn archive_now(&self) -> Result<cloud::Archive, ApiError> {
-        let manifest = self.opened_archive()?.now().await.map_err(ApiError::Failed)?;
+        let manifest = self.opened_archive()?.now(self).await.map_err(ApiError::Failed)?;
         Ok(shown(&manifest, None))
     }
 
     async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError> {
         let tenant = tenant.unwrap_or(DEFAULT_TENANT);
-        let remains = self.opened_archive()?.forget(tenant, device).await.map_err(ApiError::Failed)?;
+        let remains = self.opened_archive()?.forget(self, tenant, device).await.map_err(ApiError::Failed)?;
         Ok(Forgotten {
             device: device.to_owned(),
             tenant: tenant.to_owned(),
@@ -65,9 +67,9 @@ impl CloudApi for Cloud {
         if !(1..=ROWS_MAX).contains(&limit) {
             return Err(ApiError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
         }
-        let (tenant, blocking) = (tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()), self.0.env.blocking.clone());
-        let answer = self.0.env.timeout(LONGEST, async {
-            let _turn = self.0.sql.acquire().await;
+        let (tenant, blocking) = (tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()), self.inner.env.blocking.clone());
+        let answer = self.inner.env.timeout(LONGEST, async {
+            let _turn = self.inner.sql.acquire().await;
             let crate::query::Tiers { journals, archived } = self.tiers(&tenant).await?;
             let unblock = std::sync::Arc::new(move |job| blocking.run(job));
             millpond_sql::answer(millpond_sql::Readings { tenant, journals, archived, unblock }, &sql, limit, &meter)
@@ -88,17 +90,17 @@ impl CloudApi for Cloud {
 
 impl Cloud {
     fn is_of(&self, tenant: Option<&str>, site: &str) -> bool {
-        tenant.is_none_or(|tenant| self.0.settings.site(site).tenant == tenant)
+        tenant.is_none_or(|tenant| self.inner.settings.site(site).tenant == tenant)
     }
 
     fn opened_archive(&self) -> Result<&Archive, ApiError> {
-        self.0.archive.as_deref().ok_or_else(|| ApiError::Invalid("this cloud has no archive".into()))
+        self.inner.archive.as_deref().ok_or_else(|| ApiError::Invalid("this cloud has no archive".into()))
     }
 
     async fn site_row(&self, site: String) -> SiteOfCloud {
         let lines = self.lines(&site).await.unwrap_or_default();
         let sum = |part: fn(&Line) -> u64| lines.iter().map(|line| part(&line.line)).sum::<u64>();
-        let known = self.0.settings.site(&site);
+        let known = self.inner.settings.site(&site);
         SiteOfCloud {
             tenant: known.tenant,
             region: known.region,
@@ -109,7 +111,7 @@ impl Cloud {
             delivered: sum(|line| line.delivered),
             at_site: sum(|line| line.at_site),
             missing: sum(|line| line.missing),
-            definitions: self.0.control.applied(&site),
+            definitions: self.inner.control.applied(&site),
             site,
         }
     }

@@ -7,10 +7,7 @@
 //! Only the manifest of the lake determines which records are archived. Therefore a query finds each record exactly
 //! once: in the lake if the manifest lists it, otherwise in the replicas.
 
-use std::{
-    ops::ControlFlow,
-    sync::{Arc, OnceLock, Weak},
-};
+use std::{ops::ControlFlow, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_actors::journal::ages::Ages;
@@ -29,7 +26,7 @@ use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::sync::{Mutex, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cloud, Consumer, Inner, Settings, site::SiteMsg};
+use crate::{Cloud, Consumer, Settings, site::SiteMsg};
 
 /// Maximum number of events, and of bytes of blocks, that are moved with one manifest.
 const EVENTS_MAX: usize = 100_000;
@@ -57,8 +54,6 @@ pub struct Archive {
     ages: Arc<Ages>,
     settings: Settings,
     lake: Lake,
-    /// The cloud to which the archive belongs. Weak, because the cloud holds the archive.
-    cloud: OnceLock<Weak<Inner>>,
     metrics: Metrics,
     /// Only one change of the lake at a time.
     writing: Mutex<()>,
@@ -99,23 +94,16 @@ impl Archive {
         registry: &Registry,
     ) -> Result<Archive, prometheus::Error> {
         let metrics = Metrics::new(registry)?;
-        let (cloud, writing, ended) = (OnceLock::new(), Mutex::new(()), CancellationToken::new());
-        Ok(Archive { env, ages, settings, lake, cloud, metrics, writing, ended })
+        let (writing, ended) = (Mutex::new(()), CancellationToken::new());
+        Ok(Archive { env, ages, settings, lake, metrics, writing, ended })
     }
 
     pub fn lake(&self) -> &Lake {
         &self.lake
     }
 
-    fn cloud(&self) -> Result<Cloud, String> {
-        let cloud = self.cloud.get().ok_or("the cloud is starting")?;
-        Ok(Cloud(cloud.upgrade().ok_or("the cloud is stopping")?))
-    }
-
     /// Runs until it is stopped.
     pub(super) async fn run(self: Arc<Self>, cloud: Cloud) {
-        let _ = self.cloud.set(cloud.downgrade());
-        drop(cloud);
         while let Err(error) = self.look_again().await {
             self.failed("the archive could not be read", &error.to_string());
             tokio::select! {
@@ -131,7 +119,7 @@ impl Archive {
                 () = self.ended.cancelled() => return,
                 () = self.env.sleep(self.settings.archive_every) => {}
             }
-            if let Err(why) = self.move_all().await {
+            if let Err(why) = self.move_all(&cloud).await {
                 self.failed("events could not be archived", &why);
                 self.env.sleep(PAUSE).await;
                 continue;
@@ -167,14 +155,13 @@ impl Archive {
     /// # Errors
     /// A description, when the object store or a replica could not be read or written. Events that were moved before
     /// the error stay in the lake.
-    pub async fn move_all(&self) -> Result<(), String> {
-        let cloud = &self.cloud()?;
+    pub async fn move_all(&self, cloud: &Cloud) -> Result<(), String> {
         let _writing = self.writing.lock().await;
         let mut manifest = self.lake.refresh().await.map_err(|error| error.to_string())?;
         loop {
             let mut load = Load::default();
             let mut journal_ids: Vec<(String, JournalId)> = Vec::new();
-            for (site, _) in cloud.0.replicas.all() {
+            for (site, _) in cloud.inner.replicas.all() {
                 let Some(archivable) = archivable(cloud, &site).await else { continue };
                 for journal_id in archivable {
                     if load.is_full() || self.ended.is_cancelled() {
@@ -252,8 +239,8 @@ impl Archive {
     ///
     /// # Errors
     /// A description, when the object store could not be read or written.
-    pub async fn now(&self) -> Result<Arc<Manifest>, String> {
-        self.move_all().await?;
+    pub async fn now(&self, cloud: &Cloud) -> Result<Arc<Manifest>, String> {
+        self.move_all(cloud).await?;
         self.keep_in_order().await?;
         Ok(self.lake.manifest())
     }
@@ -265,14 +252,13 @@ impl Archive {
     /// # Errors
     /// A description, when the object store could not be read or written, or when rows of the device remain in files
     /// that count. Repeat the call in that case.
-    pub async fn forget(&self, tenant: &str, device: &str) -> Result<Vec<Remains>, String> {
-        let cloud = &self.cloud()?;
+    pub async fn forget(&self, cloud: &Cloud, tenant: &str, device: &str) -> Result<Vec<Remains>, String> {
         // The cause may name a file of another tenant.
-        self.move_all().await.map_err(|why| {
+        self.move_all(cloud).await.map_err(|why| {
             self.failed("events could not be archived", &why);
             "the newest events could not be archived: see the log of the cloud"
         })?;
-        for (site, _) in cloud.0.replicas.all() {
+        for (site, _) in cloud.inner.replicas.all() {
             if self.settings.site(&site).tenant != tenant {
                 continue;
             }

@@ -77,12 +77,14 @@ impl Cloud {
     pub async fn devices(&self, tenant: Option<&str>) -> Result<Vec<Json>, ApiError> {
         let tenants = match tenant {
             Some(tenant) => BTreeSet::from([tenant.to_owned()]),
-            None => self.0.replicas.all().into_iter().map(|(site, _)| self.0.settings.site(&site).tenant).collect(),
+            None => {
+                self.inner.replicas.all().into_iter().map(|(site, _)| self.inner.settings.site(&site).tenant).collect()
+            }
         };
         let border = self.border()?;
         let mut rows = Vec::new();
         for tenant in tenants {
-            let mut devices = self.0.devices.of(|site| self.0.settings.site(site).tenant == tenant);
+            let mut devices = self.inner.devices.of(|site| self.inner.settings.site(site).tenant == tenant);
             if let Some((lake, manifest)) = &border {
                 for stone in manifest.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
                     devices.remove(&*stone.device);
@@ -114,7 +116,7 @@ impl Cloud {
                 Ok(all)
             })
         };
-        let mut names = self.0.env.unblock(read).await.unwrap_or(Err(ApiError::Unavailable))?;
+        let mut names = self.inner.env.unblock(read).await.unwrap_or(Err(ApiError::Unavailable))?;
         if let Some((_, manifest)) = &archived {
             let files = manifest.files.iter().filter(|file| *file.tenant == *tenant);
             let columns = files.filter_map(|file| manifest.shapes.get(&file.shape)).flatten();

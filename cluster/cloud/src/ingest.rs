@@ -62,13 +62,13 @@ pub(super) async fn answer(
                 Ok(stream) => stream,
                 Err(receipt) => {
                     if replies.send(wire::encode(&receipt)).await.is_ok() {
-                        cloud.0.env.sleep(RETRY).await;
+                        cloud.inner.env.sleep(RETRY).await;
                         replies.finish();
                     }
                     return;
                 }
             };
-            let spans = DeliverySpans::new(cloud.0.tracer.clone(), site, lane);
+            let spans = DeliverySpans::new(cloud.inner.tracer.clone(), site, lane);
             let read = read(cloud, site, more, |delivery, credit| {
                 if let Delivery::Sent(sent) = &delivery {
                     spans.receive(sent);
@@ -89,8 +89,8 @@ pub(super) async fn answer(
             let _ = actor.cast(SiteMsg::End(stream));
         }
         Question::Stamps { origin, incarnation, at } => {
-            let reader = cloud.0.replicas.reader(site, JournalId { origin, incarnation });
-            let found = cloud.0.env.unblock(move || match reader {
+            let reader = cloud.inner.replicas.reader(site, JournalId { origin, incarnation });
+            let found = cloud.inner.env.unblock(move || match reader {
                 Some(reader) => lineage::stamps(&reader, &at).ok(),
                 None => Some(vec![None; at.len().min(PROBES_MAX)]),
             });
@@ -99,7 +99,7 @@ pub(super) async fn answer(
                 replies.finish();
             }
         }
-        Question::Obey { .. } => cloud.0.control.clone().tell(site, from, more, replies).await,
+        Question::Obey { .. } => cloud.inner.control.clone().tell(site, from, more, replies).await,
         Question::Offers { .. } | Question::Range { .. } | Question::Firmware(_) | Question::Audit(_) => {
             if replies.send(wire::encode(&Answer::Unknown)).await.is_ok() {
                 replies.finish();
@@ -126,7 +126,7 @@ async fn read(
             Ok(delivery) => delivery,
             Err(error) => {
                 tracing::debug!(site, %error, "malformed delivery");
-                cloud.0.metrics.refused.with_label_values(&[site]).inc();
+                cloud.inner.metrics.refused.with_label_values(&[site]).inc();
                 return;
             }
         };

@@ -28,10 +28,7 @@ mod root;
 mod site;
 mod summaries;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_actors::{DataPlaneHandle, journal::ages::Ages, monitoring::traces::Tracer};
@@ -120,7 +117,10 @@ pub struct Parts {
 
 /// The cloud part of a node.
 #[derive(Clone)]
-pub struct Cloud(Arc<Inner>);
+pub struct Cloud {
+    inner: Arc<Inner>,
+    root: ActorRef<RootMsg>,
+}
 
 pub(crate) struct Inner {
     env: Env,
@@ -141,7 +141,6 @@ pub(crate) struct Inner {
     #[cfg(feature = "sql")]
     sql: tokio::sync::Semaphore,
     control: Arc<Control>,
-    root: std::sync::OnceLock<ActorRef<RootMsg>>,
 }
 
 impl Inner {
@@ -200,7 +199,7 @@ impl Cloud {
         parts: Parts,
     ) -> Result<Cloud, CloudError> {
         let (env, registry) = (running.env.clone(), &running.registry);
-        let (metrics, root) = (Metrics::new(registry)?, std::sync::OnceLock::new());
+        let metrics = Metrics::new(registry)?;
         let Parts { store, mut consumers } = parts;
         let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
         windows.say().await;
@@ -235,18 +234,16 @@ impl Cloud {
             #[cfg(feature = "sql")]
             sql: tokio::sync::Semaphore::new(1),
             control,
-            root,
         });
         let started = Actor::spawn(None, root::Root, inner.clone()).await;
         let (root, _) = started.map_err(|error| CloudError::Actor(error.to_string()))?;
-        let _ = inner.root.set(root);
-        let cloud = Cloud(inner);
+        let cloud = Cloud { inner, root };
         // Results that were delivered before the restart are applied.
-        for (site, _) in cloud.0.replicas.all() {
+        for (site, _) in cloud.inner.replicas.all() {
             cloud.site(&site).await;
         }
-        if let Some(archive) = &cloud.0.archive {
-            cloud.0.env.spawn(archive.clone().run(cloud.clone()));
+        if let Some(archive) = &cloud.inner.archive {
+            cloud.inner.env.spawn(archive.clone().run(cloud.clone()));
         }
         Ok(cloud)
     }
@@ -255,13 +252,9 @@ impl Cloud {
         self.0.archive.as_ref().map(|archive| archive.lake().clone())
     }
 
-    fn downgrade(&self) -> Weak<Inner> {
-        Arc::downgrade(&self.0)
-    }
-
     async fn site(&self, site: &str) -> Option<ActorRef<SiteMsg>> {
         let (reply, answer) = oneshot::channel();
-        self.0.root.get()?.cast(RootMsg::Site { site: site.to_owned(), reply }).ok()?;
+        self.root.cast(RootMsg::Site { site: site.to_owned(), reply }).ok()?;
         answer.await.ok()?
     }
 
@@ -281,9 +274,7 @@ impl Cloud {
             archive.stop();
         }
         self.0.control.stop();
-        if let Some(root) = self.0.root.get() {
-            let _ = root.stop_and_wait(None, None).await;
-        }
+        let _ = self.root.stop_and_wait(None, None).await;
     }
 }
 
@@ -291,7 +282,7 @@ impl Cloud {
 impl Feed for Cloud {
     async fn journals(&self) -> Vec<Ready> {
         let mut journals = Vec::new();
-        for (site, _) in self.0.replicas.all() {
+        for (site, _) in self.inner.replicas.all() {
             let (reply, answer) = oneshot::channel();
             if self.site(&site).await.is_some_and(|actor| actor.cast(SiteMsg::Ready(reply)).is_ok()) {
                 journals.extend(answer.await.unwrap_or_default());
@@ -301,13 +292,13 @@ impl Feed for Cloud {
     }
 
     fn forwarded(&self, sink: &str, through: Forwarded) {
-        self.0.forwarded.lock().insert(sink.to_owned(), through);
+        self.inner.forwarded.lock().insert(sink.to_owned(), through);
     }
 }
 
 impl Intake for Cloud {
     fn asked(&self, site: &str, from: Origin, question: Question, more: ReplyFrames, replies: Replies) {
         let (cloud, site) = (self.clone(), site.to_owned());
-        self.0.env.spawn(async move { ingest::answer(&cloud, &site, from, question, more, replies).await });
+        self.inner.env.spawn(async move { ingest::answer(&cloud, &site, from, question, more, replies).await });
     }
 }

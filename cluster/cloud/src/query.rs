@@ -38,7 +38,7 @@ impl Cloud {
         let Tiers { journals, archived } = self.tiers(&tenant).await?;
         let journals: Vec<Journal> = journals.into_iter().map(|(_, journal)| journal).collect();
         let question = asked.clone();
-        let hot = self.0.env.unblock(move || query::find_in(&journals, &question)).await;
+        let hot = self.inner.env.unblock(move || query::find_in(&journals, &question)).await;
         let mut found = hot.unwrap_or(Err(ApiError::Unavailable))?;
         if let Some((lake, manifest)) = archived {
             // The archive reports no sizes while it reads, so a page is reserved.
@@ -54,7 +54,7 @@ impl Cloud {
 
     /// The lake, and the manifest that says which records are archived.
     pub(super) fn border(&self) -> Result<Option<(Lake, Arc<Manifest>)>, ApiError> {
-        let Some(archive) = &self.0.archive else { return Ok(None) };
+        let Some(archive) = &self.inner.archive else { return Ok(None) };
         let lake = archive.lake();
         if lake.is_read() { Ok(Some((lake.clone(), lake.manifest()))) } else { Err(ApiError::Unavailable) }
     }
@@ -63,14 +63,14 @@ impl Cloud {
     /// manifest lists all archived records that the snapshots lack.
     pub(super) async fn tiers(&self, tenant: &str) -> Result<Tiers, ApiError> {
         let mut replicas = Vec::new();
-        for (site, journal_ids) in self.0.replicas.all() {
-            if self.0.settings.site(&site).tenant == tenant {
+        for (site, journal_ids) in self.inner.replicas.all() {
+            if self.inner.settings.site(&site).tenant == tenant {
                 replicas.extend(
                     journal_ids.into_iter().map(|(id, open)| (site.clone(), id, Journal::whole(open.reader.clone()))),
                 );
             }
         }
-        let snapshots = self.0.env.unblock(move || {
+        let snapshots = self.inner.env.unblock(move || {
             let snapshot = |(site, id, journal): (_, _, Journal)| Ok((site, id, journal.snapshot()?));
             replicas.into_iter().map(snapshot).collect::<Result<Vec<_>, _>>()
         });
@@ -108,7 +108,7 @@ impl Cloud {
         asked: &Query,
         tenant: String,
     ) -> Result<Found, ApiError> {
-        let cache = || self.0.cache.lock();
+        let cache = || self.inner.cache.lock();
         {
             let mut cache = cache();
             if cache.manifest != manifest.number {

@@ -1,9 +1,11 @@
-//! Carries out the effects of [`Pull`]. There is one task for each site from which records are fetched.
+//! Carries out the effects of [`Pull`]. There is one actor for each site from which records are fetched.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
+use async_trait::async_trait;
+use millpond_actors::supervision::Child;
 use millpond_core::{ids::Origin, time::Span};
-use millpond_env::Mono;
+use millpond_env::{Env, Mono};
 use millpond_proto::{
     replication::{FetchEnd, RunKey},
     sites::{
@@ -14,7 +16,6 @@ use millpond_proto::{
     wire,
 };
 use rand::RngExt;
-use tokio_util::sync::CancellationToken;
 
 use super::{Inner, Row};
 use crate::{
@@ -25,7 +26,13 @@ use crate::{
 /// Timeout for the responses of a node, after which its connection is closed.
 const TIMEOUT: Span = Span::from_secs(20);
 
-/// The task that fetches from one site.
+/// Fetches the records of another site. After a restart it continues with those that are on disk.
+pub(super) struct SiteActor {
+    pub sites: Arc<Inner>,
+    pub trusted: Arc<Trusted>,
+}
+
+/// The state of one run of the actor.
 struct Taker {
     sites: Arc<Inner>,
     trusted: Arc<Trusted>,
@@ -37,21 +44,20 @@ struct Taker {
     heard_at: Mono,
 }
 
-pub(super) async fn take(sites: Arc<Inner>, trusted: Arc<Trusted>, ended: CancellationToken) {
-    let (env, site) = (sites.env.clone(), trusted.site.clone());
-    let from = sites.clone();
-    let held = env.unblock(move || from.replicas.held(&site)).await.unwrap_or_default();
-    let addresses = trusted.addresses.len();
-    let links = (0..addresses).map(|_| None).collect();
-    let heard_at = env.now();
-    let taking = Pull::new(addresses, held, env.rng(&format!("pull/{}", trusted.site)).random());
-    let mut taker = Taker { sites, trusted, taking, links, names: BTreeMap::new(), heard_at };
-    taker.show();
-    loop {
-        tokio::select! {
-            biased;
-            () = ended.cancelled() => return,
-            () = taker.next() => {}
+#[async_trait]
+impl Child for SiteActor {
+    async fn run(&mut self, env: Env) {
+        let (sites, trusted, site) = (self.sites.clone(), self.trusted.clone(), self.trusted.site.clone());
+        let from = sites.clone();
+        let held = env.unblock(move || from.replicas.held(&site)).await.unwrap_or_default();
+        let addresses = trusted.addresses.len();
+        let links = (0..addresses).map(|_| None).collect();
+        let heard_at = env.now();
+        let taking = Pull::new(addresses, held, env.rng(&format!("pull/{}", trusted.site)).random());
+        let mut taker = Taker { sites, trusted, taking, links, names: BTreeMap::new(), heard_at };
+        taker.show();
+        loop {
+            taker.next().await;
         }
     }
 }

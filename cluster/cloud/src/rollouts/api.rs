@@ -23,22 +23,22 @@ const PATTERNS_MAX: usize = 64;
 #[async_trait]
 impl RolloutApi for Cloud {
     async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError> {
-        Ok(self.0.control.intact()?.heads(tenant))
+        Ok(self.inner.control.intact()?.heads(tenant))
     }
 
     async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, ApiError> {
-        self.0.control.intact()?.put(wanted).await
+        self.inner.control.intact()?.put(wanted).await
     }
 
     async fn rollouts(&self, tenant: Option<&str>) -> Result<api::Rollouts, ApiError> {
-        let state = self.0.control.intact()?.state();
+        let state = self.inner.control.intact()?.state();
         let of_tenant = |one: &&Rollout| tenant.is_none_or(|tenant| tenant == one.plan.tenant);
         let all = state.rollouts.all().rev().filter(of_tenant);
         Ok(api::Rollouts { rollouts: all.map(|one| shown(&state.rollouts, one)).collect() })
     }
 
     async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
-        self.0.control.intact()?.undo(tenant, number).await
+        self.inner.control.intact()?.undo(tenant, number).await
     }
 }
 
