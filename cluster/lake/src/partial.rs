@@ -1,6 +1,6 @@
 //! Partial aggregates of a series, which can be merged with those of other files and nodes.
 
-use millpond_core::{record, time::Timestamp, value::Value, window::ExactSum};
+use millpond_core::{record, time::Timestamp, window::ExactSum};
 use serde::{Deserialize, Serialize};
 
 /// Merging is commutative and associative down to the last bit, and gives the same result as aggregating all values at

@@ -34,14 +34,14 @@ mod tests;
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Change, Delta, Emit, GroupBy, LateEvent, Part, Progress, WindowSpec,
-    grid::{Grid, Shape, event_time},
+    Change, Delta, Emit, GroupBy, LateEvent, Progress, WindowSpec,
+    grid::{Grid, Shape},
     plan::{Layouts, Mapping, Plans},
     slots::{Block, Slots},
     stats::Wants,
 };
 use crate::{
-    batch::{Batch, ColumnValues, DeviceRef, Run},
+    batch::{Batch, DeviceRef, Run},
     map::FixedMap,
     problem::SpecProblem,
     time::{Span, Timestamp},
