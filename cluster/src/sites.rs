@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   trust files ──► sharing policies ──► serve: handles requests of other sites from this node's journal and replicas
-//!            ├────► uplink addresses ──► delivery: one task per cloud sends this site's records to a node of the cloud
-//!            └────► other addresses ───► pull: one task per site fetches missing records ──► sites/NAME/ (replicas)
+//!            ├────► uplink addresses ──► uplink: one actor per cloud sends this site's records to a node of the cloud
+//!            └────► other addresses ───► pull: one actor per site fetches missing records ──► sites/NAME/ (replicas)
 //!                                                                             queries ──► results from these replicas
 //! ```
 //!
@@ -31,7 +31,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current};
+use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current, supervision::Branch};
 use millpond_api::{
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
@@ -112,7 +112,6 @@ pub(crate) struct Inner {
 /// The journal of this node.
 pub(crate) struct Own {
     pub journal_id: JournalId,
-
     pub node: DataPlaneHandle,
 }
 
@@ -251,12 +250,22 @@ impl Sites {
         for (trusted, ended) in begun {
             self.0.metrics.begin_at_zero(&trusted);
             tracing::info!(site = trusted.site, classes = ?trusted.terms.classes, devices = ?trusted.terms.devices, take = !trusted.addresses.is_empty(), "trusting site");
+            let (supervisor, site) = (&self.0.own.node.supervisor, &trusted.site);
             if !trusted.addresses.is_empty() {
-                self.0.env.spawn(pull::take(self.0.clone(), trusted.clone(), ended.clone()));
+                supervisor.spawn(
+                    Branch::Site,
+                    site,
+                    &ended,
+                    pull::SiteActor { sites: self.0.clone(), trusted: trusted.clone() },
+                );
             }
             if !trusted.uplink.is_empty() {
-                self.0.env.spawn(uplink::watch(self.0.clone(), trusted.clone(), ended.clone()));
-                self.0.env.spawn(uplink::deliver(self.0.clone(), trusted, ended));
+                supervisor.spawn(
+                    Branch::Uplink,
+                    site,
+                    &ended,
+                    uplink::UplinkActor { sites: self.0.clone(), trusted: trusted.clone() },
+                );
             }
         }
     }

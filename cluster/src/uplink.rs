@@ -360,8 +360,13 @@ impl Feeding {
         self.sites.env.now()
     }
 
+    /// `None` when the journal is that of another node.
+    fn own(&self) -> Option<&Own> {
+        Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id)
+    }
+
     fn here(&self) -> [RangeSet; 2] {
-        if let Some(own) = Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id) {
+        if let Some(own) = self.own() {
             let all: RangeSet = [(1, own.node.progress.head().0)].into_iter().filter(|(_, head)| *head > 0).collect();
             return [all.clone(), all];
         }
@@ -406,7 +411,7 @@ impl Feeding {
         let opened = self.sites.env.timeout(TIMEOUT, self.link.open(class, wire::encode(&question))).await;
         let (out, receipts) = opened.map_err(|_| "no response in time")?.map_err(|error| error.to_string())?;
         let confirmed = Arc::new(Notify::new());
-        let own = Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id);
+        let own = self.own();
         let spans = DeliverySpans::new(own.and_then(|own| own.node.tracer.clone()), &self.trusted.site, lane);
         tokio::select! {
             biased;
@@ -452,7 +457,7 @@ impl Feeding {
         confirmed: &Notify,
         spans: &DeliverySpans,
     ) -> Result<(), String> {
-        let own = Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id);
+        let own = self.own();
         let moved = own.map(|own| own.node.progress.listen()).unwrap_or_default();
         let every = |least| bandwidth::unhurried(&self.trusted, least);
         let mut reports = Reports::new(every(HEAD_EVERY), every(IDLE), self.trusted.budget.is_some());
@@ -518,7 +523,7 @@ impl Feeding {
 
     fn head(&self) -> Head {
         let wall_ms = self.sites.env.wall().as_millis();
-        match Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id) {
+        match self.own() {
             Some(own) => {
                 // The order matters: events excluded from the final records are recorded before the head.
                 let settled = own.node.progress.settled();

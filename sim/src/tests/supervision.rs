@@ -1,0 +1,175 @@
+//! An actor that panics restarts alone, and the node reports it.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::{plan, run};
+use crate::{
+    evidence::{NodeEvidence, Sample},
+    rehearsal::{Options, Outcome, Rehearsal},
+    witness::Answer,
+};
+use millpond_client::node::HttpClient;
+use millpond_core::time::Span;
+
+/// Three nodes, of which one delivers to a cloud and one fetches from it. The fault is appended.
+const SITE: &str = r#"
+name = "supervised"
+about = "A site and its cloud."
+duration = "30s"
+settle = "70s"
+watch = "50ms"
+
+[[node]]
+name = "north"
+site = "mill"
+trusts = [{ site = "cloud", classes = ["alert", "state", "pane", "raw"], uplink = true, from = ["above"] }]
+config.site = { replicas = 2, ack = "site" }
+
+[[node]]
+name = "south"
+site = "mill"
+config.site = { replicas = 2 }
+
+[[node]]
+name = "west"
+site = "mill"
+config.site = { replicas = 2 }
+
+[[node]]
+name = "above"
+site = "cloud"
+cloud = true
+trusts = [{ site = "mill", classes = [] }]
+
+[[fleet]]
+node = "north"
+devices = 2
+every = "200ms"
+"#;
+
+fn panic_in(actor: &str) -> String {
+    format!("[[fault]]\nat = \"15s\"\nkind = \"panic\"\nnode = \"north\"\nactor = \"{actor}\"\n")
+}
+
+fn metric(sample: &Sample, name: &str) -> f64 {
+    sample.metrics.iter().filter(|(key, _)| key.starts_with(name)).map(|(_, value)| value).sum()
+}
+
+/// The promises hold, the node has not restarted, the panic is counted, and health names the actor for a while.
+fn assert_restarted(Outcome { report, evidence }: &Outcome, branch: &str, reason: &str) {
+    assert!(report.kept(), "{:#?}", report.broken);
+    assert_eq!(report.counts.measured, report.counts.acknowledged);
+    let north = &evidence.nodes[0];
+    assert_eq!(north.boots, 1);
+    let last = north.samples.iter().rfind(|sample| sample.up).expect("it was up");
+    assert_eq!(metric(last, &format!("millpond_actor_failures_total{{branch=\"{branch}\"}}")), 1.0);
+    assert_eq!(metric(last, "millpond_actor_failures_total"), 1.0);
+    let probes = evidence.witness.probes.iter().filter(|probe| probe.node == "north");
+    let named = probes.map(|probe| matches!(&probe.answer, Answer::Said { body, .. } if body.contains(reason)));
+    let mut named = Vec::from_iter(named);
+    named.dedup();
+    assert_eq!(named, [false, true, false]);
+}
+
+/// The values that a gauge of a node has had since shortly before the fault.
+fn values(node: &NodeEvidence, name: &str) -> Vec<f64> {
+    let samples = node.samples.iter().filter(|sample| sample.up && sample.at.0 > 14_000_000_000);
+    let mut values = Vec::from_iter(samples.map(|sample| metric(sample, name)));
+    values.dedup();
+    values
+}
+
+#[test]
+fn the_actor_of_a_peer_restarts_and_the_other_peer_keeps_its_link() {
+    let outcome = run(&(SITE.to_owned() + &panic_in("peer")), 1);
+    assert_restarted(&outcome, "peer", "the peer ");
+    let mut links = [1, 2].map(|at| values(&outcome.evidence.nodes[at], "millpond_site_links"));
+    links.sort_by_key(Vec::len);
+    assert_eq!(links, [vec![2.0], vec![2.0, 1.0, 2.0]]);
+}
+
+#[test]
+fn the_actor_of_an_uplink_restarts_and_the_cloud_gets_everything() {
+    let outcome = run(&(SITE.to_owned() + &panic_in("uplink")), 1);
+    assert_restarted(&outcome, "uplink", "the uplink cloud restarted");
+    let north = &outcome.evidence.nodes[0];
+    assert_eq!(values(north, "millpond_uplink_connected"), [1.0, 0.0, 1.0]);
+    assert_eq!(values(north, "millpond_site_links"), [2.0]);
+}
+
+#[test]
+fn the_actor_of_another_site_restarts() {
+    assert_restarted(&run(&(SITE.to_owned() + &panic_in("site")), 1), "site", "the site cloud restarted");
+}
+
+#[test]
+fn a_panic_of_the_mesh_ends_the_node_and_loses_nothing() {
+    let Outcome { report, evidence } = run(&(SITE.to_owned() + &panic_in("mesh")), 1);
+    assert!(report.kept(), "{:#?}", report.broken);
+    assert_eq!(Vec::from_iter(evidence.nodes[0].failed_starts.keys()), ["the mesh panicked"]);
+    assert_eq!(Vec::from_iter(evidence.nodes.iter().map(|node| node.boots)), [2, 1, 1, 1]);
+}
+
+#[test]
+fn presence_and_deletion_work_after_the_directory_has_restarted() {
+    let text = r#"
+name = "directory"
+about = "One node."
+duration = "30s"
+settle = "30s"
+watch = "1s"
+node = [{ name = "north" }]
+fleet = [{ node = "north", devices = 2 }]
+"#;
+    let plan = plan(&(text.to_owned() + &panic_in("directory")));
+    let mut rehearsal = Rehearsal::new(plan, Options { seed: 1, ..Options::default() });
+    let seen: Arc<Mutex<Vec<Value>>> = Arc::default();
+    let (noted, floor) = (seen.clone(), rehearsal.floor().clone());
+    rehearsal.start_client(|env, nodes| {
+        let (inside, token) = (env.clone(), Some(&*nodes[0].token));
+        let client = HttpClient::new(env.clone(), "http://north:8080", token).expect("an address");
+        env.spawn(async move {
+            let presence = async |path: &str| {
+                let device = client.get(path).await.expect("a device");
+                noted.lock().push(json!([device["connected"], device["sessions"]]));
+            };
+            inside.sleep(Span::from_secs(22)).await;
+            let path = floor.with_witness(|witness| format!("/v1/devices/{}", witness.devices[0].name));
+            presence(&path).await;
+            floor.storm("floor");
+            inside.sleep(Span::from_secs(12)).await;
+            presence(&path).await;
+            let deleted = client.ask("DELETE", &path, None).await.expect("it is deleted");
+            noted.lock().push(deleted["deleted"].clone());
+        });
+    });
+    assert_restarted(&rehearsal.run(), "directory", "the directory of devices restarted");
+    assert_eq!(*seen.lock(), [json!([true, 1]), json!([true, 2]), json!(true)]);
+}
+
+#[test]
+fn two_uplinks_that_lose_their_cloud_do_not_retry_together() {
+    let text = r#"
+name = "jitter"
+about = "Two sites start while their cloud is down."
+duration = "150s"
+settle = "1s"
+watch = "250ms"
+promises = []
+node = [
+    { name = "north", site = "mill", trusts = [{ site = "cloud", classes = ["raw"], uplink = true }] },
+    { name = "south", site = "dock", trusts = [{ site = "cloud", classes = ["raw"], uplink = true }] },
+    { name = "above", site = "cloud", cloud = true, trusts = [{ site = "mill", classes = [] }, { site = "dock", classes = [] }] },
+]
+fault = [{ at = "1ms", kind = "kill", node = "above", down = "100s" }]
+"#;
+    let evidence = run(text, 1).evidence;
+    let [north, south] = [0, 1].map(|at| {
+        let is_connected = |sample: &&Sample| metric(sample, "millpond_uplink_connected") > 0.0;
+        evidence.nodes[at].samples.iter().find(is_connected).expect("it connects").at.0
+    });
+    assert!(north.abs_diff(south) > 1_000_000_000, "connected at {north} and {south} ns");
+}
