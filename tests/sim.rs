@@ -9,7 +9,9 @@ use std::{
 use crate::support::MILLPOND;
 
 /// The scenarios whose nodes form sites.
-const SITES: [&str; 28] = [
+const SITES: [&str; 30] = [
+    "webhook_sink",
+    "firmware_rollout",
     "critical_lane",
     "wrong_clocks",
     "node_dies",

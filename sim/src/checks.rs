@@ -7,6 +7,9 @@
 //! | `thinned_not_lost` | deleted readings; summaries |
 //! | `critical_in_time` | when readings were measured and alerts stored; when they were acknowledged and replicated |
 //! | `messages_arrive` | acknowledged messages; what subscribers got |
+//! | `polls_continue` | readings that a polled server returned; the journal, and faults |
+//! | `sinks_get_all` | acknowledged readings; what the receiver of a sink accepted |
+//! | `firmware_in_waves` | versions that devices installed; the waves of the rollout |
 //! | `nothing_twice` | the journal and itself |
 //! | `panes_agree` | journaled panes and late events; a model that keeps every window apart and counts by hand |
 //! | `stays_bounded` | sizes over time; the limits of the configuration |
@@ -38,8 +41,10 @@ mod alerts_once;
 mod bits;
 mod calm;
 mod cloud;
+mod connectors;
 mod critical_in_time;
 mod expected;
+mod firmware;
 mod health_is_honest;
 mod journal;
 mod keeps_to_terms;
@@ -161,7 +166,12 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut Found) -> Ve
             (Promise::MessagesArrive, _) => messages_arrive::check(&node.name, evidence, &mut said),
             (Promise::HealthIsHonest, _) => health_is_honest::check(node, evidence, &mut said),
             (Promise::CriticalInTime, _) => critical_in_time::check(node, evidence, &mut said),
+            (Promise::FirmwareInWaves, _) => firmware::check(&node.name, evidence, &mut said),
             (_, Err(_)) => {}
+            (Promise::PollsContinue, Ok((journal, _))) => {
+                connectors::polls_continue(node, journal, evidence, &mut said)
+            }
+            (Promise::SinksGetAll, Ok((journal, _))) => connectors::sinks_get_all(node, journal, evidence, &mut said),
             (Promise::NothingLost, Ok((journal, _))) => nothing_lost::check(node, journal, evidence, &mut said),
             (Promise::ThinnedNotLost, Ok((journal, _))) => thinned_not_lost::check(node, journal, evidence, &mut said),
             (Promise::NothingTwice, Ok((journal, panes))) => nothing_twice::check(journal, panes, &mut said),

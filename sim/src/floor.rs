@@ -6,6 +6,7 @@
 mod census;
 mod commander;
 mod costume;
+mod firmware;
 mod line;
 mod operator;
 mod probe;
@@ -124,6 +125,18 @@ impl Floor {
                 let name = format!("reader/{number}/{}", node.name);
                 env.spawn(reader::read(env.clone(), self.clone(), name, doors, site.collect(), spec.every));
             }
+        }
+        for (number, spec) in scenario.firmware.iter().enumerate() {
+            let nodes = Vec::from_iter(spec.nodes.iter().filter_map(|node| rollout::client(env, doors.get(node)?)));
+            firmware::start(env, self, number, spec, &nodes);
+        }
+        for (node, source) in
+            doors.iter().flat_map(|(node, of)| of.config.sources.http.iter().map(move |source| (node, source)))
+        {
+            self.with_witness(|witness| {
+                let device = witness.add(&source.name, node, "");
+                witness.polled.insert(source.url.clone(), device);
+            });
         }
         for spec in &scenario.subscribers {
             if let Some(doors) = doors.get(&spec.node) {

@@ -28,10 +28,13 @@ pub enum Promise {
     ThinnedNotLost,
     CriticalInTime,
     NoSilentGaps,
+    PollsContinue,
+    SinksGetAll,
+    FirmwareInWaves,
 }
 
 impl Promise {
-    pub const ALL: [Promise; 22] = [
+    pub const ALL: [Promise; 25] = [
         Promise::NothingLost,
         Promise::NothingTwice,
         Promise::PanesAgree,
@@ -54,6 +57,9 @@ impl Promise {
         Promise::ThinnedNotLost,
         Promise::CriticalInTime,
         Promise::NoSilentGaps,
+        Promise::PollsContinue,
+        Promise::SinksGetAll,
+        Promise::FirmwareInWaves,
     ];
 
     pub fn all() -> Vec<Promise> {
@@ -84,6 +90,9 @@ impl Promise {
             Promise::ThinnedNotLost => "thinned_not_lost",
             Promise::CriticalInTime => "critical_in_time",
             Promise::NoSilentGaps => "no_silent_gaps",
+            Promise::PollsContinue => "polls_continue",
+            Promise::SinksGetAll => "sinks_get_all",
+            Promise::FirmwareInWaves => "firmware_in_waves",
         }
     }
 
@@ -177,6 +186,18 @@ impl Promise {
             Promise::CriticalInTime => {
                 "a node with critical devices acknowledges their readings within 200 ms, and its peers and its cloud have \
                  each of its alerts within 2 s; a thin link excuses no late alert, and other faults excuse a minute"
+            }
+            Promise::PollsContinue => {
+                "an HTTP source stores a reading in each of its periods, except within a minute after a fault of its \
+                 site or of a receiver"
+            }
+            Promise::SinksGetAll => {
+                "the receiver of a webhook sink accepts each reading that the sink's node or site acknowledged, always \
+                 under the same key; the sink must select all events, and all nodes of a site must have it"
+            }
+            Promise::FirmwareInWaves => {
+                "all devices of a `[[firmware]]` run the new version in the end; if it is `faulty`, only devices of the \
+                 first wave install it, and they return to the old one"
             }
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \

@@ -118,7 +118,8 @@ impl Rehearsal {
                 clock_ppm: spec.clock.drift_ppm,
                 ..host(&spec.name, at as u8 + 1, Some(disk))
             });
-            let mut node = Node::new(spec.name.clone(), id, config.clone(), spec.cores, spec.restart, TOKEN);
+            let config = with_simulated_connectors(config.clone(), &scenario.receivers);
+            let mut node = Node::new(spec.name.clone(), id, config, spec.cores, spec.restart, TOKEN);
             node.habits.dialect = spec.wire;
             if let Some(operations) = spec.document_operations {
                 node.habits.document_operations = operations;
@@ -514,4 +515,14 @@ fn host(name: &str, number: u8, disk: Option<DiskSpec>) -> HostSpec {
 /// The network of a factory floor on a good day.
 fn calm() -> LinkSpec {
     LinkSpec { latency: (Span(150_000), Span(900_000)), ..LinkSpec::default() }
+}
+
+/// Keeps the HTTP sources and the sinks whose address is that of a receiver. The simulation has no other systems.
+fn with_simulated_connectors(mut config: Config, receivers: &[String]) -> Config {
+    let is_simulated = |url: &str| receivers.iter().any(|host| url.starts_with(&format!("http://{host}/")));
+    let polled = std::mem::take(&mut config.sources).http;
+    config.sources.http = polled.into_iter().filter(|source| is_simulated(&source.url)).collect();
+    config.sinks.retain(|sink| is_simulated(&sink.target));
+    (config.cloud.sinks, config.cloud.iceberg) = Default::default();
+    config
 }

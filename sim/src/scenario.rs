@@ -1,6 +1,7 @@
 //! Scenarios: a site, its devices, what befalls them, and what must hold all the same. Written in TOML by whoever wants to know.
 
 mod fault;
+mod firmware;
 mod operator;
 mod range;
 mod reader;
@@ -17,6 +18,7 @@ use millpond_core::{budget::BudgetSpec, time::Span};
 use serde::{Deserialize, Serialize};
 
 pub use fault::{Fault, Scheduled, Way, When};
+pub use firmware::FirmwareSpec;
 pub use operator::{OperatorSpec, What};
 pub use range::Range;
 pub use reader::ReaderSpec;
@@ -61,6 +63,8 @@ pub struct Scenario {
     /// Definitions that go to the sites of a cloud.
     #[serde(rename = "rollout", default, skip_serializing_if = "Vec::is_empty")]
     pub rollouts: Vec<RolloutSpec>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub firmware: Vec<FirmwareSpec>,
     /// Clients that exchange messages by MQTT.
     #[serde(rename = "subscriber", default, skip_serializing_if = "Vec::is_empty")]
     pub subscribers: Vec<SubscriberSpec>,
@@ -420,6 +424,11 @@ impl Scenario {
             if !known(&subscriber.node) {
                 return wrong(format!("subscriber[{at}].node"), format!("there is no node `{}`", subscriber.node));
             }
+        }
+        if let Some(at) =
+            self.firmware.iter().position(|of| of.nodes.is_empty() || !of.nodes.iter().all(|node| known(node)))
+        {
+            return wrong(format!("firmware[{at}].nodes"), "must name nodes of the scenario".to_owned());
         }
         for (at, operator) in self.operators.iter().enumerate() {
             let place = format!("operator[{at}]");

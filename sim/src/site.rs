@@ -95,8 +95,6 @@ impl Node {
             let port = if listen.port() == 0 { port } else { listen.port() };
             *listen = ([0, 0, 0, 0], port).into();
         }
-        // The simulated network has none of the systems that these name.
-        (config.sources, config.sinks, config.cloud.sinks, config.cloud.iceberg) = Default::default();
         let admin = millpond_gateway::auth::Role::Admin;
         config.auth.users.push(millpond_gateway::auth::UserSettings::with_token(USER, token, admin));
         let life = Life::default();

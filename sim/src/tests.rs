@@ -1,6 +1,7 @@
 //! Whole runs.
 
 mod cloud;
+mod connectors;
 mod learned;
 mod once;
 mod other_sites;

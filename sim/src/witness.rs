@@ -39,6 +39,12 @@ pub struct Witness {
     pub rollouts: BTreeMap<usize, Result<u64, String>>,
     /// What a node of a cloud says in the end of its rollouts, and nodes of their rules, as they answered.
     pub asked_in_the_end: BTreeMap<String, serde_json::Value>,
+    /// The devices that sources poll, by address.
+    pub polled: BTreeMap<String, u32>,
+    /// By address of a webhook sink: the keys under which its receiver accepted each reading (device, sequence number).
+    pub forwarded: BTreeMap<String, BTreeMap<(u32, u64), BTreeSet<String>>>,
+    /// By `[[firmware]]` of the scenario and device: the versions that it has installed, in order.
+    pub installed: BTreeMap<(usize, usize), Vec<String>>,
 }
 
 /// One device and all it has measured. Sequence numbers begin at 1.

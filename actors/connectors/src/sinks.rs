@@ -30,7 +30,11 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
-use millpond_core::{record::Class, time::Span};
+use millpond_core::{
+    planted::{self, Bug},
+    record::Class,
+    time::Span,
+};
 use millpond_query::feed::{Feed, Ready};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -63,7 +67,7 @@ pub struct SinkSpec {
     #[serde(flatten)]
     settings: SinkSettings,
     /// Address of the other system, in the form that its `kind` describes.
-    target: String,
+    pub target: String,
     /// User, password and certificates.
     #[serde(default)]
     login: Login,
@@ -284,6 +288,9 @@ impl Connector for Forwarder {
                 };
                 let (next, mut delivered) = futures_util::future::join(next, sink.deliver(&load)).await;
                 (reader, is_full) = next?;
+                if planted::is(Bug::SkipFailedDelivery) {
+                    delivered = Ok(Rejected::default());
+                }
                 while let Err(error) = delivered {
                     status.failed(&format!("{error:#}")).await;
                     self.report(&reader, &self.feed.journals().await, &saved);

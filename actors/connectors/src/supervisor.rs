@@ -120,7 +120,6 @@ pub(crate) struct Status {
     name: String,
     up: IntGauge,
     failures: IntCounter,
-
     outage: Option<Outage>,
     /// An alert may fire, possibly since before the node started.
     may_fire: bool,

@@ -1,15 +1,19 @@
-//! A receiver of notifications: a server that speaks as much HTTP/1.1 as a webhook needs.
+//! An HTTP/1.1 server. It accepts notifications and the loads of webhook sinks, and is polled by sources.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use millpond_core::{time::Span, value::Value};
 use millpond_env::{Env, Stream};
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Floor, true_time};
-use crate::witness::Notified;
+use crate::witness::{Notified, Sent, Witness, digest};
 
 /// Bytes of one request.
-const REQUEST_BYTES_MAX: usize = 1 << 20;
+const REQUEST_BYTES_MAX: usize = 4 << 20;
+/// Longer than the timeouts of connectors.
+const SILENCE: Span = Span::from_secs(300);
 
 pub(super) async fn receive(env: Env, floor: Floor, name: String) {
     let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 80);
@@ -19,28 +23,72 @@ pub(super) async fn receive(env: Env, floor: Floor, name: String) {
     }
 }
 
+struct Request {
+    path: String,
+    /// The `Idempotency-Key`.
+    key: String,
+    /// Whether a sink has sent it.
+    is_load: bool,
+    body: Vec<u8>,
+}
+
+/// What a failing receiver responds to connectors, in turn, before it closes the connection.
+const MISBEHAVIOR: [&str; 5] = [
+    "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n",
+    "HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n",
+    "HTTP/1.1 20",
+    "220 this is no HTTP server\r\n\r\n",
+    "",
+];
+
 async fn serve(env: Env, floor: Floor, name: String, mut stream: Box<dyn Stream>) {
     let mut buffer = Vec::new();
-    while let Some((key, body)) = request(&mut stream, &mut buffer).await {
-        let failing = floor.is_failing(&name);
-        if !failing {
-            let body = serde_json::from_slice(&body).unwrap_or_default();
-            let told = Notified { at: true_time(&env), receiver: name.clone(), key, body };
-            floor.with_witness(|witness| witness.notifications.push(told));
+    while let Some(Request { path, key, is_load, body }) = request(&mut stream, &mut buffer).await {
+        let (url, at, is_failing) = (format!("http://{name}{path}"), true_time(&env), floor.is_failing(&name));
+        let polled = floor.with_witness(|witness| witness.polled.get(&url).copied());
+        if is_failing && (is_load || polled.is_some()) {
+            let response = MISBEHAVIOR[at.0 as usize % MISBEHAVIOR.len()];
+            let _ = stream.write_all(response.as_bytes()).await;
+            return env.sleep(if response.is_empty() { SILENCE } else { Span::ZERO }).await;
         }
-        let answer: &[u8] = if failing {
-            b"HTTP/1.1 500 Internal Server Error\r\ncontent-length: 0\r\n\r\n"
-        } else {
-            b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"
-        };
-        if stream.write_all(answer).await.is_err() {
+        let mut content = String::new();
+        floor.with_witness(|witness| match polled {
+            _ if is_failing => {}
+            Some(device) => content = measure(witness, device, &env),
+            None if is_load => note_load(witness, url, &body),
+            None => {
+                let body = serde_json::from_slice(&body).unwrap_or_default();
+                witness.notifications.push(Notified { at, receiver: name.clone(), key, body });
+            }
+        });
+        let status = if is_failing { "500 Internal Server Error" } else { "200 OK" };
+        let response = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{content}", content.len());
+        if stream.write_all(response.as_bytes()).await.is_err() {
             return;
         }
     }
 }
 
-/// Key and body of the next request; `None` when the other side is gone or says what no webhook says.
-async fn request(stream: &mut Box<dyn Stream>, buffer: &mut Vec<u8>) -> Option<(String, Vec<u8>)> {
+/// The next reading of a polled device, as JSON.
+fn measure(witness: &mut Witness, device: u32, env: &Env) -> String {
+    let (seq, stamp) = (witness.devices[device as usize].readings.len() as u64 + 1, env.wall());
+    let digest = digest(stamp, [("count", Value::F64(seq as f64))].into_iter());
+    witness.measured(device, seq, Sent { stamp, measured: true_time(env), acked: Sent::NEVER, digest });
+    json!({ "ts": stamp.as_millis(), "seq": seq, "count": seq }).to_string()
+}
+
+fn note_load(witness: &mut Witness, url: String, body: &[u8]) {
+    let keys = witness.forwarded.entry(url).or_default();
+    for line in serde_json::Deserializer::from_slice(body).into_iter::<serde_json::Value>().flatten() {
+        let device = line["item"]["device"].as_str().and_then(|name| witness.by_name.get(name));
+        if let Some(reading) = device.copied().zip(line["item"]["seq"].as_u64()) {
+            keys.entry(reading).or_default().insert(line["key"].to_string());
+        }
+    }
+}
+
+/// `None` when the connection has closed, or the request is malformed.
+async fn request(stream: &mut Box<dyn Stream>, buffer: &mut Vec<u8>) -> Option<Request> {
     loop {
         if let Some(end) = buffer.windows(4).position(|bytes| bytes == b"\r\n\r\n") {
             let head = String::from_utf8_lossy(&buffer[..end]).into_owned();
@@ -50,12 +98,14 @@ async fn request(stream: &mut Box<dyn Stream>, buffer: &mut Vec<u8>) -> Option<(
                 };
                 head.lines().filter_map(of).find(|(name, _)| name == wanted).map(|(_, value)| value)
             };
-            let length: usize = value("content-length")?.parse().ok()?;
+            let length: usize = value("content-length").map_or(Ok(0), |length| length.parse()).ok()?;
             let whole = end + 4 + length;
             if buffer.len() >= whole {
                 let body = buffer[end + 4..whole].to_vec();
                 buffer.drain(..whole);
-                return Some((value("idempotency-key").unwrap_or_default(), body));
+                let (path, key) = (head.split(' ').nth(1)?.to_owned(), value("idempotency-key").unwrap_or_default());
+                let is_load = value("content-type").is_some_and(|media| media == "application/x-ndjson");
+                return Some(Request { path, key, is_load, body });
             }
         }
         if buffer.len() > REQUEST_BYTES_MAX || stream.read_buf(buffer).await.ok()? == 0 {

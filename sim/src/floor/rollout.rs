@@ -13,7 +13,7 @@ const TIMEOUT: Span = Span::from_secs(20);
 /// The cloud may be away.
 const AGAIN: Span = Span::from_secs(2);
 
-fn client(env: &Env, doors: &Doors) -> Option<HttpClient> {
+pub(super) fn client(env: &Env, doors: &Doors) -> Option<HttpClient> {
     HttpClient::new(env.clone(), &format!("http://{}:{}", doors.host, doors.http), Some(&doors.token)).ok()
 }
 

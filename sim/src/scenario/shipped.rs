@@ -8,7 +8,7 @@ pub struct Shipped {
 }
 
 /// In the order of `sim list`.
-pub const SHIPPED: [Shipped; 36] = [
+pub const SHIPPED: [Shipped; 39] = [
     Shipped { name: "offline_24h", text: include_str!("../../scenarios/offline_24h.toml") },
     Shipped { name: "crash_storm", text: include_str!("../../scenarios/crash_storm.toml") },
     Shipped { name: "disk_full", text: include_str!("../../scenarios/disk_full.toml") },
@@ -45,6 +45,9 @@ pub const SHIPPED: [Shipped; 36] = [
     Shipped { name: "site_wiped", text: include_str!("../../scenarios/site_wiped.toml") },
     Shipped { name: "lying_object_store", text: include_str!("../../scenarios/lying_object_store.toml") },
     Shipped { name: "critical_lane", text: include_str!("../../scenarios/critical_lane.toml") },
+    Shipped { name: "polled_source", text: include_str!("../../scenarios/polled_source.toml") },
+    Shipped { name: "webhook_sink", text: include_str!("../../scenarios/webhook_sink.toml") },
+    Shipped { name: "firmware_rollout", text: include_str!("../../scenarios/firmware_rollout.toml") },
 ];
 
 pub fn shipped(name: &str) -> Option<&'static Shipped> {

@@ -1,0 +1,64 @@
+//! Sources poll whenever they can, and webhook sinks get every reading.
+
+use super::{
+    calm::{RECOVERY_NS, Troubled},
+    journal::{Journal, is_excused},
+    tally::{Findings, Tally, at},
+};
+use crate::{
+    evidence::{Evidence, NodeEvidence},
+    scenario::Fault,
+    world::core::Instant,
+};
+
+pub fn polls_continue(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) {
+    let (troubled, mut gaps) = (Troubled::of(node, evidence, true), Tally::default());
+    let is_failing = |time: Instant| {
+        evidence.injections.iter().any(|injection| match &injection.fault {
+            Fault::FailingReceiver { lasts, .. } => {
+                (injection.at_ns..injection.at_ns + lasts.1.0 as u64 + RECOVERY_NS).contains(&time.0)
+            }
+            _ => false,
+        })
+    };
+    // Retention may have deleted readings.
+    for source in node.config.sources.http.iter().filter(|_| journal.dropped_events() == 0) {
+        let Some(device) = evidence.witness.polled.get(&source.url).map(|device| *device as usize) else { continue };
+        let readings = (1..).zip(&evidence.witness.devices[device].readings);
+        let stored = Vec::from_iter(readings.filter(|(seq, _)| journal.devices[device].has(*seq)));
+        let half = source.every.0 as u64 / 2;
+        for from in (0..evidence.stopped().0.saturating_sub(4 * half)).step_by(half as usize).map(Instant) {
+            let to = from.after(3 * half);
+            let next = stored.get(stored.partition_point(|(_, sent)| sent.measured < from));
+            let is_due = troubled.is_calm(from, to) && !is_failing(to) && !is_excused(node, evidence, to);
+            if is_due && next.is_none_or(|(_, sent)| sent.measured > to) {
+                gaps.add(|| format!("{} from {} to {}", source.name, at(from), at(to)));
+            }
+        }
+    }
+    said.tell(&gaps, "periods without a fault have no stored reading");
+}
+
+pub fn sinks_get_all(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) {
+    let (mut missing, mut renamed) = (Tally::default(), Tally::default());
+    let site = evidence.site_of(node);
+    let is_of_site = |name: &str| {
+        site.is_some() && evidence.scenario.nodes.iter().any(|spec| spec.name == name && spec.site.as_deref() == site)
+    };
+    for sink in &node.config.sinks {
+        let forwarded = evidence.witness.forwarded.get(&sink.target);
+        let devices = (0..).zip(&evidence.witness.devices);
+        for (number, device) in devices.filter(|(_, device)| device.node == node.name || is_of_site(&device.node)) {
+            for (seq, sent) in (1..).zip(&device.readings) {
+                let is_owed = sent.is_acked() && !journal.devices[number as usize].letters.contains(seq);
+                match forwarded.and_then(|keys| keys.get(&(number, seq))) {
+                    None if is_owed => missing.add(|| format!("{} seq {seq} at {}", device.name, sink.name)),
+                    Some(keys) if keys.len() > 1 => renamed.add(|| format!("{} seq {seq} as {keys:?}", device.name)),
+                    _ => {}
+                }
+            }
+        }
+    }
+    said.tell(&missing, "acknowledged readings did not arrive");
+    said.tell(&renamed, "readings arrived under several keys");
+}

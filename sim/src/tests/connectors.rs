@@ -1,0 +1,47 @@
+//! Sources, sinks and firmware keep their promises under faults, and the checkers find bugs in them.
+
+use millpond_core::planted::{Bug, plant};
+
+use super::{Outcome, run};
+use crate::{checks, promise::Promise, scenario::shipped};
+
+/// The scenario keeps its promises, and breaks this one with the bug. Returns the run without the bug.
+fn check(name: &str, promise: Promise, bug: Bug) -> Outcome {
+    let text = shipped(name).expect("it is shipped").text;
+    let sound = run(text, 1);
+    assert!(sound.report.kept(), "without the bug: {:#?}", sound.report.broken);
+    plant(Some(bug));
+    let report = run(text, 1).report;
+    plant(None);
+    assert_eq!(report.holds(promise), Some(false), "{bug:?} was not found");
+    sound
+}
+
+#[track_caller]
+fn assert_found(outcome: &Outcome, expected: &str) {
+    let (broken, _) = checks::check(&outcome.evidence);
+    assert!(broken.iter().any(|broken| broken.detail.contains(expected)), "{broken:#?}");
+}
+
+#[test]
+fn a_source_that_is_not_restarted_is_found() {
+    let sound = check("polled_source", Promise::PollsContinue, Bug::NeverRestartConnector);
+    let probes = &sound.evidence.witness.probes;
+    assert!(probes.iter().any(|probe| format!("{:?}", probe.answer).contains("the source meter is down")));
+    assert!(!format!("{:?}", probes.last()).contains("meter"));
+}
+
+#[test]
+fn a_sink_that_skips_a_failed_delivery_is_found() {
+    let mut sound = check("webhook_sink", Promise::SinksGetAll, Bug::SkipFailedDelivery);
+    let mut keys = sound.evidence.witness.forwarded.values_mut().flat_map(|readings| readings.values_mut());
+    keys.next().expect("a reading has arrived").insert("another".to_owned());
+    assert_found(&sound, "1 readings arrived under several keys");
+}
+
+#[test]
+fn firmware_that_ignores_its_waves_is_found() {
+    let mut sound = check("firmware_rollout", Promise::FirmwareInWaves, Bug::IgnoreWaves);
+    sound.evidence.witness.installed.values_mut().next_back().expect("a device of the first wave").pop();
+    assert_found(&sound, "and not 1.0 in the end");
+}
