@@ -1,4 +1,4 @@
-//! The benchmark: drives a node (or any MQTT server) through its real port from this process and says what it did and what it cost.
+//! The benchmark: drives a node (or any MQTT server) through its real port, and reports throughput and cost.
 //!
 //! Payloads are prepared before the measured time ([`supply`]); the connections ([`drive`]) run on threads and runtimes of their
 //! own; the node ([`node`]) is a second process, so that its CPU time and memory are its own.
@@ -24,13 +24,13 @@ pub use plan::{Format, Plan, Target};
 pub use report::{Idle, Report};
 use supply::Supply;
 
-/// How long publishes that are under way at the end may take to be acknowledged.
+/// How long publishes that are in flight at the end may take to be acknowledged.
 const DRAIN_TIMEOUT: Span = Span::from_secs(60);
 
-/// Publishes as planned and measures. Words go to stderr.
+/// Publishes as planned and measures. Progress messages go to stderr.
 ///
 /// # Errors
-/// When the node does not start, a connection fails, or publishes stay unacknowledged: a figure would mean nothing then.
+/// When the node does not start, a connection fails, or publishes stay unacknowledged, which voids the figures.
 pub async fn ingest(env: &Env, plan: Plan, launch: Launch) -> anyhow::Result<Report> {
     let supply_plan = plan.clone();
     let wall = env.wall();
@@ -68,7 +68,7 @@ pub async fn ingest(env: &Env, plan: Plan, launch: Launch) -> anyhow::Result<Rep
     Ok(report)
 }
 
-/// Starts a node, leaves it alone for `settle`, and measures its memory.
+/// Starts a node, leaves it idle for `settle`, and measures its memory.
 ///
 /// # Errors
 /// When the node does not start.
@@ -86,7 +86,7 @@ pub async fn idle(env: &Env, launch: Launch, settle: Span) -> anyhow::Result<Idl
     Ok(idle)
 }
 
-/// What is known of the server at a moment.
+/// A sample of the server's state.
 #[derive(Clone, Debug, Default)]
 struct Sampled {
     server: Option<process::Usage>,

@@ -1,6 +1,6 @@
 //! The commands: one module each, with `Args` (what clap reads) and `async fn run(args) -> anyhow::Result<ExitCode>`.
 //!
-//! Data goes to stdout, words to stderr. An error is a [`UserError`](crate::exit::UserError), which carries cause, hint, code and exit code.
+//! Data goes to stdout, text to stderr. A [`UserError`](crate::exit::UserError) has cause, hint, code and exit code.
 
 pub mod alerts;
 pub mod apply;
@@ -61,7 +61,7 @@ pub mod windows;
 
 use std::io::{IsTerminal, Write};
 
-/// Whether stderr shows colours.
+/// Whether stderr shows colors.
 pub fn styled() -> bool {
     std::io::stderr().is_terminal() && crate::world::os::var("NO_COLOR").is_none()
 }
@@ -69,7 +69,7 @@ pub fn styled() -> bool {
 /// Writes data to stdout.
 ///
 /// # Errors
-/// When whoever reads it is gone; the program then ends quietly.
+/// When the reader has closed stdout. The program then exits quietly.
 pub fn out(text: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(text.as_ref())?;

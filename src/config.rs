@@ -1,8 +1,8 @@
 //! The configuration: one typed TOML tree, read once at the start and passed by value.
 //!
-//! Text becomes the tree in five steps, and every step reports all that it finds, with line and column: the text is parsed (`tree`),
-//! `--set` values are laid over it, the keys and types are compared with the JSON schema of [`Config`] (`schema`), serde makes the
-//! struct, and what only the whole can tell is checked last (`meaning`). Reference page and schema are made from the same types.
+//! Loading has five steps, each of which reports all its problems with line and column: parse the text (`tree`), apply
+//! the `--set` values, compare keys and types with the JSON schema of [`Config`] (`schema`), deserialize the struct,
+//! and check it as a whole (`meaning`). The reference page and the schema are generated from the same types.
 
 mod meaning;
 mod problem;
@@ -22,26 +22,26 @@ use tree::{Source, Tree};
 
 use crate::world::os;
 
-/// A configuration without errors, and what is odd about it.
+/// A configuration without errors, and its warnings.
 #[derive(Debug)]
 pub struct Loaded {
     pub config: Config,
     pub warnings: Problems,
 }
 
-/// Reads the file (none: all defaults) and lays the `--set` values over it, in their order.
+/// Reads the file (`None`: all defaults) and applies the `--set` values in order.
 ///
 /// # Errors
-/// All problems of the file and of the `--set` values; warnings are among them.
+/// All problems of the file and of the `--set` values, including warnings.
 pub fn load(env: &Env, file: Option<&Path>, sets: &[String]) -> Result<Loaded, Problems> {
     load_with(env, file, sets, |_, _, _| {})
 }
 
-/// The same for `validate`, which also finds what only the data directory shows. A node that starts looks into its store instead, because
-/// files beside it may be older.
+/// The same for `validate`, which also checks against the data directory. A starting node checks against its store
+/// instead, because the files beside it may be older.
 ///
 /// # Errors
-/// As of [`load`].
+/// As for [`load`].
 pub fn validate(env: &Env, file: &Path, sets: &[String]) -> Result<Loaded, Problems> {
     load_with(env, Some(file), sets, stored::schemas)
 }
@@ -59,7 +59,7 @@ fn load_with(env: &Env, file: Option<&Path>, sets: &[String], more: Checks) -> R
     read(env, tree, problems, more)
 }
 
-/// Reads a file that must be UTF-8, as TOML is; a byte order mark is left out.
+/// Reads a file that must be UTF-8, as TOML is. A byte order mark is skipped.
 ///
 /// # Errors
 /// When it cannot be read, or is in another encoding: its names would match nothing.
@@ -68,7 +68,7 @@ pub fn read_text(path: &Path) -> Result<String, Problems> {
     tables::utf8(bytes).map_err(|found| Problems::not_utf8(path, found))
 }
 
-/// Like [`load`], on text that is called `name` in what is reported.
+/// Like [`load`], on text that is called `name` in messages.
 #[cfg(test)]
 pub fn load_text(env: &Env, name: &str, text: &str, sets: &[String]) -> Result<Loaded, Problems> {
     let (tree, problems) = parse(name, text, sets);
@@ -92,10 +92,10 @@ pub struct Layer {
     pub within: Vec<String>,
 }
 
-/// Lays texts over each other, the last on top, and reads what comes of it; also returns that as it was written, without defaults.
+/// Merges texts, later ones overriding earlier ones, and reads the result. Also returns it without defaults.
 ///
 /// # Errors
-/// As of [`load`]; each problem is shown in the text that it comes from.
+/// As for [`load`]; each problem is shown in the text that it comes from.
 pub fn load_layers(env: &Env, layers: Vec<Layer>) -> Result<(Loaded, toml::Table), Problems> {
     let mut problems = Vec::new();
     let mut tree = Tree::new(Source { name: "defaults".to_owned(), text: String::new() }, &mut problems);
@@ -114,16 +114,16 @@ pub fn load_layers(env: &Env, layers: Vec<Layer>) -> Result<(Loaded, toml::Table
 /// A rule, a window or the like, as it was written, without comments.
 #[derive(Debug)]
 pub struct Definition {
-    /// The section that it stands in.
+    /// The section that contains it.
     pub kind: &'static str,
     pub name: String,
     pub text: String,
 }
 
-/// Reads files that hold nothing but definitions, in the shapes of a configuration, and judges them together.
+/// Reads files that hold only definitions, in the syntax of a configuration, and validates them together.
 ///
 /// # Errors
-/// As of [`load`]; each problem is shown in the file that it comes from.
+/// As for [`load`]; each problem is shown in the file that it comes from.
 pub fn load_definitions(env: &Env, files: &[PathBuf]) -> Result<Vec<Definition>, Problems> {
     let mut problems = Vec::new();
     let mut tree = Tree { sources: Vec::new(), root: tree::Node { place: None, kind: tree::Kind::Table(Vec::new()) } };
@@ -156,7 +156,7 @@ pub fn load_definitions(env: &Env, files: &[PathBuf]) -> Result<Vec<Definition>,
     read(env, tree, problems, |_, _, _| {}).map(|_| written)
 }
 
-/// Line and column, from 1, of a dotted key (`fault[2].node`) in a text, or of the nearest thing around it.
+/// Line and column, from 1, of a dotted key (`fault[2].node`) in a text, or of its nearest parent.
 pub fn locate(text: &str, dotted: &str) -> Option<(usize, usize)> {
     let tree = Tree::new(Source { name: String::new(), text: text.to_owned() }, &mut Vec::new());
     let before = text.get(..tree.find(dotted)?.span.start)?;

@@ -1,4 +1,4 @@
-//! The files of the web console. Their sources are in `src/console/`; `npm run build` there renews them.
+//! The files of the web console. Their sources are in `src/console/`; `npm run build` there rebuilds them.
 
 use millpond_gateway::http::Page;
 

@@ -1,8 +1,8 @@
-//! The demonstration: two sites of three nodes and a node of the cloud, each a process of its own, fleets that publish to all nodes over MQTT, and a
-//! view of what comes of it when nodes die, and when the line of a site to the cloud is cut.
+//! The demo: two sites of three nodes and a cloud node, each in its own process, fleets that publish to all nodes over
+//! MQTT, and a view of what happens when nodes die and when a site's uplink is cut.
 //!
-//! The view learns everything as a user would: from acknowledgements, and from the nodes' HTTP API with a login. [`Status`] is what
-//! the tasks know; a view only shows it. Nodes die with this program, however it ends.
+//! The view gets its data as a user would: from acknowledgements, and from the nodes' HTTP API with a login. The tasks
+//! update [`Status`], and a view only shows it. The nodes exit with this program, however it ends.
 
 mod audit;
 mod cloud;
@@ -35,14 +35,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::roles::signals::Signals;
 
-/// How often the view is brought up to date, and the nodes' processes are looked at.
+/// How often the view is updated and the nodes' processes are checked.
 const TICK: Span = Span::from_millis(200);
-/// How long the sites may take at the end to say how much they have stored, and then the cloud.
+/// How long the sites, and then the cloud, may take at the end to report their stored readings.
 const SETTLE: Span = Span::from_secs(10);
 const SETTLE_CLOUD: Span = Span::from_secs(60);
 /// Machines whose clocks are behind stamp their readings with a time before the start.
 const LOOK_BACK: Span = Span::from_secs(3600);
-/// Of two sites, how many times smaller the second is.
+/// The factor by which the second site is smaller than the first.
 const SMALLER: u32 = 3;
 
 #[derive(Clone, Debug)]
@@ -57,11 +57,11 @@ pub struct Options {
     pub data: Option<PathBuf>,
     pub plain: bool,
     pub seed: u64,
-    /// When a node is killed, by itself.
+    /// When a node is killed automatically.
     pub kill_after: Option<Span>,
-    /// How long a dead node stays dead while lines are printed; on a screen the user decides.
+    /// How long a killed node stays down in line mode. On a screen, the user decides.
     pub restart_after: Span,
-    /// When the line between the second site and the cloud is cut, by itself.
+    /// When the uplink of the second site is cut automatically.
     pub cut_after: Option<Span>,
     /// How long it stays cut then.
     pub heal_after: Span,
@@ -73,8 +73,8 @@ impl Options {
     }
 }
 
-/// Runs until the time is over or somebody ends it. `true` when every published reading was acknowledged and is stored on its site, and the cloud
-/// has the same.
+/// Runs until the time is over or the user ends it. Returns `true` if every published reading was acknowledged and is
+/// stored at its site, and the cloud has the same.
 ///
 /// # Errors
 /// When a node does not start, or cannot be started again. The terminal and temporary data are left as they were found.
@@ -82,7 +82,7 @@ pub async fn run(env: &Env, options: Options) -> anyhow::Result<bool> {
     let mut signals = Signals::of_terminal()?;
     let machines: u32 = (0..SITES.len()).map(|site| options.machines_of(site)).sum();
     eprintln!("starting two sites of three nodes each and a cloud, with {machines} machines …");
-    // Who gives up drops the nodes, which ends them, and their data.
+    // Canceling drops the nodes, which ends them, and their data.
     let demo = tokio::select! {
         biased;
         signal = signals.end() => return given_up(signal),
@@ -96,7 +96,7 @@ fn given_up(signal: &str) -> anyhow::Result<bool> {
     Ok(false)
 }
 
-/// What runs, and who is asked about it.
+/// The running demo, and the clients that query its nodes.
 struct Demo {
     env: Env,
     mesh: Mesh,
@@ -107,10 +107,10 @@ struct Demo {
     /// By site: readings of each machine from `since` on, before the demo began.
     before: Vec<Vec<u64>>,
     begun: Timestamp,
-    /// Ends the machines.
+    /// Stops the machines.
     stop: CancellationToken,
     published: Vec<oneshot::Receiver<()>>,
-    /// Ends who watches.
+    /// Stops the monitoring tasks.
     unwatch: CancellationToken,
     watched: Vec<oneshot::Receiver<()>>,
 }
@@ -176,7 +176,7 @@ impl Demo {
         self.watched.push(spawn(env, cloud::run(env.clone(), client, self.since, status.clone(), stop.clone())));
     }
 
-    /// Shows it until it is over, then counts.
+    /// Shows the demo until it ends, then counts the readings.
     async fn run(mut self, options: &Options, signals: &mut Signals) -> anyhow::Result<bool> {
         let shown = show::run(&self.env, options, (&mut self.mesh, &self.status), signals).await;
         self.stop.cancel();
@@ -209,7 +209,7 @@ impl Demo {
         Ok(status.published == status.acked && status.acked == audit.stored && audit.missing == 0 && found.agrees())
     }
 
-    /// Waits for the last acknowledgements, and for the cloud to have everything; then nobody watches any more.
+    /// Waits for the last acknowledgements and for the cloud to have everything, then stops monitoring.
     async fn count(&mut self) -> anyhow::Result<(Audit, Found)> {
         for task in std::mem::take(&mut self.published) {
             task.await.context("the fleet failed")?;
@@ -225,7 +225,7 @@ impl Demo {
         Ok((audit, found))
     }
 
-    /// What is stored at the sites; asks again until it is as much as was acknowledged.
+    /// The readings stored at the sites. Polls until they match the acknowledged ones.
     async fn settled(&self) -> anyhow::Result<Audit> {
         let until = self.env.now().after(SETTLE);
         loop {
@@ -239,7 +239,7 @@ impl Demo {
         }
     }
 
-    /// Any node answers for its whole site.
+    /// Any node responds for its whole site.
     async fn audit(&self) -> anyhow::Result<Audit> {
         let mut all = Audit::default();
         for (site, before) in self.before.iter().enumerate() {
@@ -250,7 +250,7 @@ impl Demo {
         Ok(all)
     }
 
-    /// What the cloud has; asks again until it is what the sites have.
+    /// The readings in the cloud. Polls until they match those of the sites.
     async fn reconciled(&self, measured: (Timestamp, Timestamp)) -> anyhow::Result<Found> {
         let Demo { clients: nodes, cloud, before, since, .. } = self;
         let question = Question { nodes, cloud, before, since: *since, measured };
@@ -281,7 +281,7 @@ impl Shared {
     }
 }
 
-/// Spawns a task and gives a future of its result.
+/// Spawns a task and returns a future of its result.
 fn spawn<T: Send + 'static>(env: &Env, task: impl Future<Output = T> + Send + 'static) -> oneshot::Receiver<T> {
     let (tx, rx) = oneshot::channel();
     env.spawn(async move {

@@ -7,7 +7,7 @@ use crate::priority::{Priority, complain};
 pub const OK: ExitCode = ExitCode::SUCCESS;
 pub const FAILED: ExitCode = ExitCode::FAILURE;
 
-/// What kind of failure it was; in the chain of an error it decides the exit code.
+/// The kind of a failure. In the chain of an error, it decides the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Failure {
@@ -50,7 +50,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// An error for the user: cause, what to do about it, page in `docs/errors/`, and the exit code. What led to it is its source.
+/// An error for the user: cause, hint, page in `docs/errors/` and exit code. Its source is the underlying error.
 #[derive(Debug)]
 pub struct UserError {
     message: String,
@@ -99,10 +99,10 @@ impl std::error::Error for UserError {
     }
 }
 
-/// Shows an error on stderr and says how the program ends.
+/// Shows an error on stderr and returns the exit code.
 pub fn report(error: &anyhow::Error) -> ExitCode {
     if is_broken_pipe(error) {
-        // Whoever reads our output has seen enough, as `head` does.
+        // The reader has closed our output, as `head` does.
         return OK;
     }
     complain(Priority::Error, &render(error));

@@ -25,7 +25,7 @@ fn main() -> ExitCode {
         }
     };
     let outcome = runtime.block_on(cli.run());
-    // What still blocks (a name being looked up, a read of a terminal) is not waited for.
+    // Does not wait for blocking calls, such as a name lookup or a read from a terminal.
     runtime.shutdown_background();
     match outcome {
         Ok(code) => code,

@@ -1,4 +1,4 @@
-//! What is written for an operator carries its priority under systemd. Its journal takes `<3>` to `<7>` from the beginning of each line.
+//! Adds priorities to messages under systemd, whose journal reads `<3>` to `<7>` at the start of each line.
 
 use tracing::Level;
 

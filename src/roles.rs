@@ -1,4 +1,4 @@
-//! What the program can be for as long as it runs.
+//! The long-running roles of the program.
 
 pub mod edge;
 pub mod log;

@@ -1,5 +1,5 @@
-//! The real world: what [`millpond_env`] asks for, on the operating system. Nothing else in the program reads a clock, opens a
-//! file or a socket, draws randomness or starts a thread.
+//! Implements the traits of [`millpond_env`] on the operating system. Nothing else in the program reads a clock, opens
+//! a file or a socket, draws randomness or starts a thread.
 
 mod allocation;
 mod blocking;
@@ -19,23 +19,23 @@ use tokio::runtime::Handle;
 
 pub use self::tasks::runtime;
 
-/// Makes the outside of nodes and of commands.
+/// Creates the `Env` of nodes and of commands.
 #[derive(Clone, Copy, Debug)]
 pub struct World;
 
 impl World {
-    /// The world of a node whose data is in `data_dir`, which is created when it is missing (for its owner's eyes only). Must be called inside a tokio runtime,
-    /// to which all tasks of the node will belong.
+    /// The `Env` of a node with its data in `data_dir`, which is created if missing, with access only for its owner.
+    /// Must be called inside a tokio runtime, to which all tasks of the node will belong.
     ///
     /// # Errors
-    /// When the directory is not there and cannot be created.
+    /// When the directory does not exist and cannot be created.
     #[allow(clippy::new_ret_no_self)]
     pub fn new(data_dir: &Path) -> io::Result<Env> {
         os::create_private_dir(data_dir)?;
         Ok(World::around(data_dir))
     }
 
-    /// The world of a command that talks to nodes and keeps no data: its disk is the current directory.
+    /// The `Env` of a command that talks to nodes and stores no data. Its disk is the current directory.
     pub fn client() -> Env {
         World::around(Path::new("."))
     }
@@ -61,7 +61,7 @@ struct SystemEntropy;
 
 impl Entropy for SystemEntropy {
     /// # Panics
-    /// When the operating system has no randomness to give: no identity or token could be trusted then.
+    /// When the operating system provides no randomness, because no identity or token could be trusted then.
     fn seed(&self, _purpose: &str) -> [u8; 32] {
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed).expect("the operating system gives randomness");

@@ -205,7 +205,7 @@ fn a_site_with_a_dead_node_and_its_cloud_have_all_records() {
     let data = folder.path().join("cloud");
     let above = cloud(&data, &write(folder.path(), "cloud.toml", &tenants), &["site.listen=127.0.0.1:0"]);
 
-    // West is away during a change, and its author dies right after the response.
+    // West is down during a change, and the node that made it dies right after the response.
     west.terminate();
     done(&north, "", "POST", "/v1/devices/press-1/commands", r#"{"name":"stop"}"#);
     north.kill();

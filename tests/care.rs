@@ -1,4 +1,4 @@
-//! What an operator does to keep a node: backups and restores, with real nodes and files.
+//! Maintenance by an operator: backups and restores, with real nodes and files.
 
 use std::{
     path::Path,
@@ -193,7 +193,7 @@ fn doctor(args: &[&str]) -> Vec<(String, String)> {
     found
 }
 
-/// What a fault adds to what was found without it: the machine of the test may have problems of its own.
+/// The findings that a fault adds. The test machine may have problems of its own.
 fn new_findings(before: &[(String, String)], args: &[&str]) -> Vec<(String, String)> {
     let known = |found: &(String, String)| before.iter().any(|(subject, what)| *subject == found.0 && *what == found.1);
     doctor(args).into_iter().filter(|found| !known(found)).collect()
@@ -316,7 +316,7 @@ fn doctor_finds_faults_of_a_running_site() {
         members["members"].as_array()?.iter().any(|member| member["state"] == "down").then_some(())
     });
     assert_found(&before, &args, "peers", "south is down");
-    // The command asks another address than the node's.
+    // The command uses an address other than the node's.
     let elsewhere = format!("http://{}", crate::support::free());
     assert_found(&before, &["--data", text(&data), "--url", &elsewhere], "node", "no response");
 }

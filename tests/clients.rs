@@ -15,7 +15,7 @@ pub fn publish(node: &Node, args: &[&str]) -> bool {
     command.stderr(Stdio::null()).status().expect("mosquitto_pub runs").success()
 }
 
-/// A subscriber that is killed when dropped, and what it hears.
+/// A subscriber that is killed when dropped, and the lines that it receives.
 struct Subscriber(Child, mpsc::Receiver<String>);
 
 impl Subscriber {

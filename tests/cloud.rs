@@ -25,7 +25,7 @@ size = "10s"
 idle_after = "1s"
 "#;
 
-/// A node of the cloud.
+/// Starts a cloud node.
 pub fn cloud(data: &Path, config: &Path, set: &[&str]) -> Node {
     let mut command = Command::new(MILLPOND);
     arguments_as(&mut command, "cloud", data, Some(config), set);
@@ -56,7 +56,7 @@ fn events(device: &str, from: i64, many: i64) -> String {
     (from..from + many).map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The lines of a site's ledger, when there are any.
+/// The rows of a site's ledger, if there are any.
 fn ledger(cloud: &Node, site: &str) -> Vec<Value> {
     let sites = cloud.get("/v1/cloud/sites");
     if !sites["sites"]
@@ -84,7 +84,7 @@ fn what_a_site_acknowledged_arrives_in_the_cloud() {
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1", 1, 500)), Some(200));
     connect(std::slice::from_ref(&mill), &above, &cloud_data);
     above.wait_for("the mill's records", |above| is_closed(&ledger(above, "mill"), 1).then_some(()));
-    // What is new comes at once.
+    // New events arrive at once.
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1", 501, 100)), Some(200));
     above.wait_for("the newest value", |above| {
         let path = "/v1/query?device_id=press-1&metric=temperature&start=1760000000000&end=1760001000000&site=mill";
@@ -94,7 +94,7 @@ fn what_a_site_acknowledged_arrives_in_the_cloud() {
         let panes = above.get("/v1/windows/ten?site=mill")["panes"].as_array().map_or(0, Vec::len);
         (panes >= 50).then_some(())
     });
-    // Killed and started again, it goes on from what is on disk.
+    // After a kill and a restart, it resumes from its disk.
     above.kill();
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1", 601, 100)), Some(200));
     let listen = format!("site.listen={door}");
@@ -113,7 +113,7 @@ fn what_a_site_acknowledged_arrives_in_the_cloud() {
         let newest = as_prometheus("query?query=temperature%7Bdevice%3D~%22press-.*%22%7D&time=1760000701");
         (newest["result"][0]["value"][1] == "700").then_some(())
     });
-    // What came to the cloud's own node is the default tenant's, and nobody else's.
+    // Events sent to the cloud node itself belong only to the default tenant.
     assert_eq!(above.post("/v1/telemetry", "application/x-ndjson", &events("own-1", 1, 5)), Some(200));
     let values_of = |tenant: &str| {
         let range = "start=1760000000000&end=1760001000000";
@@ -127,13 +127,13 @@ fn what_a_site_acknowledged_arrives_in_the_cloud() {
         (uplinks["uplinks"][0]["left"] == serde_json::json!({ "results": 0, "raw": 0 })).then_some(uplinks)
     });
     assert_eq!(left["uplinks"][0]["cloud"], "cloud");
-    // The restarted node has told the site that it does not know their connection, so the site did not wait for a timeout.
+    // The restarted node has reset the connection that it does not know, so the site did not wait for a timeout.
     let why = left["uplinks"][0]["why"].as_str().expect("the reason why it was disconnected");
     assert!(!why.is_empty() && !why.contains("in time"), "{why}");
     [north, above].into_iter().for_each(Node::terminate);
 }
 
-/// A site of two nodes, each with a line of its own to the cloud.
+/// A site of two nodes, each with its own uplink.
 struct Plant {
     name: &'static str,
     places: [Place; 2],
@@ -197,7 +197,7 @@ fn totals(cloud: &Node, device: &str) -> (f64, f64) {
     (ask("count"), ask("sum"))
 }
 
-/// What the Parquet files say, by DuckDB: count and sum by device.
+/// Count and sum by device, as DuckDB reads them from the Parquet files.
 fn totals_in_the_lake(lake: &Path) -> BTreeMap<String, (f64, f64)> {
     let script = format!(
         "import duckdb, json; print(json.dumps(duckdb.sql(\"SELECT device, count(temperature)::DOUBLE, sum(temperature) FROM read_parquet('{}/events/**/*.parquet', union_by_name=true, hive_partitioning=true) GROUP BY device\").fetchall()))",
@@ -233,7 +233,7 @@ fn three_sites_lose_nothing_whatever_is_cut_or_killed() {
             publisher.publish(&plants[*at].doors(), turn / 7);
         }
         turn += 1;
-        // One after the other, over and over: a line is cut, a node is killed, the cloud is killed, and all come back.
+        // In a loop: an uplink is cut, a node is killed, the cloud is killed, and all recover.
         let now = begun.elapsed().as_secs_f64() / 2.0;
         if now < step as f64 {
             continue;
@@ -273,7 +273,7 @@ fn three_sites_lose_nothing_whatever_is_cut_or_killed() {
         above.wait_for("the device's totals", |above| {
             let totals = totals(above, &publisher.device);
             assert!(totals.0 <= wanted.0 + BATCH as f64, "{}: {totals:?} of {wanted:?}", publisher.device);
-            // A batch may be there whose acknowledgement got lost.
+            // A batch may be stored although its acknowledgement was lost.
             (totals.0 >= wanted.0).then_some(())
         });
     }
@@ -289,7 +289,7 @@ fn three_sites_lose_nothing_whatever_is_cut_or_killed() {
     above.terminate();
 }
 
-/// What DuckDB makes of the same input: (device, day since 1970, count, sum, least, greatest).
+/// DuckDB's results for the same input: (device, day since 1970, count, sum, minimum, maximum).
 type Days = Vec<(String, i64, f64, f64, f64, f64)>;
 
 const DAY: i64 = 86_400_000;
@@ -303,7 +303,7 @@ fn days_of_input(csv: &Path) -> Days {
     serde_json::from_str(&run(Command::new("python3").args(["-c", &script]))).expect("rows")
 }
 
-/// The same as the cloud answers it, over all tiers.
+/// The same from the cloud's queries, over all tiers.
 fn days_of_cloud(cloud: &Node, devices: &[String]) -> Days {
     let mut days = Days::new();
     for device in devices {
@@ -327,7 +327,7 @@ fn sql(cloud: &Node, question: &str) -> Output {
     Command::new(MILLPOND).args(["sql", question, "--url", &url, "--json"]).output().expect("it runs")
 }
 
-/// The same in one question in SQL, in a program that answers some.
+/// The same from one SQL query, if the program supports SQL.
 fn days_in_sql(cloud: &Node) -> Days {
     let question = "SELECT device, to_unixtime(time) / 86400 AS day, count(value) AS many, sum(value) AS sum, \
         min(value) AS least, max(value) AS most FROM readings WHERE metric = 'v' GROUP BY device, day ORDER BY device, day";
@@ -342,7 +342,7 @@ fn days_in_sql(cloud: &Node) -> Days {
     String::from_utf8_lossy(&said.stdout).lines().map(row).collect()
 }
 
-/// Questions in SQL read, and nothing else, and say what is wrong with them.
+/// SQL queries can only read, and invalid ones get an explanation.
 fn sql_only_reads(cloud: &Node) {
     let questions = [
         ("SELEKT 1", "SELEKT"),
@@ -389,7 +389,7 @@ fn ninety_days_are_queried_aged_and_forgotten() {
     let csv = write(folder.path(), "input.csv", &csv);
     let input = days_of_input(&csv);
     above.wait_for("a closed ledger", |above| is_closed(&ledger(above, "mill"), 1).then_some(()));
-    // Wherever the border is at the moment, nothing counts twice and nothing is missing.
+    // However much is archived at the moment, nothing counts twice and nothing is missing.
     assert_eq!(days_of_cloud(&above, &devices), input);
     if cfg!(feature = "sql") {
         assert_eq!(days_in_sql(&above), input);
@@ -402,7 +402,7 @@ fn ninety_days_are_queried_aged_and_forgotten() {
             .then_some(())
     });
     assert_eq!(days_of_cloud(&above, &devices), input);
-    // The lifecycle: what is older than 80 days goes, what is older than 30 is in the cold tier.
+    // The lifecycle: data older than 80 days is deleted, and data older than 30 days is in the cold tier.
     assert_eq!(above.post("/v1/cloud/archive", "application/json", "{}"), Some(200));
     let kept: Days = input.iter().filter(|day| day.1 * DAY >= start + 11 * DAY).cloned().collect();
     let aged = days_of_cloud(&above, &devices);
@@ -418,7 +418,7 @@ fn ninety_days_are_queried_aged_and_forgotten() {
         "nothing is in the cold tier: {:?}",
         std::fs::read_dir(cloud_data.join("lake")).map(|d| d.flatten().map(|e| e.path()).collect::<Vec<_>>())
     );
-    // One device is forgotten, in all tiers.
+    // One device is deleted from all tiers.
     let url = format!("http://{}", above.http);
     let said = run(Command::new(MILLPOND).args(["device", "forget", "press-1", "--url", &url, "--json"]));
     assert!(said.contains("press-1"), "{said}");
@@ -498,7 +498,7 @@ fn windows_and_alerts_span_sites_and_sinks_hand_on_what_came() {
     assert!(lines.iter().all(|line| line["site"] == "mill"));
     let keys: std::collections::BTreeSet<&str> = lines.iter().filter_map(|line| line["key"].as_str()).collect();
     assert_eq!(keys.len(), lines.len(), "nothing came twice while nothing failed");
-    // Started again it does not begin anew.
+    // After a restart it resumes where it stopped.
     above.terminate();
     let listen = format!("site.listen={door}");
     let above = cloud(&cloud_data, &above_config, &[&listen]);

@@ -1,4 +1,4 @@
-//! Definitions that a cloud gives its sites: real processes, and the commands that an operator uses.
+//! Definition sets that a cloud rolls out to its sites, with real processes and the commands that an operator uses.
 
 use std::{
     path::{Path, PathBuf},
@@ -34,7 +34,7 @@ struct Three {
     config: PathBuf,
     above: Node,
     mill: (Place, Node),
-    /// Its node may be away.
+    /// Its node may be down.
     bakery: (Place, Option<Node>),
 }
 
@@ -43,7 +43,7 @@ impl Three {
         Three::start_with("")
     }
 
-    /// With more in the configuration of the cloud.
+    /// Starts them with additional configuration for the cloud.
     fn start_with(more: &str) -> Three {
         let folder = folder();
         let config = write(folder.path(), "edge.toml", EDGE);
@@ -77,7 +77,7 @@ impl Three {
         Command::new(MILLPOND).args(args).args(["--url", &url, "--data"]).arg(data).output().expect("it runs")
     }
 
-    /// Rolls out what `text` says; what the command says.
+    /// Rolls out the definitions in `text`, and returns the command's output.
     fn apply(&self, text: &str, args: &[&str]) -> String {
         let definitions = self.folder.path().join("definitions");
         std::fs::create_dir_all(&definitions).expect("a folder");
@@ -155,7 +155,7 @@ fn a_user_of_a_tenant_sees_and_changes_what_is_the_tenants() {
     let (done, words) = anna(&["sites", "--json"]);
     assert!(done && words.contains("bakery") && !words.contains("mill"), "{words}");
     assert!(anna(&["ledger", "bakery"]).0);
-    // What she rolls out goes to her tenant's sites, and others cannot be named.
+    // Her rollouts go to her tenant's sites, and she cannot name other sites.
     let said = three.apply(HOT, &["--canary", "bakery", "--watch", "1s", "--token", token.trim()]);
     assert!(said.contains("for 1 site"), "{said}");
     three.wait_for_step("done");
@@ -172,7 +172,7 @@ fn a_user_of_a_tenant_sees_and_changes_what_is_the_tenants() {
     assert!(words.contains("only cloud nodes support tenants"), "{words}");
 }
 
-/// Names of the texts of a kind at a site.
+/// Names of the definitions of one kind at a site.
 fn texts(node: &Node, kind: &str) -> Vec<String> {
     let answer = node.get(&format!("/v1/site/texts/{kind}"));
     let names = answer["texts"].as_array().into_iter().flatten().filter_map(|text| text["name"].as_str());
@@ -204,7 +204,7 @@ fn definitions_reach_all_sites_by_a_canary() {
     assert_eq!(texts(&three.mill.1, "rules"), ["hot"]);
     let again = three.apply(HOT, &[]);
     assert!(again.contains("Nothing to do"), "{again}");
-    // Who was away gets what is current.
+    // A site that was down gets the current definitions.
     three.bakery.1 = Some(three.bakery.0.start(&three.config, &[]));
     three.oven().wait_for("the rule", |oven| (texts(oven, "rules") == ["hot"]).then_some(()));
     three.above.wait_for("both sites' word", |above| {
@@ -214,7 +214,7 @@ fn definitions_reach_all_sites_by_a_canary() {
     });
     measure(three.oven(), "oven-1", &[95.0]);
     three.oven().wait_for("an alert", |oven| (alerts(oven) == 1).then_some(()));
-    // A rule in the shadow is counted, and raises nothing.
+    // A shadow rule is counted, and raises no alerts.
     let shadow = HOT.replace("90.0", "50.0").replace("quiet = \"0s\"", "shadow = true");
     let said = three.apply(&shadow, &["--watch", "1s"]);
     assert!(said.contains("+ rules hot--shadow"), "{said}");
@@ -229,7 +229,7 @@ fn definitions_reach_all_sites_by_a_canary() {
     assert_eq!((&compared["only_new"], &compared["only_old"]), (&Value::from(1), &Value::from(0)));
     assert_eq!(alerts(north), 1, "the one of 95 degrees");
     assert!(three.show().contains("FIRED NEW"), "{}", three.show());
-    // By hand everything is as before.
+    // A manual undo restores the earlier definitions.
     let said = three.command(&["rollout", "undo", "2"]);
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     north.wait_for("the rule of before", |north| (texts(north, "rules") == ["hot"]).then_some(()));
@@ -262,7 +262,7 @@ when = { type = "window", window = "ten", metric = "temperature", aggregate = "m
     assert!(why.starts_with("mill rejected rules slow") && why.contains("mean"), "{why}");
     assert!(three.show().contains(&format!("rolled back: {why}")), "{}", three.show());
     assert!(texts(three.oven(), "windows").is_empty(), "it never got there");
-    // One that fires all the time.
+    // A rule that fires all the time.
     let always = HOT.replace("90.0", "-1000.0").replace("\"hot\"", "\"always\"");
     three.apply(&format!("{HOT}{always}"), &["--watch", "60s", "--max-alert-rate", "3/min"]);
     north.wait_for("the rule", |north| texts(north, "rules").contains(&"always".to_owned()).then_some(()));

@@ -1,4 +1,4 @@
-//! `kill -9` at any moment: what was acknowledged is there, once, and the panes are those of a run that nothing disturbed.
+//! After `kill -9` at any moment, acknowledged events are stored once, and the panes equal those of an undisturbed run.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +19,7 @@ const DEVICES: usize = 6;
 /// The last devices publish over HTTP.
 const HTTP_DEVICES: usize = 2;
 const EVENTS: u64 = 12_000;
-/// Event times begin here and go on in steps of 50 ms.
+/// Event times begin here and advance in steps of 50 ms.
 const BASE_MS: i64 = 1_760_000_000_000;
 const STEP_MS: i64 = 50;
 
@@ -74,10 +74,10 @@ fn event(device: usize, seq: u64) -> String {
     if seq == EVENTS { closing(device) } else { payload(device, seq) }
 }
 
-/// Where the node is at present; publishers look here after each broken connection.
+/// The node's current addresses. Publishers read them after each broken connection.
 type Doors = Arc<Mutex<Option<(std::net::SocketAddr, std::net::SocketAddr)>>>;
 
-/// Publishes everything of a device, again and again what was not acknowledged; what was is in `acked`.
+/// Publishes all events of a device, and resends unacknowledged ones. Records the acknowledged ones in `acked`.
 fn publish_mqtt(device: usize, doors: &Doors, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         let Some((mqtt, _)) = *doors.lock().expect("not poisoned") else {
@@ -216,7 +216,7 @@ fn kill_9_at_any_moment_loses_nothing_acknowledged_and_doubles_nothing() {
         })
         .collect();
 
-    // A small generator is enough to kill at moments that nobody chose.
+    // A small generator is enough to kill at arbitrary moments.
     let mut random = 0x9e37_79b9_7f4a_7c15_u64 ^ u64::from(std::process::id());
     println!("seed {random:#x}");
     let mut kills = 0;
@@ -235,7 +235,7 @@ fn kill_9_at_any_moment_loses_nothing_acknowledged_and_doubles_nothing() {
     assert!(during > 1000, "only {during} events were acknowledged between the kills: too quiet to prove anything");
 
     let node = Node::start(data.path(), Some(&config), &[]);
-    // First of all: what was acknowledged before the last kill is there.
+    // First, everything that was acknowledged before the last kill must be stored.
     for (device, acked) in acked.iter().enumerate() {
         let there: BTreeSet<i64> = series(&node, device, "pressure").into_iter().map(|(ts, _)| ts).collect();
         let all = expected(device, "pressure");

@@ -1,4 +1,4 @@
-//! The demonstration, as somebody sees it who has just built the program.
+//! The demo, as a user sees it right after building the program.
 
 use std::{
     path::Path,
@@ -17,7 +17,7 @@ fn processes(below: &Path) -> usize {
     all.filter(|line| String::from_utf8_lossy(line).contains(&format!("node.data=\"{below}"))).count()
 }
 
-/// What the demo says at the end when nothing is missing anywhere.
+/// The demo's final output when nothing is missing.
 const IN_ORDER: [&str; 4] = [
     "all three agree",
     "in the cloud: the same\npanes of mill",
@@ -72,7 +72,7 @@ fn a_site_that_was_cut_off_from_the_cloud_delivers_everything_when_the_line_is_b
         assert!(said.contains(what), "{what}\n{said}");
     }
     assert!(!said.contains("NOT "), "{said}");
-    // While it was cut more and more was waiting at the site.
+    // While the uplink was cut, the backlog at the site grew.
     let cut = said.lines().filter(|line| line.contains("bakery (uplink cut)"));
     let left: Vec<u64> =
         cut.map(|line| number_after(line.rsplit_once("bakery").expect("a site").1, "at site ")).collect();

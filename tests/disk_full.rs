@@ -1,5 +1,5 @@
-//! A small file system that fills while devices publish: the node says so, gives way by policy or refuses, recovers when there is room again,
-//! and everything acknowledged is there or has a receipt.
+//! A small file system fills while devices publish. The node reports that, deletes or refuses events by its policy, and
+//! recovers when space is free again. Every acknowledged event is stored or covered by a drop range.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -60,7 +60,7 @@ fn health(node: &Node) -> Value {
     node.get("/healthz")
 }
 
-/// Publishes until `until` says so; the number of events that were acknowledged. Refused bodies are sent again.
+/// Publishes until `until` returns true, and resends refused bodies. Returns the number of acknowledged events.
 fn publish(node: &Node, next: &mut u64, mut until: impl FnMut(Option<u16>, u64) -> bool) -> u64 {
     let mut acked = 0;
     loop {
@@ -137,7 +137,7 @@ fn a_full_disk_gives_way_by_class_with_receipts() {
     let (count, events) =
         raw.fold((0, 0), |(n, sum), range| (n + 1, sum + range["events"].as_u64().expect("a number")));
     assert!(count > 0 && events == gone, "{count} receipts speak of {events} events, the journal of {gone}");
-    // Results outlive the events that they were made of.
+    // Results outlive the events from which they were computed.
     let panes = node.get("/v1/windows/w?limit=100000");
     let panes = panes.as_array().or_else(|| panes["panes"].as_array()).expect("a list");
     let counted: u64 = panes.iter().map(|pane| pane["metrics"]["v"]["count"].as_u64().expect("a number")).sum();

@@ -84,7 +84,7 @@ fn cargo(args: &[&str]) -> String {
     run(Command::new(env!("CARGO")).args(args).arg("--offline").current_dir(env!("CARGO_MANIFEST_DIR")))
 }
 
-/// Direct dependencies of each of our crates, those of tests left out.
+/// Direct dependencies of each of our crates, without those of tests.
 fn dependencies() -> BTreeMap<String, Vec<String>> {
     let metadata = cargo(&["metadata", "--format-version", "1", "--no-deps"]);
     let metadata: Value = serde_json::from_str(&metadata).expect("metadata is JSON");
@@ -147,7 +147,7 @@ fn pure_crates_can_name_no_runtime_network_or_clock() {
     let dependencies = dependencies();
     for name in PURE {
         for dependency in &dependencies[name] {
-            // foca takes its randomness from outside, in the terms of `rand`; without features that crate has none of its own.
+            // foca gets its randomness from outside, by `rand`'s traits. Without features, that crate has no source.
             let lent = name == "millpond-proto" && dependency == "rand";
             assert!(lent || !IMPURE.contains(&dependency.as_str()), "{name} must not name {dependency}");
         }

@@ -1,4 +1,4 @@
-//! Files that people have, and a real node.
+//! Imports realistic files into a real node.
 
 use std::{
     path::Path,
@@ -53,7 +53,7 @@ fn an_interrupted_import_is_repeated_without_doubles() {
     assert!(shown.contains(": 0 stored, 2500 repeated"), "{shown}");
     assert_eq!((values(&node, "oven-0", "temperatur"), values(&node, "oven-1", "temperatur")), (1250, 1250));
 
-    // The time zone is not in the file, and nobody was asked.
+    // The time zone is neither in the file nor in the options.
     let (code, _, said) = import(&node, &whole, &[]);
     assert!(code == Some(65) && said.contains("whole.csv:2: ") && said.contains("--time-zone"), "{said}");
 }

@@ -28,7 +28,7 @@ fn a_certificate_is_the_login_of_a_device() {
             .arg(&server.certificate);
         command.args(certificate).args(["-q", "1", "-t", &format!("devices/{device}/telemetry"), "-m", r#"{"v":1}"#]);
         let output = command.output().expect("mosquitto_pub runs");
-        // It ends well although the server has refused the message.
+        // It exits with success even if the server has refused the message.
         output.status.success() && output.stderr.is_empty()
     };
     let press = client(folder.path(), "press-1", &server);

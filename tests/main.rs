@@ -1,4 +1,4 @@
-//! The product from outside: the real program, real clients, real files, and the rules of the house.
+//! Tests from outside: the real program, real clients, real files, and the rules for the repository's structure.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests stand in the real world")]
 
 mod audit;

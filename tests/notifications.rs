@@ -145,7 +145,7 @@ ca = {:?}
     node.terminate();
 }
 
-/// A chat that accepts only `{"text": …}` and responds to everything else as the real one does.
+/// A chat server that accepts only `{"text": …}` and responds to everything else as the real one does.
 fn chat() -> (SocketAddr, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");

@@ -1,4 +1,4 @@
-//! `millpond sim` as a user meets it.
+//! `millpond sim` as a user runs it.
 
 use std::{
     io::Write,
@@ -79,7 +79,7 @@ node = "edge"
 mid_commit = true
 "#;
 
-/// The power goes, and what the disk said to have written was never there.
+/// The power fails, and the disk has not written the data that it reported as synced.
 const LYING: &str = r#"
 [[fault]]
 at = "2s"
@@ -173,7 +173,7 @@ fn two_processes_play_the_same_run_and_two_seeds_do_not() {
 fn each_shipped_scenario_is_the_same_run_in_two_processes() {
     let dir = tempfile::tempdir().unwrap();
     for name in shipped().iter().map(String::as_str) {
-        // A site is asked whether it agrees after a minute without trouble.
+        // A site's convergence is checked only after a minute without faults.
         let settle = if SITES.contains(&name) { "settle=70s" } else { "settle=20s" };
         let args = ["run", name, "--seed", "1", "--set", "duration=1m", "--set", settle, "--set", "expect={}"];
         let both = [start(dir.path(), &args), start(dir.path(), &args)];

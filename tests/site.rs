@@ -58,7 +58,7 @@ fn panes(node: &Node, window: &str) -> Panes {
     .collect()
 }
 
-/// What one node alone makes of all events.
+/// The panes that a single node computes from all events.
 fn undisturbed(config: &Path) -> BTreeMap<&'static str, Panes> {
     let data = folder();
     let node = Node::start(data.path(), Some(config), &[]);
@@ -77,7 +77,7 @@ fn undisturbed(config: &Path) -> BTreeMap<&'static str, Panes> {
     all.into_iter().collect()
 }
 
-/// Waits until the node's panes are these, and says which are not when they do not come to be.
+/// Waits until the node's panes equal the reference. On a timeout, it reports those that differ.
 fn agrees(name: &str, node: &Node, reference: &BTreeMap<&'static str, Panes>) {
     for window in WINDOWS {
         let expected = &reference[window];
@@ -109,7 +109,7 @@ fn a_site_loses_nothing_acknowledged_when_its_nodes_are_killed() {
     crowd.address(1, None);
     second.kill();
     let at_kill = crowd.acked();
-    // The survivors take over what the dead one had promised, and its devices.
+    // The survivors take over the dead node's acknowledged events and its devices.
     crowd.reaches(45);
     println!("{at_kill} events were acknowledged when south was killed, {} are known", crowd.is_known_to(&first));
     crowd.is_known_to(&third);
@@ -118,7 +118,7 @@ fn a_site_loses_nothing_acknowledged_when_its_nodes_are_killed() {
     crowd.address(1, Some(second.mqtt));
     has_members(&second, 3);
     crowd.reaches(65);
-    // The node at which the site was founded is one like the others.
+    // The founder can fail like any other node.
     crowd.address(0, None);
     first.kill();
     crowd.reaches(100);
@@ -153,14 +153,14 @@ fn a_stranger_gets_nowhere() {
     let ([north, south, west], [first, second, third]) = three(&config, &[]);
     let seeds = format!("site.seeds=[\"{}\"]", first.site.expect("it is in a site"));
 
-    // A node of another site knows the address and has a certificate, of somebody else.
+    // A node of another site knows the address and has a certificate from another authority.
     let (other, intruder) = Place::found("other", "intruder", &config, &[&seeds]);
     intruder.wait_for("three refusals", |_| (other.words().matches("was not reached").count() >= 3).then_some(()));
     assert_eq!(intruder.metric("millpond_site_links"), 0.0);
     assert_eq!(intruder.metric("millpond_site_members"), 1.0);
     intruder.terminate();
 
-    // An invitation lets in one node, not two.
+    // An invitation admits one node, not two.
     let token = north.invite();
     let fourth = Place::join_with(&token, "east");
     let data = folder.path().join("fifth");
@@ -168,7 +168,7 @@ fn a_stranger_gets_nowhere() {
     again.args(["node", "join", &token, "--name", "fifth", "--data"]).arg(&data).stderr(Stdio::null());
     assert!(!again.status().expect("it runs").success(), "an invitation was used twice");
 
-    // Who is revoked where the site was founded is left by all, also by those that were told by others.
+    // All nodes disconnect from a node that the founder revokes, including those that learn of it from a peer.
     let east = fourth.start(&config, &[]);
     [&first, &second, &third, &east].into_iter().for_each(|node| has_members(node, 4));
     let revoked = Command::new(MILLPOND)
@@ -179,7 +179,7 @@ fn a_stranger_gets_nowhere() {
     assert!(revoked.expect("it runs").success());
     [&first, &second, &third].into_iter().for_each(|node| has_members(node, 3));
     east.wait_for("no links", |node| (node.metric("millpond_site_links") == 0.0).then_some(()));
-    // One that was away meanwhile learns it from the others, while the founder is down.
+    // A node that was down meanwhile learns it from its peers, while the founder is down.
     east.kill();
     first.terminate();
     let east = fourth.start(&config, &[]);

@@ -44,7 +44,7 @@ fn two_sites_exchange_what_they_agreed_on() {
     }
     let certificate = |place: &Place| place.data().join("identity/site.crt").display().to_string();
     let door = north.site.expect("it is in a site").to_string();
-    // The bakery asks before the mill knows it: nothing comes, and then it does, without a restart.
+    // The bakery fetches before the mill trusts it. Records arrive once the mill does, without a restart.
     let said = site(&["trust", &certificate(&mill), "--classes", "pane", "--address", &door], &bakery);
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     oven.wait_for("a refusal", |_| bakery.words().contains("a node of another site was not reached").then_some(()));
@@ -83,7 +83,7 @@ fn two_sites_exchange_what_they_agreed_on() {
     oven.wait_for("a refusal", |_| {
         (bakery.words().matches("a node of another site was not reached").count() > before).then_some(())
     });
-    // What came stays.
+    // The fetched records remain.
     assert_eq!(values(&oven, "press-1", "&site=mill"), 60);
     [north, oven].into_iter().for_each(Node::terminate);
 }
@@ -131,7 +131,7 @@ fn a_node_that_another_site_has_revoked_is_not_believed() {
     }
     let revoked = Command::new(MILLPOND).args(["node", "revoke", &mixer.origin, "--data"]).arg(bakery.data()).output();
     assert!(revoked.expect("it runs").status.success());
-    // The oven tells the mill, which ends the connection and takes no other.
+    // The oven notifies the mill, which closes the connection and accepts no new one.
     third.wait_for("a refusal", |_| {
         let words = mixer.words();
         (words.contains("a node of another site was not reached") && words.contains("revoked")).then_some(())

@@ -26,19 +26,19 @@ pub struct Node {
     _out: BufReader<ChildStdout>,
     pub mqtt: SocketAddr,
     pub http: SocketAddr,
-    /// Where other nodes of its site reach it, when it belongs to one.
+    /// The address on which it listens for its peers, if it belongs to a site.
     pub site: Option<SocketAddr>,
 }
 
 impl Node {
-    /// Starts a node on free loopback ports without logins, and waits until its doors are open.
+    /// Starts a node on free loopback ports without logins, and waits until its listeners are open.
     pub fn start(data: &Path, config: Option<&Path>, set: &[&str]) -> Node {
         let mut command = Command::new(MILLPOND);
         arguments(&mut command, data, config, set);
         Node::launch(command)
     }
 
-    /// Starts whatever command ends up as a node.
+    /// Starts any command that runs a node.
     pub fn launch(mut command: Command) -> Node {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the node starts");
         let mut out = BufReader::new(child.stdout.take().expect("piped"));
@@ -87,12 +87,12 @@ impl Node {
             .sum()
     }
 
-    /// POST; the status, or nothing when the connection broke.
+    /// Sends a POST request. Returns the status, or `None` if the connection broke.
     pub fn post(&self, path: &str, content_type: &str, body: &str) -> Option<u16> {
         post(self.http, path, content_type, body)
     }
 
-    /// Polls until `f` gives something.
+    /// Polls until `f` returns a value.
     pub fn wait_for<T>(&self, what: &str, mut f: impl FnMut(&Node) -> Option<T>) -> T {
         let started = Instant::now();
         loop {
@@ -145,7 +145,7 @@ pub fn post(http: SocketAddr, path: &str, content_type: &str, body: &str) -> Opt
 
 /// An address of this machine that nothing uses, and that no other test gets.
 ///
-/// Its port is below those that the system hands out, so it also stays free while a node restarts.
+/// Its port is below those that the system assigns, so it also stays free while a node restarts.
 pub fn free() -> SocketAddr {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 20_000;

@@ -1,4 +1,4 @@
-//! The unit for systemd keeps a node running without anybody at the machine.
+//! The systemd unit keeps a node running unattended.
 
 use std::{
     fs::{self, File},
@@ -20,7 +20,7 @@ fn systemd_restarts_a_node_until_only_a_change_can_help() {
     let values = |key: &str| -> Vec<&str> { unit.lines().filter_map(|line| line.strip_prefix(key)).collect() };
     assert_eq!(values("Restart="), ["always"]);
     assert_eq!(values("StartLimitIntervalSec="), ["0"], "by default it gives up after five failures in ten seconds");
-    // An address that comes later, or space on the disk, must be enough. Errors in the configuration stay.
+    // Restarts must continue until an address or disk space is available. Configuration errors are permanent.
     assert_eq!(values("RestartPreventExitStatus="), ["78"]);
     assert_eq!(values("Type="), ["notify"]);
     assert_eq!(values("ExecStartPre="), [""; 0]);

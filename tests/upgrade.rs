@@ -60,7 +60,7 @@ fn replace_the_nodes_of(earlier: &Path) {
         nodes.iter().flatten().for_each(|node| has_members(node, 3));
     };
 
-    // An upgrade: each node stops when the others are well.
+    // An upgrade: each node stops when its peers are healthy.
     for (at, place) in places.iter_mut().enumerate() {
         crowd.reaches(10 + 15 * at);
         crowd.address(at, None);

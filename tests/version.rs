@@ -1,4 +1,4 @@
-//! A program says which one it is.
+//! The program reports its version.
 
 use std::process::Command;
 

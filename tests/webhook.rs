@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::support::{Node, folder, write};
 
-/// A small server that answers each POST with the next status, the last one for ever, and tells what it got.
+/// A small server that responds to each POST with the next status, repeats the last one, and reports the requests.
 fn server(statuses: &'static [u16]) -> (std::net::SocketAddr, mpsc::Receiver<(String, Value)>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -67,7 +67,7 @@ url = "http://{address}/hook"
         let alerts = node.get("/v1/alerts?state=firing");
         (alerts["alerts"].as_array().expect("a list").len() == 1).then_some(())
     });
-    // The first try gets 500; the next one comes from a node that was killed meanwhile.
+    // The first attempt gets 500. The retry comes from a node that was killed meanwhile.
     node.kill();
     let node = Node::start(data.path(), Some(&config), &[]);
     let (key, said) = heard.recv_timeout(std::time::Duration::from_secs(30)).expect("a notification");

@@ -1,5 +1,5 @@
-//! Counts what a run takes from the real world beside its `Env`: readings of the process's clock, and randomness of the operating
-//! system. In the test binary these functions of the C library are ours; they pass every call on, and count those of a thread that asks.
+//! Counts the clock readings and operating system randomness that a run takes outside its `Env`. The test binary
+//! overrides these functions of the C library. They forward every call, and count those of a thread inside `count`.
 #![expect(unsafe_code, reason = "the C library's functions have its signatures")]
 
 use std::cell::Cell;
@@ -7,8 +7,8 @@ use std::cell::Cell;
 /// Calls during a [`count`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ambient {
-    /// By tokio, which measures how busy its executors are, and by hyper, which keeps a date for a header that nobody asks for. Neither
-    /// shows the time to anybody.
+    /// Clock readings by tokio, which measures the load of its executors, and by hyper, which caches a date for an
+    /// unused header. Neither exposes the time.
     pub harmless: u64,
     pub clock: u64,
     pub entropy: u64,
@@ -25,7 +25,7 @@ thread_local! {
     static COUNT: Cell<Option<Ambient>> = const { Cell::new(None) };
 }
 
-/// Runs `f` and counts what it takes from the real world.
+/// Runs `f` and counts its uses of the real clock and real randomness.
 pub fn count<T>(f: impl FnOnce() -> T) -> (T, Ambient) {
     COUNT.set(Some(Ambient::default()));
     let result = f();
@@ -47,7 +47,7 @@ fn note(change: impl FnOnce(&mut Ambient)) {
 }
 
 /// # Safety
-/// As the C library's.
+/// The same requirements as for the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::timespec) -> libc::c_int {
     note(|counted| counted.clock += 1);
@@ -56,7 +56,7 @@ pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::
 }
 
 /// # Safety
-/// As the C library's.
+/// The same requirements as for the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn getrandom(into: *mut libc::c_void, len: libc::size_t, flags: libc::c_uint) -> libc::ssize_t {
     note(|counted| counted.entropy += 1);

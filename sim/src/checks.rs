@@ -1,9 +1,9 @@
-//! The checkers: one per promise, each with the promise's name. They know what the floor saw ([`crate::witness`]), what was done to the
-//! site, and what stands in the journals; they ask no node anything.
+//! The checkers: one per promise, named after it. They use the observations of the clients ([`crate::witness`]), the
+//! injected faults and the journals. They never query a node.
 //!
-//! | checker | holds against each other |
+//! | checker | compares |
 //! |---|---|
-//! | `nothing_lost` | acknowledged readings; journal, dead letters and receipts |
+//! | `nothing_lost` | acknowledged readings; journal, dead letters and drop ranges |
 //! | `thinned_not_lost` | deleted readings; summaries |
 //! | `critical_in_time` | when readings were measured and alerts stored; when they were acknowledged and replicated |
 //! | `messages_arrive` | acknowledged messages; what subscribers got |
@@ -11,31 +11,31 @@
 //! | `sinks_get_all` | acknowledged readings; what the receiver of a sink accepted |
 //! | `firmware_in_waves` | versions that devices installed; the waves of the rollout |
 //! | `nothing_twice` | the journal and itself |
-//! | `panes_agree` | journaled panes and late events; a model that keeps every window apart and counts by hand |
+//! | `panes_agree` | journaled panes and late events; a model that computes each window separately |
 //! | `stays_bounded` | sizes over time; the limits of the configuration |
-//! | `alerts_once` | journaled alerts; what receivers were told, and planned faults of machines |
-//! | `health_is_honest` | answers to `/readyz`; faults, refusals and acknowledgements |
-//! | `converges` | the journals and copies of a site's nodes; each other |
+//! | `alerts_once` | journaled alerts; received notifications, and planned faults of machines |
+//! | `health_is_honest` | responses to `/readyz`; faults, refusals and acknowledgements |
+//! | `converges` | the journals and replicas of a site's nodes; each other |
 //! | `survivors_continue` | acknowledgements, final events and alerts; which nodes could reach each other |
 //! | `no_silent_gaps` | responses to queries; acknowledged readings, and faults |
-//! | `ledger_closes` | what copies say that they cover; the journals that they are copies of |
-//! | `nobody_impersonates` | records in copies; records in the journals of the nodes that are said to have written them |
+//! | `ledger_closes` | the ranges that replicas cover; the original journals |
+//! | `nobody_impersonates` | records in replicas; records in the journals of their claimed origins |
 //! | `twin_never_lost` | acknowledged changes of twins, devices and rules; the tables of a site's nodes |
-//! | `keeps_to_terms` | copies of another site's records; its journals and what it lets leave |
+//! | `keeps_to_terms` | replicas of another site's records; its journals and its sharing policy |
 //!
-//! | `causal_order` | what a node of a cloud told of results; the copies that it has |
-//! | `edge_and_cloud_agree` | panes as the cloud's copies tell them; as a node of the site does |
+//! | `causal_order` | the results that a cloud node published; its replicas |
+//! | `edge_and_cloud_agree` | panes computed from the cloud's replicas; panes computed at a node of the site |
 //! | `live_first` | acknowledged readings; when the cloud had them on its disk |
-//! | `budget_is_true` | what went over a line, and what was given up while it was cut; what the trust file allows, and what the box said |
-//! | `once_in_the_lake` | what the cloud has archived; its copies, the sites' journals, and what it answers |
-//! | `canary_first` | what a cloud says of its rollouts, and nodes of their rules; the journals' alerts |
+//! | `budget_is_true` | uplink traffic and deletions in an outage; the trust file's limits and the node's forecast |
+//! | `once_in_the_lake` | the cloud's archive; its replicas, the sites' journals and its responses |
+//! | `canary_first` | the rollouts that a cloud reports and the rules that nodes report; the journals' alerts |
 //!
-//! What a cloud has of the sites that deliver to it is held against those sites' journals by `ledger_closes` too ([`cloud`]).
+//! `ledger_closes` also compares the records in a cloud with the journals of the sites that deliver to it ([`cloud`]).
 //!
-//! Nodes of a site keep the first three together as well ([`site`]): a reading may stand in the journal of any of them, but of one.
+//! A site's nodes also keep the first three together ([`site`]): a reading may be in any one journal, but only one.
 //!
-//! A checker that errs on the side of the node says where in a comment. What is not compared: standard deviations, quantiles, and
-//! session windows by type or node.
+//! A checker that is lenient towards the node has a comment that explains where. Standard deviations, quantiles, and
+//! session windows by type or node are not compared.
 
 mod alerts_once;
 mod bits;
@@ -74,40 +74,40 @@ use journal::Journal;
 use panes::Panes;
 use tally::Findings;
 
-/// What the journals of all nodes hold.
+/// Counts of what the journals of all nodes contain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// Events in the journals.
     pub stored: u64,
-    /// Dead letters, those that gave way to newer ones included.
+    /// Dead letters, including those deleted to make space for newer ones.
     pub dead_letters: u64,
-    /// Receipts for records that were given up, and the events in those.
+    /// Drop ranges, and the number of events that they cover.
     pub receipts: u64,
     pub dropped: u64,
-    /// Panes by name, without their revisions; those that were held against the model.
+    /// Distinct panes, not counting revisions, and how many were compared with the model.
     pub panes: u64,
     pub panes_compared: u64,
     /// Journaled late events.
     pub late: u64,
     /// Alerts that fired.
     pub alerts: u64,
-    /// Readings that two nodes of a site stored, because the second one could not know of it.
+    /// Readings that two nodes of a site stored, because the second could not know of the first.
     pub stored_again: u64,
     /// The latest epoch of a document of a site.
     pub epoch: u32,
     /// Parts of records of other sites.
     pub of_other_sites: u64,
-    /// Records that the cloud has and a site too; results that it told of; panes that both tell.
+    /// Records in both the cloud and a site; results that the cloud published; panes that both report.
     pub in_cloud: u64,
     pub given: u64,
     pub agreed: u64,
-    /// Readings that came to the cloud while older ones were still to come.
+    /// Readings that reached the cloud before older ones.
     pub live_beside_backlog: u64,
-    /// Times that a node gave up events that its cloud does not have.
+    /// How often a node deleted events that its cloud does not have.
     pub undelivered: u64,
     /// Readings in archives of clouds.
     pub archived: u64,
-    /// Notifications that a receiver took more than once.
+    /// Notifications that a receiver accepted more than once.
     pub repeated_notifications: u64,
 }
 
@@ -181,7 +181,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut Found) -> Ve
             (Promise::AlertsOnce, Ok((journal, _))) => {
                 found.repeated_notifications += alerts_once::check(node, journal, evidence, &mut said);
             }
-            // Of sites and clouds.
+            // Promises of sites and clouds.
             (
                 Promise::Converges
                 | Promise::SurvivorsContinue

@@ -1,4 +1,4 @@
-//! What a run leaves behind for the checkers: the journals as they are on the disks, what the floor saw, and what was done to the site.
+//! What the checkers get after a run: the journals on disk, the observations of clients, and the injected faults.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
     world::{bucket::StoreStats, clock::EPOCH, core::Instant, disk::DiskStats, net::NetStats, trace::Divergence},
 };
 
-/// One numbering of records: a node between two losses of its data.
+/// One sequence of records: that of a node between two losses of its data.
 pub type JournalId = (Origin, Incarnation);
 
 /// Everything known after a run.
@@ -34,50 +34,50 @@ pub struct Evidence {
     pub divergence: Option<Divergence>,
 }
 
-/// One node, after it was stopped in good order.
+/// One node, after a clean shutdown.
 pub struct NodeEvidence {
     pub name: String,
     pub config: Config,
     /// Its journal; `Err`: why it could not be opened at the end.
     pub journal: Result<Store, String>,
-    /// Whose journal that is.
+    /// The identity of that journal.
     pub journal_id: JournalId,
-    /// Its copies of other nodes' journals.
+    /// Its replicas of other nodes' journals.
     pub copies: Vec<CopyEvidence>,
-    /// Its copies of other sites' records.
+    /// Its replicas of other sites' records.
     pub others: Vec<OtherCopy>,
-    /// What it told of the results of sites, when it is one of a cloud.
+    /// The results of sites that it published, if it is a cloud node.
     pub given: Vec<Given>,
-    /// Its archive, when it is one of a cloud.
+    /// Its archive, if it is a cloud node.
     pub lake: Option<LakeEvidence>,
     pub disk: DiskStats,
     pub boots: u32,
     /// Times at which the wall clock was changed, and by how many ns it was wrong from then on.
     pub clock_errors: Vec<(Instant, i64)>,
-    /// When an operator repaired the journal, and what came of it.
+    /// When an operator repaired the journal, and the result.
     pub repairs: Vec<(Instant, String)>,
-    /// When its program was up: begin and end. The last stretch ends with the run.
+    /// The periods in which its process was up. The last one ends with the run.
     pub up: Vec<(Instant, Instant)>,
     pub samples: Vec<Sample>,
-    /// Why starts of the program failed, with how often.
+    /// The reasons for failed starts, with their counts.
     pub failed_starts: BTreeMap<String, u64>,
 }
 
-/// A node that was lost for good.
+/// A node that was lost permanently.
 pub struct Destroyed<'a> {
     pub name: &'a str,
     pub origin: Origin,
     pub at: Instant,
 }
 
-/// A copy of another node's journal.
+/// A replica of another node's journal.
 pub struct CopyEvidence {
     pub journal_id: JournalId,
     /// `Err`: why it could not be opened at the end.
     pub replica: Result<ReplicaStore, String>,
 }
 
-/// A copy of records of another site.
+/// A replica of another site's records.
 pub struct OtherCopy {
     pub site: String,
     pub journal_id: JournalId,
@@ -85,28 +85,28 @@ pub struct OtherCopy {
     pub replica: Result<ReplicaStore, String>,
 }
 
-/// What a node of a cloud has archived, as it is in the object store.
+/// The archive of a cloud node, as it is in the object store.
 pub struct LakeEvidence {
     /// `Err`: why it could not be opened at the end.
     pub lake: Result<Lake, String>,
     pub store: StoreStats,
 }
 
-/// Results of a life that a node of a cloud told of in one go.
+/// Results of one journal that a cloud node published together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Given {
     /// Boots of the node, and disks that it had lost.
     pub boot: (u32, u32),
     pub site: String,
     pub journal_id: JournalId,
-    /// In the order in which they were told.
+    /// In the order in which they were published.
     pub records: Vec<GivenRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GivenRecord {
     pub seq: u64,
-    /// Lives in whose place something is said in it, and up to which number each was known.
+    /// The journals on whose behalf it holds results, and the sequence number up to which each was known.
     pub of: Vec<(JournalId, u64)>,
 }
 
@@ -119,7 +119,7 @@ pub struct Sample {
     pub disk_free: u64,
     /// Bytes in the network towards the node's programs.
     pub buffered: u64,
-    /// Bytes that went over its lines to clouds, either way, by the cloud's site.
+    /// Bytes on its uplinks in both directions, by the cloud's site name.
     pub carried: BTreeMap<String, u64>,
     /// The node's own metrics, by name with labels, as `/metrics` shows them; counters of one boot.
     pub metrics: BTreeMap<String, f64>,
@@ -132,14 +132,14 @@ impl NodeEvidence {
         self.journal.as_ref().map(Store::reader).map_err(String::as_str)
     }
 
-    /// Numbers of records of events of another site that count in its archive.
+    /// Sequence numbers of another site's event records that count in its archive.
     pub fn archived(&self, site: &str, (origin, incarnation): JournalId) -> RangeSet {
         let lake = self.lake.as_ref().and_then(|archive| archive.lake.as_ref().ok());
         let source = Source { site: site.into(), origin, incarnation };
         lake.and_then(|lake| lake.manifest().ledger.of(&source).cloned()).unwrap_or_default()
     }
 
-    /// When its wall clock said so, in true ms since 1970; drift is left out of account.
+    /// Converts a reading of its wall clock to true ms since 1970. Drift is ignored.
     pub fn true_ms(&self, wall_ms: i64) -> i64 {
         let began = |at: Instant| EPOCH.as_millis() + (at.0 / 1_000_000) as i64;
         let mut said = self.clock_errors.iter().rev().map(|(at, error)| (*at, wall_ms - error / 1_000_000));
@@ -148,13 +148,13 @@ impl NodeEvidence {
 }
 
 impl Evidence {
-    /// The site that a node belongs to, if it speaks as the others there.
+    /// The site that a node belongs to, if it uses the same protocol as its peers.
     pub fn site_of(&self, node: &NodeEvidence) -> Option<&str> {
         let spec = self.scenario.nodes.iter().find(|spec| spec.name == node.name)?;
         spec.site.as_deref().filter(|_| spec.wire != Dialect::Alien)
     }
 
-    /// A node and the others of its site; a box on its own is alone.
+    /// A node and its peers. A node without a site has none.
     pub fn mates<'a>(&'a self, node: &'a NodeEvidence) -> Vec<&'a NodeEvidence> {
         match self.site_of(node) {
             Some(site) => self.nodes.iter().filter(|other| self.site_of(other) == Some(site)).collect(),
@@ -162,7 +162,7 @@ impl Evidence {
         }
     }
 
-    /// The nodes that a site has lost for good.
+    /// The nodes that a site has lost permanently.
     pub fn destroyed(&self, site: &str) -> Vec<Destroyed<'_>> {
         let of_site = self.scenario.nodes.iter().filter(|spec| spec.site.as_deref() == Some(site));
         let destroyed = of_site.filter_map(|spec| {
@@ -173,7 +173,7 @@ impl Evidence {
         destroyed.collect()
     }
 
-    /// When nodes were asked to end.
+    /// When the shutdown of the nodes began.
     pub fn stopped(&self) -> Instant {
         self.ended.0.after(self.scenario.settle.0.max(0) as u64)
     }

@@ -1,8 +1,8 @@
 //! A factory floor as a function of a seed: presses, ovens, conveyors and compressors with cycles, wear, faults and repairs.
 //!
-//! The model is a plain state machine. It owns no clock and no task: [`Fleet::step`] is told the time and gives the readings that
-//! fall due until then, in order of time. It uses additions, multiplications and divisions only, and its own generator of random
-//! numbers, so that a seed gives the same rows on every machine and in every version of its dependencies.
+//! The model is a plain state machine without a clock or task: [`Fleet::step`] takes the time and returns the readings
+//! due until then, in time order. It uses only additions, multiplications, divisions and its own random number
+//! generator, so a seed gives the same rows on every machine and with every version of its dependencies.
 //!
 //! What it promises, each with a test of the same name:
 //! 1. `same_seed_same_rows`, however the time is cut into steps.
@@ -39,7 +39,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Machines are named after their kind and number: `press-0001`, `oven-0001`, … Planned faults of unknown machines are ignored.
+    /// Machines are named by type and number: `press-0001`, `oven-0001`, … Faults for unknown machines are ignored.
     pub fn new(seed: u64, spec: FleetSpec) -> Fleet {
         let mut machines = Vec::with_capacity(spec.machines());
         for (kind, count) in spec.counts() {
@@ -78,7 +78,7 @@ impl Fleet {
         }
     }
 
-    /// Name, kind and present condition of each machine, in their order.
+    /// Name, type and current condition of each machine, in their order.
     pub fn machines(&self) -> impl Iterator<Item = (&str, MachineKind, Condition)> {
         self.machines.iter().map(|machine| (machine.device(), machine.kind(), machine.condition()))
     }

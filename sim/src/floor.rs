@@ -1,7 +1,7 @@
-//! The floor: devices that measure and publish, receivers that take notifications, and someone who asks nodes how they are.
+//! The floor: simulated devices that publish, receivers of notifications, and clients that check the health of nodes.
 //!
-//! Everything here is a task on the world's own hosts, and speaks to nodes through the network only, with the protocols that devices
-//! speak. What it sees it writes down for the checkers.
+//! Each is a task on one of the world's own hosts. It reaches nodes only through the network, with the protocols of
+//! real devices, and records its observations for the checkers.
 
 mod census;
 mod commander;
@@ -36,10 +36,10 @@ use crate::{
     world::core::Instant,
 };
 
-/// Nodes of clouds are asked for all readings so long before the end, when it is quiet for so long.
+/// Cloud nodes are queried for all readings this long before the end, if the quiet time is that long.
 const COUNTED_BEFORE_NS: u64 = 20_000_000_000;
 
-/// How a node is reached.
+/// The addresses of a node's listeners.
 #[derive(Clone, Debug)]
 pub struct Doors {
     pub host: String,
@@ -60,9 +60,9 @@ struct Shared {
     witness: Witness,
     fleets: BTreeMap<String, Arc<Controls>>,
     failing_receivers: BTreeSet<String>,
-    /// Devices measure no more, and nobody changes anything.
+    /// Devices have stopped measuring, and operators have stopped making changes.
     quiet: bool,
-    /// Nodes are being stopped: nobody asks them anything any more.
+    /// Nodes are shutting down, so clients send no more requests.
     closed: bool,
 }
 
@@ -70,30 +70,30 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Controls {
     mood: Mutex<Mood>,
-    /// The mood has changed.
+    /// Signals a change of `mood`.
     changed: Notify,
     lines: Vec<Arc<Queue>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Mood {
-    /// Devices below this share (by their number) send nothing.
+    /// This fraction of the devices (the lowest numbers) sends nothing.
     silenced: f64,
-    /// Devices measure no more.
+    /// Devices have stopped measuring.
     stopped: bool,
 }
 
-/// What one connection is to send.
+/// The items that one connection has to send.
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Mutex<VecDeque<Item>>,
     more: Notify,
     costume: OnceLock<Arc<Costume>>,
-    /// The connection is to break.
+    /// Signals that the connection must break.
     storm: Notify,
 }
 
-/// A reading on its way, with the number of its device in the witness, or something that looks like one.
+/// A reading with the witness's number of its device, or a malformed payload.
 #[derive(Clone, Debug)]
 enum Item {
     Reading { device: u32, reading: Reading },
@@ -101,7 +101,7 @@ enum Item {
 }
 
 impl Floor {
-    /// Starts everything that lives on the floor; `doors` has an entry for each node.
+    /// Starts all tasks of the floor. `doors` has an entry for each node.
     pub fn start(&self, env: &Env, scenario: &Scenario, doors: &BTreeMap<String, Doors>, seed: u64) {
         for fleet in &scenario.fleets {
             let to: Vec<Doors> =
@@ -151,7 +151,7 @@ impl Floor {
                 .delivering_to(spec)
                 .map(|(node, site)| (node.to_owned(), doors.config.cloud.site(site).tenant))
                 .collect();
-            // Devices that are dressed up have other metrics.
+            // Devices with a configured device type have other metrics.
             let plain = scenario.fleets.iter().filter(|fleet| fleet.device_type.is_none());
             let plain: BTreeSet<String> = plain.map(|fleet| fleet.name.clone()).collect();
             let tenant_of = move |node: &str, fleet: &str| tenants.get(node).filter(|_| plain.contains(fleet)).cloned();
@@ -197,7 +197,7 @@ impl Floor {
         env.spawn(receiver::receive(env.clone(), self.clone(), name.to_owned()));
     }
 
-    /// Devices measure no more, and operators change nothing more; what was measured is still sent.
+    /// Stops measurements and the operators' changes. Readings already taken are still sent.
     pub fn stop_measuring(&self) {
         self.lock().quiet = true;
         for controls in self.lock().fleets.values() {
@@ -205,12 +205,12 @@ impl Floor {
         }
     }
 
-    /// Nodes are asked no more how they are.
+    /// Stops the health checks.
     pub fn stop_asking(&self) {
         self.lock().closed = true;
     }
 
-    /// From now on this share of a fleet's devices keeps what it measures to itself.
+    /// From now on this fraction of a fleet's devices buffers its readings and sends nothing.
     pub fn silence(&self, fleet: &str, share: f64) {
         if let Some(controls) = self.lock().fleets.get(fleet) {
             controls.set(|mood| mood.silenced = share);
@@ -232,7 +232,7 @@ impl Floor {
         }
     }
 
-    /// What was seen so far.
+    /// Gives access to the observations so far.
     pub fn with_witness<T>(&self, f: impl FnOnce(&mut Witness) -> T) -> T {
         f(&mut self.lock().witness)
     }
@@ -281,7 +281,7 @@ impl Queue {
     }
 }
 
-/// True time: the floor's own clock does not lie.
+/// The true time. The floor's own clock has no error.
 fn true_time(env: &Env) -> Instant {
     Instant(env.now().0)
 }

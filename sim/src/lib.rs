@@ -1,5 +1,5 @@
-//! Another world for the same nodes: simulated time, network and disks, devices that measure, faults, and the promises that must
-//! hold all the same.
+//! A simulated environment for real nodes: time, network, disks, devices and faults, with checks of the promises that
+//! must hold despite the faults.
 //!
 //! ```text
 //! scenario ──► rehearsal ──► world (heap, hosts, clocks, network, disks) ──► evidence ──► checks ──► report

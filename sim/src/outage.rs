@@ -1,5 +1,5 @@
-//! A long outage of the cloud, on a disk that is too small for its events. It has too many readings for the witness, so a
-//! gateway sends blocks and remembers only some extremes. The same client works with simulated and with real nodes.
+//! A long outage of the cloud, on a disk that is too small for its events. It has too many readings for the witness, so
+//! a gateway sends blocks and records only some extremes. The same client works with simulated and with real nodes.
 
 mod gateway;
 
@@ -177,7 +177,7 @@ impl Outage {
         self.finish(env, [&node, &cloud], &gateway, async { Ok(()) }).await
     }
 
-    /// The cloud is off until some minutes after the last event.
+    /// The cloud is down until some minutes after the last event.
     fn plan(&self) -> Result<Plan, String> {
         let (down, disk) = (Span(self.length.0 + 5 * MINUTE.0), self.disk_bytes);
         let (duration, config) = (Span(down.0 + 2 * DELIVERY_MAX.0), self.config());

@@ -1,4 +1,4 @@
-//! What is promised, by the names under which it is checked.
+//! The promises, by the names of their checkers.
 
 use serde::{Deserialize, Serialize};
 
@@ -219,6 +219,6 @@ pub struct Broken {
     /// `None`: the run itself failed, by a panic or because less happened than the scenario expects.
     pub promise: Option<Promise>,
     pub node: String,
-    /// What exactly, with an example.
+    /// The violation, with an example.
     pub detail: String,
 }

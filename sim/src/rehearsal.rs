@@ -1,8 +1,8 @@
-//! A run of a scenario: the site is built, its devices measure, faults befall it, everything heals, and then it is asked what became of
-//! the promises.
+//! A run of a scenario: the site is built, its devices measure, faults are injected and then end, and the promises are
+//! checked.
 //!
-//! A rehearsal moves by [`step`](Rehearsal::step), so that it can be watched, stopped at any point and shown. What it does is a
-//! function of plan, seed and list of faults.
+//! A rehearsal advances by [`step`](Rehearsal::step), so that it can be watched, stopped at any point and shown. Its
+//! behavior is a function of plan, seed and list of faults.
 
 mod agenda;
 mod damage;
@@ -40,11 +40,11 @@ use crate::{
     },
 };
 
-/// How long nodes may take to stop in good order.
+/// The timeout for a clean shutdown of the nodes.
 const STOP_TIMEOUT_NS: u64 = 60_000_000_000;
-/// Where nodes of a site listen for each other, unless their configuration says otherwise.
+/// The port on which nodes of a site listen for peers, unless configured otherwise.
 const SITE_PORT: u16 = 7800;
-/// What the floor logs in with.
+/// The token with which the simulated clients log in.
 const TOKEN: &str = "a rehearsal's own token";
 
 /// A scenario with the configurations of its nodes, in their order.
@@ -54,15 +54,15 @@ pub struct Plan {
     pub configs: Vec<Config>,
 }
 
-/// How to run it.
+/// Options of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub seed: u64,
-    /// The faults, when they are not to be drawn anew.
+    /// Faults to replay instead of drawing new ones.
     pub injections: Option<Vec<Injection>>,
 }
 
-/// What came of it.
+/// The result of a run.
 pub struct Outcome {
     pub report: Report,
     pub evidence: Evidence,
@@ -79,16 +79,16 @@ pub struct Rehearsal {
     receivers: BTreeMap<String, HostId>,
     injections: Vec<Injection>,
     agenda: Agenda,
-    /// Faults under way that last, by node and kind: how many.
+    /// The number of active lasting faults, by node and kind.
     under_way: BTreeMap<(u32, &'static str), u32>,
     /// How long a node stays down when its disk dies, or when it has stopped.
     downtime: BTreeMap<usize, Span>,
-    /// Nodes that are to start again by the agenda.
+    /// Nodes whose restart is on the agenda.
     awaited: BTreeSet<usize>,
     samples: Vec<Vec<Sample>>,
     clock_errors: Vec<Vec<(Instant, i64)>>,
     repairs: Vec<Vec<(Instant, String)>>,
-    /// Disks as they were, by the number of the fault that brings them back.
+    /// Backups of disks, by the number of the fault that restores them.
     backups: BTreeMap<usize, Backup>,
     /// Nodes whose files are damaged before their next start, and how much.
     damage: BTreeMap<usize, f64>,
@@ -154,7 +154,7 @@ impl Rehearsal {
         for (at, name) in scenario.receivers.iter().enumerate() {
             receivers.insert(name.clone(), world.add(host(name, at as u8 + 100, None)));
         }
-        // A store has a name of its own, so that a node can be cut off from it alone.
+        // Each object store has its own host name, so that a node can be cut off from it alone.
         for (at, node) in nodes.iter_mut().enumerate().filter(|(_, node)| node.cloud) {
             let id = world.add(host(&format!("store-of-{}", node.name), at as u8 + 150, None));
             node.store = Some(Bucket::new(world.core().clone(), world.network().clone(), id));
@@ -250,13 +250,13 @@ impl Rehearsal {
         &self.samples[node]
     }
 
-    /// Time, and when the run will be over at the latest.
+    /// The current time, and the latest end of the run.
     pub fn progress(&self) -> (Instant, Instant) {
         let settle = self.plan.scenario.settle.0.max(0) as u64;
         (self.world.now(), self.measured_until.after(settle + STOP_TIMEOUT_NS))
     }
 
-    /// Lets the next thing happen; `false` when the run is over.
+    /// Processes the next event. Returns `false` when the run is over.
     pub fn step(&mut self) -> bool {
         if self.done {
             return false;
@@ -279,7 +279,7 @@ impl Rehearsal {
         self.finish()
     }
 
-    /// What a host has come to by what just happened there.
+    /// Handles changes of a host's state after an event there.
     fn look_at(&mut self, host: HostId) {
         let Some(at) = self.nodes.iter().position(|node| node.host == host) else { return };
         let now = self.world.now();
@@ -367,7 +367,7 @@ impl Rehearsal {
         }
     }
 
-    /// Ends the run where it is, and looks at what is left.
+    /// Ends the run now, collects the evidence and checks it.
     pub fn finish(mut self) -> Outcome {
         let now = self.world.now();
         for node in &mut self.nodes {
@@ -420,7 +420,7 @@ impl Rehearsal {
     }
 }
 
-/// What went over a node's lines to clouds.
+/// The bytes on a node's uplinks, by cloud.
 fn carried(world: &World, scenario: &Scenario, nodes: &[Node], node: &Node, spec: &NodeSpec) -> BTreeMap<String, u64> {
     let line = |trust: &TrustSpec| {
         let cloud = scenario.cloud_of(&trust.site)?;
@@ -430,7 +430,7 @@ fn carried(world: &World, scenario: &Scenario, nodes: &[Node], node: &Node, spec
     spec.trusts.iter().filter(|trust| trust.uplink).filter_map(line).collect()
 }
 
-/// Sites have authorities of their own.
+/// Each site has its own authority.
 fn site_seed(seed: u64, site: &str) -> u64 {
     seed ^ millpond_core::ids::device_hash(site)
 }
@@ -448,7 +448,7 @@ fn open_journal(world: &World, host: HostId) -> Result<(Store, JournalId), Strin
     }
 }
 
-/// The copies of other nodes' journals, likewise.
+/// The replicas of other nodes' journals, likewise.
 fn open_copies(world: &World, host: HostId) -> Vec<CopyEvidence> {
     let Some(disk) = world.disk(host).cloned() else { return Vec::new() };
     let mut names = disk.power_on().list(mesh::FOLDER).unwrap_or_default();
@@ -464,7 +464,7 @@ fn open_copies(world: &World, host: HostId) -> Vec<CopyEvidence> {
     names.into_iter().filter_map(open).collect()
 }
 
-/// The copies of other sites' records, likewise.
+/// The replicas of other sites' records, likewise.
 fn open_others(world: &World, host: HostId) -> Vec<OtherCopy> {
     let Some(disk) = world.disk(host).cloned() else { return Vec::new() };
     let folder = millpond_cluster::OTHER_SITES_FOLDER;
@@ -489,7 +489,7 @@ fn open_lake(store: &Bucket) -> LakeEvidence {
     LakeEvidence { lake: lake.map_err(|error| with_cause(&error)), store: store.stats() }
 }
 
-/// Another site as a box trusts it.
+/// A node's trust entry for another site.
 fn trusted(seed: u64, trust: &TrustSpec, scenario: &Scenario) -> Trusted {
     let terms =
         SharingPolicy { classes: trust.classes.clone(), devices: trust.devices.clone(), ..SharingPolicy::default() };
@@ -512,7 +512,7 @@ fn host(name: &str, number: u8, disk: Option<DiskSpec>) -> HostSpec {
     HostSpec { name: name.to_owned(), address, clock_offset: Span::ZERO, clock_ppm: 0.0, disk }
 }
 
-/// The network of a factory floor on a good day.
+/// A factory network without faults.
 fn calm() -> LinkSpec {
     LinkSpec { latency: (Span(150_000), Span(900_000)), ..LinkSpec::default() }
 }

@@ -1,4 +1,4 @@
-//! What a run has shown: which faults there were, what became of the promises, and how memory and disk went.
+//! The report of a run: its faults, the results of the promises, and the use of memory and disk.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::{
     world::{disk::DiskStats, mishap::Panic},
 };
 
-/// Points of a curve at most.
+/// The maximum number of points of a curve.
 const POINTS_MAX: usize = 240;
 
 /// The result of one run. Written as JSON for `sim report`.
@@ -20,13 +20,13 @@ pub struct Report {
     pub scenario: String,
     pub about: String,
     pub seed: u64,
-    /// Of everything that happened, in hexadecimal. The same for the same program, scenario and seed.
+    /// The hash of all events, in hexadecimal. It is the same for the same program, scenario and seed.
     pub hash: String,
     pub promises: Vec<Promise>,
     pub broken: Vec<Broken>,
     /// Length of the run in simulated nanoseconds.
     pub simulated_ns: u64,
-    /// Things that happened in the world, and events of the trace.
+    /// The number of events in the simulated world, and in the trace.
     pub happened: u64,
     pub noted: u64,
     pub counts: Counts,
@@ -50,26 +50,26 @@ pub struct Counts {
     /// Readings that two nodes of a site stored.
     #[serde(default)]
     pub stored_again: u64,
-    /// Changes of what a site says that were acknowledged.
+    /// Acknowledged changes of twins, devices and rules.
     #[serde(default)]
     pub changes_acknowledged: u64,
-    /// Parts of other sites' records that boxes have: rows, panes, alerts.
+    /// Parts of other sites' records that nodes have: rows, panes, alerts.
     #[serde(default)]
     pub of_other_sites: u64,
-    /// Records of sites that the cloud has, results that it told of, and panes that it was asked for.
+    /// Records of sites in the cloud, results that it published, and panes that were compared.
     #[serde(default)]
     pub in_cloud: u64,
     #[serde(default)]
     pub given: u64,
     #[serde(default)]
     pub agreed: u64,
-    /// Readings that came to the cloud while older ones were still to come.
+    /// Readings that reached the cloud before older ones.
     #[serde(default)]
     pub live_beside_backlog: u64,
-    /// Times that a box gave up events that its cloud does not have.
+    /// How often a node deleted events that its cloud does not have.
     #[serde(default)]
     pub undelivered: u64,
-    /// Readings in the cloud's archive, and operations of its store that failed or said so.
+    /// Readings in the cloud's archive, and operations of its store that failed or reported a failure.
     #[serde(default)]
     pub archived: u64,
     #[serde(default)]
@@ -105,7 +105,7 @@ pub struct Point {
     pub buffered: u64,
 }
 
-/// What only the world knows.
+/// Facts that only the simulated world has.
 pub struct Run {
     pub hash: u64,
     pub noted: u64,
@@ -199,7 +199,7 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
     }
 }
 
-/// The first lines of a backtrace that are about code of ours.
+/// The first lines of a backtrace that refer to Millpond's code.
 fn ours(backtrace: &str) -> String {
     backtrace.lines().filter(|line| line.contains("millpond")).take(12).collect::<Vec<_>>().join("\n")
 }
@@ -234,7 +234,7 @@ fn node_report(node: &crate::evidence::NodeEvidence, disk_bytes: u64) -> NodeRep
     }
 }
 
-/// From the growth over the second half of the run, in which the first allocations are past.
+/// Extrapolates the growth in the second half of the run, which is after the initial allocations.
 fn full_after(curve: &[Point], disk_bytes: u64) -> Option<f64> {
     let (first, last) = (curve.get(curve.len() / 2)?, curve.last()?);
     let rate = (last.disk_used as f64 - first.disk_used as f64) / (last.at_s - first.at_s);

@@ -1,4 +1,4 @@
-//! Scenarios: a site, its devices, what befalls them, and what must hold all the same. Written in TOML by whoever wants to know.
+//! Scenarios: a site, its devices, its faults, and the promises that must hold. Users write them in TOML.
 
 mod fault;
 mod firmware;
@@ -30,7 +30,7 @@ pub use trust::TrustSpec;
 
 use crate::promise::Promise;
 
-/// A rehearsal.
+/// The definition of a rehearsal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
@@ -40,16 +40,16 @@ pub struct Scenario {
     pub about: String,
     /// How long the devices measure and faults happen.
     pub duration: Span,
-    /// Length of a run in a search, where many short runs show more than a few long ones. Default: `duration`.
+    /// Length of a run in a search, where many short runs find more than a few long ones. Default: `duration`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub brief: Option<Span>,
-    /// Quiet time after it, in which everything heals and what is under way arrives. Default: 3m.
+    /// Quiet time after `duration`, in which all faults end and data in flight arrives. Default: 3m.
     #[serde(default = "default_settle")]
     pub settle: Span,
-    /// How likely a handler of an actor lets others go first, from 0 to 1. Default: 0.05.
+    /// The probability that an actor's handler yields to other tasks, from 0 to 1. Default: 0.05.
     #[serde(default = "default_yields")]
     pub yields: f64,
-    /// How often readiness is asked for and sizes are noted. Default: 30s.
+    /// How often readiness is checked and sizes are sampled. Default: 30s.
     #[serde(default = "default_watch")]
     pub watch: Span,
     #[serde(rename = "node")]
@@ -60,7 +60,7 @@ pub struct Scenario {
     pub operators: Vec<OperatorSpec>,
     #[serde(rename = "reader", default, skip_serializing_if = "Vec::is_empty")]
     pub readers: Vec<ReaderSpec>,
-    /// Definitions that go to the sites of a cloud.
+    /// Definition sets that a cloud rolls out to its sites.
     #[serde(rename = "rollout", default, skip_serializing_if = "Vec::is_empty")]
     pub rollouts: Vec<RolloutSpec>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -68,29 +68,29 @@ pub struct Scenario {
     /// Clients that exchange messages by MQTT.
     #[serde(rename = "subscriber", default, skip_serializing_if = "Vec::is_empty")]
     pub subscribers: Vec<SubscriberSpec>,
-    /// Hosts that take notifications on port 80, by name.
+    /// Hosts that receive notifications on port 80, by name.
     #[serde(default)]
     pub receivers: Vec<String>,
-    /// Faults, each by its own clock.
+    /// Faults, each with its own schedule.
     #[serde(rename = "fault", default)]
     pub faults: Vec<Scheduled>,
     /// The promises that are checked. Default: all.
     #[serde(default = "Promise::all")]
     pub promises: Vec<Promise>,
-    /// What must have happened for the run to mean anything.
+    /// What must have happened for the run to be meaningful.
     #[serde(default)]
     pub expect: Expect,
 }
 
-/// A box.
+/// A node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeSpec {
     pub name: String,
-    /// A configuration file as `millpond edge` takes it, relative to the scenario's file.
+    /// A configuration file for `millpond edge`, relative to the scenario's file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_file: Option<PathBuf>,
-    /// The configuration in place, when there is no file; or values laid over the file's.
+    /// An inline configuration, or values that override those of the file.
     #[serde(default)]
     pub config: toml::Table,
     #[serde(default)]
@@ -100,34 +100,34 @@ pub struct NodeSpec {
     /// Default: 2.
     #[serde(default = "default_cores")]
     pub cores: usize,
-    /// After how long a program that ended is started again, as systemd does. Default: 2s.
+    /// The delay before a process that exited is restarted, as by systemd. Default: 2s.
     #[serde(default = "default_restart")]
     pub restart: Span,
-    /// The site that the box belongs to; boxes of one site know each other's addresses and hold certificates of its authority. Default:
-    /// none, a box on its own.
+    /// The site that the node belongs to. Nodes of one site know each other's addresses and have certificates of its
+    /// authority. Default: no site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
-    /// Operations of a document of the site before the node begins its next epoch. Default: as for everybody.
+    /// Operations on a site document before the node begins its next epoch. Default: as in production.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document_operations: Option<u64>,
-    /// The site was founded at this box: it renews the certificates of the others. Default: false, it has the certificate of somebody far
-    /// away.
+    /// This node founded the site, and renews the certificates of its peers. Default: false; its certificate is from an
+    /// authority outside the simulation.
     #[serde(default)]
     pub founder: bool,
-    /// How long the box's first certificate is valid; at the founder's also how long those are that it issues. Default: a year.
+    /// Validity of the node's first certificate and, on the founder, of those that it issues. Default: a year.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_life: Option<Span>,
-    /// `newer`: the box speaks to the others as a later version will, which they understand but for what is new; `alien`: as one with which
-    /// they have nothing in common, so that it is none of them. Default: own.
+    /// `newer`: the node uses the protocol of a later version, which its peers understand except for the additions.
+    /// `alien`: it uses an incompatible protocol, so it is not part of the site. Default: own.
     #[serde(default, skip_serializing_if = "is_own")]
     pub wire: Dialect,
-    /// A site whose nodes the box calls with a certificate of an authority of its own. Default: none.
+    /// A site whose nodes this node connects to with a certificate from its own, foreign authority. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stranger_to: Option<String>,
-    /// The box is a node of a cloud: it takes what the sites deliver that it trusts. Default: false.
+    /// The node is a cloud node: it accepts deliveries from the sites that it trusts. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cloud: bool,
-    /// Other sites with which the box exchanges records. Default: none.
+    /// Other sites with which the node exchanges records. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trusts: Vec<TrustSpec>,
 }
@@ -180,10 +180,10 @@ pub struct FleetSpec {
     #[serde(default = "default_fleet")]
     pub name: String,
     pub node: String,
-    /// Nodes that its connections turn to when theirs cannot be reached, in this order. Default: none.
+    /// Fallback nodes for its connections when their own node is unreachable, in this order. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
-    /// After each broken connection they turn to the next node, although theirs may be reachable. Default: false.
+    /// After each broken connection, devices use the next node even if their own is reachable. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub roams: bool,
     pub devices: u32,
@@ -193,8 +193,8 @@ pub struct FleetSpec {
     /// Pause between two commands for its devices, each of which is sent to one of its nodes. Default: no commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands_every: Option<Range>,
-    /// One of the configuration's device types: the devices have names and metrics as it and its schema say. Default: none; then they are
-    /// presses, ovens, conveyors and compressors with metrics of their own.
+    /// One of the configuration's device types, which with its schema defines the names and metrics of the devices.
+    /// Default: none; then they are presses, ovens, conveyors and compressors with their own metrics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device_type: Option<String>,
     /// Time between two readings of a device. Default: 1s.
@@ -202,16 +202,16 @@ pub struct FleetSpec {
     pub every: Span,
     #[serde(default)]
     pub via: Via,
-    /// Connections that the devices share, as behind the gateway of a line; 0: each has its own. Default: 0.
+    /// Connections that the devices share, as behind a gateway; 0: each has its own. Default: 0.
     #[serde(default)]
     pub connections: u32,
-    /// How long a gateway gathers readings before it publishes them together. Default: 0s, each by itself.
+    /// How long a gateway collects readings before it publishes them together. Default: 0s, each separately.
     #[serde(default)]
     pub gather: Span,
     /// Publishes without an acknowledgement, per connection. Default: 64.
     #[serde(default = "default_in_flight")]
     pub in_flight: u16,
-    /// Readings that a connection keeps while it cannot publish; beyond it the devices of the fleet wait with measuring. Default: 100000.
+    /// Readings that a connection buffers while it cannot publish. Beyond that, the fleet pauses. Default: 100000.
     #[serde(default = "default_keep")]
     pub keep: u32,
     #[serde(default)]
@@ -221,7 +221,7 @@ pub struct FleetSpec {
     pub breaks: Vec<Break>,
 }
 
-/// How a fleet's readings travel.
+/// The protocol by which a fleet sends its readings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Via {
@@ -240,10 +240,10 @@ pub struct MischiefSettings {
     /// Held back by up to `delay`, so that others overtake it.
     pub disorder: f64,
     pub delay: Span,
-    /// The device falls silent for up to `silence_max`, and then sends all it has measured in a burst.
+    /// The device sends nothing for up to `silence_max`, and then sends all it has measured in a burst.
     pub silence: f64,
     pub silence_max: Span,
-    /// Something that is no reading is sent as well.
+    /// A malformed payload is sent as well.
     pub malformed: f64,
     /// Greatest constant error of a device's clock, either way.
     pub clock_offset: Span,
@@ -251,7 +251,7 @@ pub struct MischiefSettings {
     pub clock_drift_ppm: f64,
     /// A device stamps one reading with a time far in the future.
     pub future: f64,
-    /// How far. Default: 0s.
+    /// How far in the future. Default: 0s.
     pub future_by: Span,
 }
 
@@ -266,7 +266,7 @@ pub struct Break {
     pub repaired: Span,
 }
 
-/// Least counts; a run with fewer fails, because it shows less than it claims. And greatest ones.
+/// Minimum and maximum counts. A run below a minimum fails, because it tests less than it claims.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Expect {
@@ -288,18 +288,18 @@ pub struct Expect {
     pub in_cloud: u64,
     /// Readings in the cloud's archive at the end.
     pub archived: u64,
-    /// Operations of object stores that failed, or said so.
+    /// Operations of object stores that failed or reported a failure.
     pub store_failures: u64,
-    /// Readings that came to the cloud while older ones of the same node were still to come.
+    /// Readings that reached the cloud before older ones of the same node.
     pub live_beside_backlog: u64,
-    /// Times that a box gave up events that its cloud does not have.
+    /// How often a node deleted events that its cloud does not have.
     pub undelivered: u64,
-    /// Times that a node's certificate ran out.
+    /// How often a node's certificate expired.
     pub certificates_expired: u64,
-    /// The program of no node may have been started more often.
+    /// The maximum number of starts of any node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starts_max: Option<u32>,
-    /// Publishes may not have been refused more often.
+    /// The maximum number of refused publishes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refusals_max: Option<u64>,
 }
@@ -344,10 +344,10 @@ fn default_keep() -> u32 {
     100_000
 }
 
-/// Why a scenario cannot be played.
+/// Why a scenario cannot be run.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum BadScenario {
-    /// With the place in the text.
+    /// Includes the position in the text.
     #[error("{0}")]
     Unreadable(String),
     #[error("{place}: {message}")]
@@ -363,7 +363,7 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// The scenario as a search plays it: shorter, and without expectations that only the whole length can meet.
+    /// The scenario as a search runs it: shorter, and without expectations that only the full length can meet.
     pub fn brief(mut self) -> Scenario {
         if let Some(brief) = self.brief.filter(|brief| *brief < self.duration) {
             self.duration = brief;
@@ -373,7 +373,7 @@ impl Scenario {
     }
 
     /// # Errors
-    /// The first thing in it that cannot be.
+    /// The first invalid setting.
     pub fn check(&self) -> Result<(), BadScenario> {
         let wrong = |place: String, message: String| Err(BadScenario::Wrong { place, message });
         if self.nodes.is_empty() {
@@ -512,7 +512,7 @@ impl Scenario {
         self.promises.contains(&promise)
     }
 
-    /// Nodes of the sites of which one delivers to a node of a cloud, each with its site.
+    /// All nodes of the sites that deliver to this cloud node, each with its site.
     pub fn delivering_to<'a>(&'a self, cloud: &'a NodeSpec) -> impl Iterator<Item = (&'a str, &'a str)> {
         let delivers =
             |node: &NodeSpec| node.trusts.iter().any(|to| to.uplink && Some(&to.site) == cloud.site.as_ref());
@@ -522,7 +522,7 @@ impl Scenario {
         all.filter(move |(_, site)| is_of(site))
     }
 
-    /// The node of a site that takes what other sites deliver.
+    /// The cloud node of a site, which accepts deliveries from other sites.
     pub fn cloud_of(&self, site: &str) -> Option<&NodeSpec> {
         self.nodes.iter().find(|node| node.cloud && node.site.as_deref() == Some(site))
     }

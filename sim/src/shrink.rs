@@ -1,11 +1,11 @@
-//! From a run that breaks a promise to the least that still breaks it. Pure: whoever calls says, for each candidate, whether it does.
+//! Reduces a run that breaks a promise to the smallest one that still does. Pure: the caller tests each candidate.
 //!
-//! [`minimise`] is the delta debugging of Zeller and Hildebrandt (*Simplifying and Isolating Failure-Inducing Input*, 2002). What
-//! it returns is 1-minimal when it is not cut short: without any single one of its items the promise holds.
+//! [`minimise`] is the delta debugging of Zeller and Hildebrandt (*Simplifying and Isolating Failure-Inducing Input*,
+//! 2002). Unless it is cut short, its result is 1-minimal: the promise holds if any one item is removed.
 
 use millpond_core::time::Span;
 
-/// Removes items as long as `fails` says that what is left still fails. `items` itself is taken to fail.
+/// Removes items as long as `fails` is true for the rest. `items` itself is assumed to fail.
 pub fn minimise<T: Clone>(items: &[T], mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     if items.is_empty() || fails(&[]) {
         return Vec::new();
@@ -21,7 +21,7 @@ pub fn minimise<T: Clone>(items: &[T], mut fails: impl FnMut(&[T]) -> bool) -> V
             (left, parts) = (part, 2);
             continue;
         }
-        // With two parts, the rest of one is the other.
+        // With two parts, the complement of one is the other.
         let rests = cuts.iter().filter(|_| cuts.len() > 2).map(|(from, to)| [&left[..*from], &left[*to..]].concat());
         if let Some(rest) = rests.into_iter().find(|rest| fails(rest)) {
             (left, parts) = (rest, (parts - 1).max(2));
@@ -35,8 +35,8 @@ pub fn minimise<T: Clone>(items: &[T], mut fails: impl FnMut(&[T]) -> bool) -> V
     left
 }
 
-/// The shortest time between `least` and `whole`, to within a sixteenth of `whole`, at which `fails` says yes; `whole` is taken to
-/// fail.
+/// The shortest time between `least` and `whole`, to within a sixteenth of `whole`, at which `fails` is true. `whole`
+/// is assumed to fail.
 pub fn shorten(least: Span, whole: Span, mut fails: impl FnMut(Span) -> bool) -> Span {
     let step = (whole.0 / 16).max(1);
     let (mut low, mut high) = (least.0, whole.0);

@@ -1,4 +1,4 @@
-//! Nodes as an operating system runs them: started, killed, stopped in good order, and started again when they end.
+//! Nodes as an operating system runs them: started, killed, shut down cleanly, and restarted when they exit.
 
 mod listener;
 
@@ -27,25 +27,25 @@ use crate::{
     },
 };
 
-/// The user that a rehearsal adds to each node's own, to log in with.
+/// The user that a rehearsal adds to each node, for its clients to log in.
 pub const USER: &str = "rehearsal";
 
-/// One node and its present life.
+/// One node and its current process.
 pub struct Node {
     pub name: String,
     pub host: HostId,
     pub config: Config,
     pub cores: usize,
-    /// After how long the program is started again when it ended by itself.
+    /// The delay before a restart, when the process has exited by itself.
     pub restart: Span,
-    /// What it is enrolled with, when it belongs to a site.
+    /// Its key and certificates, if it belongs to a site.
     pub papers: Option<Arc<Papers>>,
     pub habits: RehearsalOptions,
-    /// It takes what other sites deliver.
+    /// It accepts deliveries from other sites.
     pub cloud: bool,
-    /// Where it archives, when it is a node of a cloud.
+    /// Its object store, if it is a cloud node.
     pub store: Option<Bucket>,
-    /// Writes down what a node of a cloud tells of the results of sites, over all lives of its program.
+    /// Records the results of sites that a cloud node publishes, across restarts.
     pub listener: Listener,
     /// Other sites with which it exchanges records.
     pub trusts: Vec<Trusted>,
@@ -54,12 +54,12 @@ pub struct Node {
     /// It never starts again.
     pub is_destroyed: bool,
     life: Life,
-    /// When its program was up: begin and end.
+    /// The periods in which its process was up.
     pub up: Vec<(Instant, Instant)>,
     pub failed_starts: BTreeMap<String, u64>,
 }
 
-/// One life of the program, shared with the task that lives it.
+/// The state of one process, shared with the task that runs it.
 #[derive(Clone, Default)]
 struct Life {
     state: Arc<Mutex<State>>,
@@ -74,7 +74,7 @@ struct State {
     stop: Option<oneshot::Sender<()>>,
 }
 
-/// Where a node's program stands.
+/// The state of a node's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     #[default]
@@ -82,14 +82,14 @@ pub enum Phase {
     Starting,
     Up,
     Stopping,
-    /// It was stopped in good order.
+    /// It was shut down cleanly.
     Stopped,
-    /// It could not start, or ended by itself, and why.
+    /// It failed to start or exited by itself, for this reason.
     Ended(String),
 }
 
 impl Node {
-    /// `config` is changed as far as a rehearsal needs it: its doors are open to the floor, and it knows one more user.
+    /// Adapts `config` to a rehearsal: the listeners accept the simulated clients, and there is one more user.
     pub fn new(name: String, host: HostId, mut config: Config, cores: usize, restart: Span, token: &str) -> Node {
         for (listen, port) in [(&mut config.mqtt.listen, 1883), (&mut config.http.listen, 8080)] {
             let port = if listen.port() == 0 { port } else { listen.port() };
@@ -132,7 +132,7 @@ impl Node {
         self.life.lock().phase.clone()
     }
 
-    /// Switches the box on and starts the program.
+    /// Powers on the host and starts the process.
     pub fn start(&mut self, world: &mut World) {
         let env = world.boot(self.host);
         self.life = Life::default();
@@ -149,7 +149,7 @@ impl Node {
         world.enter(self.host, || env.clone().spawn(live(env, life, config, machine, papers, parts)));
     }
 
-    /// Asks the program to end in good order.
+    /// Requests a clean shutdown.
     pub fn stop(&self, world: &World) {
         let stop = self.life.lock().stop.take();
         if let Some(stop) = stop {
@@ -160,7 +160,7 @@ impl Node {
         }
     }
 
-    /// Notes that the program is up, or is not any more.
+    /// Records whether the process is up.
     pub fn note_up(&mut self, is_up: bool, now: Instant) {
         let open = self.up.last().is_some_and(|(_, end)| *end == Instant(u64::MAX));
         match (open, is_up) {
@@ -170,13 +170,13 @@ impl Node {
         }
     }
 
-    /// The power or the program is gone.
+    /// Records a power loss or the end of the process.
     pub fn gone(&mut self, now: Instant) {
         self.life = Life::default();
         self.note_up(false, now);
     }
 
-    /// What `/metrics` would say now, without asking the node for it: names with labels.
+    /// The current content of `/metrics`, by name with labels, without a request to the node.
     pub fn metrics(&self) -> BTreeMap<String, f64> {
         let (registry, in_flight) = {
             let state = self.life.lock();
@@ -267,7 +267,7 @@ fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Counters and gauges by name and labels; of histograms their count and sum.
+/// Counters and gauges by name and labels; for histograms, their count and sum.
 fn flatten(registry: &Registry) -> BTreeMap<String, f64> {
     let mut all = BTreeMap::new();
     for family in registry.gather() {

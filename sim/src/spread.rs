@@ -1,7 +1,7 @@
-//! How long a change takes to every box of a large site: boxes that do nothing else, on a good network, in simulated time.
+//! Measures in simulated time how long a change takes to reach every node of a large, idle site on a good network.
 //!
-//! The change is made at one box by HTTP, and every box is asked by HTTP until its answer has it, as somebody would who sits in front of
-//! all of them at once.
+//! The change is made at one node by HTTP, and all nodes are polled concurrently by HTTP until their responses contain
+//! it.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -24,26 +24,26 @@ use crate::{
 
 const TOKEN: &str = "a token";
 const SITE_PORT: u16 = 7800;
-/// Pause between two questions to a box.
+/// Pause between two requests to a node.
 const LOOK_EVERY: Span = Span::from_millis(5);
-/// Pause before the first change, and by how much longer each next one is, so that they fall between different ticks of the boxes.
+/// Pause before the first change, and the increment of each later pause, so changes fall between different ticks.
 const BETWEEN: Span = Span::from_secs(1);
 const LATER: Span = Span::from_millis(37);
-/// Nothing that is waited for may take longer.
+/// The timeout of every wait.
 const TIMEOUT: Span = Span::from_secs(120);
-/// Boxes whose addresses the others are told; they hear of the rest from these.
+/// The number of nodes with configured addresses. Their peers learn all other addresses from them.
 const SEEDS: usize = 3;
 
-/// What came of it, in simulated time.
+/// The result, in simulated time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spread {
-    /// From the first power to a site in which each box is linked with each.
+    /// From the first power-on until all nodes are connected to each other.
     pub joined: Span,
-    /// Of each change, from the question at one box to the answer of the last one that had it.
+    /// For each change, the time from the request at one node until the last node returned it.
     pub reached: Vec<Span>,
 }
 
-/// The wait did not end.
+/// A wait timed out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stuck {
     #[error("{linked} of {boxes} boxes were linked with all others within {TIMEOUT}")]
@@ -52,10 +52,10 @@ pub enum Stuck {
     Change { number: u32, reached: usize, boxes: usize },
 }
 
-/// Makes a site of so many boxes, and changes a device of its registry so often, at one box after the other.
+/// Builds a site of `boxes` nodes, and makes `changes` changes to its device registry, at each node in turn.
 ///
 /// # Errors
-/// When the site does not come together, or a change does not get everywhere.
+/// When the nodes do not all connect, or a change does not reach every node.
 pub fn spread(seed: u64, boxes: u16, changes: u32) -> Result<Spread, Stuck> {
     let mut town = Town::new(seed, boxes);
     let joined = town.join()?;
@@ -67,7 +67,7 @@ pub fn spread(seed: u64, boxes: u16, changes: u32) -> Result<Spread, Stuck> {
     Ok(Spread { joined, reached })
 }
 
-/// The boxes, and a place from which all of them can be asked.
+/// The nodes, and a client host that can reach all of them.
 struct Town {
     world: World,
     nodes: Vec<Node>,
@@ -123,7 +123,7 @@ impl Town {
     fn change(&mut self, number: u32) -> Result<Span, Stuck> {
         let boxes = self.nodes.len();
         let begun = self.env.now();
-        // When each box that has it was seen to have it.
+        // The times at which nodes first returned the change.
         let seen: Arc<Mutex<Vec<Span>>> = Arc::default();
         let path = format!("/v1/devices/press-{number}");
         let client = |node: &Node| {
@@ -133,7 +133,7 @@ impl Town {
             (client(&self.nodes[number as usize % boxes]), json!({ "place": number }), path.clone());
         self.world.enter(self.outside, || {
             self.env.spawn(async move {
-                // A box that refuses shows as one that never has it.
+                // If the node rejects the request, the change never appears.
                 let _ = writer.ask("PUT", &put, Some(Bytes::from(body.to_string()))).await;
             });
             for node in &self.nodes {

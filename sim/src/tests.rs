@@ -81,7 +81,7 @@ fn shipped_scenarios_can_be_read() {
     }
 }
 
-/// What a scenario expects must happen with every seed. So its faults must come often enough even when all pauses between them are long.
+/// Every seed must meet a scenario's expectations, so its faults must be frequent enough even if all pauses are long.
 #[test]
 fn every_seed_has_the_faults_that_a_scenario_expects() {
     for Shipped { name, text } in SHIPPED {
@@ -104,7 +104,7 @@ fn every_seed_has_the_faults_that_a_scenario_expects() {
     }
 }
 
-/// The disk of a node that deletes the oldest was full only while it had stored less than it keeps in any case.
+/// The disk of a node that deletes its oldest events was once full only while it held less than its retention floor.
 #[test]
 fn a_full_disk_deletes_something_with_every_seed() {
     let report = run(scenario::shipped("disk_full").expect("it is shipped").text, 910_017).report;
@@ -128,7 +128,7 @@ fn the_same_seed_is_the_same_run_and_another_is_not() {
 
 #[test]
 fn a_run_takes_neither_time_nor_randomness_from_the_real_world() {
-    // What is made once for the whole process is made before.
+    // A first run does the process-wide initialization.
     let short = SMALL.replace("60s", "12s").replace("at = \"20s\"", "at = \"5s\"").replace("20s", "1s");
     run(&short, 1);
     let (_, ambient) = ambient::count(|| run(&short, 2));
@@ -240,7 +240,7 @@ fn crash_storm_keeps_its_promises() {
 
 #[test]
 fn disk_full_keeps_its_promises() {
-    // Only after eleven minutes does a node that gives up its oldest events have room again, and windows that can be compared.
+    // A node that deletes its oldest events needs eleven minutes to have free space again, and comparable windows.
     run_for("14m", "disk_full");
 }
 
@@ -329,7 +329,7 @@ fn version_skew_keeps_its_promises() {
     short("version_skew");
 }
 
-/// Each is what was left of a bug.
+/// Each reproduces a fixed bug.
 const REGRESSIONS: [(&str, &str); 7] = [
     ("two_outages", include_str!("../regressions/two_outages.toml")),
     ("device_returns", include_str!("../regressions/device_returns.toml")),
@@ -350,7 +350,7 @@ fn bugs_that_were_found_stay_fixed() {
     }
 }
 
-/// A cloud and one box that delivers to it.
+/// A cloud and one node that delivers to it.
 const CLOUD: &str = r#"
 name = "cloud"
 about = "A cloud and a box."

@@ -1,7 +1,7 @@
 //! TLS whose randomness comes from the seed: a crypto provider for rustls, and an authority that issues certificates.
 //!
-//! All of it is real cryptography; only the numbers that nobody should be able to guess can be repeated. Signatures are Ed25519,
-//! since those of ECDSA differ each time, even in their length.
+//! The cryptography is real, but its secret random numbers are reproducible. Signatures are Ed25519, because ECDSA
+//! signatures differ each time, even in length.
 
 mod authority;
 mod random;
@@ -19,7 +19,7 @@ pub use self::authority::{Authority, Papers};
 
 /// A crypto provider for one boot of a node, with TLS 1.3 only. A second one on the same node needs a `purpose` of its own.
 ///
-/// rustls wants its parts to live as long as the process, so each provider leaves a few hundred bytes behind.
+/// rustls needs its parts to live as long as the process, so each provider leaks a few hundred bytes.
 pub fn provider(env: &Env, purpose: &str) -> Arc<CryptoProvider> {
     let random = |part: &str| Random::new(env.rng(&format!("{purpose}/{part}")));
     Arc::new(CryptoProvider {

@@ -1,5 +1,5 @@
-//! A run that broke a promise, as a file: all that is needed to see it again, with the same program or with one that is said to be
-//! better. It is TOML, so that it can be read, cut down and changed by hand.
+//! A file with everything needed to replay a run that broke a promise, with the same program or a fixed one. It is
+//! TOML, so that it can be read, shortened and edited by hand.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,10 +21,10 @@ pub struct TraceFile {
     /// Version of the program that wrote it.
     pub program: String,
     pub seed: u64,
-    /// Of the run, in hexadecimal.
+    /// The hash of the run, in hexadecimal.
     pub hash: String,
     pub broken: Vec<Broken>,
-    /// Complete: the configurations of nodes stand in place.
+    /// Self-contained: the configurations of the nodes are inline.
     pub scenario: Scenario,
     /// In the order of time.
     #[serde(rename = "injection", default)]
@@ -34,7 +34,7 @@ pub struct TraceFile {
 /// Why a trace file cannot be used.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum BadTrace {
-    /// With the place in the text.
+    /// Includes the position in the text.
     #[error("{0}")]
     Unreadable(String),
     #[error("it has format {0}, and this program reads format {FORMAT}")]
@@ -58,7 +58,7 @@ impl TraceFile {
     }
 
     /// # Errors
-    /// When it is no trace file, or one of another format.
+    /// When it is not a trace file, or has another format.
     pub fn parse(text: &str) -> Result<TraceFile, BadTrace> {
         let unreadable = |error: toml::de::Error| BadTrace::Unreadable(error.to_string());
         let table: toml::Table = toml::from_str(text).map_err(unreadable)?;
@@ -73,7 +73,7 @@ impl TraceFile {
     }
 
     /// # Errors
-    /// When a number in it is beyond what TOML can carry (a seed of 2⁶³ or more).
+    /// When a number in it is too large for TOML (a seed of 2⁶³ or more).
     pub fn render(&self) -> Result<String, toml::ser::Error> {
         toml::to_string_pretty(self)
     }

@@ -1,5 +1,5 @@
-//! What the floor saw: which readings were sent and acknowledged, what receivers were told, and how nodes answered questions about
-//! their health. It is the other half of the evidence, written down by those who cannot know what a node does inside.
+//! The observations of the simulated clients: sent and acknowledged readings, received notifications, and responses to
+//! health checks. This half of the evidence is recorded without access to the internals of any node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use millpond_core::{ranges::RangeSet, time::Timestamp, value::Value};
 
 use crate::{scenario::What, world::core::Instant};
 
-/// Everything seen, for one run.
+/// All observations of one run.
 #[derive(Debug, Default)]
 pub struct Witness {
     pub devices: Vec<Device>,
@@ -21,23 +21,23 @@ pub struct Witness {
     pub probes: Vec<Probe>,
     pub counted: Vec<Counted>,
     pub queries: Vec<Queried>,
-    /// Payloads that were no readings and were acknowledged.
+    /// Malformed payloads that were acknowledged.
     pub malformed_acked: u64,
-    /// Publishes that were refused (507, 503, or a connection closed on them) and had to come again.
+    /// Publishes that were refused (507, 503, or a connection closed on them) and had to be resent.
     pub refusals: u64,
     pub reconnects: u64,
-    /// Readings (device, sequence number) that a device had sent to a node without an acknowledgement when it gave up the connection, and to
-    /// which nodes.
+    /// Readings (device, sequence number) that were unacknowledged when their device abandoned a connection, and the
+    /// nodes to which they were sent.
     pub stranded: BTreeMap<(u32, u64), BTreeSet<String>>,
     /// By subscribers of the scenario.
     pub chats: Vec<Chat>,
     /// The id of each is its position.
     pub commands: Vec<Command>,
-    /// What operators asked for; the value of each change is its place in here.
+    /// The changes that operators requested. The value of each is its index.
     pub changes: Vec<Change>,
     /// By rollout of the scenario: the number that the cloud gave it, or why it has none.
     pub rollouts: BTreeMap<usize, Result<u64, String>>,
-    /// What a node of a cloud says in the end of its rollouts, and nodes of their rules, as they answered.
+    /// The final responses of nodes: rollouts from a cloud node, rules from the others.
     pub asked_in_the_end: BTreeMap<String, serde_json::Value>,
     /// The devices that sources poll, by address.
     pub polled: BTreeMap<String, u32>,
@@ -60,13 +60,13 @@ pub struct Device {
 /// One reading.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Sent {
-    /// As the device stamped it.
+    /// The device's timestamp.
     pub stamp: Timestamp,
     /// When it was measured, in true time.
     pub measured: Instant,
     /// When its first acknowledgement arrived; `Instant(u64::MAX)`: none did.
     pub acked: Instant,
-    /// Of stamp, metrics' names and values: see [`digest`].
+    /// Of the timestamp and the metrics' names and values: see [`digest`].
     pub digest: u64,
 }
 
@@ -110,21 +110,21 @@ pub struct Command {
     pub has_arrived: bool,
 }
 
-/// Somebody asked a node to change something.
+/// A change that an operator requested at a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub what: What,
     /// Of the device or rule.
     pub name: String,
-    /// Empty for what has one value only.
+    /// Empty for objects with only one value.
     pub key: String,
     pub node: String,
     pub asked: Instant,
-    /// When the node said that it is done; [`Sent::NEVER`]: it did not, and the change may hold or not.
+    /// When the node acknowledged it; [`Sent::NEVER`]: it did not, and the change may or may not take effect.
     pub acked: Instant,
 }
 
-/// A notification that a receiver took (it answered 200).
+/// A notification that a receiver accepted with status 200.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notified {
     pub at: Instant,
@@ -134,7 +134,7 @@ pub struct Notified {
     pub body: serde_json::Value,
 }
 
-/// A question about a node's health, and its answer.
+/// A health check of a node, and its response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Probe {
     pub at: Instant,
@@ -146,7 +146,7 @@ pub struct Probe {
 pub enum Answer {
     /// Status of `GET /readyz`, and the reasons it gave.
     Said { status: u16, body: String },
-    /// No connection, or no answer in time.
+    /// No connection, or no response in time.
     Silent,
 }
 
@@ -154,7 +154,7 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queried {
     pub node: String,
-    /// Its number.
+    /// The witness's device number.
     pub device: u32,
     pub asked: Instant,
     pub answered: Instant,
@@ -171,14 +171,14 @@ impl Queried {
     }
 }
 
-/// A node of a cloud was asked for all readings of a device.
+/// A cloud node was queried for all readings of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counted {
     pub at: Instant,
     pub node: String,
-    /// Its number.
+    /// The witness's device number.
     pub device: u32,
-    /// How many it answered with; `Err`: why it did not.
+    /// The number of readings in the response, or why the query failed.
     pub answer: Result<u64, String>,
 }
 
@@ -196,10 +196,10 @@ impl Witness {
         number
     }
 
-    /// A device has measured.
+    /// Records a reading.
     ///
     /// # Panics
-    /// When it leaves out a sequence number.
+    /// When the device skips a sequence number.
     pub fn measured(&mut self, device: u32, seq: u64, sent: Sent) {
         let readings = &mut self.devices[device as usize].readings;
         assert_eq!(readings.len() as u64 + 1, seq, "devices count their readings from 1");
@@ -221,7 +221,7 @@ impl Witness {
         }
     }
 
-    /// Somebody is about to ask for a change; returns its value.
+    /// Records a change before it is requested, and returns its value.
     pub fn asked(&mut self, change: Change) -> usize {
         self.changes.push(change);
         self.changes.len() - 1
@@ -247,8 +247,8 @@ impl Witness {
     }
 }
 
-/// A fingerprint of a reading's content that neither the order of its metrics nor the way a number was written changes. Stamps count in
-/// milliseconds, as JSON carries them.
+/// A fingerprint of a reading's content, independent of the order of metrics and the notation of numbers. Timestamps
+/// count in milliseconds, as in JSON.
 #[derive(Clone, Copy, Debug)]
 pub struct Digest(u64);
 
@@ -275,7 +275,7 @@ impl Digest {
     }
 }
 
-/// The [`Digest`] of a stamp and metrics.
+/// The [`Digest`] of a timestamp and metrics.
 pub fn digest<'a>(stamp: Timestamp, metrics: impl Iterator<Item = (&'a str, Value<'a>)>) -> u64 {
     let mut digest = Digest::of(stamp);
     metrics.for_each(|(name, value)| digest.add(name, value));

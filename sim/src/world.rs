@@ -1,14 +1,14 @@
-//! Another world for nodes: one heap of what will happen, one executor for each host, simulated time, network and disks.
+//! The simulated world: one heap of future events, one executor per host, and simulated time, network and disks.
 //!
-//! The world takes what happens next from its heap, hands it to the host that it concerns, and lets that host's tasks run until none
-//! can go on; then it takes the next. Nothing else moves the time. All of it is one thread, and each choice (how long a datagram
-//! travels, which of two events at the same nanosecond is first, which sectors a dying disk has written) is drawn from streams of
-//! randomness that the seed names, so a run is a function of the seed and of what was asked of the world.
+//! The world pops the next event from its heap, passes it to its host, and runs that host's tasks until all are
+//! blocked. Nothing else advances the time. Everything runs on one thread. Each choice (the latency of a datagram, the
+//! order of two events in the same nanosecond, the sectors that a failing disk has written) is drawn from random
+//! streams derived from the seed. So a run is a function of the seed and of the calls to the world.
 //!
-//! What must stay true:
-//! 1. The time never goes back, and stands still while tasks run.
-//! 2. What was meant for one boot of a host never reaches another.
-//! 3. When the power of a host goes, nothing of it runs any more: its tasks are dropped, its streams cut, its disk torn.
+//! Invariants:
+//! 1. Time never goes backwards, and does not advance while tasks run.
+//! 2. An event for one boot of a host never reaches another boot.
+//! 3. When a host loses power, its tasks are dropped, its streams are cut, and its unsynced writes are torn.
 //! 4. Hosts share nothing but the network.
 
 pub mod bucket;
@@ -39,10 +39,10 @@ use self::{
     task::{HostBlocking, HostTrace, RuntimeSpawner, SeededEntropy},
 };
 
-/// A machine, before it is there.
+/// The specification of a host.
 #[derive(Clone, Debug)]
 pub struct HostSpec {
-    /// By which other hosts reach it.
+    /// The name by which other hosts reach it.
     pub name: String,
     pub address: IpAddr,
     pub clock_offset: Span,
@@ -73,7 +73,7 @@ struct Up {
 }
 
 impl World {
-    /// `yield_share` is how likely a handler of an actor lets others go first.
+    /// `yield_share` is the probability that an actor's handler yields to other tasks.
     pub fn new(seed: u64, yield_share: f64) -> World {
         let core = Core::new(seed, yield_share);
         World { network: Network::new(core.clone()), core, hosts: Vec::new() }
@@ -130,7 +130,7 @@ impl World {
         &self.hosts[host.0 as usize].mishaps
     }
 
-    /// Switches a host on and returns its outside. Nothing runs there yet.
+    /// Powers on a host and returns its `Env`. Nothing runs there yet.
     ///
     /// # Panics
     /// When it is on already.
@@ -166,7 +166,7 @@ impl World {
         }
     }
 
-    /// Cuts the power: tasks end where they are, streams break, and of what the disk had not synced some is there, some is not.
+    /// Cuts the power: tasks end immediately, streams break, and unsynced writes may or may not survive.
     pub fn power_off(&mut self, id: HostId) {
         if self.end(id, "power off")
             && let Some(disk) = &self.hosts[id.0 as usize].disk
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// Ends the host's program: what it wrote stays, as it does in the memory of an operating system.
+    /// Ends the host's process. Its writes survive, as they do in an operating system's page cache.
     pub fn kill(&mut self, id: HostId) {
         if self.end(id, "kill")
             && let Some(disk) = &self.hosts[id.0 as usize].disk
@@ -196,8 +196,8 @@ impl World {
         true
     }
 
-    /// Lets happen what happens next, if that is until `until`; returns the host that it concerned. `None`: nothing more happens
-    /// until then, and the time is `until`.
+    /// Processes the next event, if it is due by `until`, and returns its host. Without such an event, it advances the
+    /// time to `until` and returns `None`.
     pub fn step(&mut self, until: Instant) -> Option<Option<HostId>> {
         loop {
             let Some(due) = self.core.pop(until) else {
@@ -227,15 +227,15 @@ impl World {
         }
     }
 
-    /// When the next thing happens.
+    /// The time of the next event.
     pub fn next(&self) -> Option<Instant> {
         self.core.peek()
     }
 }
 
 impl Drop for World {
-    /// Hosts end one by one, so that nothing of one runs while another is half gone. What a program holds in circles stays until the end of the
-    /// process, as everywhere; the contents of its disk need not.
+    /// Hosts are dropped one by one, so that none runs while another is half dropped. Memory in a program's reference
+    /// cycles leaks until the process ends, but the contents of its disk must not.
     fn drop(&mut self) {
         for id in 0..self.hosts.len() {
             self.end(HostId(id as u32), "end");

@@ -1,5 +1,5 @@
-//! The cloud under load: one node of it as a process of its own, and sites in other processes or, where many are wanted, connections of this one that
-//! say what nodes of sites would say.
+//! The cloud under load: one cloud node in its own process, and sites in other processes. Where many sites are needed,
+//! connections from this process imitate their nodes.
 
 mod drain;
 mod outage;
@@ -27,7 +27,7 @@ pub use self::report::CloudReport;
 use super::node::{ChildNode, Launch, Role, own_directory};
 use crate::world::World;
 
-/// Pause between two looks at something that is waited for.
+/// The polling interval of waits.
 const LOOK_EVERY: Span = Span::from_millis(1);
 const TIMEOUT: Span = Span::from_secs(300);
 
@@ -55,11 +55,11 @@ impl CloudPart {
 #[derive(Clone, Debug)]
 pub struct CloudPlan {
     pub parts: Vec<CloudPart>,
-    /// Events, and a tenth as many alerts, whose way is timed.
+    /// The number of events whose latency is measured. A tenth as many alerts are measured.
     pub events: u32,
-    /// Sites that deliver at once.
+    /// Sites that deliver concurrently.
     pub sites: u16,
-    /// How long they do.
+    /// How long they deliver.
     pub duration: Span,
     /// Devices of the site with a backlog, one event a second each.
     pub devices: u32,
@@ -74,7 +74,7 @@ pub struct CloudPlan {
 }
 
 /// # Errors
-/// When a node does not do what is waited for.
+/// When a wait for a node fails.
 pub async fn run(env: &Env, plan: CloudPlan) -> anyhow::Result<CloudReport> {
     let mut report = CloudReport::default();
     for part in CloudPart::ALL {
@@ -92,7 +92,7 @@ pub async fn run(env: &Env, plan: CloudPlan) -> anyhow::Result<CloudReport> {
     Ok(report)
 }
 
-/// The authority of a site, which lives only here.
+/// The authority of a site, which exists only in this process.
 struct Name {
     authority: Authority,
     site: String,
@@ -109,7 +109,7 @@ impl Name {
         self.node_in(env, rng, node, trusts, None)
     }
 
-    /// The same in a chosen directory, which stays.
+    /// The same in a chosen directory, which is not removed.
     fn node_in(
         &self,
         env: &Env,
@@ -138,7 +138,7 @@ impl Name {
         Ok(launch)
     }
 
-    /// This site, as another one trusts it.
+    /// The trust entry that another site has for this one.
     fn trusted(&self, classes: &[Class], uplink: Vec<String>) -> Trusted {
         Trusted {
             site: self.site.clone(),
@@ -191,7 +191,7 @@ async fn edge(
     Ok((node, client))
 }
 
-/// Looks until it is so; returns how long it took.
+/// Polls until the condition holds, and returns how long that took.
 async fn until(env: &Env, what: &str, so: impl AsyncFn() -> anyhow::Result<bool>) -> anyhow::Result<Span> {
     let begun = env.now();
     while env.now().since(begun) < TIMEOUT {

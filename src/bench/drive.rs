@@ -1,4 +1,4 @@
-//! The connections: each keeps its window full, counts acknowledgements and notes how long they took.
+//! The connections: each keeps its window full, counts acknowledgements and records their latency.
 
 use std::sync::{
     Arc, Barrier,
@@ -20,9 +20,9 @@ use super::{
 };
 use crate::world::World;
 
-/// How often the user hears something.
+/// The interval of progress messages.
 const PROGRESS: Span = Span::from_secs(2);
-/// Longest latency that is told apart: longer ones count as this long.
+/// The maximum latency that is recorded. Longer ones count as this long.
 const LATENCY_NS_MAX: u64 = 120_000_000_000;
 
 /// What the connections did.
@@ -50,7 +50,7 @@ struct Tally {
     ran_dry: bool,
 }
 
-/// Opens all connections, takes `before` once they stand, publishes for the time of the plan and waits for what is under way.
+/// Opens all connections, calls `before`, publishes for the planned time, and waits for the publishes in flight.
 ///
 /// # Errors
 /// When one connection fails or is not done `drain` after the end.
@@ -169,7 +169,7 @@ impl Thread {
             })?;
             Ok((runtime, connections))
         });
-        // Everyone passes the gate twice, also after an error: the others wait for it.
+        // Every thread waits at the barrier twice, even after an error, or the other threads would block.
         self.gate.wait();
         self.gate.wait();
         let (runtime, (env, connections)) = opened?;

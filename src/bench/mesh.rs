@@ -1,5 +1,5 @@
-//! The site under load: three nodes as processes of their own on the loopback, enrolled by an authority that lives only here. What three
-//! nodes cannot show is measured without them: long documents by themselves ([`documents`]), and many boxes in simulated time ([`boxes`]).
+//! The site under load: three node processes on the loopback, enrolled by a temporary authority. Two measurements do
+//! not use these nodes: long documents ([`documents`]), and many nodes in simulated time ([`boxes`]).
 
 mod boxes;
 mod changes;
@@ -28,7 +28,7 @@ use super::{
 use crate::world::World;
 
 const NAMES: [&str; 3] = ["north", "south", "west"];
-/// Pause between two looks at something that is waited for.
+/// The polling interval of waits.
 const LOOK_EVERY: Span = Span::from_millis(1);
 const TIMEOUT: Span = Span::from_secs(120);
 const WINDOW: &str = r#"
@@ -57,17 +57,17 @@ pub enum Part {
 #[derive(Clone, Debug)]
 pub struct MeshPlan {
     pub parts: Vec<Part>,
-    /// Events whose way is timed.
+    /// The number of events whose latency is measured.
     pub events: u32,
     /// Bytes of events that a node has missed and catches up with.
     pub backlog_bytes: u64,
-    /// How long the site is left alone before its memory and its talk are measured.
+    /// How long the site is idle before its memory and its traffic are measured.
     pub idle: Span,
-    /// Changes of the registry, and as many of twins, whose way is timed.
+    /// Changes of the registry, and as many of twins, whose latency is measured.
     pub changes: u32,
-    /// Changes of one document on each of two nodes that do not see each other.
+    /// Changes of one document on each of two nodes that cannot reach each other.
     pub edits: u32,
-    /// Boxes of the simulated site.
+    /// Nodes of the simulated site.
     pub boxes: u16,
 }
 
@@ -118,7 +118,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Looks until it is so.
+    /// Polls until the condition holds.
     async fn until(&self, what: &str, so: impl AsyncFn(&Site) -> anyhow::Result<bool>) -> anyhow::Result<Span> {
         let begun = self.env.now();
         while self.env.now().since(begun) < TIMEOUT {
@@ -130,7 +130,7 @@ impl Site {
         bail!("{what}: not within {TIMEOUT}")
     }
 
-    /// Publishes one reading; answered when it is acknowledged.
+    /// Publishes one reading, and returns when it is acknowledged.
     async fn publish(&self, node: usize, device: &str, time: Timestamp, value: u64) -> anyhow::Result<()> {
         let body = format!("{{\"ts\":{},\"seq\":{value},\"n\":{value}}}", time.as_millis());
         let path = format!("/v1/telemetry?device={device}");
@@ -147,7 +147,7 @@ impl Site {
 }
 
 /// # Errors
-/// When a node does not do what is waited for.
+/// When a wait for a node fails.
 pub async fn run(env: &Env, plan: MeshPlan) -> anyhow::Result<MeshReport> {
     let mut report = MeshReport::default();
     for part in [Part::Site, Part::Changes, Part::Documents, Part::Boxes] {
@@ -164,7 +164,7 @@ pub async fn run(env: &Env, plan: MeshPlan) -> anyhow::Result<MeshReport> {
     Ok(report)
 }
 
-/// What three nodes do with events.
+/// Measures how three nodes handle events.
 async fn site(env: &Env, plan: &MeshPlan) -> anyhow::Result<SiteReport> {
     eprintln!("a site of three nodes, acknowledging when the node's own disk has the event");
     let site = Site::start(env, &["site.replicas=2", "site.ack=\"local\""]).await?;
@@ -194,7 +194,7 @@ async fn site(env: &Env, plan: &MeshPlan) -> anyhow::Result<SiteReport> {
     })
 }
 
-/// Publishes at the first node so many times, with a pause between, and times the acknowledgements.
+/// Publishes at the first node `events` times, with a pause between, and times the acknowledgements.
 async fn acknowledged(site: &Site, events: u32, pause_ms: i64) -> anyhow::Result<(Quantiles, Histogram<u64>)> {
     let mut acks = histogram();
     for number in 1..=u64::from(events) {
@@ -206,7 +206,7 @@ async fn acknowledged(site: &Site, events: u32, pause_ms: i64) -> anyhow::Result
     Ok((quantiles(&acks), acks))
 }
 
-/// Acknowledgement, and the time until the last node's answer to a query has the event.
+/// The latency of the acknowledgement, and the time until a query at the last node returns the event.
 async fn visible(site: &Site, events: u32) -> anyhow::Result<(Quantiles, Quantiles)> {
     let (mut acks, mut seen) = (histogram(), histogram());
     for number in 1..=u64::from(events) {
@@ -233,7 +233,7 @@ async fn takeover(site: &Site) -> anyhow::Result<(f64, f64)> {
         let time = Timestamp(start.0 + number * 1_000_000);
         site.publish(1, "orphan", time, number as u64).await?;
     }
-    // Its results and events have to be elsewhere before it dies: with `ack = "local"` nobody has promised that.
+    // Its results and events must be replicated before it dies, which `ack = "local"` does not guarantee.
     site.env.sleep(Span::from_secs(1)).await;
     let origin = members(&site.clients[1]).await?[0]["origin"].clone();
     let begun = site.env.now();
@@ -253,7 +253,7 @@ async fn takeover(site: &Site) -> anyhow::Result<(f64, f64)> {
     Ok((whole.as_secs_f64() * 1e3, Span(whole.0 - suspected.0).as_secs_f64() * 1e3))
 }
 
-/// One node misses events and comes back; another one goes on acknowledging.
+/// One node misses events and catches up, while another continues to acknowledge.
 async fn catch_up(env: &Env, bytes: u64) -> anyhow::Result<(u64, f64, Quantiles)> {
     let sets = [
         "site.replicas=2",

@@ -1,4 +1,4 @@
-//! A node as a second process: the same program as `edge`, on free ports of the loopback and data of its own.
+//! A node as a second process: the same program as `edge`, on free ports of the loopback and with its own data.
 
 use std::{
     io::{BufRead, BufReader},
@@ -19,7 +19,7 @@ use crate::world::os;
 const START_TIMEOUT: Span = Span::from_secs(60);
 const STOP_TIMEOUT: Span = Span::from_secs(30);
 
-/// Stopped at the latest when it is dropped (then by force), or when this process ends.
+/// The node is killed when this is dropped or this process ends, unless it was stopped before.
 #[derive(Debug)]
 pub struct ChildNode {
     child: Child,
@@ -31,21 +31,21 @@ pub struct ChildNode {
     role: Role,
     mqtt: (String, u16),
     http: (String, u16),
-    /// Where it listens for the other nodes of its site.
+    /// The address on which it listens for its peers.
     site: Option<SocketAddr>,
 }
 
-/// A directory for data; a temporary one of ours is removed when this is dropped.
+/// A data directory. A temporary one is removed when this is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     pub path: PathBuf,
     is_ours: bool,
 }
 
-/// What a node says of its journal, and what its files say.
+/// The size of a node's journal, as the node reports it and as its files show it.
 #[derive(Clone, Debug, Default)]
 pub struct Stored {
-    /// Events that were ever stored, also those that retention has given up since.
+    /// All events that were stored, including those that retention has deleted since.
     pub events: Option<u64>,
     /// Encoded records of all classes, without the pages around them.
     pub journal_bytes: Option<u64>,
@@ -54,16 +54,16 @@ pub struct Stored {
     pub file_bytes: u64,
 }
 
-/// How a node shall be started.
+/// How to start a node.
 #[derive(Clone, Debug, Default)]
 pub struct Launch {
-    /// Where its data goes; `None`: a new directory below the system's directory for temporary files, removed at the end.
+    /// Its data directory. `None`: a new temporary directory, which is removed at the end.
     pub data: Option<PathBuf>,
     /// A directory made for it by [`own_directory`], removed at the end.
     pub temporary: Option<PathBuf>,
     /// A configuration, as text.
     pub config: Option<String>,
-    /// `section.key=value`, laid over it.
+    /// `section.key=value`, which override it.
     pub sets: Vec<String>,
     /// The command that runs it.
     pub role: Role,
@@ -84,7 +84,7 @@ impl Role {
 }
 
 impl Launch {
-    /// Everyone on this machine may come in: for measuring only.
+    /// Accepts every client on this machine without a login. Only for benchmarks.
     pub fn open() -> Launch {
         let sets = ["mqtt.anonymous=true", "http.anonymous=true", "log.level=\"warn\""];
         Launch { sets: sets.map(str::to_owned).to_vec(), ..Launch::default() }
@@ -95,7 +95,7 @@ impl ChildNode {
     /// Starts a node and waits until it is ready.
     ///
     /// # Errors
-    /// When it ends first or says nothing for a minute; with what it wrote on stderr.
+    /// When it exits first or prints nothing for a minute. The error includes its stderr.
     pub async fn start(env: &Env, launch: Launch) -> anyhow::Result<ChildNode> {
         let data = match launch.temporary {
             Some(path) => DataDir { path, is_ours: true },
@@ -121,7 +121,7 @@ impl ChildNode {
         Ok(node)
     }
 
-    /// Starts it again after it ended by itself, with the same data and on the same ports.
+    /// Restarts it after it exited by itself, with the same data and on the same ports.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -141,7 +141,7 @@ impl ChildNode {
         let stdout = self.child.stdout.take().context("the node has no stdout")?;
         let (tx, mut lines) = mpsc::unbounded_channel();
         env.blocking.run(Box::new(move || {
-            // Reads until the node ends, so that it never waits for a reader.
+            // Reads until the node exits, so that it never blocks on its output.
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 let _ = tx.send(line);
             }
@@ -161,12 +161,12 @@ impl ChildNode {
         }
     }
 
-    /// Where it listens for the other nodes of its site, when it is one of a site.
+    /// The address on which it listens for its peers, if it belongs to a site.
     pub fn site(&self) -> Option<SocketAddr> {
         self.site
     }
 
-    /// Ends it without a warning, as a loss of power does.
+    /// Kills it without warning, like a power loss.
     pub fn kill(&self) {
         signal(self.child.id(), libc::SIGKILL);
     }
@@ -192,12 +192,12 @@ impl ChildNode {
             .unwrap_or_default()
     }
 
-    /// Why it ended, when it has ended by itself.
+    /// Its exit status, if it has exited by itself.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// A client for its API; without a token when anonymous requests are answered.
+    /// A client for its API; without a token if the node accepts anonymous requests.
     pub fn client(&self, env: &Env, token: Option<&str>) -> anyhow::Result<HttpClient> {
         Ok(HttpClient::new(env.clone(), &format!("http://{}:{}", self.http.0, self.http.1), token)?)
     }
@@ -205,7 +205,7 @@ impl ChildNode {
     /// What its journal holds.
     ///
     /// # Errors
-    /// When the node does not answer.
+    /// When the node does not respond.
     pub async fn stored(&self, client: &HttpClient) -> anyhow::Result<Stored> {
         let journal = client.get("/v1/journal").await.context("the node does not report on its journal")?;
         let raw = |key: &str| journal["classes"]["raw"][key].as_u64();
@@ -250,11 +250,11 @@ impl Drop for ChildNode {
     }
 }
 
-/// A new directory below the system's one for temporary files; its node's data goes to `data` in it.
+/// Creates a temporary directory. Its node stores its data in the subdirectory `data`.
 pub fn own_directory() -> anyhow::Result<PathBuf> {
     let dir = DataDir::new(None)?;
     let path = dir.path.clone();
-    // Whoever starts the node removes it.
+    // The caller that starts the node removes it.
     std::mem::forget(dir);
     Ok(path)
 }
@@ -316,7 +316,7 @@ fn spawn(
     }
     let words = write_file(&data.join(LOG), "")?;
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(words);
-    // Ctrl-C in the terminal is for us: the node stops when we are done with it. It must not outlive us either.
+    // Only this process gets Ctrl-C, and it stops the node when done. The node must not outlive it either.
     command.process_group(0);
     // SAFETY: prctl is async-signal-safe and touches nothing of the parent.
     unsafe {

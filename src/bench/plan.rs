@@ -1,4 +1,4 @@
-//! What shall be measured.
+//! The parameters of a benchmark.
 
 use clap::ValueEnum;
 use millpond_client::tls::Trust;
@@ -23,7 +23,7 @@ impl Format {
         }
     }
 
-    /// More events per second than this machine will ever take: how much is prepared, and how fast event time runs.
+    /// A rate above what this machine can reach. It sets how much is prepared, and how fast event time runs.
     pub fn rate_max(self) -> u64 {
         match self {
             Format::Block => 10_000_000,
@@ -35,7 +35,7 @@ impl Format {
 
 #[derive(Clone, Debug)]
 pub enum Target {
-    /// A node of our own, as a second process.
+    /// A node that the benchmark starts as a second process.
     Own,
     /// A server that runs already; with its process id, its CPU time and memory are measured too.
     Peer { host: String, port: u16, pid: Option<u32> },
@@ -57,7 +57,7 @@ pub struct Plan {
     pub metrics: u32,
     pub duration: Span,
     pub threads: u32,
-    /// Events per second that are sent at most.
+    /// The maximum number of events sent per second.
     pub rate: Option<u64>,
     /// Events per second that payloads are prepared for.
     pub rate_max: u64,
@@ -67,7 +67,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Readings that one device can have during the run, at most.
+    /// The maximum number of readings of one device during the run.
     pub fn readings_per_device(&self) -> u64 {
         let events = self.rate_max as f64 * self.duration.as_secs_f64();
         let batch = u64::from(self.batch);

@@ -1,4 +1,4 @@
-//! What the kernel says of a process: its CPU time and its memory, from `/proc`.
+//! The CPU time and memory of a process, from `/proc`.
 
 use std::{io, path::Path};
 
@@ -6,7 +6,7 @@ use crate::world::os;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// User and system time of all its threads, also ended ones, in steps of the kernel's clock (10 ms).
+    /// User and system time of all its threads, including ended ones, in steps of the kernel's clock (10 ms).
     pub cpu_ns: u64,
     pub rss_bytes: u64,
     pub rss_peak_bytes: u64,

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{Sampled, drive::Driven, plan::Plan};
 
-/// All durations in the unit of the name; everything of the server is `null` when its process is not known.
+/// Durations are in the unit of the field's name. The server's figures are `null` if its process is unknown.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     pub format: &'static str,
@@ -33,9 +33,9 @@ pub struct Report {
     pub generator_cpu_ns_per_event: f64,
     /// Growth of the files in the node's data directory.
     pub disk_bytes_per_event: Option<f64>,
-    /// Growth of what the node says its journal holds.
+    /// Growth of the journal size that the node reports.
     pub journal_bytes_per_event: Option<f64>,
-    /// Events that the node says it has stored since the start of the run.
+    /// Events that the node reports as stored since the start of the run.
     pub stored: Option<u64>,
     /// Dead letters since the start of the run.
     pub dead_letters: Option<u64>,
@@ -139,7 +139,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// A node that does nothing.
+/// The measurements of an idle node.
 #[derive(Clone, Debug, Serialize)]
 pub struct Idle {
     pub rss_bytes: u64,

@@ -1,8 +1,8 @@
 //! Payloads for the generator, made before the measured time.
 //!
-//! A fleet of machines gives a pool of readings. JSON and MessagePack payloads are made of them once; while publishing only time
-//! stamps and sequence numbers are overwritten in place, so that no two events are the same. Blocks cannot be overwritten: they
-//! are encoded for the whole run. All readings of a device go over one connection, in their order.
+//! A fleet of machines produces a pool of readings. JSON and MessagePack payloads are encoded once. During the run only
+//! timestamps and sequence numbers are overwritten in place, so that no two events are the same. Blocks cannot be
+//! overwritten, so they are encoded for the whole run. Each device's readings use one connection, in order.
 
 mod block;
 mod pool;
@@ -17,7 +17,7 @@ pub use rows::Patched;
 
 /// Payloads stay below this.
 const PAYLOAD_BYTES: usize = 48 << 10;
-/// The first sequence number of each device: ten digits for as long as a run can last, so that templates keep their length.
+/// The first sequence number of each device. It has ten digits for the whole run, so templates keep their length.
 const FIRST_SEQ: u64 = 1_000_000_001;
 
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub enum Lane {
     Ready(block::Ready),
 }
 
-/// What is to be published next.
+/// The next publish.
 #[derive(Clone, Copy, Debug)]
 pub struct Outgoing<'a> {
     pub topic: &'a str,
@@ -108,7 +108,7 @@ impl Stamps {
     }
 }
 
-/// Event time ends at about the present: a node would not believe stamps from the future.
+/// Event time ends at about the present, because a node does not trust future timestamps.
 fn base(plan: &Plan, now: Timestamp) -> Timestamp {
     let span = plan.period().0.saturating_mul(plan.readings_per_device().min(i64::MAX as u64) as i64);
     Timestamp::from_millis(now.saturating_sub(Span(span)).as_millis())

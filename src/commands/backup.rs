@@ -112,7 +112,7 @@ pub fn data_of(data: &Path) -> Option<PathBuf> {
     [data.to_owned()].into_iter().chain(others).find(|data| data.join(STORE_FILE).is_file())
 }
 
-/// Lets the running node make the backup, and shows how far it is.
+/// Requests a backup from the running node, and shows its progress.
 async fn ask(remote: &Remote, target: &Path, files: Vec<(String, Vec<u8>)>, keep: Option<u32>) -> anyhow::Result<Last> {
     let text = |(name, content): (String, Vec<u8>)| {
         let text = String::from_utf8(content)
@@ -149,7 +149,7 @@ pub fn bar(what: &'static str) -> ProgressBar {
     bar
 }
 
-/// Runs long work off the executor while a bar on stderr shows how far it is.
+/// Runs long work off the executor while a bar on stderr shows its progress.
 pub async fn with_bar<T: Send + 'static>(
     env: &Env,
     what: &'static str,

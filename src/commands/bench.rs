@@ -247,7 +247,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             let (plan, launch) = args.plan(&env)?;
             let report = bench::ingest(&env, plan, launch).await?;
             out(if json { format!("{}\n", serde_json::to_string(&report)?) } else { report.to_string() })?;
-            // Acknowledged and stored are the same events, or the node broke its first promise.
+            // The acknowledged and the stored events must be the same, or the node has broken its first promise.
             Ok(if report.stored_agrees == Some(false) { exit::FAILED } else { exit::OK })
         }
         What::Mesh(args) => {

@@ -70,7 +70,7 @@ pub struct Args {
     wait: Span,
 }
 
-/// A word as the configuration has it.
+/// Parses a keyword as it is written in the configuration.
 pub fn word<T: serde::de::DeserializeOwned>(text: &str) -> serde_json::Result<T> {
     serde_json::from_value(text.into())
 }
@@ -79,7 +79,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let Args { source: url, user, ca, below, json, unit_id, serial, table, first, count, security, data, wait } = args;
     let login = Login { user, ca, password: os::var("MILLPOND_PASSWORD"), ..Login::default() };
     if url.starts_with("opc.tcp://") {
-        // It gets a private key.
+        // The directory will hold a private key.
         os::create_private_dir(&data)?;
     }
     let addresses = first..=first.saturating_add(count.saturating_sub(1));

@@ -245,7 +245,7 @@ pub fn show(remote: &Remote, answer: &Value) -> anyhow::Result<()> {
     out(if remote.json { format!("{answer}\n") } else { serde_json::to_string_pretty(answer)? + "\n" })
 }
 
-/// `a.b=5 c=text d=` as a patch: values are JSON, or else text; an empty one removes.
+/// Parses `a.b=5 c=text d=` as a patch. Values are JSON, or else text. An empty value removes the key.
 pub fn assignments(all: &[String]) -> anyhow::Result<Value> {
     let mut patch = json!({});
     for assignment in all {

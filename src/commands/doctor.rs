@@ -114,7 +114,7 @@ fn subject(args: &Args, report: &mut Report) -> anyhow::Result<Subject> {
     Ok(Subject { config, config_file, data, env, is_running })
 }
 
-/// The configuration file and the data directory of the node, as far as they are known, and how to reach it.
+/// The configuration file and the data directory of the node, if known, and how to reach it.
 pub fn places(args: &Args) -> (Option<PathBuf>, Option<PathBuf>, Remote) {
     match subject(args, &mut Report::default()) {
         Ok(subject) => {
@@ -145,7 +145,7 @@ fn local(address: SocketAddr) -> SocketAddr {
     }
 }
 
-/// A path in a command.
+/// Formats a path for use in a command.
 fn shown(path: &Path) -> String {
     path.display().to_string()
 }

@@ -79,14 +79,14 @@ impl Source {
     }
 }
 
-/// What a node is for.
+/// The role of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Edge,
     Cloud,
 }
 
-/// Runs a node until it is told to end.
+/// Runs a node until it gets a signal to stop.
 ///
 /// # Errors
 /// When it does not start, or ends by itself.
@@ -181,7 +181,7 @@ async fn reload_by_signal(node: &Services) {
     drop(node.audit.record(record, None));
 }
 
-/// Arguments with which the node gets the same addresses again, also those that the system chose.
+/// Arguments with which the node gets the same addresses again, including those that the system chose.
 fn addresses(edge: &Addresses) -> Vec<String> {
     let all = [("mqtt", Some(edge.mqtt)), ("http", Some(edge.http)), ("site", edge.site)];
     let known = all.into_iter().filter_map(|(part, address)| Some((part, address?)));

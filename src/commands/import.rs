@@ -89,12 +89,12 @@ enum Configuration {
     Vector(vector::Args),
 }
 
-/// Events of a dry run that are shown.
+/// The number of events that a dry run shows.
 const EVENTS_SHOWN: usize = 5;
-/// Events and values that are sent and compared at a time.
+/// The number of events and of values that are sent and compared in one batch.
 const BATCH_EVENTS: usize = 20_000;
 const BATCH_VALUES: usize = 200_000;
-/// Bytes of stdin at most: it is held in memory, because it is read twice.
+/// The maximum size of stdin. It is held in memory, because it is read twice.
 const STDIN_BYTES_MAX: u64 = 256 << 20;
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -192,7 +192,7 @@ impl File {
         Table::open(self.source.open()?, form, 2).map_err(|problem| table_file::told(&self.name, problem).into())
     }
 
-    /// What was understood, and what cannot be used.
+    /// Shows how the file was interpreted, and which parts are unusable.
     fn show(&self) {
         let Survey { columns, metrics, rows, unreadable, empty, .. } = &self.survey;
         let (events, devices) = (count(rows.count, "event"), count(rows.devices.len() as u64, "device"));
@@ -236,14 +236,14 @@ impl File {
     }
 }
 
-/// A file on its way to the node.
+/// The import of one file.
 struct Import<'a> {
     args: &'a Args,
     file: &'a File,
     client: HttpClient,
     bar: ProgressBar,
     counts: Counts,
-    /// Places of rejected events that were listed.
+    /// The number of rejected events whose positions were listed.
     listed: usize,
 }
 
@@ -311,5 +311,5 @@ impl<'a> Import<'a> {
     }
 }
 
-/// Places of rejected events that are listed for a file.
+/// The maximum number of positions of rejected events that are listed for a file.
 const PLACES_LISTED: usize = 10;

@@ -60,7 +60,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// The world around the data directory, which must hold a journal: nothing is created by looking.
+/// The `Env` for a data directory, which must hold a journal. Nothing is created.
 fn world_of(data: &std::path::Path) -> anyhow::Result<Env> {
     if !data.join(STORE_FILE).is_file() {
         let told = UserError::new(format!("there is no journal in {}", data.display())).failure(Failure::NoInput);
@@ -69,7 +69,7 @@ fn world_of(data: &std::path::Path) -> anyhow::Result<Env> {
     Ok(World::new(data)?)
 }
 
-/// Runs long work off the executor while a spinner on stderr says what is done.
+/// Runs long work off the executor while a spinner on stderr names the task.
 async fn spin<T: Send + 'static>(
     env: &Env,
     what: &'static str,

@@ -166,7 +166,7 @@ fn leave(data: &Path) -> anyhow::Result<()> {
             UserError::new(format!("this node is the founder of site {}, and has the key of its authority", me.site));
         return Err(told.hint("to abandon the whole site, remove the directory `identity` yourself").into());
     }
-    // A running node would go on with what it has read at its start.
+    // A running node would continue with the identity that it read at its start.
     newcomer_of(&env, data, me.node.clone())?;
     files::leave(env.disk.as_ref()).map_err(identity_told)?;
     eprintln!("{} left site {}. Its journal is unchanged.", me.node, me.site);
@@ -224,7 +224,7 @@ fn show(data: &Path, json: bool) -> anyhow::Result<()> {
     out(text)
 }
 
-/// The identity in a data directory; nothing is created by looking.
+/// The identity in a data directory. Nothing is created.
 fn member(data: &Path) -> anyhow::Result<(Env, NodeIdentity)> {
     let none = || {
         let told = UserError::new(format!("the node in {} does not belong to a site", data.display()));
@@ -240,7 +240,7 @@ fn member(data: &Path) -> anyhow::Result<(Env, NodeIdentity)> {
     Ok((env, identity.ok_or_else(none)?))
 }
 
-/// The node that is about to become a member: that of the store, if there is one. A store in use belongs to a node that runs.
+/// The node that is about to join: that of the store, if there is one. A store in use belongs to a running node.
 pub fn newcomer_of(env: &Env, data: &Path, node: String) -> anyhow::Result<Newcomer> {
     if !is_name(&node) {
         let told = UserError::new(format!("{node:?} is not a valid name for a node"));

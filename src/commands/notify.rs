@@ -98,7 +98,7 @@ async fn test_here(name: &str, file: &std::path::Path) -> anyhow::Result<Vec<Val
     Ok(tests.iter().map(|test| serde_json::to_value(test).unwrap_or_default()).collect())
 }
 
-/// Prints what came of each example. The exit code says whether all arrived.
+/// Prints the result of each example. The exit code shows whether all arrived.
 fn show(tests: &[Value], as_json: bool) -> anyhow::Result<ExitCode> {
     if as_json {
         table::print_json(tests)?;

@@ -74,7 +74,7 @@ enum Format {
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    // Where to look when the last hour has no events. Other sites and tenants have devices of the same names.
+    // A hint for when the last hour has no events. Other sites and tenants have devices of the same names.
     let is_last_hour = args.start.is_none() && args.end.is_none() && args.site.is_none() && args.tenant.is_none();
     let device = format!("/v1/devices/{}", escape(&args.device));
     let query = query_string(&[

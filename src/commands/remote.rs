@@ -1,4 +1,4 @@
-//! What all commands share that query a running node.
+//! Code shared by the commands that query a running node.
 
 use std::path::PathBuf;
 
@@ -43,14 +43,14 @@ pub struct Remote {
     pub json: bool,
 }
 
-/// Where a node listens whose configuration says nothing else.
+/// The address of a node with the default configuration.
 const DEFAULT_URL: &str = "http://127.0.0.1:8080";
 
 fn default_url() -> String {
     os::var("MILLPOND_URL").unwrap_or_else(|| DEFAULT_URL.to_owned())
 }
 
-/// Tells the user what the output may lack.
+/// Warns the user that the output may be incomplete.
 pub fn warn(message: &str) {
     eprintln!("warning: {message}");
 }
@@ -79,7 +79,7 @@ impl Remote {
         })
     }
 
-    /// Turns what went wrong into words and an exit code.
+    /// Converts an error into a message and an exit code.
     pub fn told(&self, error: HttpError) -> anyhow::Error {
         let told = UserError::new(format!("the request to {} failed", self.url));
         let told = match &error {
@@ -106,7 +106,7 @@ impl Remote {
         told.because(error).into()
     }
 
-    /// Prints what the response may lack.
+    /// Sends a GET request, and prints the warnings of the response.
     pub async fn get(&self, path: &str) -> anyhow::Result<Value> {
         let (response, warnings) = self.get_with_warnings(path).await?;
         warnings.iter().for_each(|warning| warn(&warning.message));

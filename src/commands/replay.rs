@@ -1,4 +1,4 @@
-//! `millpond replay`: a recorded file through a window in event time.
+//! `millpond replay`: runs a recorded file through a window in event time.
 
 mod rows;
 
@@ -80,7 +80,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     Ok(exit::OK)
 }
 
-/// Lines that fired before a bad row are printed.
+/// Results from before a bad row are still printed.
 fn through(mut replay: Replay, name: &str, rows: &mut Rows, mut out: impl Write) -> anyhow::Result<()> {
     let mut written = Ok(());
     loop {

@@ -106,7 +106,7 @@ fn row(text: &Value) -> Value {
     json!({ "name": text["name"], "rule": rule })
 }
 
-/// Name and text of each rule of a configuration.
+/// Name and definition of each rule of a configuration.
 fn rules_in(text: &str) -> Result<Vec<(String, String)>, String> {
     let table: toml::Table = toml::from_str(text).map_err(|error| error.to_string())?;
     let rules = table.get("rules").and_then(toml::Value::as_array).ok_or("the file has no [[rules]]")?;

@@ -128,7 +128,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
 struct Bundle {
     /// Name, description and content.
     files: Vec<(String, String, String)>,
-    /// What must be nowhere in the file.
+    /// Secrets that must not appear in the file.
     masked: Masked,
 }
 

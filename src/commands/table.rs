@@ -1,14 +1,14 @@
-//! Tables of what a node answered, and its plain JSON.
+//! Prints the responses of a node as tables or as plain JSON.
 
 use millpond_core::time::Timestamp;
 use serde_json::Value;
 
 use crate::commands::out;
 
-/// A column: its title, and the key it shows. Dots lead into objects; `@` at the end says that the number is a time in epoch ms.
+/// A column: its title and its key. Dots select nested keys; a trailing `@` marks a time in epoch ms.
 pub struct Column(pub &'static str, pub &'static str);
 
-/// The items of an answer: the array itself, or the first array in the object.
+/// The items of a response: the array itself, or the first array in the object.
 pub fn items(answer: &Value) -> &[Value] {
     match answer {
         Value::Array(items) => items,
@@ -22,7 +22,7 @@ pub fn print_json(items: &[Value]) -> anyhow::Result<()> {
     items.iter().try_for_each(|item| out(format!("{item}\n")))
 }
 
-/// Prints the items as a table. Columns that no item has are left out; numbers stand to the right.
+/// Prints the items as a table. Columns that no item has are omitted, and numbers are right-aligned.
 pub fn print(columns: &[Column], items: &[Value]) -> anyhow::Result<()> {
     if items.is_empty() {
         eprintln!("none");
@@ -31,7 +31,7 @@ pub fn print(columns: &[Column], items: &[Value]) -> anyhow::Result<()> {
     out(render(columns, items))
 }
 
-/// The items with only the beginning of a text that may be long.
+/// The items, with the text at `key` truncated.
 pub fn shortened(items: &[Value], key: &str) -> Vec<Value> {
     const CHARS_SHOWN: usize = 60;
     let mut items = items.to_vec();
@@ -45,7 +45,7 @@ pub fn shortened(items: &[Value], key: &str) -> Vec<Value> {
     items
 }
 
-/// What a command answers with: a table, or with `json` one document per item and line. Whether it was the table.
+/// Prints a table or, with `json`, one document per item and line. Returns whether it printed the table.
 pub fn answer(json: bool, columns: &[Column], items: &[Value]) -> anyhow::Result<bool> {
     if json {
         print_json(items)?
@@ -72,7 +72,7 @@ pub fn render(columns: &[Column], items: &[Value]) -> String {
     aligned(&titles, &rows, &is_number)
 }
 
-/// Prints rows of values under their titles; numbers stand to the right.
+/// Prints rows of values under their titles. Numbers are right-aligned.
 pub fn print_rows(titles: &[String], rows: &[Vec<Value>]) -> anyhow::Result<()> {
     if rows.is_empty() {
         eprintln!("none");
@@ -85,7 +85,7 @@ pub fn print_rows(titles: &[String], rows: &[Vec<Value>]) -> anyhow::Result<()> 
     out(aligned(titles, &rows, &is_number))
 }
 
-/// Columns as wide as their widest cells; `to_right` says which of them stand to the right.
+/// Makes columns as wide as their widest cells. `to_right` selects the right-aligned ones.
 fn aligned(titles: &[String], rows: &[Vec<String>], to_right: &[bool]) -> String {
     let titles = titles.to_vec();
     let lines = || std::iter::once(&titles).chain(rows);
@@ -109,7 +109,7 @@ fn find<'a>(item: &'a Value, path: &str) -> &'a Value {
     path.trim_end_matches('@').split('.').fold(item, |item, key| &item[key])
 }
 
-/// Control characters of strangers do not reach the terminal.
+/// Keeps control characters in untrusted text from reaching the terminal.
 pub fn show(value: &Value) -> String {
     match value {
         Value::Null => "–".to_owned(),

@@ -1,4 +1,4 @@
-//! What all commands share that read a table from a file.
+//! Code shared by the commands that read a table from a file.
 
 use std::path::Path;
 
@@ -62,14 +62,14 @@ pub fn input(path: &Path) -> anyhow::Result<Input> {
     Ok(Box::new(os::open(path).map_err(|error| told().because(error))?))
 }
 
-/// Opens the table in `input`, which is called `name` in what is reported, and says what was inferred.
+/// Opens the table in `input`, which is called `name` in messages, and prints what was inferred.
 pub fn open(name: &str, input: Input, form: &Form, columns: usize) -> anyhow::Result<Table> {
     let table = Table::open(input, form, columns).map_err(|problem| told(name, problem))?;
     table.note().iter().for_each(|note| note_on(name, note));
     Ok(table)
 }
 
-/// Words for the user, on stderr.
+/// Prints a note for the user on stderr.
 pub fn note_on(name: &str, note: &str) {
     eprintln!("note: {name}: {note}");
 }

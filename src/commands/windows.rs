@@ -73,7 +73,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Column("OPEN", "open"),
     ];
     let mut text = table::render(&head, items);
-    // Metrics differ from window to window: they follow their pane's line.
+    // Metrics differ between windows, so they are appended to their pane's line.
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
     for (line, item) in lines.iter_mut().skip(1).zip(items) {
         line.push_str(&metrics(item));

@@ -41,7 +41,7 @@ pub fn check(env: &Env, config: &Config, tree: &Tree, problems: &mut Vec<Problem
     listeners(config, tree, problems);
 }
 
-/// Finds where the thing was written that a specification's problem is about.
+/// Finds the position in the text to which a specification's problem refers.
 pub fn placed(problem: SpecProblem, tree: &Tree) -> Problem {
     let place = tree.find(&problem.place);
     let message = format!("`{}`: {}", problem.place, problem.message);

@@ -22,7 +22,7 @@ impl Problems {
         Problems { sources: Vec::new(), list: vec![problem] }
     }
 
-    /// A file that is not UTF-8 is shown as it was probably meant, with the first place that isn't.
+    /// A file that is not UTF-8 is shown as it was probably meant, with the position of the first invalid byte.
     pub fn not_utf8(path: &Path, found: NotUtf8) -> Problems {
         let NotUtf8 { encoding, text, at } = found;
         let end = text[at..].chars().next().map_or(at, |c| at + c.len_utf8());
@@ -33,7 +33,7 @@ impl Problems {
         Problems { sources: vec![Source { name: path.display().to_string(), text }], list: vec![problem] }
     }
 
-    /// Puts these problems behind those of other texts.
+    /// Appends these problems to those of other texts.
     pub fn move_into(self, sources: &mut Vec<Source>, list: &mut Vec<Problem>) {
         let before = sources.len();
         sources.extend(self.sources);
@@ -47,7 +47,7 @@ impl Problems {
         self.list.iter().filter(|problem| problem.severity == Severity::Error).count()
     }
 
-    /// As rustc would show them, in the order of their places.
+    /// Formats them like rustc, ordered by position.
     pub fn render(&self, styled: bool) -> String {
         let renderer = if styled { Renderer::styled() } else { Renderer::plain() };
         let mut list: Vec<&Problem> = self.list.iter().collect();

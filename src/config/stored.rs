@@ -1,4 +1,4 @@
-//! Checks the configuration against what the node has stored.
+//! Checks the configuration against the node's stored data.
 
 use millpond_actors::journal::schemas;
 use millpond_core::schema::{SchemaSpec, compatible};
@@ -6,7 +6,7 @@ use millpond_core::schema::{SchemaSpec, compatible};
 use super::{Config, Problem, tree::Tree};
 use crate::world::os;
 
-/// Finds changes of schemas that the node would not put into effect. A data directory without schemas has no problems.
+/// Finds changes of schemas that the node would not apply. A data directory without schemas has no problems.
 pub fn schemas(config: &Config, tree: &Tree, problems: &mut Vec<Problem>) {
     let Ok(stored) = os::read(&config.node.data.join(schemas::FILE)) else { return };
     let stored: Vec<SchemaSpec> = serde_json::from_slice(&stored).unwrap_or_default();

@@ -22,7 +22,7 @@ fn line_and_column(text: &str, at: usize) -> (usize, usize) {
     (before.matches('\n').count() + 1, before[line_start..].chars().count() + 1)
 }
 
-/// Code, line, column and what is pointed at, of each problem.
+/// Code, line, column and the marked text of each problem.
 fn places(text: &str) -> Vec<(&'static str, usize, usize, String)> {
     let problems = problems(text, &[]);
     let mut places: Vec<_> = problems

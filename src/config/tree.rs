@@ -1,4 +1,4 @@
-//! TOML as a tree in which every key and value knows where it was written.
+//! TOML as a tree in which every key and value has its source position.
 
 use std::ops::Range;
 
@@ -22,8 +22,8 @@ impl Tree {
         tree
     }
 
-    /// Lays what another text holds under the keys `within` (numbers, in arrays) over the tree: tables key by key, other values
-    /// in the place of those that are there.
+    /// Merges the part of another text under the keys `within` (numbers, in arrays) into the tree. Tables are merged
+    /// key by key, and other values are replaced.
     pub fn lay(&mut self, file: Source, within: &[String], problems: &mut Vec<Problem>) {
         let source = self.sources.len();
         let (table, errors) = DeTable::parse_recoverable(&file.text);
@@ -43,7 +43,7 @@ impl Tree {
         self.sources.push(file);
     }
 
-    /// Puts what another text holds beside what is there: arrays go on, other values take the place of those that are there.
+    /// Adds the content of another text. Arrays are appended, and other values are replaced.
     pub fn gather(&mut self, file: Source, problems: &mut Vec<Problem>) {
         let mut other =
             Tree { sources: self.sources.clone(), root: Node { place: None, kind: Kind::Table(Vec::new()) } };
@@ -63,7 +63,7 @@ impl Tree {
         }
     }
 
-    /// Lays `key.path=value` over the tree. The value is read as TOML; what is not TOML is taken as text.
+    /// Applies `key.path=value` to the tree. The value is parsed as TOML, or else used as text.
     pub fn set(&mut self, argument: &str, problems: &mut Vec<Problem>) {
         let source = self.sources.len();
         self.sources.push(Source { name: "--set".to_owned(), text: argument.to_owned() });
@@ -92,7 +92,7 @@ impl Tree {
         }
     }
 
-    /// Where a dotted key (`rules[2].when.metric`) was written, or the nearest thing around it.
+    /// Where a dotted key (`rules[2].when.metric`) was written, or its nearest parent.
     pub fn find(&self, dotted: &str) -> Option<Place> {
         let mut node = &self.root;
         let mut place = None;
@@ -103,7 +103,7 @@ impl Tree {
                     let item = items.get(index.parse::<usize>().ok()?)?;
                     Some((item, item.place.clone(), after))
                 }),
-                // Keys may hold dots themselves: the longest key that fits is meant.
+                // Keys may contain dots, so the longest matching key wins.
                 (Kind::Table(entries), _) => entries
                     .iter()
                     .filter_map(|entry| Some((entry, rest.strip_prefix(entry.key.as_str())?)))
@@ -157,7 +157,7 @@ impl Reading<'_> {
                 Kind::Array(items.iter().map(|item| self.node(item.span(), item.get_ref())).collect())
             }
             DeValue::Table(table) => self.table(table),
-            // No key takes a date: its text is compared with what is expected, and refused with the same words.
+            // No key accepts a date, so it is treated as text and rejected with the usual message.
             DeValue::Datetime(_) => Kind::Text(self.text[span].to_owned()),
             DeValue::Integer(n) => match integer(n) {
                 Some(n) => Kind::Integer(n),

@@ -1,4 +1,4 @@
-//! Whether everything that was acknowledged at a site is there: asked of one living node, which answers for the whole site.
+//! Checks that a site has stored every acknowledged reading, by querying one live node for the whole site.
 
 use millpond_client::{http::query_string, node::HttpClient};
 use millpond_core::time::{Span, Timestamp};
@@ -10,18 +10,18 @@ use super::{
     status::{Audit, Machine},
 };
 
-/// At least; a count that takes long is made less often.
+/// The minimum interval. A slow count runs less often.
 const EVERY: Span = Span::from_secs(2);
-/// As many as a node answers with.
+/// The maximum number of points that a node returns.
 const POINTS_MAX: u32 = 500_000;
-/// Beyond any time stamp that a machine could have.
+/// Beyond any timestamp that a machine could have.
 const FAR_MS: u64 = 4_102_444_800_000;
 
-/// Readings of each machine from `since` on that the site has, by the values of one metric that each reading has. One that stands in two journals,
-/// because its acknowledgement was lost with a node, is one.
+/// Counts the site's readings of each machine from `since` on, by one metric that every reading has. A reading that is
+/// in two journals, because its acknowledgement was lost with a node, counts once.
 ///
 /// # Errors
-/// When the node does not answer.
+/// When the node does not respond.
 pub async fn stored(client: &HttpClient, machines: &[Machine], since: Timestamp) -> anyhow::Result<Vec<u64>> {
     let mut counts = Vec::with_capacity(machines.len());
     for machine in machines {
@@ -38,7 +38,7 @@ pub async fn stored(client: &HttpClient, machines: &[Machine], since: Timestamp)
     Ok(counts)
 }
 
-/// Counts again and again at one site; `before` is what was there when the demo began.
+/// Counts repeatedly at one site. `before` holds the counts from when the demo began.
 pub async fn run(
     env: Env,
     site: usize,

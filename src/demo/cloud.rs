@@ -1,5 +1,5 @@
-//! What the view learns at the cloud, with a login as a user would: the ledger of each site, how old the newest value of one of its machines is
-//! there, and how much is in the archive.
+//! Queries the cloud for the view, with a login like a user: the ledger of each site, the age of the newest value of
+//! one of its machines, and the size of the archive.
 
 use std::collections::VecDeque;
 
@@ -19,13 +19,13 @@ use super::{
 };
 
 const EVERY: Span = Span::from_millis(500);
-/// As many as a node answers with.
+/// The maximum number of points that a node returns.
 const POINTS_MAX: u32 = 500_000;
-/// Beyond any time stamp that a machine could have.
+/// Beyond any timestamp that a machine could have.
 const FAR_MS: u64 = 4_102_444_800_000;
-/// Over so many looks at a ledger it is told how fast it drains.
+/// The number of ledger samples from which the drain rate is computed.
 const LOOKS: usize = 6;
-/// Fewer records are what is just on its way.
+/// Fewer records are just in flight, and not a backlog.
 const DRAINS: u64 = 50;
 
 /// What is known of the cloud.
@@ -38,22 +38,22 @@ pub struct CloudStatus {
     pub archived: u64,
 }
 
-/// A site, as the cloud has it.
+/// The cloud's view of a site.
 #[derive(Clone, Debug, Default)]
 pub struct SiteStatus {
-    /// Its line to the cloud is cut.
+    /// Its uplink is cut.
     pub is_cut: bool,
     pub ledger: Ledger,
-    /// The journals of its nodes, also of those that are gone.
+    /// The journals of its nodes, including failed ones.
     pub heads: Heads,
-    /// How old the newest value of a machine was in the cloud when somebody looked last.
+    /// The age of a machine's newest value in the cloud at the last poll.
     pub age: Option<Span>,
-    /// How much was still at the site, look by look.
+    /// The number of records still at the site, at each poll.
     looks: VecDeque<(Mono, u64)>,
 }
 
 impl SiteStatus {
-    /// The cloud told its ledger.
+    /// Records a ledger from the cloud.
     pub fn take(&mut self, now: Mono, ledger: Ledger) {
         self.ledger = ledger;
         self.looks.push_back((now, self.at_site()));
@@ -62,7 +62,7 @@ impl SiteStatus {
         }
     }
 
-    /// A node told how far its journal goes.
+    /// Records the head that a node reported for its journal.
     pub fn heard(&mut self, (journal_id, head): ((String, u64), u64)) {
         let known = self.heads.entry(journal_id).or_default();
         *known = head.max(*known);
@@ -76,7 +76,7 @@ impl SiteStatus {
         self.ledger.is_closed(&self.heads)
     }
 
-    /// How long what is at the site takes at the present rate, while it becomes less.
+    /// The time to drain the backlog at the current rate, if it is shrinking.
     pub fn eta(&self) -> Option<Span> {
         let ((since, before), (until, left)) = (*self.looks.front()?, *self.looks.back()?);
         let drained = before.checked_sub(left).filter(|drained| *drained > 0 && left >= DRAINS)?;
@@ -93,7 +93,7 @@ pub async fn run(env: Env, client: HttpClient, since: Timestamp, status: Shared,
     }
 }
 
-/// Looks for ever. What the cloud does not answer stays as it was.
+/// Polls forever. If a request fails, the status keeps its earlier values.
 async fn watch(env: &Env, client: &HttpClient, mut newest: [i64; SITES.len()], status: &Shared) {
     let first = |site: usize| status.lock().machines.iter().find(|machine| machine.site == site).cloned();
     let machines: Vec<Option<Machine>> = (0..SITES.len()).map(first).collect();
@@ -115,12 +115,12 @@ async fn watch(env: &Env, client: &HttpClient, mut newest: [i64; SITES.len()], s
     }
 }
 
-/// The ledger of a site; empty while nothing of it is there.
+/// The ledger of a site; empty until the cloud has any of its records.
 ///
 /// # Errors
-/// When the cloud does not answer.
+/// When the cloud does not respond.
 pub async fn ledger(client: &HttpClient, site: &str) -> Result<Ledger, HttpError> {
-    // Of a site of which nothing is there the cloud has no ledger.
+    // The cloud has no ledger for a site without records.
     let sites = client.get("/v1/cloud/sites").await?;
     if !sites["sites"].as_array().into_iter().flatten().any(|row| row["site"] == site) {
         return Ok(Ledger::default());
@@ -145,7 +145,7 @@ async fn newest_of(client: &HttpClient, machine: &Machine, since_ms: i64) -> Res
 /// Readings of a machine from `since` on, in all tiers together.
 ///
 /// # Errors
-/// When the cloud does not answer.
+/// When the cloud does not respond.
 pub async fn count(client: &HttpClient, machine: &Machine, since: Timestamp) -> Result<u64, HttpError> {
     let query = query_string(&[
         ("device_id", Some(machine.name.clone())),

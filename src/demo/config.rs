@@ -14,13 +14,13 @@ use super::foreign;
 pub const WINDOW: &str = "machine_5s";
 /// The user who publishes for all machines.
 pub const FLEET_USER: &str = "demo-fleet";
-/// The user who watches.
+/// The user of the view.
 pub const VIEW_USER: &str = "demo-view";
 
 /// Windows, rules and what the site promises; device types, schemas and users are added.
 const BASE: &str = include_str!("rules.toml");
 
-/// What the demo logs in with, new in each run.
+/// The tokens with which the demo logs in, new in each run.
 #[derive(Clone, Debug)]
 pub struct Tokens {
     pub fleet: String,
@@ -36,7 +36,7 @@ impl Tokens {
     }
 }
 
-/// Of the node of the cloud, which learns windows from the sites. Nobody wants to wait a minute for the archive here.
+/// For the cloud node, which learns its windows from the sites. The demo should not wait a minute for the archive.
 const CLOUD: &str = r#"
 [log]
 level = "warn"
@@ -57,7 +57,7 @@ pub fn site(tokens: &Tokens) -> String {
     text
 }
 
-/// The whole file of the node of the cloud.
+/// The whole file of the cloud node.
 pub fn cloud(tokens: &Tokens) -> String {
     let mut text = CLOUD.to_owned();
     push_user(&mut text, VIEW_USER, "operator", &tokens.view, "");

@@ -1,5 +1,5 @@
-//! The fleets: simulated machines of each site that publish over MQTT at QoS 1, as fast as they measure. A third of a site's machines is connected
-//! to each of its nodes, and turns to the next one when theirs does not answer.
+//! The fleets: simulated machines of each site that publish over MQTT at QoS 1, as fast as they measure. A third of a
+//! site's machines is connected to each of its nodes, and fails over to the next when that does not respond.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -23,11 +23,11 @@ use super::{
 
 /// Publishes in flight, of one node's machines.
 const IN_FLIGHT: u16 = 2048;
-/// While so many readings wait, the machines keep theirs: they come later, with their own time stamps.
+/// While this many readings are queued, the machines hold theirs back and send them later with their timestamps.
 const WAITING_MAX: usize = 50_000;
 const STEP: Span = Span::from_millis(5);
 const RETRY: Span = Span::from_millis(100);
-/// A node that is back has so long to find the others before its machines return.
+/// A restarted node gets this long to find its peers before its machines return.
 const SETTLED: Span = Span::from_secs(3);
 /// How long the end waits for acknowledgements.
 const DRAIN_TIMEOUT: Span = Span::from_secs(20);
@@ -36,7 +36,7 @@ pub const BREAKS: &str = "press-0001";
 const BREAKS_AT: Span = Span::from_secs(10);
 const REPAIRED_AT: Span = Span::from_secs(30);
 
-/// The machines of a site, and where their readings go.
+/// The machines of a site, and the queues for their readings.
 #[derive(Debug)]
 pub struct Machines {
     site: usize,
@@ -64,7 +64,7 @@ impl Measured {
     }
 }
 
-/// The machines that are at home at one node, and their connection.
+/// The machines with one home node, and their connection.
 #[derive(Debug)]
 pub struct Line {
     connection: Connection,
@@ -84,7 +84,7 @@ pub struct Line {
 /// Connects the machines of all sites with the nodes behind these addresses.
 ///
 /// # Errors
-/// When a node does not let them in.
+/// When a node rejects their login.
 pub async fn open(
     env: &Env,
     options: &Options,
@@ -138,7 +138,7 @@ pub async fn open(
 impl Machines {
     /// Measures until `stopping`.
     pub async fn run(mut self, env: Env, stopping: CancellationToken) {
-        // What breaks is in the first site.
+        // The machine that breaks is in the first site.
         let mut told = (self.site > 0, self.site > 0);
         let mut stepped = Vec::new();
         let first = self.fleet.machines().count();
@@ -146,7 +146,7 @@ impl Machines {
             let now = env.now();
             self.tell_of_fault(now, &mut told);
             if self.status.lock().waiting[nodes_of(self.site)].iter().sum::<usize>() < WAITING_MAX {
-                // By the time of the wall clock at the start and the monotonic clock since.
+                // The wall time at the start, plus the monotonic time since.
                 let wall = self.begun.1.saturating_add(now.since(self.begun.0));
                 self.fleet.step(wall, &mut stepped);
                 let mut of: [Vec<Measured>; OF_SITE] = Default::default();
@@ -177,7 +177,7 @@ impl Machines {
 }
 
 impl Line {
-    /// Publishes until the machines have ended and everything is acknowledged, or the time for that is over.
+    /// Publishes until the machines have ended and everything is acknowledged, or until the timeout.
     pub async fn run(mut self, env: Env) {
         let mut give_up = None;
         loop {
@@ -255,7 +255,7 @@ impl Line {
         status.tick(now);
     }
 
-    /// One try at the next node; the caller's loop makes more.
+    /// One attempt at the next node. The caller's loop retries.
     async fn fail_over(&mut self, env: &Env, error: MqttError) {
         {
             let (home, at) = (NAMES[self.home], NAMES[self.at]);

@@ -1,11 +1,11 @@
-//! Devices that send in the form of their makers, each second: a plug with Tasmota, a machine behind the gateway of a line with topics of its own,
-//! and a LoRaWAN sensor behind ChirpStack.
+//! Devices that send in their vendors' formats once a second: a Tasmota plug, a machine behind a production line's
+//! gateway with its own topics, and a LoRaWAN sensor behind ChirpStack.
 
 use millpond_core::time::{Span, Timestamp};
 
 use super::mesh::{REMOTE, SITES};
 
-/// What the nodes need to know of them.
+/// The nodes' configuration for their topics.
 pub const TOPICS: &str = r#"
 [[mqtt.topics]]
 preset = "tasmota"
@@ -32,10 +32,10 @@ pub struct Foreign {
 
 #[derive(Clone, Debug)]
 pub struct Device {
-    /// As the node calls it.
+    /// The device's name at the node.
     pub name: String,
     pub topic: String,
-    /// One that is in each message.
+    /// A metric that is in each message.
     pub metric: &'static str,
     payload: fn(Second) -> String,
 }
@@ -83,7 +83,7 @@ impl Foreign {
         &self.devices
     }
 
-    /// What they send up to `now`, each message with the number of its device.
+    /// The messages that they send up to `now`, each with the number of its device.
     pub fn step(&mut self, now: Timestamp) -> Vec<(usize, String)> {
         let mut sent = Vec::new();
         while self.next <= now {

@@ -1,7 +1,7 @@
-//! Where the records of a site have gone: what the cloud says of each of its journals, and how far the nodes say that these go.
+//! Tracks the records of a site: the cloud's account of each journal, and the heads that the nodes report.
 //!
-//! While its line is cut the cloud cannot know what a site has stored since; the site can. So a ledger is closed only when the cloud has everything that it
-//! knows of, and knows of everything that is there.
+//! While an uplink is cut, only the site knows what it has stored since. So a ledger is closed only when the cloud has
+//! all records that it knows of, and knows of all records that exist.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// Origin and incarnation.
 pub type JournalId = (String, u64);
-/// The last number of each journal, as its node says it.
+/// The last sequence number of each journal, as its node reports it.
 pub type Heads = BTreeMap<JournalId, u64>;
 
 /// The ledger of a site in the cloud.
@@ -22,16 +22,16 @@ struct Row {
     records: u64,
     delivered: u64,
     aggregated: u64,
-    /// Given up at the site, for all reasons together.
+    /// Deleted at the site, for all reasons together.
     expired: u64,
     missing: u64,
     at_site: u64,
-    /// Somebody delivers it.
+    /// A node is delivering it.
     connected: bool,
 }
 
 impl Ledger {
-    /// From an answer of `/v1/cloud/sites/{site}/ledger`.
+    /// From a response of `/v1/cloud/sites/{site}/ledger`.
     pub fn of_json(answer: &Value) -> Ledger {
         let row = |row: &Value| {
             let number = |key: &str| row[key].as_u64().unwrap_or_default();
@@ -63,7 +63,7 @@ impl Ledger {
         self.sum(|row| row.missing)
     }
 
-    /// Journals that somebody delivers.
+    /// The number of journals that a node is delivering.
     pub fn connected(&self) -> u64 {
         self.sum(|row| u64::from(row.connected))
     }
@@ -72,17 +72,17 @@ impl Ledger {
         self.0.len()
     }
 
-    /// All records that there are.
+    /// The number of all records.
     pub fn records(&self, heads: &Heads) -> u64 {
         self.sum(|row| row.records) + self.unheard(heads)
     }
 
-    /// Records that are still to come.
+    /// Records that are not delivered yet.
     pub fn at_site(&self, heads: &Heads) -> u64 {
         self.sum(|row| row.at_site) + self.unheard(heads)
     }
 
-    /// Records that the nodes have and the cloud has not heard of.
+    /// Records that the nodes have and the cloud does not know of.
     fn unheard(&self, heads: &Heads) -> u64 {
         let known = |journal_id: &JournalId| self.0.get(journal_id).map_or(0, |row| row.records);
         heads.iter().map(|(journal_id, head)| head.saturating_sub(known(journal_id))).sum()

@@ -1,4 +1,4 @@
-//! The view for pipes and logs: lines on stdout, what happened at once, figures every two seconds.
+//! The view for pipes and logs: prints events on stdout immediately, and figures every two seconds.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ use super::{
 use crate::commands::out;
 
 const EVERY: Span = Span::from_secs(2);
-/// Results of windows that are printed with each line of figures, besides those of the machine that breaks; the others are counted.
+/// Window results printed with each line of figures, besides those of the broken machine. The rest are counted.
 const PANES_SHOWN: usize = 2;
 
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Lines {
     /// Prints what is new.
     ///
     /// # Errors
-    /// When nobody reads any more.
+    /// When the reader has closed stdout.
     pub fn print(&mut self, status: &mut Status, now: Mono) -> anyhow::Result<()> {
         let mut text = String::new();
         for (at, what) in status.said.drain(..) {
@@ -50,10 +50,10 @@ impl Lines {
         if now >= self.next { self.print_figures(status, now) } else { Ok(()) }
     }
 
-    /// Prints how everything stands.
+    /// Prints the current figures.
     ///
     /// # Errors
-    /// When nobody reads any more.
+    /// When the reader has closed stdout.
     pub fn print_figures(&mut self, status: &Status, now: Mono) -> anyhow::Result<()> {
         self.next = now.after(EVERY);
         let (mut text, at) = (String::new(), now.since(status.begun));
@@ -96,7 +96,7 @@ fn nodes(status: &Status) -> String {
     NAMES.iter().zip(&status.nodes).map(node).collect::<Vec<_>>().join("; ")
 }
 
-/// What the cloud has.
+/// The cloud's part of the figures.
 fn cloud(status: &Status) -> String {
     let site = |(name, site): (&&str, &SiteStatus)| {
         let mut text = format!("{name}{}", if site.is_cut { " (uplink cut)" } else { "" });
@@ -119,12 +119,12 @@ fn cloud(status: &Status) -> String {
     format!("cloud: {}; {} events in the archive", sites.join("; "), status.cloud.archived)
 }
 
-/// A length of time with one digit behind the point.
+/// A duration with one decimal.
 pub fn age(span: Span) -> String {
     format!("{:.1} s", span.as_secs_f64())
 }
 
-/// Whether everything that was acknowledged is there.
+/// Reports whether every acknowledged reading is stored.
 pub fn audit(status: &Status) -> String {
     match status.audit() {
         None => "not compared yet".to_owned(),
@@ -133,7 +133,7 @@ pub fn audit(status: &Status) -> String {
     }
 }
 
-/// The last words on the cloud, whose numbers must agree as well.
+/// The final summary of the cloud, whose numbers must also agree.
 pub fn summary_of_cloud(status: &Status, found: &Found) -> String {
     let mut text = String::new();
     for (site, (ledger, heads)) in SITES.iter().zip(&found.ledgers) {
@@ -164,7 +164,7 @@ pub fn summary_of_cloud(status: &Status, found: &Found) -> String {
     text
 }
 
-/// The last words, whose numbers must agree.
+/// The final summary, whose numbers must agree.
 pub fn summary(status: &Status, stored: u64, now: Mono) -> String {
     let agree = status.published == status.acked && status.acked == stored;
     let verdict = if agree { "all three agree" } else { "THEY DO NOT AGREE" };

@@ -1,5 +1,5 @@
-//! Two sites of three nodes and a node of the cloud: enrolled as operators would do it, each a process of its own, killed and started again. Each
-//! site delivers to the cloud over a line of its own, which can be cut.
+//! Two sites of three nodes and a cloud node, enrolled as operators would do it. Each node is a process that can be
+//! killed and restarted. Each site delivers to the cloud over its own uplink, which can be cut.
 
 use std::{
     ops::Range,
@@ -25,11 +25,11 @@ use crate::{
     world::World,
 };
 
-/// What the sites are called.
+/// The names of the sites.
 pub const SITES: [&str; 2] = ["mill", "bakery"];
-/// The site whose line to the cloud can be cut.
+/// The site whose uplink can be cut.
 pub const REMOTE: usize = 1;
-/// What the nodes are called, site by site; the first of each founds its site.
+/// The names of the nodes, site by site. The first of each founds its site.
 pub const NAMES: [&str; NODES] = ["north", "south", "west", "hall", "yard", "shop"];
 pub const OF_SITE: usize = 3;
 pub const NODES: usize = SITES.len() * OF_SITE;
@@ -48,19 +48,19 @@ pub fn nodes_of(site: usize) -> Range<usize> {
 
 #[derive(Debug)]
 pub struct Mesh {
-    // Before the directory, so that no process works in it when it is removed.
+    // Declared before the directory, so that no process still uses it when it is removed.
     pub nodes: Vec<ChildNode>,
     pub cloud: ChildNode,
-    /// The lines to the cloud, by site.
+    /// The uplinks, by site.
     pub relays: Vec<Relay>,
     dir: DataDir,
 }
 
 impl Mesh {
-    /// Founds the sites and the cloud, lets the others in, and starts all. What is in the directory already is used.
+    /// Founds the sites and the cloud, admits the other nodes, and starts all. Reuses data in the directory.
     ///
     /// # Errors
-    /// When a node does not start or cannot join; with what it wrote on stderr.
+    /// When a node does not start or cannot join. The error includes its stderr.
     pub async fn start(env: &Env, dir: Option<&Path>, tokens: &Tokens) -> anyhow::Result<Mesh> {
         let dir = DataDir::new(dir.map(Path::to_owned))?;
         let above = Place { dir: dir.path.clone(), site: CLOUD, name: CLOUD };
@@ -95,7 +95,7 @@ impl Mesh {
     /// When one ends with an error.
     pub async fn stop(mut self, env: &Env) -> anyhow::Result<()> {
         while let Some(mut node) = self.nodes.pop() {
-            // One that was killed has nothing to stop.
+            // A killed node needs no stop.
             if node.ended().is_none() {
                 node.stop(env).await?;
             }
@@ -136,7 +136,7 @@ async fn start_site(
     Ok(nodes)
 }
 
-/// Where a node lives.
+/// The directory of a node.
 #[derive(Clone, Debug)]
 struct Place {
     /// Of its site, or of the cloud.
@@ -146,13 +146,13 @@ struct Place {
 }
 
 impl Place {
-    /// Below its directory, as [`ChildNode`] lays it out.
+    /// The `Env` for its data directory, as [`ChildNode`] lays it out.
     fn world(&self) -> anyhow::Result<Env> {
         let home = self.dir.join(self.name).join("data");
         World::new(&home).with_context(|| format!("cannot create {}", home.display()))
     }
 
-    /// Who the founder is: as it is written here, or new.
+    /// Reads the founder's identity, or creates it.
     fn found(&self) -> anyhow::Result<NodeIdentity> {
         let env = self.world()?;
         match NodeIdentity::load(env.disk.as_ref())? {
@@ -161,7 +161,7 @@ impl Place {
         }
     }
 
-    /// Lets the site of somebody else have these classes, and delivers them there.
+    /// Shares these classes with the site of `other`, and delivers them there.
     fn trust(&self, other: &NodeIdentity, classes: &[Class], uplink: Vec<String>) -> anyhow::Result<()> {
         let authority = other.chain.last().context("a node has a certificate")?.clone();
         let terms =

@@ -1,5 +1,5 @@
-//! The last count: whether the cloud has what the sites have. The ledgers are closed, as many readings of each machine are there as were
-//! acknowledged, and the panes are the same.
+//! The final check that the cloud has the sites' data: the ledgers are closed, the cloud has as many readings of each
+//! machine as were acknowledged, and the panes are the same.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +16,17 @@ use super::{
     status::Seen,
 };
 
-/// Panes that are asked for at once.
+/// The time range of the panes in one query.
 const PAGE: Span = Span::from_secs(60);
-/// As many as a node answers with.
+/// The maximum number of panes that a node returns.
 const PANES_MAX: u32 = 10_000;
-/// Machines or panes that are named when they are not the same.
+/// The maximum number of differing machines or panes that are named.
 const NAMED: usize = 3;
 
 /// By key, start and end.
 type Panes = BTreeMap<(String, i64, i64), Value>;
 
-/// Whom is asked, and about what.
+/// The nodes to query, and the data to compare.
 #[derive(Debug)]
 pub struct Question<'a> {
     /// A client of each node.
@@ -39,13 +39,13 @@ pub struct Question<'a> {
     pub measured: (Timestamp, Timestamp),
 }
 
-/// What the cloud has, beside what it should have.
+/// The cloud's data, compared with the expected data.
 #[derive(Debug, Default)]
 pub struct Found {
     pub ledgers: Vec<(Ledger, Heads)>,
-    /// Readings that were acknowledged, and as many of them as the cloud has; nothing while the ledgers are open.
+    /// The acknowledged readings, and how many the cloud has; `None` while the ledgers are open.
     pub readings: Option<Counted>,
-    /// Panes by site; nothing while the ledgers are open.
+    /// Panes by site; empty while the ledgers are open.
     pub panes: Vec<Counted>,
 }
 
@@ -54,7 +54,7 @@ pub struct Found {
 pub struct Counted {
     pub at_sites: u64,
     pub in_cloud: u64,
-    /// Where they are not.
+    /// The machines or panes that differ.
     pub differ: Vec<String>,
 }
 
@@ -67,7 +67,7 @@ impl Found {
         self.ledgers.iter().all(|(ledger, heads)| ledger.is_closed(heads))
     }
 
-    /// What is missing, in words.
+    /// Describes what is missing.
     pub fn problems(&self) -> Vec<String> {
         let open = SITES.iter().zip(&self.ledgers).filter_map(|(site, (ledger, heads))| {
             ledger.problem(heads).map(|problem| format!("the ledger of {site} is open: {problem}"))
@@ -91,10 +91,10 @@ fn named(differ: &[String]) -> Vec<String> {
     named
 }
 
-/// Looks once. Of a ledger that is open nothing more is asked, unless it is the last look.
+/// Compares once. While a ledger is open, it skips the other queries, unless this is the last attempt.
 ///
 /// # Errors
-/// When somebody does not answer.
+/// When a node does not respond.
 pub async fn look(question: &Question<'_>, status: &Shared, last: bool) -> anyhow::Result<Found> {
     let mut found = Found::default();
     for (site, name) in SITES.iter().enumerate() {
@@ -137,7 +137,7 @@ async fn readings(question: &Question<'_>, status: &Shared) -> anyhow::Result<Co
     Ok(counted)
 }
 
-/// The panes of a site there and in the cloud, page by page.
+/// Compares a site's panes at the site and in the cloud, page by page.
 async fn panes(question: &Question<'_>, site: usize) -> anyhow::Result<Counted> {
     let mut counted = Counted::default();
     let page = PAGE.as_millis();

@@ -1,7 +1,7 @@
-//! The line between a site and the cloud: datagrams in both directions, until it is cut.
+//! The uplink between a site and the cloud: relays datagrams in both directions until it is cut.
 //!
-//! Whoever sends to its address is a client; each has a socket of its own towards what is behind the line, so that answers find back. A line that
-//! is cut tells nobody: what is sent is gone, as on a real one.
+//! Each sender to its address is a client and gets its own socket towards the target, so that responses reach it. A cut
+//! relay drops datagrams silently, like a real link.
 
 use std::{
     collections::BTreeMap,
@@ -18,11 +18,11 @@ use millpond_core::time::Span;
 use millpond_env::{Datagrams, Env};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// No datagram is longer.
+/// The maximum size of a datagram.
 const DATAGRAM_BYTES: usize = 65_535;
-/// Nodes come back with other ports after they were killed: the one that has been here longest goes then.
+/// Killed nodes return with other ports. Beyond this number, the oldest client is removed.
 const CLIENTS_MAX: usize = 32;
-/// After an error of a socket.
+/// The pause after a socket error.
 const PAUSE: Span = Span::from_millis(10);
 
 /// Ends when it is dropped.
@@ -36,15 +36,15 @@ pub struct Relay {
 #[derive(Debug, Default)]
 struct State {
     is_cut: AtomicBool,
-    /// Datagrams that went nowhere because the line was cut.
+    /// Datagrams that were dropped because the relay was cut.
     lost: AtomicU64,
 }
 
 impl Relay {
-    /// A line on a free port of the loopback, to what listens at `behind`.
+    /// Opens a relay from a free loopback port to `behind`.
     ///
     /// # Errors
-    /// When there is no port.
+    /// When no port is free.
     pub async fn open(env: &Env, behind: SocketAddr) -> io::Result<Relay> {
         let front = env.net.bind(any_port()).await?;
         let (addr, state, ended) = (front.local_addr(), Arc::<State>::default(), CancellationToken::new());
@@ -60,7 +60,7 @@ impl Relay {
         Ok(Relay { addr, state, _ended: ended.drop_guard() })
     }
 
-    /// Where its clients send to.
+    /// The address to which its clients send.
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
@@ -83,7 +83,7 @@ impl State {
     }
 }
 
-/// A client's socket towards what is behind the line, and the task that carries the answers. It ends when this is dropped.
+/// A client's socket towards the target, and the task that relays the responses. Dropping this ends the task.
 struct Client {
     number: u64,
     back: Arc<dyn Datagrams>,
@@ -98,7 +98,7 @@ struct Carrier {
 }
 
 impl Carrier {
-    /// From the clients to what is behind.
+    /// Relays from the clients to the target.
     async fn run(self) {
         let mut clients: BTreeMap<SocketAddr, Client> = BTreeMap::new();
         let mut bytes = vec![0; DATAGRAM_BYTES];
@@ -160,7 +160,7 @@ async fn receive(socket: &Arc<dyn Datagrams>, into: &mut [u8]) -> io::Result<(us
     poll_fn(|cx| socket.poll_receive(cx, into)).await
 }
 
-/// One that cannot be sent is lost.
+/// A datagram that cannot be sent is dropped.
 async fn send(socket: &Arc<dyn Datagrams>, to: SocketAddr, datagram: &[u8]) {
     let _ = poll_fn(|cx| socket.poll_send(cx, to, datagram)).await;
 }
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(said, "one");
         send(&cloud, back, b"yes").await;
         assert_eq!(arrives(&env, &node).await, ("yes".to_owned(), line.addr()));
-        // A second client, whose datagram comes after those of the first, shows that the line has seen them.
+        // A second client, whose datagram comes after those of the first, shows that the relay has seen them.
         let other = env.net.bind(any_port()).await.unwrap();
         line.cut(true);
         send(&node, line.addr(), b"two").await;

@@ -19,25 +19,25 @@ use super::{
     status::{Alert, NodeStatus, Status},
 };
 
-/// What the user asked for with the keyboard.
+/// A keyboard command of the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wish {
     End,
-    /// The node with this index.
+    /// Kill the node with this index.
     Kill(usize),
-    /// All that are gone.
+    /// Restart all nodes that are down.
     Restart,
-    /// The line of the remote site to the cloud shall be cut.
+    /// Cut the uplink of the remote site.
     Cut,
-    /// And put back.
+    /// Restore that uplink.
     Heal,
 }
 
-/// The terminal in its raw mode; given back when this is dropped.
+/// The terminal in raw mode. It is restored when this is dropped.
 #[derive(Debug)]
 pub struct Screen {
     terminal: DefaultTerminal,
-    /// `k` was pressed: the next digit says which node.
+    /// `k` was pressed: the next digit selects the node.
     kills: bool,
 }
 
@@ -46,7 +46,7 @@ impl Screen {
         Ok(Screen { terminal: ratatui::try_init()?, kills: false })
     }
 
-    /// Draws, and reads the keys that were pressed: what the user wants.
+    /// Draws the screen, and returns the command for the keys that were pressed.
     pub fn draw(&mut self, status: &Status, now: Mono) -> anyhow::Result<Option<Wish>> {
         let kills = self.kills;
         self.terminal.draw(|frame| render(frame, status, now, kills))?;

@@ -1,4 +1,4 @@
-//! What the user sees and does while the demo runs: nodes die and are started again, and the line of a site to the cloud is cut and put back.
+//! The interactive part of the demo: nodes are killed and restarted, and a site's uplink is cut and restored.
 
 use std::io::IsTerminal;
 
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{bench::node::ChildNode, roles::signals::Signals};
 
-/// The node that is killed by itself: neither the founder nor the home of the machine that breaks.
+/// The node that is killed automatically: neither the founder nor the home node of the machine that breaks.
 const VICTIM: usize = 1;
 
 enum View {
@@ -22,7 +22,7 @@ enum View {
     Lines(Lines),
 }
 
-/// What happens by itself.
+/// The automatic actions.
 struct Plan {
     begun: Mono,
     kill_after: Option<Span>,
@@ -31,7 +31,7 @@ struct Plan {
 }
 
 impl Plan {
-    /// What is due now.
+    /// The action that is due now.
     fn wish(&mut self, now: Mono, heal_after: Span) -> Option<Wish> {
         let due = |after: &mut Option<Span>| after.take_if(|after| now.since(self.begun) >= *after).is_some();
         if due(&mut self.kill_after) {
@@ -45,7 +45,7 @@ impl Plan {
     }
 }
 
-/// Shows the status until the end: the time is over, a signal, a key.
+/// Shows the status until the time is over, a signal arrives, or the user quits.
 ///
 /// # Errors
 /// When the terminal cannot be used, or a node does not start again.
@@ -62,7 +62,7 @@ pub async fn run(
     };
     let ended = until_the_end(env, options, (mesh, status), &mut view, signals).await;
     if let View::Screen(_) = view {
-        // It was seen.
+        // The screen has shown these.
         status.lock().said.clear();
     }
     ended
@@ -102,7 +102,7 @@ async fn until_the_end(
             note_death(now, at, node, &mut died[at], status);
             let waited = is_plain && died[at].is_some_and(|died| now.since(died) >= options.restart_after);
             if died[at].is_some() && (waited || wish == Some(Wish::Restart)) {
-                // One that takes its time does not keep anybody from ending it all.
+                // A slow start must not keep the user from quitting.
                 tokio::select! {
                     biased;
                     _ = signals.end() => return Ok(()),
@@ -119,7 +119,7 @@ async fn until_the_end(
     }
 }
 
-/// Puts everything back for the last count: the cloud is to have what nodes that are dead know, and what is behind a line that is cut.
+/// Restarts dead nodes and restores the uplink for the final count, so that the cloud gets all their records.
 ///
 /// # Errors
 /// When a node does not start again.
@@ -134,7 +134,7 @@ pub async fn restore(env: &Env, mesh: &mut Mesh, status: &Shared) -> anyhow::Res
     Ok(())
 }
 
-/// Cuts the line of the remote site to the cloud, or puts it back.
+/// Cuts or restores the uplink of the remote site.
 fn cut(now: Mono, mesh: &Mesh, status: &Shared, cut: bool) {
     let line = &mesh.relays[REMOTE];
     if line.is_cut() == cut {

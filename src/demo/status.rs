@@ -1,4 +1,4 @@
-//! What the demo knows at a moment. Tasks write it, views show it.
+//! The current status of the demo. Tasks write it, and views show it.
 
 use std::{
     cmp::Reverse,
@@ -16,9 +16,9 @@ use super::{
     mesh::{NAMES, NODES, SITES, nodes_of},
 };
 
-/// Time over which rates and latencies are told.
+/// Time over which rates and latencies are computed.
 const PERIOD: Span = Span::from_secs(2);
-/// Longer ones count as this long.
+/// Longer latencies count as this long.
 const LATENCY_NS_MAX: u64 = 120_000_000_000;
 /// Entries of each list that are kept for the view.
 const KEEP: usize = 64;
@@ -34,29 +34,29 @@ pub struct Status {
     pub kills: u32,
     pub restarts: u32,
     pub cuts: u32,
-    /// To which node the machines of each node are connected.
+    /// For each node's machines, the node to which they are connected.
     pub lines: [Option<usize>; NODES],
     pub machines: Vec<Machine>,
     pub published: u64,
     pub acked: u64,
     pub reconnects: u64,
-    /// Readings of each node's machines that wait for room in flight.
+    /// Readings of each node's machines that are queued because the in-flight limit is reached.
     pub waiting: [usize; NODES],
-    /// Windows of nodes that were gone, continued by others.
+    /// Windows of failed nodes that their peers continued.
     pub adopted: u64,
-    /// By site, whether what was acknowledged is there; the last that was counted.
+    /// The latest count of each site's acknowledged and stored readings.
     pub audits: [Option<Audit>; SITES.len()],
-    /// Of the last whole period.
+    /// The figures of the last complete period.
     pub recent: Recent,
     period: Period,
     /// By site.
     panes: [VecDeque<Pane>; SITES.len()],
     pub panes_seen: u64,
-    /// By site and identifier, in the order in which they came up.
+    /// By site and identifier, in the order of their first appearance.
     alerts: [BTreeMap<(i64, String), Alert>; SITES.len()],
     pub alerts_fired: u64,
     pub alerts_resolved: u64,
-    /// What happened, with the time since the start; the view that shows lines takes them away.
+    /// Messages with their time since the start. The line view removes them.
     pub said: VecDeque<(Span, String)>,
 }
 
@@ -80,32 +80,32 @@ pub struct NodeStatus {
     pub pid: u32,
     pub mqtt: String,
     pub http: String,
-    /// When its process was ready; nothing while it is gone.
+    /// When its process became ready; `None` while it is down.
     pub up_since: Option<Mono>,
     /// Readings that it acknowledged.
     pub acked: u64,
-    /// What it says of itself and of the others; empty when it says nothing.
+    /// What it reports about itself and its peers; empty if it does not respond.
     pub seen: Seen,
 }
 
-/// What a node says of itself and of the others.
+/// What a node reports about itself and its peers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Seen {
-    /// Nodes that it sees up, itself included; 0 when it did not answer.
+    /// Nodes that it sees up, itself included; 0 when it did not respond.
     pub members: u64,
-    /// Connections to others.
+    /// Connections to peers.
     pub links: u64,
-    /// Records of others that it keeps and knows to be missing here.
+    /// Records of peers that it knows to be missing from its replicas.
     pub missing: u64,
-    /// Records of others that came to be kept.
+    /// Records of peers that it has replicated.
     pub copied: u64,
-    /// Windows of nodes that are gone, continued here.
+    /// Windows of failed nodes that it has continued.
     pub adopted: u64,
     pub events: u64,
     pub file_bytes: u64,
     pub dead_letters: u64,
     pub health: String,
-    /// Its origin, its incarnation, and the last number of its journal.
+    /// Its origin, its incarnation, and the last sequence number of its journal.
     pub head: Option<((String, u64), u64)>,
 }
 
@@ -113,18 +113,18 @@ pub struct Seen {
 pub struct Machine {
     pub site: usize,
     pub name: String,
-    /// One that each of its readings has.
+    /// A metric that each of its readings has.
     pub metric: &'static str,
     pub acked: u64,
 }
 
-/// What was counted over a whole site.
+/// The counts of a whole site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Audit {
     /// Acknowledged before the count began.
     pub acked: u64,
     pub stored: u64,
-    /// Of what was acknowledged.
+    /// Acknowledged readings that are not stored.
     pub missing: u64,
 }
 
@@ -186,7 +186,7 @@ impl Status {
         push(&mut self.said, (now.since(self.begun), what));
     }
 
-    /// Where the nodes are to be found.
+    /// Reports the addresses of the nodes.
     pub fn say_where(&mut self, now: Mono) {
         for (name, node) in NAMES.iter().zip(self.nodes.clone()) {
             let NodeStatus { pid, mqtt, http, .. } = node;
@@ -198,7 +198,7 @@ impl Status {
         self.say(now, format!("console: {}", self.console));
     }
 
-    /// What was counted over all sites, when each was counted.
+    /// The sum of the counts of all sites, once each has been counted.
     pub fn audit(&self) -> Option<Audit> {
         self.audits.iter().try_fold(Audit::default(), |all, audit| Some(all.and((*audit)?)))
     }
@@ -259,7 +259,7 @@ impl Status {
         alerts
     }
 
-    /// Takes the panes of a site's answer, newest first; those that are known already are left out.
+    /// Adds the panes of a site's response, newest first. Known panes are skipped.
     pub fn take_panes(&mut self, now: Mono, site: usize, panes: &[Value]) {
         let closed = panes.iter().rev().filter(|pane| pane["open"] != true);
         for pane in closed.filter_map(Pane::of_json) {
@@ -279,7 +279,7 @@ impl Status {
         }
     }
 
-    /// Takes the alerts of a site's answer; each change of state is said.
+    /// Adds the alerts of a site's response, and reports each change of state.
     pub fn take_alerts(&mut self, now: Mono, site: usize, alerts: &[Value]) {
         for (id, alert) in alerts.iter().rev().filter_map(Alert::of_json) {
             let key = (alert.since_ms, id);
@@ -349,13 +349,13 @@ impl Seen {
 }
 
 impl Audit {
-    /// Of both together.
+    /// The sum of both.
     pub fn and(self, other: Audit) -> Audit {
         let Audit { acked, stored, missing } = other;
         Audit { acked: self.acked + acked, stored: self.stored + stored, missing: self.missing + missing }
     }
 
-    /// Compares what each machine was acknowledged before with what is there now; `before` was there when the demo began.
+    /// Compares each machine's acknowledged readings with the stored ones. `before` holds the counts at the start.
     pub fn of(machines: &[Machine], before: &[u64], stored: &[u64]) -> Audit {
         let mut audit = Audit { acked: 0, stored: 0, missing: 0 };
         for (at, machine) in machines.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! What the view learns of each node, with a login as a user would, over HTTP once a second: the members that the node sees, its copies of
-//! the others, its journal, its alerts and its health; and from the first node of a site that lives the windows of the whole site.
+//! Polls each node once a second over HTTP, with a login like a user, for its members, replicas, journal, alerts and
+//! health. The first live node of a site also returns the windows of the whole site.
 
 use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_core::time::Span;
@@ -55,8 +55,8 @@ async fn ask(env: &Env, node: usize, client: &HttpClient, status: &Shared) -> Re
     Ok(())
 }
 
-/// The metrics of the site, each summed over its labels. Of the events of another node only some keep a copy, and may keep a part of one; so
-/// what is missing of them says nothing.
+/// The metrics of the site, each summed over its labels. Only some nodes hold a replica of another node's events, and
+/// it may be partial, so the number of missing events is meaningless.
 async fn metrics(client: &HttpClient) -> Result<Vec<(String, f64)>, HttpError> {
     let mut lines = client.lines("/metrics").await?;
     let mut found = Vec::new();

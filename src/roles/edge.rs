@@ -1,4 +1,4 @@
-//! An edge node in the real world, and the errors that an operator gets when it does not start.
+//! An edge node on the real operating system, and the errors that an operator gets when it does not start.
 
 use std::{io, sync::Arc};
 
@@ -26,7 +26,7 @@ const TRIM_EVERY: Span = Span::from_secs(30);
 /// Recovers a node and opens its listeners. Must be called inside the program's runtime.
 ///
 /// # Errors
-/// A [`UserError`] with code and hint; nothing runs then any more.
+/// A [`UserError`] with code and hint. Nothing is left running.
 pub async fn open(config: &Config, role: Role, read_config: Option<ReadConfig>) -> anyhow::Result<Node> {
     let (mut config, data) = (config.clone(), &config.node.data);
     config.http.pages = &console::PAGES;
@@ -79,7 +79,7 @@ fn location_of(config: &Config) -> String {
     }
 }
 
-/// Where a node of the cloud archives.
+/// The object store in which a cloud node archives.
 fn lake_of(config: &Config) -> anyhow::Result<Arc<dyn ObjectStore>> {
     let lake = &config.cloud.lake;
     #[cfg(feature = "s3")]
@@ -116,7 +116,7 @@ fn not_in_the_mesh(error: MeshError, config: &Config) -> anyhow::Error {
     told.because(error).into()
 }
 
-/// What a failed start means to whoever runs the node.
+/// Converts a failed start into an error for the operator.
 fn user_error(error: OpenError, config: &Config) -> anyhow::Error {
     let text = error.to_string();
     match error {
@@ -155,7 +155,7 @@ fn user_error(error: OpenError, config: &Config) -> anyhow::Error {
     }
 }
 
-/// What a store that does not open means to whoever runs a command.
+/// Converts a failure to open a store into an error for the user of a command.
 pub fn store_error(what: &str, error: store::OpenError) -> anyhow::Error {
     let told = UserError::new(what);
     let told = match &error {

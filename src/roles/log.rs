@@ -1,4 +1,4 @@
-//! What the program says about itself, on stderr.
+//! The program's log, on stderr.
 
 use std::{fmt, panic};
 
@@ -72,19 +72,19 @@ pub fn start(settings: &LogSettings) -> anyhow::Result<()> {
     let begun: Result<(), TryInitError> = match (settings.format, os::stderr_is_journal()) {
         (LogFormat::Text, false) => subscriber.finish().try_init(),
         (LogFormat::Json, false) => subscriber.json().map_event_format(Escaped).finish().try_init(),
-        // The journal notes the time itself.
+        // The journal adds its own timestamps.
         (LogFormat::Text, true) => subscriber.without_time().map_event_format(Prioritized).finish().try_init(),
         (LogFormat::Json, true) => {
             subscriber.json().map_event_format(|json| Prioritized(Escaped(json))).finish().try_init()
         }
     };
-    // Someone logs already: two nodes in one process share what is there.
+    // Logging may be set up already. Two nodes in one process share it.
     let _ = begun;
     log_panics();
     Ok(())
 }
 
-/// A format of fields, or of events in JSON, whose output is one line without commands for a terminal. Fields and
+/// A format of fields, or of events in JSON, whose output is one line without terminal control sequences. Fields and
 /// messages can contain any text of a client.
 struct Escaped<F>(F);
 
@@ -152,7 +152,7 @@ pub fn hide_damage() {
     }));
 }
 
-/// A panic is logged like everything else; what becomes of it is up to the supervisor of whoever panicked.
+/// A panic is logged like any other error. The supervisor of the actor that panicked handles it.
 fn log_panics() {
     panic::set_hook(Box::new(|info| {
         if millpond_store::is_damage(info) {

@@ -1,4 +1,4 @@
-//! What a node tells systemd, if that has started it.
+//! Notifications to systemd, if it has started the node.
 
 use millpond_core::time::Span;
 use millpond_env::Env;
@@ -14,7 +14,7 @@ pub fn tell(state: &str) {
     }
 }
 
-/// How often systemd expects a sign of life; it restarts a node that is silent for longer.
+/// How often systemd expects a heartbeat. It restarts a node that is silent for longer.
 pub struct Watchdog {
     env: Env,
     every: Option<Span>,
@@ -22,12 +22,12 @@ pub struct Watchdog {
 
 pub fn watchdog() -> Watchdog {
     let micros = os::var("WATCHDOG_USEC").and_then(|text| text.parse::<i64>().ok());
-    // Three signs in each period, because one may be late.
+    // Three heartbeats in each period, because one may be late.
     Watchdog { env: World::client(), every: micros.map(|micros| Span((micros * 1000 / 3).max(1_000_000))) }
 }
 
 impl Watchdog {
-    /// Resolves when the next sign is due; never without a watchdog.
+    /// Resolves when the next heartbeat is due; never without a watchdog.
     pub async fn sleep(&self) {
         match self.every {
             Some(every) => self.env.sleep(every).await,

@@ -30,8 +30,8 @@ pub fn write_in_place(file: &File) {
     }
 }
 
-/// As [`BlockDevice::allocate`](millpond_env::BlockDevice::allocate) says. Without enough space the file keeps its length, and
-/// no space that it did not have.
+/// Implements [`BlockDevice::allocate`](millpond_env::BlockDevice::allocate). Without enough space, the file keeps its
+/// length and gains no space.
 ///
 /// This does not call `posix_fallocate`: where the file system cannot allocate, glibc writes to each block of the range, in one
 /// call that may last for minutes.
@@ -40,7 +40,7 @@ pub fn allocate(file: &File, len: u64) -> io::Result<()> {
     let before = found.len();
     let missing = before.saturating_sub(found.blocks() * 512);
     let (space, free_for_root) = os::file_space(file)?;
-    // A call that fails allocates all that is free first, and holes that it filled would stay so.
+    // A failing call first allocates all free space, and the holes that it filled would stay allocated.
     if missing > space.free || len.saturating_sub(before) > free_for_root {
         return Err(io::ErrorKind::StorageFull.into());
     }
@@ -59,7 +59,7 @@ pub fn allocate(file: &File, len: u64) -> io::Result<()> {
         result => result,
     };
     if extended.is_err() {
-        // A part may be allocated without counting as length. Cutting frees it, but only when the file becomes shorter.
+        // A part may be allocated beyond the length. Truncation frees it, but only if the file becomes shorter.
         file.set_len(len)?;
         file.set_len(before)?;
     }

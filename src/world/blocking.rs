@@ -49,7 +49,7 @@ impl Blocking for Threads {
     }
 }
 
-/// A job that panics has lost its own result, and its owner sees that; the thread goes on with the next.
+/// A job that panics has lost its own result, and its owner sees that. The thread continues with the next job.
 fn run_caught(job: Job) {
     let _ = catch_unwind(AssertUnwindSafe(job));
 }

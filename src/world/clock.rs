@@ -1,4 +1,4 @@
-//! Time as the machine tells it.
+//! The machine's clocks.
 #![expect(clippy::disallowed_methods, reason = "this is the one clock behind Env")]
 
 use std::{

@@ -22,7 +22,7 @@ use super::{
 #[derive(Debug)]
 pub struct Directory {
     root: PathBuf,
-    /// Writers of the same file take turns, because they share its draft. A hash of the path chooses the lock.
+    /// Writers of the same file are serialized, because they share its temporary file. The path's hash picks the lock.
     turns: [Mutex<()>; 16],
 }
 
@@ -41,7 +41,7 @@ impl Directory {
         }
     }
 
-    /// Creates what is missing between the data directory and the file.
+    /// Creates the missing directories between the data directory and the file.
     fn make_place(&self, path: &Path) -> io::Result<Option<Owner>> {
         os::create_private_dir(&self.root)?;
         let owner = Owner::of(&self.root)?;
@@ -152,7 +152,7 @@ impl Disk for Directory {
     }
 }
 
-/// An open file that no other process can open as long as this lives: the lock is the kernel's, and ends with the process at the latest.
+/// An open file that no other process can open until this is dropped. The kernel's lock also ends with the process.
 #[derive(Debug)]
 struct LockedFile {
     file: File,
@@ -284,7 +284,7 @@ mod tests {
         for path in ["identity", "identity/keys", "old", "old/a", "replicas", "replicas/b"] {
             assert_eq!(owner(path), (61234, 61235), "{path}");
         }
-        // What another program of root left is replaced.
+        // A file that another of root's programs left is replaced.
         fs::write(dir.path().join("old/a"), b"").unwrap();
         disk.write("old/a", b"new").unwrap();
         assert_eq!(owner("old/a"), (61234, 61235));

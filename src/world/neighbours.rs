@@ -1,4 +1,4 @@
-//! Finding others on the local network by multicast DNS (RFC 6762) and DNS-SD (RFC 6763).
+//! Discovers other nodes on the local network by multicast DNS (RFC 6762) and DNS-SD (RFC 6763).
 
 use std::{
     fmt, io,
@@ -11,7 +11,7 @@ use millpond_env::Neighbours;
 
 const SERVICE: &str = "_millpond._udp.local.";
 
-/// What one program says and hears. It says goodbye when it is dropped.
+/// The announcement and discovery of one program. Dropping it withdraws the announcement.
 pub struct Mdns {
     daemon: ServiceDaemon,
     found: Receiver<ServiceEvent>,
@@ -46,7 +46,7 @@ impl Neighbours for Mdns {
             if one.fullname.eq_ignore_ascii_case(&self.own) {
                 continue;
             }
-            // An address of a link means nothing without the interface.
+            // A link-local address is useless without its interface.
             let is_enough = |ip: &IpAddr| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
             let found = one.addresses.iter().map(|addr| addr.to_ip_addr()).filter(is_enough);
             let mut found: Vec<SocketAddr> = found.map(|ip| SocketAddr::new(ip, one.port)).collect();

@@ -28,7 +28,7 @@ impl Net for Tcp {
         let socket = if addr.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.set_reuseaddr(true)?;
         socket.bind(addr)?;
-        // After an outage all devices connect at once. Each one beyond this queue waits seconds before it tries again.
+        // After an outage all devices connect at once. Each one beyond this queue waits seconds before it retries.
         let listener = socket.listen(65_535)?;
         let local = listener.local_addr()?;
         Ok(Box::new(Bound { listener, local }))

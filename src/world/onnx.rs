@@ -1,4 +1,4 @@
-//! Runs each model in a process of its own, so that its memory has a limit and a crash or an endless loop stays there.
+//! Runs each model in its own process, which limits its memory and contains a crash or an endless loop.
 //!
 //! Messages are a length and that many bytes. The process gets the model, and then lists of rows in MessagePack. It
 //! responds to each message with outputs or an error.

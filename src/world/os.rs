@@ -1,4 +1,4 @@
-//! Single things that commands want of the operating system: files named by a user, the environment, the size of the machine.
+//! Small operating system services for commands: files named by a user, the environment, the size of the machine.
 #![expect(clippy::disallowed_methods, reason = "commands reach the operating system only from here")]
 
 use std::{
@@ -47,8 +47,8 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
-/// All files below a directory that a user named, in the order of their paths. Hidden directories such as `.git` are left out, and a link to
-/// a directory above it is not followed.
+/// All files below a directory that a user named, in the order of their paths. Hidden directories such as `.git` are
+/// skipped, and a link to a directory above it is not followed.
 pub fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     visit(folder, &mut Vec::new(), &mut found)?;
@@ -80,7 +80,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     fs::write(path, bytes)
 }
 
-/// Writes a file that only its owner can read: for root, the owner of the directory. Whoever reads it at the same time gets the old or the new content.
+/// Writes a file atomically that only its owner can read. For root, that is the owner of the directory.
 pub fn write_secret(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
@@ -143,7 +143,7 @@ pub(super) fn create_dirs(
         std::os::unix::fs::chown(path, Some(owner.user), Some(owner.group))?;
     }
     match sync(above) {
-        // A directory above the data may allow new entries and no reading. Then its file system decides when they are durable.
+        // A parent directory may be writable but not readable. Then its file system decides when entries are durable.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         result => result,
     }
@@ -169,8 +169,8 @@ pub(super) struct Owner {
 }
 
 impl Owner {
-    /// Whom root must give new files in `dir`, so that the node can read them. `None` when they can stay with the caller: any
-    /// other user cannot give files away, and may share the directory with its owner.
+    /// The owner that root must set on new files in `dir`, so that the node can read them. `None` if the caller can
+    /// remain their owner: other users cannot change owners, and may share the directory with its owner.
     ///
     /// # Errors
     /// When this process runs as root and is not permitted to change owners.
@@ -183,7 +183,7 @@ impl Owner {
         if owner.user == 0 {
             return Ok(None);
         }
-        // Giving the directory to its present owner changes nothing, but needs the same permission.
+        // Setting the directory's current owner changes nothing, but needs the same permission.
         match std::os::unix::fs::chown(dir, Some(owner.user), Some(owner.group)) {
             Ok(()) => Ok(Some(owner)),
             Err(_) if found.mode() & 0o022 != 0 => Ok(None),
@@ -223,7 +223,7 @@ pub(super) fn may_call(name: &str) -> bool {
 }
 
 /// Gives the calling thread about a third of the processor time that each other thread gets when they compete. In a
-/// process with real-time priority, the thread gives that up.
+/// process with real-time priority, the thread drops that priority.
 pub(super) fn lower_thread_priority() {
     // SAFETY: the kernel reads one `int`, the priority. The calls concern only this thread; musl's wrappers refuse them.
     unsafe {
@@ -296,7 +296,7 @@ pub fn addresses() -> Vec<IpAddr> {
     found
 }
 
-/// An environment variable, when it is set to something.
+/// An environment variable, if it is set and not empty.
 pub fn var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -314,8 +314,8 @@ pub fn start_again(more: &[String]) -> io::Error {
     }
 }
 
-/// Whether systemd's journal reads stderr. The variable that says so is inherited by programs whose stderr is another file, and names that of
-/// the journal as DEVICE:INODE.
+/// Whether systemd's journal reads stderr. Programs with another stderr inherit the variable for this too, so it names
+/// the journal's stream as DEVICE:INODE.
 pub fn stderr_is_journal() -> bool {
     let is = || {
         let stderr = fs::File::from(io::stderr().as_fd().try_clone_to_owned().ok()?).metadata().ok()?;

@@ -17,7 +17,7 @@ static BACKGROUND: LazyLock<Option<Runtime>> =
 /// The executor of the foreground.
 ///
 /// # Errors
-/// When the operating system gives no threads.
+/// When the operating system cannot create threads.
 pub fn runtime() -> io::Result<Runtime> {
     builder().build()
 }

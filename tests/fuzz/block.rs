@@ -1,5 +1,5 @@
-//! A stranger's block: whatever the bytes, nothing panics, nothing takes more memory than the limits say, and what is read
-//! can be written and read again.
+//! Untrusted blocks: no input causes a panic or exceeds the memory limits, and every decoded block can be encoded and
+//! decoded again.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
@@ -8,7 +8,7 @@ use millpond_core::block::{Decoder, devices, encode, peek, read_series, statisti
 
 fuzz_target!(|bytes: &[u8]| {
     survive(bytes);
-    // Most inputs end at the magic number or the checksum: the same bytes with a header that leads further.
+    // Most inputs fail at the magic number or the checksum, so also try the same bytes with a valid header.
     let mut block = vec![0xc1, b'M', b'P', b'B', 1];
     block.extend_from_slice(bytes);
     if block.len() >= 40 {

@@ -1,8 +1,8 @@
-//! A peer's words about documents. What is malformed is counted; what makes the library below fail is caught as the mesh does it, and costs
-//! the peer its link. Nothing else may fail: neither this crate, nor the library when a later clock tick meets what a peer has left there.
+//! A peer's document messages. Malformed ones are counted. A panic of the underlying library is caught as in the mesh,
+//! and closes the link. Nothing else may fail: not this crate, nor the library on the peer's data at a later tick.
 //!
-//! The first byte of the input says what is there and how often the peer's own words are heard before; then come frames, each behind its
-//! length (u16). The checksums of automerge's chunks are put right, or few inputs would come further.
+//! The first input byte selects the initial state and the number of rounds of real peer messages. Frames follow, each
+//! prefixed by its length (u16). The checksums of automerge's chunks are corrected, or few inputs would get further.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
@@ -21,7 +21,7 @@ const ME: Origin = Origin([1; 16]);
 const PEER: Origin = Origin([2; 16]);
 const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
 
-/// What is heard is guarded.
+/// Set while a received frame is handled, where panics of libraries are caught.
 static GUARDED: AtomicBool = AtomicBool::new(false);
 
 fuzz_target!(
@@ -60,14 +60,14 @@ fuzz_target!(
         let _ = (devices, desired, format!("{:?}", me.conflicts()));
         Kind::ALL.into_iter().for_each(|kind| drop((me.head(kind), me.texts(kind))));
         if choice & 16 != 0 {
-            // Upon what the peer has left here people go on to write.
+            // Users continue to write on top of the peer's data.
             me.set_device(Mono(9_000_000_000), 9_000, "press-1", &serde_json::json!({ "a": 1 })).expect("it is a device");
             run(&mut me, Mono(19_000_000_000), Input::Tick);
         }
     }
 );
 
-/// The peer's own words, so many times back and forth.
+/// Exchanges real messages with the peer for `rounds` rounds.
 fn talk(me: &mut Documents, rounds: u8) {
     if rounds == 0 {
         return;
@@ -84,7 +84,7 @@ fn talk(me: &mut Documents, rounds: u8) {
     }
 }
 
-/// Hands a frame over, and says whether the peer is still linked.
+/// Delivers a frame, and returns whether the peer is still linked.
 fn hear(documents: &mut Documents, bytes: &[u8]) -> bool {
     let mut effects = Vec::new();
     GUARDED.store(true, Ordering::Relaxed);
@@ -99,7 +99,7 @@ fn hear(documents: &mut Documents, bytes: &[u8]) -> bool {
     true
 }
 
-/// What is to be saved is saved. Returns what is said.
+/// Completes the requested saves, and returns the messages to send.
 fn run(documents: &mut Documents, now: Mono, input: Input<'_>) -> Vec<Vec<u8>> {
     let mut effects = Vec::new();
     documents.handle(now, input, &mut effects);

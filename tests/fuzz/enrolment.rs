@@ -1,5 +1,5 @@
-//! What somebody without a certificate may say, and what is read of certificates and of files that people carry from site to site: tokens,
-//! questions and answers, lists of the revoked, trust files, identities. Whatever the bytes, nobody panics, and nobody gets a certificate.
+//! Input from clients without a certificate, and certificates and files that operators carry between sites: tokens,
+//! requests, responses, revocation lists, trust files, identities. No input causes a panic or obtains a certificate.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
@@ -25,11 +25,11 @@ use rustls_pki_types::CertificateDer;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000_000_000);
 const SECRET: [u8; 16] = [7; 16];
-/// In its place in a trust file stands the certificate of an authority.
+/// A placeholder in a trust file for the certificate of an authority.
 const AUTHORITY: &str = "@AUTHORITY@";
 
 static CERTIFICATE: LazyLock<CertificateDer<'static>> = LazyLock::new(|| authority().certificate().clone());
-/// As it stands in a trust file, with its quotes.
+/// That certificate as it is written in a trust file, with its quotes.
 static PEM: LazyLock<String> = LazyLock::new(|| {
     let (terms, take) = (
         SharingPolicy { classes: vec![Class::Pane], devices: Vec::new(), ..SharingPolicy::default() },
@@ -73,7 +73,7 @@ fn authority() -> Authority {
     Authority::found("bakery", &Key::new([1; 32]), NOW)
 }
 
-/// As it is, and with the check that would make it whole.
+/// Tries the input unchanged, and with a valid checksum.
 fn tokens(data: &[u8]) {
     let whole = [data, &fingerprint(data)[..4]].concat();
     let whole = format!("mpj1-{}", Base64UrlUnpadded::encode_string(&whole));
@@ -85,7 +85,7 @@ fn tokens(data: &[u8]) {
     }
 }
 
-/// Files with this text, in each place.
+/// Tries this text as the content of each file.
 fn files_of(text: &str) {
     let disk = Files::default();
     let trusted = text.replace(AUTHORITY, &PEM);

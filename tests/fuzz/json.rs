@@ -1,5 +1,5 @@
-//! A stranger's text in any of the forms that are known: nothing panics, what is taken keeps the limits and can be stored, and what is kept
-//! of the rest is no more than was sent.
+//! Untrusted text in any supported format: nothing panics, accepted events are within the limits and can be stored, and
+//! no more of the rejected input is kept than was sent.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 

@@ -1,4 +1,4 @@
-//! A peer's datagrams: whatever the bytes, the membership goes on, and nobody is in it twice.
+//! A peer's datagrams: no input stops the membership protocol or lists a member twice.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 

@@ -1,4 +1,4 @@
-//! A stranger's MessagePack: nothing panics, what is taken keeps the limits and can be stored.
+//! Untrusted MessagePack: nothing panics, and accepted events are within the limits and can be stored.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 

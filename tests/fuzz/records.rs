@@ -1,8 +1,8 @@
-//! What stands in the records, rows and answers of peers, once they are kept here: shares of windows, reports of devices, what is left out,
-//! what is known of devices, and the state to go on from when a node is gone. Whatever the bytes, nobody panics, and nothing grows beyond
-//! what the bytes can tell.
+//! The content of peers' records, rows and responses, once stored here: partial panes, reports of devices, exclusions,
+//! what is known of devices, and the state for a failover. No input causes a panic, and nothing grows beyond what the
+//! input's size justifies.
 //!
-//! The first byte chooses what they are.
+//! The first byte selects the kind of input.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
@@ -48,7 +48,7 @@ fuzz_target!(|data: &[u8]| {
     }
 });
 
-/// All that can be computed.
+/// Windows with all aggregates.
 fn specs() -> Vec<Arc<WindowSpec>> {
     let specs = r#"[
         {"name": "w", "size": "10s", "aggregates": ["count", "sum", "min", "max", "mean", "stddev", "first", "last"],
@@ -107,7 +107,7 @@ fn reports(bytes: &[u8]) {
     let (value, theirs) = (mine.value(), reports.iter().map(|(_, said)| said.value()));
     let deltas: Vec<String> = theirs.map(|other| delta(&value, &other).to_string() + &other.to_string()).collect();
     drop(deltas);
-    // What is reported here afterwards is the latest word.
+    // A later local report wins.
     let stamp = Stamp { hlc: clock.tick(10), origin: Origin([1; 16]), seq: 2 };
     assert!(stamp.hlc > clock);
     if mine.report(stamp, &serde_json::json!({ "a": { "b": 3 } })) == Ok(true) {

@@ -1,7 +1,7 @@
-//! What a node of another site says, and what is left of records by terms that it may have chosen the names for. Whatever the bytes, nobody
-//! panics; what is read can be written again, nothing is asked for that was not offered, and no filter adds anything.
+//! Messages from another site's node, and records filtered by a sharing policy with names that it may have chosen.
+//! Nothing panics, decoded messages can be re-encoded, only offered records are requested, and no filter adds anything.
 //!
-//! The first two bytes choose: the kind of a record, and the terms.
+//! The first two bytes select the kind of record and the sharing policy.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
@@ -65,7 +65,7 @@ fuzz_target!(|data: &[u8]| {
     left_of(record(kind, bytes), &terms, &windows);
 });
 
-/// What was read, when it is one. Numbers that are none are not equal to themselves: bytes are compared.
+/// The decoded value, if the bytes are valid. NaN is not equal to itself, so the encodings are compared.
 fn stays_the_same<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let read = wire::decode::<T>(bytes).ok()?;
     let written = wire::encode(&read);
@@ -84,14 +84,14 @@ fn filter(terms: &SharingPolicy, windows: &[WindowSpec]) -> Filter {
     Filter::new(terms, &Class::ALL, ByDevice::of(windows, &[]))
 }
 
-/// What has passed once passes again as it is.
+/// Filtering a record a second time does not change it.
 fn left_of(record: Record, terms: &SharingPolicy, windows: &[WindowSpec]) {
     let Some(left) = filter(terms, windows).record(record.clone()) else { return };
     assert_eq!((left.seq, left.kind), (record.seq, record.kind));
     assert_eq!(filter(terms, windows).record(left.clone()).map(|again| again.rows), Some(left.rows));
 }
 
-/// Takes what is offered from two addresses, the second of which has the lower half of it, until there is nothing more to be had.
+/// Fetches everything on offer from two addresses, the second of which has only the lower half.
 fn take(offers: &[Offer], choice: u8) {
     let mut taking = Pull::new(2, [], 0);
     let (mut now, mut got) = (Mono(1), std::collections::BTreeMap::<(JournalId, Track), RangeSet>::new());
@@ -121,7 +121,7 @@ fn take(offers: &[Offer], choice: u8) {
         }
         let _ = (taking.missing(), taking.lanes().count());
     }
-    // Runs that nobody asked for do not come this far; those of the widest range do.
+    // Runs that were not requested are rejected earlier, but those of the widest range get here.
     let journal_id = JournalId { origin: Origin([9; 16]), incarnation: Incarnation(1) };
     taking.stored(RunKey { journal_id, track: Track::Raw, first: Seq(1), last: Seq(u64::MAX) });
     let _ = Run {

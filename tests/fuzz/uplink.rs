@@ -1,4 +1,4 @@
-//! What sites and the cloud say to each other: read or refused, and what is read holds what it says.
+//! Messages between sites and the cloud: each is rejected or decoded, and valid deliveries survive re-encoding.
 
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]

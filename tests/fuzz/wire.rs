@@ -1,5 +1,5 @@
-//! A peer's frames: whatever the bytes, reading them does not panic, and what is read is the same after it was written and read again. The
-//! machine that hears them goes on, whatever they say one after the other: an input is one frame, or several behind their lengths (u16).
+//! A peer's frames: no input causes a panic, and a decoded frame is unchanged by re-encoding. The receiving state
+//! machine survives any sequence of frames. An input is one frame, or several prefixed by their lengths (u16).
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
@@ -52,7 +52,7 @@ struct Machine {
 }
 
 impl Machine {
-    /// One with a peer that is linked.
+    /// A state machine with one linked peer.
     fn new() -> Machine {
         let me = JournalId { origin: ME, incarnation: Incarnation(1) };
         let replication =
@@ -63,7 +63,7 @@ impl Machine {
         machine
     }
 
-    /// What it wants to be done comes about, and of what can fail a part does.
+    /// Carries out its effects, and lets some of the fallible ones fail.
     fn handle(&mut self, input: Input) {
         let mut inputs = vec![input];
         for turn in 0..64 {

@@ -1,4 +1,4 @@
-//! Devices that publish to a site until everything of theirs was acknowledged, whatever happens to its nodes.
+//! Devices that publish to a site until all their events are acknowledged, whatever happens to its nodes.
 
 use std::{
     collections::BTreeSet,
@@ -17,7 +17,7 @@ use super::{Node, mqtt::Publisher};
 
 pub const DEVICES: usize = 9;
 pub const EVENTS: u64 = 3_000;
-/// Event times begin here and go on in steps of 50 ms.
+/// Event times begin here and advance in steps of 50 ms.
 pub const BASE_MS: i64 = 1_760_000_000_000;
 pub const STEP_MS: i64 = 50;
 
@@ -40,7 +40,7 @@ pub fn expected(device: usize, events: u64) -> Vec<(i64, f64)> {
 /// The addresses of the three nodes; publishers use the next one when theirs does not respond.
 type Addresses = Arc<Mutex<[Option<SocketAddr>; 3]>>;
 
-/// Devices that publish until everything of theirs was acknowledged.
+/// Devices that publish until all their events are acknowledged.
 pub struct Crowd {
     acked: Vec<Arc<Mutex<BTreeSet<u64>>>>,
     addresses: Addresses,
@@ -74,7 +74,7 @@ impl Crowd {
         self.acked.iter().map(|acked| acked.lock().expect("not poisoned").len()).sum()
     }
 
-    /// Waits until so many events in a hundred were acknowledged.
+    /// Waits until this percentage of the events is acknowledged.
     pub fn reaches(&self, percent: usize) {
         let (begun, wanted) = (Instant::now(), DEVICES * EVENTS as usize * percent / 100);
         while self.acked() < wanted {
@@ -84,7 +84,7 @@ impl Crowd {
         }
     }
 
-    /// What was acknowledged by now is there when a node is asked afterwards.
+    /// Checks that a node returns all events that were acknowledged before the query.
     pub fn is_known_to(&self, node: &Node) -> usize {
         let before: Vec<BTreeSet<u64>> =
             self.acked.iter().map(|acked| acked.lock().expect("not poisoned").clone()).collect();

@@ -10,7 +10,7 @@ use std::{
 pub struct Publisher {
     stream: TcpStream,
     next_id: u16,
-    /// Packet ids under way, and what they stand for.
+    /// Packet ids in flight, and the caller's number for each.
     pub in_flight: BTreeMap<u16, u64>,
 }
 
@@ -41,7 +41,7 @@ impl Publisher {
         self.send(0x32, &body)
     }
 
-    /// Waits for one acknowledgement; what was published with it.
+    /// Waits for one acknowledgement, and returns the `what` of its publish.
     pub fn acknowledged(&mut self) -> io::Result<u64> {
         loop {
             let (kind, body) = self.packet()?;

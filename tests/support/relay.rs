@@ -1,4 +1,4 @@
-//! A line for UDP that can be cut.
+//! A UDP relay that can be cut.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-/// Carries datagrams between whoever sends to `addr` and one address behind it, while it is not cut.
+/// Relays datagrams between any sender to `addr` and one target address, unless it is cut.
 pub struct Relay {
     pub addr: SocketAddr,
     cut: Arc<AtomicBool>,

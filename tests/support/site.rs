@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::{MILLPOND, Node, arguments, folder, free, run};
 
-/// A place where a node lives, started or not.
+/// The directory and address of a node, whether it runs or not.
 pub struct Place {
     folder: TempDir,
     /// Where its peers reach it: the same port at every start.
@@ -27,7 +27,7 @@ impl Place {
         Place { folder: folder(), listen: free(), program: program.to_owned(), name, origin: String::new() }
     }
 
-    /// The first node of a site. It runs, or nobody could join.
+    /// The first node of a site. It is started, because other nodes need it to join.
     pub fn found(site: &str, name: &'static str, config: &Path, set: &[&str]) -> (Place, Node) {
         Place::found_with(Path::new(MILLPOND), site, name, config, set)
     }
@@ -41,7 +41,7 @@ impl Place {
         (place, node)
     }
 
-    /// Another node, let in by the first.
+    /// Another node, admitted by the first.
     pub fn join(founder: &Place, name: &'static str) -> Place {
         let token = founder.invite();
         let mut place = Place::join_with(&token, name);
@@ -65,7 +65,7 @@ impl Place {
         self.folder.path().join("data")
     }
 
-    /// Starts its node; what it says goes to [`words`](Self::words).
+    /// Starts its node. Its log goes to [`words`](Self::words).
     pub fn start(&self, config: &Path, set: &[&str]) -> Node {
         let name = format!("node.name={}", self.name);
         let listen = format!("site.listen={}", self.listen);
@@ -77,7 +77,7 @@ impl Place {
         Node::launch(command)
     }
 
-    /// What its nodes have said so far.
+    /// The log of its nodes so far.
     pub fn words(&self) -> String {
         std::fs::read_to_string(self.log()).unwrap_or_default()
     }
@@ -114,7 +114,7 @@ pub fn three_of(program: &Path, config: &Path, set: &[&str]) -> ([Place; 3], [No
     ([north, south, west], nodes)
 }
 
-/// Waits until a node sees so many up, itself included, and is linked to all of them.
+/// Waits until a node sees `many` members up, itself included, and is linked to all of them.
 pub fn has_members(node: &Node, many: u32) {
     node.wait_for("the members of the site", |node| {
         let (members, links) = (node.metric("millpond_site_members"), node.metric("millpond_site_links"));

@@ -1,4 +1,4 @@
-//! Tables as people save them: what spreadsheets, loggers and databases write, as rows of cells.
+//! Reads the tables that spreadsheets, loggers and databases write, as rows of cells.
 //!
 //! ```text
 //! bytes ─ unpack (gzip; what is not a table is refused) ─┬─ text (encoding, line ends) ─ csv (separator, quotes) ─┬─ Table ─ rows
@@ -6,8 +6,8 @@
 //! cells ─ number (decimal comma or point), time (date order, time zone) ─ values
 //! ```
 //!
-//! Everything that a file does not say is inferred from its first rows, which [`Table`] keeps until they are read. What they leave open is
-//! refused with the option that decides it; nothing is guessed. Text files are read as a stream, a workbook as a whole.
+//! What a file does not declare is inferred from its first rows, which [`Table`] buffers. Nothing is guessed: an
+//! ambiguity is an error that names the option to resolve it. Text files are streamed, a workbook is read whole.
 //!
 //! The module has no clock, no files and no output: the caller passes a reader, and shows [`Table::note`].
 
@@ -30,7 +30,7 @@ pub use time::{DateOrder, Looks, Small, Times, Zone};
 /// Where a table comes from.
 pub type Input = Box<dyn Read + Send>;
 
-/// What the user says about a file. The file itself decides what is `None`.
+/// The user's options for a file. Those that are `None` are inferred from the file.
 #[derive(Clone, Debug, Default)]
 pub struct Form {
     /// A name of the Encoding Standard, such as `windows-1250`.
@@ -52,7 +52,7 @@ pub enum Cell {
     #[default]
     Empty,
     Text(String),
-    /// A number, truth value or date of a workbook. In text files all cells are text.
+    /// A number, boolean or date of a workbook. In text files all cells are text.
     Number(f64),
     Bool(bool),
     /// Days since 1899-12-30, as Excel counts them.
@@ -65,7 +65,7 @@ impl Cell {
     }
 }
 
-/// A number, date or time that was typed in the full-width characters of an East Asian keyboard, as others type it.
+/// Converts a number, date or time from the full-width characters of an East Asian keyboard to ASCII.
 fn narrow(text: &str) -> Option<String> {
     let is_wide = |c: char| matches!(c, '０'..='９' | '．' | '，' | '－' | '＋' | '：' | '／');
     let plain = |c: char| char::from_u32(c as u32 - 0xFEE0);
@@ -116,7 +116,7 @@ pub struct Problem {
     pub message: String,
     /// What to do about it.
     pub hint: String,
-    /// The file does not tell, and an option would: it is the same in all rows.
+    /// The file is ambiguous, and an option would resolve that for all rows.
     pub undecided: bool,
 }
 
@@ -137,7 +137,7 @@ impl Problem {
 
 /// Rows that are read before the first one is passed on.
 const ROWS_AHEAD: usize = 1000;
-/// Cells that are kept at most while [`Table::learn`] searches for what decides an open question.
+/// The maximum number of cells that are buffered while [`Table::learn`] searches for a row that resolves an ambiguity.
 const CELLS_AHEAD_MAX: usize = 1_000_000;
 
 /// The rows of a file, in their order.
@@ -165,10 +165,10 @@ impl Rows {
 }
 
 impl Table {
-    /// Reads the first rows. `columns` is how many the caller needs at least, as far as it knows.
+    /// Reads the first rows. `columns` is the minimum number that the caller needs, if known.
     ///
     /// # Errors
-    /// When this is no table, or another one than `form` says. A problem in a later row is returned by [`Table::next_row`].
+    /// When the input is not a table, or does not match `form`. [`Table::next_row`] returns problems in later rows.
     pub fn open(input: Input, form: &Form, columns: usize) -> Result<Table, Problem> {
         let bytes_max = form.workbook_bytes_max.unwrap_or(unpack::WORKBOOK_BYTES_MAX);
         let rows = match unpack::unpack(input, bytes_max)? {
@@ -189,7 +189,7 @@ impl Table {
         &self.ahead
     }
 
-    /// Shows `learn` the rows that come next: the first ones, and more as long as it returns that something is open.
+    /// Passes the next rows to `learn`: the first ones, and more as long as it returns that something is ambiguous.
     pub fn learn(&mut self, mut learn: impl FnMut(&Row) -> bool) {
         let mut learned = 0;
         loop {
@@ -201,7 +201,7 @@ impl Table {
         }
     }
 
-    /// Reads more rows ahead; `false` when the file has no more, or too much is kept already.
+    /// Reads more rows ahead; `false` when the file has no more, or the buffer is full.
     fn look_further(&mut self) -> bool {
         let before = self.ahead.len();
         while !self.ended && self.ahead.len() < before + ROWS_AHEAD && self.cells_ahead < CELLS_AHEAD_MAX {
@@ -237,12 +237,12 @@ impl Table {
         next
     }
 
-    /// Why the table ends where it does, when that is among the rows read ahead.
+    /// The problem that ends the table, if it is among the rows read ahead.
     pub fn failure(&self) -> Option<&Problem> {
         self.failed.as_ref()
     }
 
-    /// What stands between the columns; `None` in a workbook. In a text, a cell too many means that others are not where they belong.
+    /// The column separator; `None` in a workbook. In a text file, an extra cell means that others are shifted.
     pub fn separator(&self) -> Option<Separator> {
         match &self.rows {
             Rows::Text(rows) => Some(rows.separator),
@@ -250,7 +250,7 @@ impl Table {
         }
     }
 
-    /// For the numbers of this table.
+    /// A reader for the numbers of this table.
     pub fn numbers(&self, form: &Form) -> Numbers {
         Numbers::new(form.decimal, self.separator() == Some(Separator::COMMA))
     }

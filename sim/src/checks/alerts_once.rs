@@ -1,7 +1,7 @@
-//! Alerts go from pending to firing to resolved and never back; each is told once by identity; and a machine that broke has raised one.
+//! Alerts go from pending to firing to resolved, never back. Each is notified once; each broken machine raises one.
 //!
-//! Delivery is at least once, so the same notification may come again, word for word. It errs on the side of the node where the node's
-//! disk was lost, and where a receiver could not be reached shortly before the end.
+//! Delivery is at least once, so an identical notification may be repeated. The check is lenient where the node's disk
+//! was lost, and where a receiver was unreachable shortly before the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +24,9 @@ use crate::{
     world::core::Instant,
 };
 
-/// A webhook is tried again after five minutes at most; and a try takes its time.
+/// A webhook is retried after at most five minutes, plus the time of an attempt.
 const RETRIED_WITHIN_NS: u64 = 360_000_000_000;
-/// An alert belongs to a break that it overlaps, give or take.
+/// An alert belongs to a machine fault that it overlaps, within this margin.
 const AROUND: Span = Span::from_secs(60);
 
 /// Returns how many notifications came more than once.
@@ -37,7 +37,7 @@ pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: 
     repeated
 }
 
-/// The metrics of machines that break, which [`Journal`] is to note.
+/// The metrics of machines with planned faults, which [`Journal`] must collect.
 pub fn asked(node: &NodeEvidence, evidence: &Evidence) -> BTreeSet<(u32, String)> {
     let watched = watched(node, evidence);
     watched.into_iter().map(|watched| (watched.device, watched.metric)).collect()
@@ -157,7 +157,7 @@ fn digest<'a>((_, all): (&(&str, &str), &Vec<&'a Notified>)) -> Option<(&'a str,
     (body["kind"] == "digest").then_some((body["rule"].as_str()?, body["at"].as_i64()?))
 }
 
-/// Whether nothing stood between node and receiver for so long that every try has been made again.
+/// Whether the node could reach the receiver for long enough to retry every delivery.
 fn was_reachable(node: &NodeEvidence, receiver: &str, evidence: &Evidence) -> bool {
     let since = evidence.ended.1.0.saturating_sub(RETRIED_WITHIN_NS);
     let concerns = |fault: &Fault| match fault {
@@ -173,7 +173,7 @@ fn is_hit(node: &NodeEvidence, evidence: &Evidence, is: impl Fn(&Fault) -> bool)
     evidence.injections.iter().any(|one| one.fault.node() == Some(&*node.name) && is(&one.fault))
 }
 
-/// A machine that breaks, and a rule that sees it.
+/// A machine that breaks, and a rule that detects it.
 struct Watched<'a> {
     device: u32,
     metric: String,
@@ -274,8 +274,8 @@ fn breaks(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mu
     said.tell(&many, "machines raised more alerts than they broke");
 }
 
-/// How often the values rise above the limit, in the order of the journal, and the longest time for which they stay, which counts only
-/// as long as time goes forward.
+/// How often the values rise above the limit, in journal order, and the longest time that they stay above it. That time
+/// counts only while timestamps increase.
 fn stretches(series: &[(Timestamp, f64)], above: f64) -> (usize, i64) {
     let (mut count, mut longest, mut begin) = (0, 0, None::<Timestamp>);
     let mut last = Timestamp::MIN;

@@ -1,6 +1,6 @@
-//! A set of numbers that are close together: one bit each.
+//! A dense set of numbers, with one bit for each.
 
-/// Grows to the greatest number that is put in.
+/// Grows to fit the greatest inserted number.
 #[derive(Clone, Debug, Default)]
 pub struct Bits {
     words: Vec<u64>,
@@ -8,7 +8,7 @@ pub struct Bits {
 }
 
 impl Bits {
-    /// False when it was there already.
+    /// Returns false if the number was already in the set.
     pub fn insert(&mut self, n: u64) -> bool {
         let (word, bit) = ((n / 64) as usize, 1 << (n % 64));
         if word >= self.words.len() {
@@ -28,7 +28,7 @@ impl Bits {
         self.count
     }
 
-    /// Stretches from 1 to `last`, both ends included, in which no number is there.
+    /// The inclusive ranges of missing numbers from 1 to `last`.
     pub fn gaps(&self, last: u64) -> Vec<(u64, u64)> {
         let mut gaps: Vec<(u64, u64)> = Vec::new();
         let mut n = 1;

@@ -1,4 +1,4 @@
-//! When nothing was done to a node, so that it has no excuse.
+//! Periods without faults, in which a node must work normally.
 
 use super::stays_bounded::metric;
 use crate::{
@@ -7,19 +7,19 @@ use crate::{
     world::core::Instant,
 };
 
-/// How long a node has, after a fault or a start, to be itself again.
+/// The time that a node gets to recover from a fault or a start.
 pub const RECOVERY_NS: u64 = 60_000_000_000;
 
-/// Stretches of time with an excuse: sorted, apart from each other.
+/// Periods in which failures are excused: sorted and disjoint.
 #[derive(Debug)]
 pub struct Troubled(Vec<(u64, u64)>);
 
 impl Troubled {
-    /// By faults, starts and, when asked, refusals.
+    /// The periods around faults, starts and, if `refusals` is set, refusals.
     pub fn of(node: &NodeEvidence, evidence: &Evidence, refusals: bool) -> Troubled {
         let restart = evidence.scenario.nodes.iter().find(|spec| spec.name == node.name);
         let restart = restart.map_or(0, |spec| spec.restart.0.max(0) as u64);
-        // What befalls one node of a site concerns all of them: they wait for its copies, and take its devices.
+        // A fault of one node affects its whole site: peers wait for its replicas and take over its devices.
         let mates = evidence.mates(node);
         let is_mate = |name: &str| mates.iter().any(|mate| mate.name == name);
         let fleets =
@@ -49,18 +49,18 @@ impl Troubled {
         Troubled(apart)
     }
 
-    /// The stretch that `at` lies in.
+    /// The period that contains `at`.
     pub fn at(&self, at: Instant) -> Option<usize> {
         let after = self.0.partition_point(|(from, _)| *from <= at.0);
         after.checked_sub(1).filter(|last| at.0 <= self.0[*last].1)
     }
 
-    /// The last stretch that began before `at`.
+    /// The last period that began before `at`.
     pub fn before(&self, at: Instant) -> Option<usize> {
         self.0.partition_point(|(from, _)| *from <= at.0).checked_sub(1)
     }
 
-    /// Whether there is no excuse in all of `from..=to`.
+    /// Whether `from..=to` overlaps none of the periods.
     pub fn is_calm(&self, from: Instant, to: Instant) -> bool {
         self.at(from).is_none() && self.before(from) == self.before(to)
     }

@@ -1,8 +1,8 @@
-//! The promises of a cloud: what its node has of each site that delivers to it, against the journals and copies of that site's nodes.
+//! The promises of a cloud: its records of each delivering site are compared with that site's journals and replicas.
 //!
-//! What a checker takes for known: everything heals before the end, so that a site can reach its cloud for as long as the scenario
-//! settles. What was written within [`ON_ITS_WAY_MS`] before the nodes were asked to end may be on its way. What the terms keep at a site
-//! is held against them by [`keeps_to_terms`](super::keeps_to_terms); here only sites are compared that let everything out.
+//! The checkers assume that all faults end before the run does, so a site can reach its cloud for the scenario's settle
+//! time. Records written within [`ON_ITS_WAY_MS`] before shutdown may be in flight. Only sites that share everything
+//! are compared here; [`keeps_to_terms`](super::keeps_to_terms) checks sharing policies.
 
 mod agree;
 mod budget;
@@ -37,10 +37,10 @@ use crate::{
     world::core::Instant,
 };
 
-/// What was written in the last moments may be on its way.
+/// Records written this shortly before the end may be in flight.
 const ON_ITS_WAY_MS: i64 = 15_000;
 
-/// What the cloud has of one site, and the site itself.
+/// A site, and its records in the cloud.
 struct Delivered<'a> {
     /// The cloud's node.
     cloud: &'a NodeEvidence,
@@ -49,13 +49,13 @@ struct Delivered<'a> {
     copies: BTreeMap<JournalId, Replica>,
     /// `None`: the cloud archives nothing.
     lake: Option<Rc<Archived>>,
-    /// By number of the member: whether it delivers.
+    /// Whether each member delivers, by member index.
     delivers: Vec<bool>,
-    /// True time from which on records may be on their way, in ms since 1970.
+    /// The true time from which records may be in flight, in ms since 1970.
     until: i64,
 }
 
-/// Checks what the nodes of clouds promise of the sites that deliver to them.
+/// Checks the promises of cloud nodes about the sites that deliver to them.
 pub fn check(evidence: &Evidence, found: &mut Found) -> Vec<Broken> {
     let mut broken = Vec::new();
     for spec in evidence.scenario.nodes.iter().filter(|spec| spec.cloud) {
@@ -105,13 +105,13 @@ pub fn check(evidence: &Evidence, found: &mut Found) -> Vec<Broken> {
     broken
 }
 
-/// The sites of which a node delivers to this cloud, and lets everything out.
+/// The sites with a node that delivers to this cloud and shares everything.
 fn delivering<'a>(evidence: &'a Evidence, cloud: &str) -> BTreeSet<&'a str> {
     let delivers = |name: &str| uplink_of(evidence, name, cloud).is_some_and(lets_all_out);
     evidence.nodes.iter().filter(|node| delivers(&node.name)).filter_map(|node| evidence.site_of(node)).collect()
 }
 
-/// The terms by which a node delivers to a cloud.
+/// The sharing policy of a node's uplink to a cloud.
 pub(super) fn uplink_of<'a>(evidence: &'a Evidence, node: &str, cloud: &str) -> Option<&'a TrustSpec> {
     let spec = evidence.scenario.nodes.iter().find(|spec| spec.name == node)?;
     spec.trusts.iter().find(|trust| trust.uplink && trust.site == cloud)
@@ -122,7 +122,7 @@ fn lets_all_out(trust: &TrustSpec) -> bool {
 }
 
 impl<'a> Delivered<'a> {
-    /// `None` when a journal of the site cannot be opened: that was said.
+    /// `None` if a journal of the site cannot be opened, which is already reported.
     fn read(
         (cloud, lake): (&'a NodeEvidence, &Option<Rc<Archived>>),
         own: &str,
@@ -167,14 +167,14 @@ impl<'a> Delivered<'a> {
         broken
     }
 
-    /// Whether a record of events is archived, and gone from the copy.
+    /// Whether a record of events is archived and deleted from the replica.
     fn has_moved(&self, journal_id: JournalId, seq: u64) -> bool {
         let Some(lake) = &self.lake else { return false };
         let is_copied = self.copies.get(&journal_id).is_some_and(|copy| copy.book.records.contains_key(&seq));
         !is_copied && lake.ledger(self.name, journal_id).contains(seq)
     }
 
-    /// How often each reading counts in the cloud: in the lake where its ledger has the record, or else in the copy.
+    /// How often each reading counts in the cloud: in the lake if its ledger has the record, otherwise in the replica.
     fn counts(&self) -> BTreeMap<Reading, u64> {
         let mut all: BTreeMap<Reading, u64> = BTreeMap::new();
         for (journal_id, copy) in &self.copies {
@@ -190,13 +190,13 @@ impl<'a> Delivered<'a> {
         all
     }
 
-    /// Whether the record of a journal may be on its way still.
+    /// Whether a record of the journal may still be in flight.
     fn is_on_its_way(&self, journal_id: JournalId, said_ms: i64) -> bool {
         let said = self.site.member_of(journal_id).map_or(said_ms, |member| member.node.true_ms(said_ms));
         said >= self.until
     }
 
-    /// What nodes that deliver have of a journal, by track: numbers that the cloud can have.
+    /// The sequence numbers of a journal that delivering nodes have, by track. The cloud can have only these.
     fn on_offer(&self, journal_id: JournalId) -> [RangeSet; 2] {
         let mut offer: [RangeSet; 2] = Default::default();
         let members = self.site.members.iter().zip(&self.delivers).filter(|(_, delivers)| **delivers);

@@ -17,7 +17,7 @@ use crate::{
 };
 
 const ACKNOWLEDGED_NS: u64 = 200_000_000;
-/// A thin link queues packets for 250 ms, and a lost one takes a few round trips.
+/// A slow link queues packets for 250 ms, and a lost one takes a few round trips.
 const REPLICATED_NS: u64 = 2_000_000_000;
 
 pub fn check(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {

@@ -1,4 +1,4 @@
-//! Whether enough happened for the run to mean anything.
+//! Checks that enough happened for the run to be meaningful.
 
 use super::Found;
 use crate::{
@@ -57,7 +57,7 @@ pub fn store_failures(evidence: &Evidence) -> u64 {
     evidence.nodes.iter().filter_map(|node| node.lake.as_ref()).map(|lake| lake.store.failures()).sum()
 }
 
-/// How often a node's certificate ran out, as far as that was noted.
+/// How often a node's certificate expired, as far as recorded.
 fn expired(node: &NodeEvidence) -> u64 {
     let left = node.samples.iter().filter_map(|sample| sample.metrics.get("millpond_site_certificate_seconds"));
     let over: Vec<bool> = left.map(|seconds| *seconds < 0.0).collect();

@@ -1,7 +1,7 @@
-//! A node that says it is ready takes events; one that cannot says so.
+//! A node that reports ready accepts events. A node that cannot accept them reports that.
 //!
-//! It errs on the side of the node where a fault, a start or a refusal happened within a minute, and where a connection has older
-//! readings from such a time to send first.
+//! The check is lenient within a minute of a fault, a start or a refusal, and while a connection must first send older
+//! readings from such a period.
 
 use super::{
     calm::{RECOVERY_NS, Troubled},
@@ -66,7 +66,7 @@ fn is_refusing(sample: &Sample) -> bool {
     sample.up && metric(sample, "millpond_journal_refusing") > 0.0
 }
 
-/// Room may come and go within a moment: a node that took something meanwhile was ready in a way.
+/// Free space may change within a moment, so a node that accepted anything in between counts as ready.
 fn takes_nothing(evidence: &Evidence, node: &NodeEvidence, from: Instant, to: Instant) -> bool {
     let from = Instant(from.0.saturating_sub(1_000_000_000));
     let to = to.after(1_000_000_000);
@@ -83,7 +83,7 @@ fn acknowledgements(node: &NodeEvidence, evidence: &Evidence, said: &mut Finding
         let free = free_after(&devices, &troubled);
         for device in &devices {
             for (index, sent) in device.readings.iter().enumerate() {
-                // Readings of troubled times are sent first; if one of them never arrives, nothing can be said.
+                // Readings from fault periods are sent first. If one of them never arrives, the check is skipped.
                 let busy_until = troubled.before(sent.measured).map_or(Instant(0), |stretch| free[stretch]);
                 let due = sent.measured.max(busy_until).after(ACKED_WITHIN_NS);
                 let overdue = sent.acked > due && due < evidence.ended.1 && busy_until != Sent::NEVER;
@@ -108,7 +108,7 @@ fn acknowledgements(node: &NodeEvidence, evidence: &Evidence, said: &mut Finding
     );
 }
 
-/// A fleet whose devices send at once what they measure.
+/// Whether the fleet's devices send each reading immediately.
 fn is_punctual(fleet: &FleetSpec, evidence: &Evidence) -> bool {
     let silenced = evidence.injections.iter().any(|injection| match &injection.fault {
         Fault::Silence { fleet: name, .. } => *name == fleet.name,
@@ -121,7 +121,7 @@ fn devices_of<'a>(fleet: &FleetSpec, evidence: &'a Evidence) -> impl Iterator<It
     evidence.witness.devices.iter().filter(move |device| device.fleet == fleet.name)
 }
 
-/// For each troubled stretch: when the last reading measured until its end was acknowledged.
+/// For each fault period: when the last reading measured until its end was acknowledged.
 fn free_after(devices: &[&Device], troubled: &Troubled) -> Vec<Instant> {
     let mut free = vec![Instant(0); troubled.len()];
     for sent in devices.iter().flat_map(|device| &device.readings) {
@@ -135,7 +135,7 @@ fn free_after(devices: &[&Device], troubled: &Troubled) -> Vec<Instant> {
     free
 }
 
-/// Whether all answers in between were 200; a node that says otherwise is honest.
+/// Whether all responses in between were 200. A node that reports not ready is honest.
 fn said_ready(evidence: &Evidence, node: &NodeEvidence, from: Instant, to: Instant) -> bool {
     let within = |probe: &&Probe| probe.node == node.name && (from..=to).contains(&probe.at);
     evidence.witness.probes.iter().filter(within).all(|probe| matches!(probe.answer, Answer::Said { status: 200, .. }))

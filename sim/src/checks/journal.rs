@@ -1,5 +1,5 @@
-//! Reads a node's journal and tables once for all checkers. Nine million events fit: of each only a bit is kept, and its content is
-//! held against what the device sent while it passes by.
+//! Reads a node's journal and tables once for all checkers. Nine million events fit in memory, because each is compared
+//! with what the device sent during the scan, and only one bit of it is kept.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,37 +29,37 @@ use crate::{
     world::core::Instant,
 };
 
-/// How far a stamp may be ahead beyond the node's own limit: between its arrival and its commit the clock may be set back.
+/// How far a timestamp may be ahead beyond the node's own limit: the clock may be set back between arrival and commit.
 const FUTURE_SLACK: Span = Span::from_secs(5);
-/// Windows that begin this long after the newest reading that was given up hold nothing that was given up.
+/// Windows that begin this long after the newest deleted reading hold no deleted readings.
 const AFTER_DROPPED: Span = Span::from_secs(60);
-/// Rows of the table `meta` that name records which recovery leaves out.
+/// Rows of the table `meta` that name records which recovery skips.
 pub const POISON_PREFIX: &[u8] = b"poison/";
 
 #[derive(Debug, Default)]
 pub struct Journal {
     pub events: u64,
-    /// By the witness's number of the device.
+    /// Indexed by the witness's device number.
     pub devices: Vec<Kept>,
-    /// Sequence numbers of the records that are there, and the one that the next would get.
+    /// Sequence numbers of the stored records, and the next sequence number.
     pub records: Bits,
     pub next_seq: u64,
     pub receipts: Vec<DropRange>,
-    /// Records that recovery leaves out because they make the windows fail.
+    /// Records that recovery skips because they make the windows fail.
     pub poisoned: BTreeSet<u64>,
-    /// Devices with events in such records: their windows may have been computed before the record was found to do harm.
+    /// Devices with events in such records: their windows may have been computed before the record caused a failure.
     pub poisoned_devices: BTreeSet<u32>,
     /// Events that the node excludes from its windows, because they count at another one.
     pub left_out: Vec<LeftOut>,
     /// Changes of alerts, in the order of the journal, and alerts as the table has them.
     pub alerts: Vec<Alert>,
     pub alert_table: Vec<Alert>,
-    /// Notifications that wait, with the name of their webhook.
+    /// Pending notifications, with the name of their webhook.
     pub outbox: Vec<(String, Notification)>,
-    /// Values of metrics that somebody asked for, in the order of the journal.
+    /// Values of the requested metrics, in journal order.
     pub series: BTreeMap<(u32, String), Vec<(Timestamp, f64)>>,
     pub usage: Usage,
-    /// The oldest record of events that is left was committed before this.
+    /// The oldest remaining record of events was committed before this.
     pub oldest_before: Option<Instant>,
     pub altered: Tally,
     pub strangers: Tally,
@@ -225,7 +225,7 @@ impl Journal {
         self.receipts.iter().filter(|receipt| receipt.class == Class::Raw).map(|receipt| receipt.events).sum()
     }
 
-    /// Whether records of the class were given up.
+    /// Whether records of the class were deleted.
     pub fn gave_up(&self, class: Class) -> bool {
         self.receipts.iter().any(|receipt| receipt.class == class)
             || self.usage.class(class).dropped.iter().any(|dropped| dropped.records > 0)
@@ -242,7 +242,7 @@ impl Journal {
         fired.len() as u64
     }
 
-    /// Windows that begin after this hold no event that was given up. `None` when none was.
+    /// Windows that begin after this hold no deleted event. `None` if no event was deleted.
     pub fn horizon(&self, node: &NodeEvidence, witness: &Witness) -> Option<Timestamp> {
         if !self.gave_up(Class::Raw) {
             return None;
@@ -251,13 +251,13 @@ impl Journal {
         let newest = devices.filter_map(|(device, kept)| {
             let gone = |at: &usize| !kept.has(*at as u64 + 1);
             let last = (0..device.readings.len()).rev().find(|at| gone(at) && device.readings[*at].is_acked())?;
-            // What was stored and given up before it was acknowledged is among these.
+            // These include readings that were stored and deleted before they were acknowledged.
             (0..=last).filter(gone).map(|at| device.readings[at].stamp).filter(|stamp| self.is_plausible(*stamp)).max()
         });
         Some(newest.max().unwrap_or(Timestamp::MIN).saturating_add(AFTER_DROPPED))
     }
 
-    /// A stamp from far beyond the run's end was rejected, and its dead letter may have given way to newer ones.
+    /// A timestamp far beyond the run's end was rejected, and its dead letter may have been deleted for newer ones.
     fn is_plausible(&self, stamp: Timestamp) -> bool {
         let newest = Timestamp::from_millis(self.usage.class(Class::Raw).newest_ms);
         self.usage.dead_letters.dropped == 0 || stamp <= newest.saturating_add(Span::from_secs(3600))
@@ -278,12 +278,12 @@ fn is_as_sent(batch: &Batch, row: usize, sent: &Sent, on_future: OnFuture) -> bo
     if digest(time, metrics()) == sent.digest {
         return true;
     }
-    // A stamp from the future may have been replaced by an earlier one, where the configuration wants that.
+    // A future timestamp may have been replaced by an earlier one, if the configuration requests that.
     on_future == OnFuture::Clamp && sent.stamp > time && digest(sent.stamp, metrics()) == sent.digest
 }
 
-/// Whether the disk was taken away after a reading was acknowledged: one that is gone takes along what is on it. A disk that lies is no
-/// excuse: nothing is left of a promise that was made on it, and the user is to see that.
+/// Whether the disk was lost after a reading was acknowledged, and its contents with it. A disk that ignores syncs is
+/// no excuse: it breaks the promise, and the user must see that.
 pub fn is_excused(node: &NodeEvidence, evidence: &Evidence, acked: Instant) -> bool {
     let of_node = evidence.injections.iter().filter(|injection| injection.fault.node() == Some(&*node.name));
     of_node.into_iter().any(|injection| match &injection.fault {

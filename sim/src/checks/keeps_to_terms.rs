@@ -1,11 +1,11 @@
-//! A box that fetches another site's records has all that it may have, once, and nothing else.
+//! A node that fetches another site's records has all permitted records, once, and no others.
 //!
-//! What it may have is counted from the journals of the other site, part by part: a row of a block, a pane, an alert, whatever else a
-//! record lists. A part is named by its device, and allowed when its class is and its device is; what is of a group of devices is allowed
-//! with all devices only.
+//! The permitted records are derived from the other site's journals, part by part. A part is a row of a block, a pane,
+//! an alert or any other item of a record. It is permitted if its class and its device are. A part for a group of
+//! devices is permitted only if all devices are.
 //!
-//! Not asked for: what the other site wrote within a minute before the end, and whether a cloud still has in its copies what it has archived. What its journals gave up is not compared, but still must
-//! be allowed. The boxes of a site that are asked have the same terms.
+//! Not required: records written in the last minute, and archived records in a cloud's replicas. Records deleted at the
+//! other site are not compared, but must be permitted. All serving nodes of a site have the same sharing policy.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,13 +37,13 @@ use crate::{
     world::clock::EPOCH,
 };
 
-/// By then what was written is there.
+/// A record arrives within this time.
 const ARRIVES_MS: i64 = 60_000;
 
-/// By record and digest, how often.
+/// Counts by record and digest.
 type Parts = BTreeMap<(u64, u64), u64>;
 
-/// Records of another site that a box has, part by part; and how many parts of all boxes were compared.
+/// Checks each node's records of other sites, part by part. Also returns how many parts were compared.
 pub fn check(evidence: &Evidence) -> (Vec<Broken>, u64) {
     let (mut broken, mut compared) = (Vec::new(), 0);
     for node in &evidence.nodes {
@@ -94,7 +94,7 @@ fn of_node(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) -> u64
                 node.others.iter().filter(|copy| copy.site == trust.site && copy.journal_id == giver.journal_id);
             let readers: Vec<Reader> =
                 copies.filter_map(|copy| copy.replica.as_ref().ok()).map(|replica| replica.reader()).collect();
-            // What a cloud has archived may have gone from its copies.
+            // Archived records may have been deleted from a cloud's replicas.
             let early = EPOCH.as_millis() + (evidence.stopped().0 / 1_000_000) as i64 - ARRIVES_MS;
             let archived = node.archived(&trust.site, giver.journal_id);
             let is_excused = |row: &RecordRef<'_>| {
@@ -114,7 +114,7 @@ fn of_node(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) -> u64
     compared
 }
 
-/// What may leave a site.
+/// The sharing policy of a site.
 struct Gate {
     classes: Vec<Class>,
     devices: Vec<String>,
@@ -207,7 +207,7 @@ fn each(reader: &Reader, mut f: impl FnMut(&RecordRef<'_>)) -> Result<(), String
     Ok(())
 }
 
-/// The parts of a record: whose each is, when it is of one device, and a digest of it.
+/// Calls `part` for each part of a record, with its device (if it has only one) and its digest.
 fn parts(row: &RecordRef<'_>, gate: &Gate, mut part: impl FnMut(Option<&str>, u64)) {
     match row.kind {
         RecordKind::Events => {

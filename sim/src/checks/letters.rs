@@ -1,4 +1,4 @@
-//! Which readings lie in dead letters.
+//! Finds the readings in dead letters.
 
 use std::ops::ControlFlow;
 
@@ -9,7 +9,7 @@ use millpond_core::{
 };
 use millpond_store::{Reader, Table};
 
-/// Calls `each` for every (device, sequence number) in the dead letters. Payloads that are no readings are passed over.
+/// Calls `each` for every (device, sequence number) in the dead letters. Other payloads are skipped.
 pub fn read(reader: &Reader, mut each: impl FnMut(&str, u64)) -> Result<(), String> {
     let mut decoder = block::Decoder::new();
     let read = reader.range(Table::DeadLetters, &[], |_, value| {
@@ -25,7 +25,7 @@ pub fn read(reader: &Reader, mut each: impl FnMut(&str, u64)) -> Result<(), Stri
     read.map_err(|error| error.to_string())
 }
 
-/// Rows that passed their decoder are kept as blocks.
+/// Rows that passed their decoder are stored as blocks.
 fn of_block(decoder: &mut block::Decoder, letter: &DeadLetter, each: &mut impl FnMut(&str, u64)) {
     let Ok(batch) = decoder.decode(&letter.payload) else { return };
     for run in batch.runs() {

@@ -1,6 +1,6 @@
-//! Windows as a child would count them: each keeps its own numbers, and every event is added to every window that it falls into. It
-//! shares no code with the engine: no slices, no exact sums, no deltas. Sums are compensated (Neumaier), and compared within 1e-9 of
-//! the sum of magnitudes.
+//! A naive model of windows: each window has its own aggregates, and every event is added to every window that contains
+//! it. The model shares no code with the engine: no slices, no exact sums, no deltas. Sums are compensated (Neumaier),
+//! and compared within 1e-9 of the sum of magnitudes.
 
 use std::collections::BTreeMap;
 
@@ -31,12 +31,12 @@ impl Rules {
         Rules { aligned, gap, bound: spec.bound.0, lateness: spec.lateness.0, by: spec.by }
     }
 
-    /// Whether a window with this end fires, when the greatest stamp so far is `high`.
+    /// Whether a window with this end fires, when the greatest timestamp so far is `high`.
     pub fn is_closed(&self, end: i64, high: i64) -> bool {
         end <= high.saturating_sub(self.bound)
     }
 
-    /// Whether it takes no late event either.
+    /// Whether the window also rejects late events.
     pub fn is_dropped(&self, end: i64, high: i64) -> bool {
         end.saturating_add(self.lateness) <= high.saturating_sub(self.bound)
     }
@@ -51,7 +51,7 @@ impl Rules {
     }
 }
 
-/// The numbers of one metric.
+/// The aggregates of one metric.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Acc {
     pub count: u64,
@@ -114,7 +114,7 @@ impl Acc {
         self.sum = sum;
     }
 
-    /// What a pane says otherwise.
+    /// Describes how a pane differs from the model.
     pub fn differs(&self, told: &Told) -> Option<String> {
         if (told.count, told.skipped) != (self.count, self.skipped) {
             return Some(format!(
@@ -148,8 +148,8 @@ pub struct Window {
     pub end: i64,
     /// By number of the metric's name.
     pub metrics: Vec<(u32, Acc)>,
-    /// Events that are counted here and may be missing in the pane, and the other way round: nobody but the node knows what it knew
-    /// when they came.
+    /// Events that are counted here and may be missing in the pane, and the reverse. Only the node knows its state at
+    /// the time they arrived.
     pub less: u64,
     pub more: u64,
 }
@@ -180,7 +180,7 @@ impl Window {
 /// A device, a type or the node.
 #[derive(Debug)]
 pub struct Key {
-    /// Greatest stamp before the record at hand, and with it.
+    /// The greatest timestamp before the current record, and including it.
     pub judged: i64,
     pub high: i64,
     /// By start.
@@ -194,7 +194,7 @@ impl Default for Key {
 }
 
 impl Key {
-    /// Adds an event to its windows that are not closed for good. False: there is none, the event is late.
+    /// Adds an event to its windows that are not dropped yet. Returns false if there is none: the event is late.
     pub fn add(&mut self, rules: &Rules, time: i64, values: &[(u32, f64)]) -> bool {
         if rules.aligned.is_none() {
             return self.add_to_session(rules, time, values);
@@ -212,7 +212,7 @@ impl Key {
         self.open.entry(start).or_insert_with(|| Window { end, ..Window::default() })
     }
 
-    /// The sessions that the event meets or touches become one.
+    /// Merges the sessions that the event overlaps or touches.
     fn add_to_session(&mut self, rules: &Rules, time: i64, values: &[(u32, f64)]) -> bool {
         let own = time + rules.gap;
         let touching: Vec<i64> =
@@ -231,7 +231,7 @@ impl Key {
         true
     }
 
-    /// The record is over: what is closed for good by now leaves.
+    /// Ends a record, and passes the windows that are now dropped to `leave`.
     pub fn settle(&mut self, rules: &Rules, mut leave: impl FnMut(i64, Window)) {
         self.judged = self.high;
         while let Some(entry) = self.open.first_entry() {

@@ -1,5 +1,5 @@
-//! Every acknowledged reading is stored as it was sent, or lies in a dead letter, or is covered by a receipt; and the journal's own
-//! numbers close: each is a record or lies in the range of a receipt.
+//! Every acknowledged reading is stored as it was sent, is in a dead letter, or is covered by a drop range. The journal
+//! has no gaps: each sequence number is a record or lies in a drop range.
 
 use millpond_core::{
     record::{Class, DropRange, DropReason},
@@ -17,7 +17,7 @@ use crate::{
 };
 
 pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) {
-    // Of a site's nodes it does not matter which of them has a reading: see `site`.
+    // In a site, any node may have a reading: see `site`.
     if evidence.site_of(node).is_none() {
         readings(node, journal, evidence, said);
     }
@@ -75,13 +75,13 @@ pub(super) fn is_old(node: &NodeEvidence, evidence: &Evidence, sent: &Sent) -> b
     age >= node.config.retention.raw.max_age.0.max(0) as u64
 }
 
-/// Whether events were deleted, and for no other reason.
+/// Whether events were deleted, and only because of their age.
 pub(super) fn only_for_age<'a>(receipts: impl IntoIterator<Item = &'a DropRange>) -> bool {
     let mut receipts = receipts.into_iter().filter(|receipt| receipt.class == Class::Raw).peekable();
     receipts.peek().is_some() && receipts.all(|receipt| receipt.reason == DropReason::Age)
 }
 
-/// Dead letters give way to newer ones by themselves, and take with them what would show that these were rejected.
+/// Old dead letters are deleted for newer ones, which removes the evidence that these readings were rejected.
 fn may_be_a_dropped_letter(node: &NodeEvidence, evidence: &Evidence, device: &Device, sent: &Sent) -> bool {
     let error = node.clock_errors.iter().rev().find(|(since, _)| *since <= sent.acked).map_or(0, |(_, error)| *error);
     let latest = true_time(sent.acked).saturating_add(Span(error)).saturating_add(node.config.ingest.future_limit);
@@ -95,7 +95,7 @@ pub fn numbers(journal: &Journal, said: &mut Findings) {
     let last = journal.next_seq.saturating_sub(1);
     let mut gaps = Tally::default();
     for (from, to) in journal.records.gaps(last) {
-        // Receipts are few and wide; a gap lies in one, or in several that follow each other.
+        // Drop ranges are few and wide. A gap lies in one, or in several adjacent ones.
         let mut seq = from;
         while seq <= to {
             let end = journal.receipts.iter().filter(|receipt| (receipt.first..=receipt.last).contains(&seq));

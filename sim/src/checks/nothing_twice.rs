@@ -1,4 +1,4 @@
-//! No reading is stored twice, and no pane is said twice.
+//! No reading is stored twice, and no pane is published twice.
 
 use super::{journal::Journal, panes::Panes, tally::Findings};
 

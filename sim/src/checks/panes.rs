@@ -15,7 +15,7 @@ use millpond_store::Reader;
 use super::tally::{Tally, stamp};
 use crate::evidence::Evidence;
 
-/// Numbers for names.
+/// Maps names to numbers.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     numbers: BTreeMap<String, u32>,
@@ -38,7 +38,7 @@ impl Names {
     }
 }
 
-/// Names a pane: window, key, start, end.
+/// Identifies a pane: window, key, start, end.
 pub type PaneId = (u32, u32, i64, i64);
 
 /// The newest revision of a pane.
@@ -46,13 +46,13 @@ pub type PaneId = (u32, u32, i64, i64);
 pub struct Row {
     pub revision: u32,
     pub open: bool,
-    /// By the node's clock. What its devices do not close by their stamps it may close then, when they are silent.
+    /// When the pane was published, by the node's clock. The node may then close windows of idle devices.
     pub said: Timestamp,
     pub metrics: Box<[Told]>,
     digest: u64,
 }
 
-/// What a pane says of a metric.
+/// A pane's aggregates for one metric.
 #[derive(Debug)]
 pub struct Told {
     pub name: u32,
@@ -71,7 +71,7 @@ pub struct Late {
     pub record: u64,
     pub window: u32,
     pub key: u32,
-    /// The witness's number; `u32::MAX` when nobody knows the device.
+    /// The witness's device number; `u32::MAX` for an unknown device.
     pub device: u32,
     pub time: i64,
 }
@@ -81,13 +81,13 @@ pub struct Late {
 pub struct Panes {
     pub names: Names,
     pub rows: BTreeMap<PaneId, Row>,
-    /// Panes of a cloud over all sites: nothing of them is in the node's own events.
+    /// A cloud's panes over all sites. They are not computed from the node's own events.
     pub merged: BTreeMap<PaneId, Row>,
     /// In the order of the journal.
     pub late: Vec<Late>,
     pub revisions: Tally,
     pub identical: Tally,
-    /// Panes of no window of the configuration.
+    /// Panes whose window is not in the configuration.
     pub unknown: Tally,
     pub unreadable: Tally,
 }
@@ -114,7 +114,7 @@ impl Panes {
     }
 
     fn take(&mut self, pane: &Pane, said: Timestamp, config: &Config) {
-        // What is said in the place of another node says nothing of this one's journal.
+        // A pane published on behalf of another node is not about this node's journal.
         if pane.of.is_some() {
             return;
         }
@@ -154,7 +154,7 @@ fn describe(pane: &Pane) -> String {
     format!("{} of {} from {start} to {end}, revision {}", pane.window, pane.key, pane.revision)
 }
 
-/// A pane for a reader.
+/// Describes a pane for a report.
 pub fn describe_id(names: &Names, config: &Config, (window, key, start, end): PaneId) -> String {
     let window = &config.windows[window as usize].name;
     format!("{window} of {} from {} to {}", names.name(key), stamp(Timestamp(start)), stamp(Timestamp(end)))

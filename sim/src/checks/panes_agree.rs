@@ -1,8 +1,8 @@
-//! Panes are what the model ([`super::model`]) makes of the stored records, and no event is late without a reason.
+//! Panes equal the model's ([`super::model`]) for the stored records, and no event is late without a reason.
 //!
-//! Windows by device are a function of the journal: the model knows exactly which events are late, which windows have fired, and what
-//! they say. Windows by type and node also depend on when the shards heard of each other; of them the model takes the
-//! node's word which events were late, as long as some device's stamps allow it.
+//! Windows by device are a function of the journal: the model knows exactly which events are late, which windows have
+//! fired, and their values. Windows by type and node also depend on when the shards exchanged their progress. For these
+//! the model accepts the node's late events, if some device's timestamps allow them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,43 +47,43 @@ fn without(batch: &Batch, left_out: &[&LeftOut]) -> Batch {
     rest
 }
 
-/// A window must have fired when the stamps have come so far beyond its close.
+/// A window must have fired once the timestamps are this far beyond its close.
 const MARGIN: Span = Span::from_secs(60);
-/// Shards may know of records that stand a little further in the journal.
+/// Shards may know of records that come slightly later in the journal.
 const HEARD_EARLY: Span = Span::from_secs(10);
 
 struct Checker<'a> {
     node: &'a NodeEvidence,
     evidence: &'a Evidence,
     panes: &'a Panes,
-    /// Those of the panes, and more.
+    /// The names in the panes, and others.
     names: Names,
     explained: BTreeSet<PaneId>,
-    /// Devices some of whose events may be in panes and may not.
+    /// Devices with events that may or may not be in panes.
     poisoned: BTreeSet<u32>,
-    /// Devices of which the node leaves events out.
+    /// Devices with events that the node excludes.
     left_out: BTreeSet<String>,
     /// Windows that begin by then are not compared.
     horizon: Option<Timestamp>,
     windows: Vec<Window>,
     types: Types,
     trouble: Trouble,
-    /// `(window, device, time)`: journaled late less late by the model, for windows by device; by type and node: journaled and not yet met.
+    /// Late events by `(window, device, time)`. By device: journaled minus modeled. By type or node: not yet matched.
     late: BTreeMap<(u32, u32, i64), i64>,
     /// Windows that have ended and have no pane: `(pane, device's number in the model)`.
     without: Vec<(PaneId, u32)>,
     compared: u64,
-    /// The node's clock at the record at hand.
+    /// The node's clock at the current record.
     clock: Timestamp,
-    /// The node has judged some events more than once.
+    /// The node has evaluated some events more than once.
     restarted: bool,
 }
 
-/// A window definition, and what it came to.
+/// A window definition and its results.
 struct Window {
     plan: Plan,
     keys: BTreeMap<u32, Key>,
-    /// Least stamp of each group's devices is worked out from these: greatest stamps by (group, device).
+    /// The greatest timestamps by (group, device), from which each group's least timestamp is computed.
     highs: BTreeMap<(u32, u32), i64>,
 }
 
@@ -173,7 +173,7 @@ impl<'a> Checker<'a> {
             }
             self.set_clock(row.committed_at());
             if row.kind == RecordKind::Events {
-                // What cannot be decoded was said elsewhere, and is in no window.
+                // A block that cannot be decoded is reported elsewhere, and is in no window.
                 if let Ok(batch) = decoder.decode(row.payload) {
                     let is_poisoned = journal.poisoned.contains(&row.seq.0);
                     match left_out.get(&row.seq.0) {
@@ -189,7 +189,7 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    /// No stamp counts beyond the node's clock, also when that is set back.
+    /// No timestamp counts beyond the node's clock, even if the clock is set back.
     fn set_clock(&mut self, now: Timestamp) {
         if now < self.clock {
             for window in &mut self.windows {
@@ -257,7 +257,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// An event of a group may be late only if some device has come so far.
+    /// An event of a group may be late only if some device has advanced that far.
     fn judge_late_of_group(&mut self, late: Late) {
         let Window { plan, keys, .. } = &self.windows[late.window as usize];
         if plan.rules.by == GroupBy::Device || self.horizon.is_some() || !plan.is_modelled() {
@@ -285,7 +285,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Holds a window against its pane. `highs`: how far the key has come at the end, at least and at most; `None`: far enough.
+    /// Compares a window with its pane. `highs` is the range of the key's final timestamp; `None` means late enough.
     fn compare(&mut self, id: PaneId, model: &model::Window, highs: Option<(i64, i64)>) {
         let rules = self.windows[id.0 as usize].plan.rules;
         if rules.by == GroupBy::Device && self.is_poisoned(id.1) {
@@ -318,8 +318,8 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Whether a key is a device of which nobody can say what its windows hold.
-    /// What closed a window may have been left out since; the pane was said by then.
+    /// Whether a key is a device whose window contents are unknown. The event that closed a window may have been
+    /// excluded after the pane was published.
     fn was_closed_by_others(&self, rules: &Rules, key: u32) -> bool {
         match rules.by {
             GroupBy::Device => self.left_out.contains(self.names.name(key)),
@@ -365,13 +365,13 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// The stamps that a key has come to at least, and at most.
+    /// The lower and upper limit of the timestamp that a key has reached.
     fn final_high(&self, window: usize, number: u32, key: &Key) -> (i64, i64) {
         let Window { plan, highs, .. } = &self.windows[window];
         if plan.rules.by == GroupBy::Device {
             return (key.high, key.high);
         }
-        // A device that is silent does not hold the others back for ever, but it may.
+        // An idle device may hold its group back, but not forever.
         let least = highs.range((number, 0)..=(number, u32::MAX)).map(|(_, high)| *high).min();
         (least.unwrap_or(i64::MIN), key.high)
     }
@@ -400,7 +400,7 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// Takes the node's word for what was late; of sliding windows it does not say which of them an event missed.
+/// Accepts the node's late events. For sliding windows, the node does not record which window an event missed.
 fn add_to_group(
     key: &mut Key,
     rules: &Rules,
@@ -418,7 +418,7 @@ fn add_to_group(
         if poisoned {
             window.more += 1;
         } else if said_late {
-            // After a start the node may judge an event anew, before it has heard again of all that it knew then.
+            // After a start, the node may evaluate an event again before it has recovered all its earlier state.
             window.more += u64::from(restarted);
         } else {
             window.less += u64::from(sliding && rules.is_dropped(end, heard));
@@ -427,7 +427,7 @@ fn add_to_group(
     }
 }
 
-/// What a pane says otherwise than the model, with the metric's number. An open pane may know less.
+/// Describes how a pane differs from the model, with the metric's number. An open pane may lack events.
 pub(super) fn differs(model: &model::Window, said: &[Told], open: bool) -> Option<(u32, String)> {
     let own = |name: u32| model.metrics.iter().find(|(known, _)| *known == name).map(|(_, acc)| acc);
     for told in said {

@@ -1,4 +1,4 @@
-//! What a window definition makes of a batch: which of its rows count, for which keys, and with which values.
+//! Applies a window definition to a batch: which rows count, for which keys, and with which values.
 
 use millpond_core::{
     batch::{Batch, DeviceRef},
@@ -12,7 +12,7 @@ use millpond_node::config::Config;
 use super::{model::Rules, panes::Names};
 use crate::witness::Witness;
 
-/// Devices' types, as the configuration tells them by name.
+/// Device types, which the configuration assigns by device name.
 pub struct Types {
     patterns: Vec<Vec<Pattern>>,
     pub names: Vec<String>,
@@ -31,12 +31,12 @@ pub struct Plan {
 pub struct Seen<'a> {
     /// By number of its name.
     pub key: u32,
-    /// The witness's number of the device; `u32::MAX` when nobody knows it.
+    /// The witness's device number; `u32::MAX` for an unknown device.
     pub device: u32,
-    /// Its number, as the device counts.
+    /// The device's own sequence number.
     pub seq: Option<u64>,
     pub time: i64,
-    /// By number of the metric's name; `None` when the row moves the watermark and no more.
+    /// By number of the metric's name; `None` when the row only moves the watermark.
     pub values: Option<&'a [(u32, f64)]>,
 }
 
@@ -76,7 +76,7 @@ impl Plan {
         }
     }
 
-    /// Session windows of groups have no simple model: what connects them may have been late for one shard only.
+    /// Sessions of groups have no simple model: an event that joins two may have been late for one shard only.
     pub fn is_modelled(&self) -> bool {
         self.rules.by == GroupBy::Device || self.rules.aligned.is_some()
     }

@@ -1,9 +1,9 @@
-//! The promises of a site: its nodes keep them together, so they are held against all journals and copies at once. A reading that a
-//! device was told is safe may stand in the journal of another node than the one that it belongs to, and the pane of a window is what the
-//! shares of all nodes come to.
+//! The promises of a site. Its nodes keep them together, so they are checked against all journals and replicas at once.
+//! An acknowledged reading may be in the journal of a node other than its device's own. The pane of a window is the
+//! merge of the partial panes of all nodes.
 //!
-//! What a checker takes for known: clocks of nodes are right within a second, and a node that was up for a minute before the end, without a
-//! fault, has caught up.
+//! The checkers assume that node clocks are accurate to a second, and that a node has caught up if it ran without a
+//! fault for the last minute.
 
 mod answers;
 mod book;
@@ -37,14 +37,14 @@ use crate::{
     promise::{Broken, Promise},
 };
 
-/// What a site's nodes have on their disks.
+/// The contents of the disks of a site's nodes.
 pub(super) struct Site<'a> {
     pub evidence: &'a Evidence,
     pub members: Vec<Member<'a>>,
     pub destroyed: Vec<Destroyed<'a>>,
-    /// Journals that are there, with the number of the member that has them.
+    /// Existing journals, with the index of the member that has each.
     pub journals: BTreeMap<JournalId, (usize, Book)>,
-    /// Journals that are gone, as far as all copies of them together reach.
+    /// Lost journals, as far as their replicas together cover them.
     pub lost: BTreeMap<JournalId, Book>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Member<'a> {
     pub node: &'a NodeEvidence,
     reader: Reader,
     pub copies: BTreeMap<JournalId, Replica>,
-    /// Copies that could not be read, and why.
+    /// Replicas that could not be read, and why.
     unreadable: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ pub(super) struct Replica {
     pub book: Book,
 }
 
-/// Checks what the nodes of a site have promised together. A site of which a journal cannot be read is not checked: that was said.
+/// Checks the joint promises of a site's nodes. Skips a site with an unreadable journal, which is already reported.
 pub fn check(name: &str, evidence: &Evidence, found: &mut Found) -> Vec<Broken> {
     let nodes: Vec<&NodeEvidence> = evidence.nodes.iter().filter(|node| evidence.site_of(node) == Some(name)).collect();
     let site = match Site::read(nodes, evidence) {
@@ -190,7 +190,7 @@ impl<'a> Site<'a> {
         self.members.iter().find(|member| member.node.journal_id.0 == journal_id.0)
     }
 
-    /// How many other nodes are to hold the events of a member.
+    /// How many other nodes must hold the events of a member.
     fn replicas_of(&self, member: &Member<'_>) -> usize {
         (member.node.config.site.replicas as usize).min(self.members.len().saturating_sub(1))
     }
@@ -203,13 +203,13 @@ impl Replica {
         Ok(Replica { reader, held, book })
     }
 
-    /// Whether a record is here, or was and gave way.
+    /// Whether a record is stored here, or was deleted by retention.
     fn accounts_for(&self, class: Class, seq: u64) -> bool {
         self.book.records.contains_key(&seq) || seq <= self.held.class_floor(class).0
     }
 }
 
-/// A journal for a reader.
+/// A short name of a journal, for reports.
 pub(super) fn short((origin, incarnation): JournalId) -> String {
     format!("{}/{}", origin.short(), incarnation.0)
 }

@@ -8,12 +8,12 @@ use super::{
 };
 use crate::evidence::{Evidence, NodeEvidence, Sample};
 
-/// What a file may have beyond the records that are kept: trees, indexes, state tables, free pages.
+/// A file's overhead beyond its records: trees, indexes, state tables, free pages.
 const FILE_SHARE: f64 = 1.5;
 const FILE_BYTES: u64 = 64 << 20;
-/// What a connection may have on its way to a program that does not read.
+/// The bytes that a connection may have in flight to a program that does not read.
 const CONNECTION_BYTES: u64 = 512 << 10;
-/// Probes, questions for metrics and the like.
+/// Probes, requests for metrics and similar connections.
 const OTHER_CONNECTIONS: u64 = 8;
 /// One commit may bring a class over its limit before retention cuts it.
 const COMMIT_BYTES: u64 = 1 << 20;
@@ -58,7 +58,7 @@ fn limit(node: &NodeEvidence, class: Class) -> u64 {
     node.config.retention.of(class).max_bytes
 }
 
-/// Connections that the fleets of the node need, and those that turn to it.
+/// The connections that the node's own fleets need, and the fleets that fail over to it.
 fn connections(node: &NodeEvidence, evidence: &Evidence) -> u64 {
     let fleets =
         evidence.scenario.fleets.iter().filter(|fleet| fleet.node == node.name || fleet.others.contains(&node.name));

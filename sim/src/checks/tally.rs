@@ -1,4 +1,4 @@
-//! What a checker has to say: a few sentences with an example each, however much is wrong.
+//! The findings of a checker: a few sentences with examples, however much is wrong.
 
 use millpond_core::time::Timestamp;
 
@@ -7,12 +7,12 @@ use crate::{
     world::{clock::EPOCH, core::Instant},
 };
 
-/// Sentences about one promise and node at most.
+/// The maximum number of sentences per promise and node.
 const SAID_MAX: usize = 5;
 /// Examples in a sentence.
 const EXAMPLES_MAX: usize = 3;
 
-/// What is wrong with one promise on one node.
+/// The violations of one promise on one node.
 #[derive(Debug)]
 pub struct Findings {
     promise: Promise,
@@ -29,7 +29,7 @@ impl Findings {
         self.said.push(detail);
     }
 
-    /// Says how many there are of something, if there are any.
+    /// Reports the count of a tally, unless it is zero.
     pub fn tell(&mut self, tally: &Tally, what: &str) {
         if tally.count > 0 {
             self.say(format!("{} {what}: {}", tally.count, tally.examples.join("; ")));
@@ -51,7 +51,7 @@ impl Findings {
     }
 }
 
-/// Things of one kind that are wrong: how many, and the first of them.
+/// Violations of one kind: their number and the first examples.
 #[derive(Debug, Default)]
 pub struct Tally {
     pub count: u64,
@@ -67,12 +67,12 @@ impl Tally {
     }
 }
 
-/// A stamp as time into the run, by true time.
+/// Formats a timestamp as true time since the start of the run.
 pub fn stamp(time: Timestamp) -> String {
     ms((i128::from(time.0) - i128::from(EPOCH.0)) / 1_000_000)
 }
 
-/// A point of the run.
+/// Formats a point in the run.
 pub fn at(instant: Instant) -> String {
     if instant == Instant(u64::MAX) { "never".to_owned() } else { ms(i128::from(instant.0) / 1_000_000) }
 }
@@ -87,7 +87,7 @@ fn ms(ms: i128) -> String {
     }
 }
 
-/// True time of a stamp, if it lies in the run.
+/// True time of a timestamp, if it lies in the run.
 pub fn true_time(instant: Instant) -> Timestamp {
     Timestamp(EPOCH.0.saturating_add(i64::try_from(instant.0).unwrap_or(i64::MAX)))
 }

@@ -1,4 +1,4 @@
-//! The physics of each kind of machine: first-order lags, energy in and out, cycles. Temperatures in °C, times in seconds.
+//! The physics of each machine type: first-order lags, energy in and out, cycles. Temperatures in °C, times in seconds.
 
 mod compressor;
 mod conveyor;
@@ -80,7 +80,7 @@ impl Body {
         }
     }
 
-    /// Reads the sensors: noise is added, values are rounded to what the sensor can tell and kept in its range.
+    /// Reads the sensors: adds noise, rounds to the sensor's resolution and clamps to its range.
     pub fn sense(&self, condition: Condition, noise: &mut Noise) -> [Sample; METRICS_MAX] {
         match self {
             Body::Press(press) => press.sense(condition, noise),
@@ -96,7 +96,7 @@ fn lag(value: f64, target: f64, dt: f64, tau: f64) -> f64 {
     value + (target - value) * dt / (tau + dt)
 }
 
-/// A sensor that adds noise of `sigma`, tells `per_unit` steps per unit, and cannot leave `min..=max`.
+/// A sensor that adds noise of `sigma`, resolves `per_unit` steps per unit, and cannot leave `min..=max`.
 fn sensor(value: f64, sigma: f64, per_unit: f64, min: f64, max: f64, noise: &mut Noise) -> Sample {
     let noisy = (value + sigma * noise.normal()).clamp(min, max);
     Sample::F64((noisy * per_unit).round() / per_unit)

@@ -1,4 +1,4 @@
-//! Kinds of machines and what they report.
+//! Machine types and their metrics.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use millpond_core::{
     value::{Value, ValueType},
 };
 
-/// What stands on the floor.
+/// The type of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MachineKind {
     Press,
@@ -16,7 +16,7 @@ pub enum MachineKind {
     Compressor,
 }
 
-/// One metric of a kind of machine, and the range that its values never leave.
+/// One metric of a machine type, and the range of its values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct MetricInfo {
     pub name: &'static str,
@@ -27,7 +27,7 @@ pub struct MetricInfo {
     pub max: f64,
 }
 
-/// Metrics of each kind.
+/// The number of metrics of each machine type.
 pub const METRICS_MAX: usize = 8;
 
 const fn number(name: &'static str, unit: &'static str, min: f64, max: f64) -> MetricInfo {
@@ -100,7 +100,7 @@ impl MachineKind {
         }
     }
 
-    /// What each reading of such a machine carries, in this order: six numbers, its state, a boolean.
+    /// The metrics of each reading, in this order: six numbers, the state, a boolean.
     pub fn metrics(self) -> &'static [MetricInfo; METRICS_MAX] {
         match self {
             MachineKind::Press => &PRESS,
@@ -129,7 +129,7 @@ impl Sample {
     }
 }
 
-/// What one machine said at one moment.
+/// The values that one machine reported at one time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
     pub device: Arc<str>,
@@ -138,7 +138,7 @@ pub struct Reading {
     pub kind: MachineKind,
     /// When it was taken.
     pub at: Timestamp,
-    /// When the device believes it was taken.
+    /// When it was taken, by the device's clock.
     pub ts: Timestamp,
     /// The device's own count of its readings, from 1.
     pub seq: u64,
@@ -151,7 +151,7 @@ impl Reading {
         self.kind.metrics().iter().zip(&self.samples).map(|(info, sample)| (info.name, sample.value()))
     }
 
-    /// The value of one metric, when this kind of machine has it.
+    /// The value of one metric, if this machine type has it.
     pub fn value(&self, metric: &str) -> Option<Value<'static>> {
         self.metrics().find(|(name, _)| *name == metric).map(|(_, value)| value)
     }

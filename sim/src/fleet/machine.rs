@@ -1,4 +1,4 @@
-//! One machine: when it reads, how its clock errs, whether it works, how it wears and breaks.
+//! One machine: its reading times, clock error, operation, wear and faults.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub enum Condition {
 
 /// The longest step of the physics, in seconds; a longer time between two readings is cut into such steps.
 const STEP_S: f64 = 1.0;
-/// No machine is stepped more often than this for one reading: after it, the model's time jumps.
+/// The maximum number of steps for one reading. After that, the model's time jumps.
 const STEPS_MAX: u32 = 120;
 
 #[derive(Debug)]
@@ -170,7 +170,7 @@ impl Machine {
         self.last = to;
     }
 
-    /// What the machine does at `now`; faults begin and end here.
+    /// Returns the machine's condition at `now`. Faults begin and end here.
     fn judge(&mut self, now: Timestamp, dt: f64) -> Condition {
         self.begin_and_end_faults(now, dt);
         if let Some(fault) = self.fault {
@@ -213,7 +213,7 @@ impl Machine {
         if let (Some(rates), Condition::Working) = (self.rates, self.condition) {
             let between = rates.between.as_secs_f64().max(1.0);
             self.wear = (self.wear + dt / (2.0 * between)).min(1.0);
-            // Worn machines break more often: 2 × wear has a mean of about one over a machine's life.
+            // Worn machines break more often: 2 × wear has a mean of about one over a machine's lifetime.
             if self.noise.happens(dt / between * 2.0 * self.wear) {
                 let repair = self.noise.around(rates.repair.as_secs_f64()).max(1.0);
                 let kind = FaultKind::ALL[(self.noise.next() % 3) as usize];

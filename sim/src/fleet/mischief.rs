@@ -11,7 +11,7 @@ use millpond_core::time::{Span, Timestamp};
 
 use super::{kind::Reading, noise::Noise};
 
-/// Probabilities are per reading, from 0 to 1. The default does no mischief.
+/// Probabilities are per reading, from 0 to 1. The default changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Default)]
 pub struct Mischief {
     /// Sent a second time, up to `delay_max` later.
@@ -19,10 +19,10 @@ pub struct Mischief {
     /// Held back by up to `delay_max`, so that others overtake it.
     pub disorder: f64,
     pub delay_max: Span,
-    /// The device falls silent for up to `silence_max`, keeps its readings, and then sends them in one burst.
+    /// The device sends nothing for up to `silence_max`, buffers its readings, and then sends them in one burst.
     pub silence: f64,
     pub silence_max: Span,
-    /// A payload that is no reading is sent as well.
+    /// A malformed payload is sent as well.
     pub malformed: f64,
 }
 
@@ -37,7 +37,7 @@ pub enum Delivery {
     },
 }
 
-/// Passes readings on with mischief. No reading is ever lost: once the time is past all delays, each was delivered at least once.
+/// Applies `Mischief` to readings. None is lost: after all delays, each has been delivered at least once.
 #[derive(Debug)]
 pub struct Troublemaker {
     knobs: Mischief,
@@ -117,8 +117,8 @@ impl Troublemaker {
         self.taken += 1;
     }
 
-    /// Cut-off JSON, wrong types, random bytes. The random bytes begin with the one that MessagePack does not use, or a few
-    /// of them would be a reading.
+    /// Truncated JSON, wrong types or random bytes. The random bytes begin with the byte that MessagePack does not use,
+    /// because otherwise a few would decode as a reading.
     fn garbage(&mut self) -> Vec<u8> {
         match self.noise.next() % 4 {
             0 => b"{\"ts\":17951625".to_vec(),

@@ -1,5 +1,5 @@
-//! Random numbers that stay the same for ever: SplitMix64 (Steele, Lea and Flood, "Fast splittable pseudorandom number
-//! generators"), because the streams of a crate may change with its version and recorded runs must not.
+//! Random numbers that never change: SplitMix64 (Steele, Lea and Flood, "Fast splittable pseudorandom number
+//! generators"). The streams of a crate may change with its version, and recorded runs must not.
 
 #[derive(Clone, Debug)]
 pub struct Noise {

@@ -1,4 +1,4 @@
-//! What stands on the floor and what shall happen there.
+//! The machines of a fleet, and their schedules and faults.
 
 use millpond_core::time::{Span, Timestamp};
 
@@ -17,13 +17,13 @@ pub struct FleetSpec {
     pub start: Timestamp,
     /// Time between two readings of a machine.
     pub period: Span,
-    /// How far, at most, a reading is taken from its due time, as a share of `period` from 0 to 0.5.
+    /// The greatest deviation of a reading from its due time, as a fraction of `period` from 0 to 0.5.
     pub jitter: f64,
     /// Working and resting hours; `None`: around the clock.
     pub shifts: Option<Shifts>,
-    /// Short stops (setup, no material): mean time between two, and mean length; `None`: none.
+    /// Short stops (setup, no material): mean time between two, and mean length. `None`: no stops.
     pub stops: Option<(Span, Span)>,
-    /// Faults that come by themselves; `None`: only the planned ones.
+    /// Random faults; `None`: only the planned ones.
     pub faults: Option<FaultRates>,
     pub planned: Vec<PlannedFault>,
     pub clocks: Clocks,
@@ -61,7 +61,7 @@ impl FleetSpec {
         self.counts().iter().map(|(_, count)| *count as usize).sum()
     }
 
-    /// How many of each kind, in the order of their numbers.
+    /// How many of each type, in the order of their numbers.
     pub fn counts(&self) -> [(MachineKind, u32); 4] {
         [
             (MachineKind::Press, self.presses),
@@ -132,6 +132,6 @@ pub struct Clocks {
     pub offset_max: Span,
     /// Greatest drift, either way, in parts per million.
     pub drift_ppm_max: f64,
-    /// Devices stamp in steps of this length; zero: nanoseconds.
+    /// The resolution of timestamps; zero: nanoseconds.
     pub resolution: Span,
 }

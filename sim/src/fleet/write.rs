@@ -1,4 +1,4 @@
-//! Readings as a node takes them.
+//! Writes readings in the formats that a node accepts.
 
 use std::fmt::Write;
 
@@ -7,8 +7,8 @@ use millpond_core::{batch::BatchBuilder, value::Value};
 use super::kind::Reading;
 
 impl Reading {
-    /// Appends the reading as one JSON object: `{"ts":…,"seq":…,"force":…,…}` with `ts` in epoch milliseconds. With a name for the
-    /// device's key the object begins with it, as topics of many devices want it.
+    /// Appends the reading as one JSON object: `{"ts":…,"seq":…,"force":…,…}` with `ts` in epoch milliseconds. With
+    /// `device_key`, the object begins with the device's name, which topics for many devices require.
     pub fn write_json(&self, device_key: Option<&str>, out: &mut String) {
         out.push('{');
         if let Some(key) = device_key {

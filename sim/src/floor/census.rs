@@ -1,4 +1,4 @@
-//! Someone who asks a node of a cloud, once and near the end, how many readings of each device it counts.
+//! A client that queries a cloud node once, near the end, for the number of readings of each device.
 
 use millpond_client::{
     http::{HttpError, escape},
@@ -10,14 +10,14 @@ use millpond_env::Env;
 use super::{Doors, Floor, true_time};
 use crate::{witness::Counted, world::core::Instant};
 
-/// Stamps of devices lie within so many days of the run.
+/// Timestamps of devices lie within this many days of the run.
 const AROUND: Span = Span::from_secs(3 * 86_400);
 
-/// Each machine of a rehearsal says one of these with each reading. They are asked for in steps: of values that stand alone two of the same
-/// time would be told as one.
+/// Each simulated machine reports one of these in every reading. They are queried in steps, because a query for single
+/// values would return two values of the same time as one.
 const METRICS: [&str; 2] = ["vibration", "power"];
 
-/// `tenant_of` names the tenant to which a device of a node and a fleet belongs, when it is delivered to this cloud.
+/// `tenant_of` maps a node and a fleet to the tenant of their devices, if those are delivered to this cloud.
 pub(super) async fn count(
     env: Env,
     floor: Floor,

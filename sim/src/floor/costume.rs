@@ -1,8 +1,8 @@
-//! What a fleet's machines call themselves and what they report. Without a device type they are the machines of [`crate::fleet`];
-//! with one they wear the clothes of the user's own devices: names that match the type's pattern, and the metrics of its schema.
+//! The names and metrics of a fleet's machines. Without a device type, they are those of [`crate::fleet`]. With one,
+//! the machines imitate the user's devices: their names match the type's pattern, and their metrics its schema.
 //!
-//! A metric with the name of one of the machine's own has that one's value, as far as the schema's range allows. Any other follows one of
-//! the machine's metrics, laid out over the schema's range (0 to 100 where it has none), so that it has cycles, noise and wear.
+//! A metric named like one of the machine's own has that value, clamped to the schema's range. Any other follows one of
+//! the machine's metrics, scaled to the schema's range (default 0 to 100), so that it has cycles, noise and wear.
 
 use std::{fmt::Write, sync::Arc};
 
@@ -14,12 +14,12 @@ use millpond_node::config::Config;
 
 use crate::{fleet::Reading, scenario::FleetSpec, witness::Digest};
 
-/// How the machines of one fleet appear.
+/// The names and metrics of one fleet's machines.
 #[derive(Clone, Debug)]
 pub(super) struct Costume {
     /// By the machine's position in its fleet.
     pub names: Vec<Arc<str>>,
-    /// `None`: as they are.
+    /// `None`: the machines' own metrics.
     metrics: Option<Vec<(String, MetricSpec)>>,
     unnumbered: bool,
 }
@@ -46,7 +46,7 @@ impl Costume {
         Costume { names: (0..own.len()).map(name).collect(), metrics, unnumbered: spec.unnumbered }
     }
 
-    /// Shows `each` the names and values of a reading as this fleet sends it.
+    /// Calls `each` with the names and values of a reading as this fleet sends it.
     fn each_metric<'a>(&'a self, reading: &'a Reading, mut each: impl FnMut(&'a str, Value<'a>)) {
         match &self.metrics {
             None => reading.metrics().for_each(|(name, value)| each(name, value)),
@@ -78,7 +78,7 @@ impl Costume {
             let _ = write!(out, ",\"seq\":{}", reading.seq);
         }
         self.each_metric(reading, |name, value| {
-            // Names of the user's own may need escaping.
+            // User-defined names may need escaping.
             let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
             let _ =
                 if plain { write!(out, ",\"{name}\":") } else { write!(out, ",{}:", serde_json::Value::from(name)) };
@@ -109,7 +109,7 @@ fn dress<'a>(reading: &'a Reading, at: usize, name: &str, spec: &MetricSpec) -> 
         }
     };
     Some(match spec.value_type {
-        // Three decimals, as instruments have them.
+        // Three decimals, like a real instrument.
         ValueType::F64 => Value::F64(((number * 1000.0).round() / 1000.0).clamp(min, max)),
         ValueType::I64 => Value::I64(number as i64),
         ValueType::Bool => Value::Bool(number > 0.0),

@@ -1,4 +1,4 @@
-//! A line: one connection to a node, and the devices behind it. What was not acknowledged is sent again until it is.
+//! One connection to a node, and the devices that use it. It resends readings until they are acknowledged.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -26,7 +26,7 @@ pub(super) struct Line {
     pub env: Env,
     pub floor: Floor,
     pub spec: FleetSpec,
-    /// Where it goes first, and where it goes when that cannot be reached. Never empty.
+    /// The first node to connect to, followed by the fallbacks. Never empty.
     pub doors: Vec<Doors>,
     pub number: usize,
     pub queue: Arc<Queue>,
@@ -73,7 +73,7 @@ impl Line {
             self.floor.with_witness(|witness| {
                 witness.reconnects += 1;
                 witness.refusals += u64::from(error.is_some() && !flying.is_empty());
-                // With one node to go to it does not matter where they are.
+                // With only one node, it does not matter where they were sent.
                 for reading in flying.values().flatten().filter(|_| self.doors.len() > 1) {
                     witness.stranded.entry(*reading).or_default().insert(self.doors[at].host.clone());
                 }
@@ -86,7 +86,7 @@ impl Line {
             while connection.reopen().await.is_err() {
                 at = (at + 1) % self.doors.len();
                 connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
-                // Who has tried all waits before it tries them again.
+                // After trying all nodes, wait before the next round.
                 if at == 0 {
                     self.back_off(&mut failures, &mut rng).await;
                 }
@@ -94,14 +94,14 @@ impl Line {
         }
     }
 
-    /// Publishes until the connection is lost, or (`None`) a storm takes it.
+    /// Publishes until the connection is lost, or a reconnect storm breaks it (`None`).
     async fn publish(
         &self,
         connection: &mut Connection,
         flying: &mut BTreeMap<u64, Content>,
         tag: &mut u64,
     ) -> Option<MqttError> {
-        // A gateway waits for company before it publishes.
+        // A gateway collects more readings before it publishes.
         let gathers = self.spec.gather.0 > 0;
         let mut due = None;
         loop {
@@ -152,7 +152,7 @@ impl Line {
         }
     }
 
-    /// Publishes one payload of what waits; whether there was any.
+    /// Publishes one payload from the queue. Returns whether there was one.
     fn publish_next(&self, session: &mut Session, flying: &mut BTreeMap<u64, Content>, tag: &mut u64) -> bool {
         let Some((topic, payload, content)) = self.next_payload() else { return false };
         *tag += 1;
@@ -160,7 +160,7 @@ impl Line {
         session.publish(&topic.into(), payload, *tag, self.env.now())
     }
 
-    /// A device with a connection of its own sends each reading by itself; a gateway sends what it has gathered.
+    /// A device with its own connection sends each reading separately. A gateway sends all that it has collected.
     fn next_payload(&self) -> Option<(String, Bytes, Content)> {
         let mut waiting = self.queue.lock();
         let first = waiting.pop_front()?;
@@ -203,7 +203,7 @@ impl Line {
         }
     }
 
-    /// Posts until it is taken.
+    /// Posts until the node accepts the body.
     async fn post(&self, client: &HttpClient, body: Bytes, content: &Content, rng: &mut StdRng) {
         let mut failures = 0;
         loop {
@@ -214,7 +214,7 @@ impl Line {
             };
             let at = true_time(&self.env);
             match posted {
-                // What was rejected or could not be read is kept as dead letters: it is the node's now.
+                // The node has stored rejected or malformed input as dead letters, so it counts as delivered.
                 Some(Ok(_)) => break self.note_taken(content, at),
                 Some(Err(HttpError::Refused { status, .. })) if [400, 422].contains(&status.as_u16()) => {
                     break self.note_taken(content, at);
@@ -244,7 +244,7 @@ impl Line {
         });
     }
 
-    /// Lines of JSON; something malformed goes by itself.
+    /// JSON lines. A malformed payload is sent separately.
     fn next_body(&self) -> Option<(Bytes, Content)> {
         let costume = self.queue.costume.get()?;
         let mut waiting = self.queue.lock();

@@ -1,4 +1,4 @@
-//! An operator: changes one thing after the other, each to a value that nobody used before, and notes what nodes said to it.
+//! An operator: makes one change after another, each to a unique value, and records the responses.
 
 use bytes::Bytes;
 use millpond_client::node::HttpClient;
@@ -13,7 +13,7 @@ use crate::{
     witness::{Change, Sent},
 };
 
-/// Whoever waits longer turns to something else.
+/// After this timeout, the operator continues with the next change.
 const TIMEOUT: Span = Span::from_secs(5);
 
 pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, doors: Vec<Doors>) {
@@ -47,7 +47,7 @@ fn draw(spec: &OperatorSpec, node: &str, env: &Env, rng: &mut StdRng) -> Change 
     Change { what, name, key, node: node.to_owned(), asked: true_time(env), acked: Sent::NEVER }
 }
 
-/// How a change is asked for: method, path and body.
+/// The request for a change: method, path and body.
 fn question(what: What, name: &str, key: &str, value: usize) -> (&'static str, String, String) {
     match what {
         What::Desired => ("PATCH", format!("/v1/devices/{name}/twin/desired"), json!({ key: value }).to_string()),
@@ -57,7 +57,7 @@ fn question(what: What, name: &str, key: &str, value: usize) -> (&'static str, S
     }
 }
 
-/// A rule that no device of a rehearsal meets.
+/// A rule that no simulated device triggers.
 pub fn rule(value: usize) -> String {
     format!("when = {{ type = \"threshold\", metric = \"nobody_measures_this\", op = \">\", value = {value}.0 }}")
 }

@@ -1,4 +1,4 @@
-//! Someone who asks a node, again and again, whether it is ready.
+//! A client that repeatedly checks whether a node is ready.
 
 use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_core::time::Span;

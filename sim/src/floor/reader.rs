@@ -1,4 +1,4 @@
-//! A client that queries the readings of a site's devices at one node, and notes what the node returns.
+//! A client that queries the readings of a site's devices at one node, and records the responses.
 
 use std::collections::BTreeSet;
 

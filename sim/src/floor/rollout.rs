@@ -1,4 +1,4 @@
-//! Somebody who gives a cloud definitions for its sites, and asks in the end what became of them.
+//! A client that sends definition sets to a cloud, and queries the results of the rollouts at the end.
 
 use bytes::Bytes;
 use millpond_client::node::HttpClient;
@@ -10,7 +10,7 @@ use super::{Doors, Floor, true_time};
 use crate::{scenario::RolloutSpec, world::core::Instant};
 
 const TIMEOUT: Span = Span::from_secs(20);
-/// The cloud may be away.
+/// The pause before a retry, because the cloud may be unreachable.
 const AGAIN: Span = Span::from_secs(2);
 
 pub(super) fn client(env: &Env, doors: &Doors) -> Option<HttpClient> {
@@ -45,7 +45,7 @@ pub(super) async fn roll_out(env: Env, floor: Floor, number: usize, spec: Rollou
     }
 }
 
-/// Asks a node once, shortly before the end: one of a cloud for its rollouts, another one for its rules.
+/// Queries a node once, shortly before the end: a cloud node for its rollouts, any other for its rules.
 pub(super) async fn look(env: Env, floor: Floor, (node, doors): (String, Doors), is_cloud: bool, at: Instant) {
     let Some(client) = client(&env, &doors) else { return };
     env.sleep(Span(at.0.saturating_sub(true_time(&env).0) as i64)).await;

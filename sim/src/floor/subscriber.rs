@@ -1,4 +1,4 @@
-//! Clients that exchange numbered messages by MQTT. Subscribers come and go, sometimes without saying good-bye.
+//! Clients that exchange numbered messages by MQTT. Subscribers reconnect, sometimes without a DISCONNECT.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::{
 /// Pause before the next attempt when the node cannot be reached.
 const PAUSE: Span = Span::from_millis(500);
 
-/// One entry of the scenario: its number, and where its node is.
+/// One entry of the scenario: its number, and its node's addresses.
 #[derive(Clone)]
 struct Chatting {
     env: Env,
@@ -111,7 +111,7 @@ impl Chatting {
                     let _ = self.env.timeout(PAUSE, connection.close()).await;
                 }
             }
-            // In the end everything waiting must arrive.
+            // At the end, all pending messages must arrive.
             let away = if self.floor.is_quiet() { PAUSE } else { self.spec.away.draw(&mut rng) };
             self.env.sleep(away).await;
         }

@@ -1,4 +1,4 @@
-//! Measuring: the machines of a fleet take their readings in time, mischief is done to them, and each goes to its line.
+//! Takes the readings of a fleet's machines on time, applies its `Mischief`, and queues each for its connection.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::{
     world::{clock::EPOCH, core::Instant},
 };
 
-/// How long devices wait with measuring when their line keeps too much already.
+/// How long devices pause measuring when their connection's queue is full.
 const FULL_PAUSE: Span = Span::from_millis(500);
 
 pub(super) async fn supply(
@@ -39,7 +39,7 @@ pub(super) async fn supply(
     let devices: Vec<u32> = costume.names.iter().map(add).collect();
     let mut trouble = Troublemaker::new(seed, mischief(&spec));
     let mut rng = env.rng(&format!("future/{}", spec.name));
-    // A gateway that gathers does not look at every reading by itself.
+    // A gateway that collects readings need not wake up for each one.
     let pause_min = Span((spec.gather.0 / 8).max(1));
     let (mut readings, mut deliveries, mut held) = (Vec::new(), Vec::new(), Vec::new());
     loop {
@@ -62,7 +62,7 @@ pub(super) async fn supply(
             floor.with_witness(|witness| witness.measured(devices[reading.machine as usize], reading.seq, sent));
         }
         trouble.pass(now, &mut readings, &mut deliveries);
-        // A silent device keeps what it would have sent.
+        // A silent device buffers what it would have sent.
         held.append(&mut deliveries);
         let silent =
             |delivery: &Delivery| machine_of(delivery).is_some_and(|at| f64::from(at) < share * devices.len() as f64);
@@ -144,7 +144,7 @@ fn machines(spec: &FleetSpec, start: Timestamp) -> Machines {
     }
 }
 
-/// In a fleet of the user's own type the machine with the same number breaks.
+/// In a fleet with a configured device type, the machine with the same number breaks.
 fn own_name(spec: &FleetSpec, device: &str) -> String {
     let digits = device.len() - device.bytes().rev().take_while(u8::is_ascii_digit).count();
     let number: u32 = device[digits..].parse().unwrap_or(1);

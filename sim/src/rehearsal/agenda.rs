@@ -1,4 +1,4 @@
-//! What a rehearsal itself is going to do, in the order of time.
+//! The actions that a rehearsal has scheduled, in time order.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,18 @@ use crate::world::core::Instant;
 pub(super) enum Todo {
     /// The fault with this number happens.
     Inject(usize),
-    /// It is over.
+    /// The fault with this number ends.
     Undo(usize),
-    /// A backup is made of the disk that this fault will take away.
+    /// A backup is made of the disk that this fault will destroy.
     BackUp(usize),
     /// A node is switched on.
     Start(usize),
     Sample,
-    /// Devices measure no more, and everything heals.
+    /// Devices stop measuring, and all faults end.
     Heal,
-    /// Nodes are stopped in good order.
+    /// Nodes begin a clean shutdown.
     Stop,
-    /// Those that have not stopped are killed.
+    /// Nodes that have not stopped are killed.
     GiveUp,
 }
 

@@ -1,4 +1,4 @@
-//! Damage to stored records. Bits that flip anywhere on a disk rarely hit one.
+//! Damages stored records directly, because random bit flips on a disk rarely hit one.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use rand::RngExt;
 const MAGIC: &[u8] = b"MPvalue\x01";
 const VALUE_BYTES_MIN: usize = 120;
 
-/// Flips a bit in a share of the values in the journal and the replicas. Returns their number.
+/// Flips a bit in a fraction of the values in the journal and the replicas. Returns their number.
 pub(super) fn flip_values(disk: &dyn Disk, share: f64, rng: &mut StdRng) -> io::Result<u64> {
     let replicas = disk.list(mesh::FOLDER)?.into_iter().map(|name| format!("{}/{name}", mesh::FOLDER));
     let mut flipped = 0;

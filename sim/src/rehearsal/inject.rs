@@ -1,4 +1,4 @@
-//! Faults as they happen, and as they end.
+//! Starts and ends faults.
 
 use millpond_actors::journal::repair::{self, Repair};
 use millpond_core::time::Span;
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// A panic strikes one of so many handlers of actors that come next.
+/// A panic hits one of this many next message handlers of actors.
 const PANIC_WITHIN: u64 = 40;
 
 impl Rehearsal {
@@ -157,13 +157,13 @@ impl Rehearsal {
         }
     }
 
-    /// The fault is over, unless another of its kind still lasts.
+    /// Ends a fault, unless another of its kind is still active.
     pub(super) fn undo(&mut self, number: usize) {
         let fault = self.injections[number].fault.clone();
         let at = fault.node().and_then(|name| self.nodes.iter().position(|node| node.name == name));
         let host = at.map_or(self.floor_host, |at| self.nodes[at].host);
         if let Fault::Partition { whom, only, .. } = &fault {
-            // The network counts who holds a link cut.
+            // The network counts the faults that cut each link.
             for (from, to) in self.parted(host, whom.as_deref(), *only) {
                 self.world.network().heal(from, to);
             }
@@ -202,7 +202,7 @@ impl Rehearsal {
         }
     }
 
-    /// From where to where nothing passes while a node is cut off.
+    /// The pairs of source and destination that a partition of a node blocks.
     fn parted(&self, host: HostId, whom: Option<&str>, only: Option<Way>) -> Vec<(HostId, HostId)> {
         let others =
             self.others(host).into_iter().filter(|other| whom.is_none_or(|name| self.world.name(*other) == name));
@@ -256,7 +256,7 @@ impl Rehearsal {
         }
         let floor = self.floor.clone();
         self.world.enter(self.floor_host, || floor.stop_measuring());
-        // A loss of power that has not struck will not: who is not on its way down stays up.
+        // Cancels power losses that have not happened yet. Nodes that are not already stopping stay up.
         let nodes = &self.nodes;
         self.downtime.retain(|at, _| nodes[*at].phase() == Phase::Stopping);
         for at in 0..self.nodes.len() {

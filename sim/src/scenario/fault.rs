@@ -1,4 +1,4 @@
-//! What befalls a site.
+//! The faults that a scenario can inject.
 
 use millpond_core::time::Span;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
@@ -12,14 +12,14 @@ pub struct Scheduled {
     pub fault: Fault,
 }
 
-/// From the beginning of the run.
+/// Times count from the beginning of the run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct When {
-    /// Once, then.
+    /// Once, at this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Range>,
-    /// Again and again, with pauses of this length.
+    /// Repeatedly, with pauses of this length.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<Range>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -32,7 +32,7 @@ pub struct When {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Fault {
-    /// The power goes; with `mid_commit` while the disk writes. Un-synced sectors are there afterwards, or not.
+    /// The power fails; with `mid_commit`, during a disk write. Unsynced sectors may or may not survive.
     PowerLoss {
         node: String,
         #[serde(default)]
@@ -40,19 +40,19 @@ pub enum Fault {
         #[serde(default = "some_seconds")]
         down: Range,
     },
-    /// The program is killed; the operating system lives on.
+    /// The process is killed, and the operating system continues.
     Kill {
         node: String,
         #[serde(default = "some_seconds")]
         down: Range,
     },
-    /// The program is stopped in good order and started again.
+    /// The process shuts down cleanly and restarts.
     Restart {
         node: String,
         #[serde(default = "some_seconds")]
         down: Range,
     },
-    /// The power goes and the disk is lost; the node comes back with a new one, or with a backup of the old one as it was so long `before`.
+    /// The power fails and the disk is lost. The node returns with a new disk, or a backup that is `before` old.
     Wipe {
         node: String,
         #[serde(default = "some_seconds")]
@@ -60,17 +60,17 @@ pub enum Fault {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<Range>,
     },
-    /// The node and its disk are lost for good. It does not return when everything else heals.
+    /// The node and its disk are lost permanently. It does not return when the other faults end.
     Destroy { node: String },
-    /// The program is stopped in good order, and before its next start one bit flips in this share of the stored values of its journal and
-    /// its replicas.
+    /// The process shuts down cleanly. Before its next start, one bit flips in this fraction of the values stored in
+    /// its journal and its replicas.
     Damage {
         node: String,
         share: f64,
         #[serde(default = "some_seconds")]
         down: Range,
     },
-    /// Nothing passes between the node and `whom` (a host by name; default: everybody).
+    /// Nothing passes between the node and `whom` (a host by name; default: all hosts).
     Partition {
         node: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -80,7 +80,7 @@ pub enum Fault {
         only: Option<Way>,
         lasts: Range,
     },
-    /// A poor link between the node and everybody.
+    /// A poor link between the node and all hosts.
     Link {
         node: String,
         #[serde(default)]
@@ -103,7 +103,7 @@ pub enum Fault {
         #[serde(default)]
         back: Range,
     },
-    /// The node's wall clock is set right.
+    /// The node's wall clock is corrected.
     ClockSetRight { node: String },
     /// The node's clocks run fast (or, negative, slow).
     ClockDrift { node: String, ppm: f64, lasts: Range },
@@ -114,21 +114,21 @@ pub enum Fault {
         bytes_per_second: Option<u64>,
         lasts: Range,
     },
-    /// Somebody else's files leave only so many bytes free.
+    /// Other programs' files leave only this many bytes free.
     FullDisk {
         node: String,
         #[serde(default)]
         leave_bytes: u64,
         lasts: Range,
     },
-    /// The disk says that it has synced, and has not.
+    /// The disk reports syncs that it has not done.
     LyingDisk { node: String, lasts: Range },
-    /// Bits of what is on disk turn over.
+    /// Bits on the disk flip.
     FlipBits { node: String, bits: u32 },
     /// The next syncs fail.
     FailingSyncs { node: String, syncs: u32 },
-    /// The object store of a node of a cloud fails a share of what it is asked for: `refused` is not done, `lied` is done and said to have
-    /// failed, `duplicate` of what is written is done a second time later; and it takes its time.
+    /// A cloud node's object store is slow and fails fractions of its operations. `refused` ones are not executed,
+    /// `lied` ones are executed but reported as failed, and `duplicate` writes are executed again later.
     PoorStore {
         node: String,
         #[serde(default)]
@@ -141,7 +141,7 @@ pub enum Fault {
         latency: Range,
         lasts: Range,
     },
-    /// An operator ends the program, repairs its journal and starts it again.
+    /// An operator stops the process, repairs its journal and restarts it.
     Repair { node: String },
     /// An actor of the node panics.
     Panic {
@@ -152,16 +152,16 @@ pub enum Fault {
     },
     /// From the next start on, the data of a device makes its shard panic: in its `gate` or in its `windows`.
     Poison { node: String, device: String, place: String },
-    /// A share of the devices sends nothing, and then everything it measured.
+    /// A fraction of the devices sends nothing, and later everything that it measured.
     Silence {
         fleet: String,
         #[serde(default = "all")]
         share: f64,
         lasts: Range,
     },
-    /// All connections of a fleet break and come back at once.
+    /// All connections of a fleet break and reconnect at once.
     ReconnectStorm { fleet: String },
-    /// A receiver of notifications answers 500.
+    /// A receiver of notifications returns 500.
     FailingReceiver { receiver: String, lasts: Range },
 }
 
@@ -206,7 +206,7 @@ impl Fault {
         }
     }
 
-    /// The word for it in a scenario.
+    /// Its name in a scenario.
     pub fn name(&self) -> &'static str {
         match self {
             Fault::PowerLoss { .. } => "power_loss",
@@ -235,7 +235,7 @@ impl Fault {
         }
     }
 
-    /// Whether it changes the world for a while, other than something that happens at once and is repaired after a while.
+    /// Whether it is a state that lasts for a while, as opposed to a single event that is repaired later.
     pub fn is_state(&self) -> bool {
         !matches!(
             self,
@@ -247,7 +247,7 @@ impl Fault {
         )
     }
 
-    /// How long it lasts, for one that does; drawn once, a range has one end.
+    /// Its duration, if it has one. Once drawn, both ends of the range are equal.
     pub fn lasts_mut(&mut self) -> Option<&mut Range> {
         match self {
             Fault::PowerLoss { down, .. }

@@ -1,16 +1,16 @@
-//! People who change what a site says: what devices should be, what they are called, rules.
+//! Operators who change a site's twins, device registry and rules.
 
 use serde::{Deserialize, Serialize};
 
 use super::range::Range;
 use millpond_core::time::Span;
 
-/// Somebody who changes one thing after the other, by HTTP, at any of some nodes.
+/// An operator who makes one change after another by HTTP, at any of the given nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OperatorSpec {
-    /// First part of the names of the devices and rules that are changed: two operators of different names change different ones. Default:
-    /// `operator`.
+    /// The prefix of the names of the changed devices and rules, so that operators with different names change
+    /// different ones. Default: `operator`.
     #[serde(default = "default_name")]
     pub name: String,
     /// Nodes of a site; each change goes to one of them.
@@ -21,7 +21,7 @@ pub struct OperatorSpec {
     /// What is changed. Default: everything.
     #[serde(default = "What::all")]
     pub changes: Vec<What>,
-    /// Devices (and rules) whose things are changed. Default: 4.
+    /// The number of devices (and rules) that are changed. Default: 4.
     #[serde(default = "default_devices")]
     pub devices: u32,
     /// Keys of each. Default: 3.
@@ -33,11 +33,11 @@ pub struct OperatorSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum What {
-    /// What a device should be.
+    /// The desired state of a device.
     Desired,
-    /// What a device says it is.
+    /// The reported state of a device.
     Reported,
-    /// What is said of a device; it has one key.
+    /// A device's entry in the registry; it has one key.
     Registry,
     /// A rule; it has one key.
     Rules,

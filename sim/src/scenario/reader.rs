@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::range::Range;
 
-/// At each of some nodes, a client that queries all readings of one device of the node's site after the other.
+/// One client at each of the given nodes, which queries all readings of each device of that node's site in turn.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReaderSpec {

@@ -1,4 +1,4 @@
-//! Definitions that somebody gives a cloud for its sites.
+//! Definition sets that an operator sends to a cloud for its sites.
 
 use std::collections::BTreeMap;
 
@@ -11,30 +11,30 @@ use super::range::Range;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RolloutSpec {
-    /// The node of the cloud that is told.
+    /// The cloud node that gets the request.
     pub node: String,
     pub at: Range,
     /// The site that gets it first. Default: the cloud chooses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<String>,
-    /// How long it is watched. Default: 30s.
+    /// How long it is monitored. Default: 30s.
     #[serde(default = "default_watch")]
     pub watch: Span,
-    /// Alerts that the first site may raise in a minute. Default: any number.
+    /// Alerts that the canary site may raise in a minute. Default: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_alert_rate: Option<f64>,
-    /// Name and text of each rule; the set is the whole of what the sites get.
+    /// Name and definition of each rule. The sites get only this set.
     pub rules: BTreeMap<String, String>,
     pub ends: Ends,
 }
 
-/// What must become of it.
+/// The expected result of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ends {
-    /// All sites work with it.
+    /// All sites use the set.
     Done,
-    /// It comes back from its first site, with a reason.
+    /// It is rolled back from its canary site, with a reason.
     Returned,
 }
 

@@ -1,4 +1,4 @@
-//! Clients that exchange messages, and come and go.
+//! Clients that exchange messages, and repeatedly disconnect and reconnect.
 
 use millpond_core::time::Span;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ pub struct SubscriberSpec {
     /// How long a subscriber stays connected. Default: 5s to 30s.
     #[serde(default = "default_connected")]
     pub connected: Range,
-    /// How long it is away after that. Default: 1s to 1m.
+    /// How long it stays disconnected after that. Default: 1s to 1m.
     #[serde(default = "default_away")]
     pub away: Range,
 }

@@ -1,11 +1,11 @@
-//! From "every thirty seconds or so" to a list of what happens when: a function of scenario and seed.
+//! Turns fault schedules into a list of faults with fixed times, as a function of scenario and seed.
 
 use rand::{RngExt, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 
 use super::{Range, Scenario, fault::Fault};
 
-/// A fault that happens: nothing in it is left to chance.
+/// One occurrence of a fault, with all random values drawn.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Injection {
     /// Nanoseconds since the beginning.
@@ -16,7 +16,7 @@ pub struct Injection {
     pub fault: Fault,
 }
 
-/// Disk operations of a commit, about: one of them is the one at which the power goes.
+/// The approximate number of disk operations in a commit. The power fails at one of them.
 const OPERATIONS: std::ops::Range<u64> = 1..30;
 
 /// In the order of time.

@@ -1,25 +1,25 @@
-//! What boxes of one site let another site have.
+//! The records that the nodes of one site share with another site.
 
 use millpond_core::{budget::BudgetSpec, record::Class};
 use serde::{Deserialize, Serialize};
 
-/// Another site with which a box exchanges records.
+/// Another site with which a node exchanges records.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TrustSpec {
     pub site: String,
-    /// What its boxes may have.
+    /// The classes that its nodes may fetch.
     pub classes: Vec<Class>,
-    /// Of which devices, as patterns. Default: all.
+    /// Patterns of the devices that are shared. Default: all.
     #[serde(default = "all_devices")]
     pub devices: Vec<String>,
-    /// Boxes of the other site from which this one fetches what it may have. Default: none.
+    /// Nodes of the other site from which this node fetches. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub from: Vec<String>,
-    /// Delivers the records of its own site, as far as they may leave, to the node of that site that is one of a cloud. Default: false.
+    /// Delivers its own site's records to that site's cloud node, as the sharing policy permits. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uplink: bool,
-    /// What the line to the cloud may be used for. Default: whatever it carries.
+    /// The bandwidth limit of the uplink. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<BudgetSpec>,
 }

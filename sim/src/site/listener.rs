@@ -1,4 +1,4 @@
-//! Who listens in a node of a cloud, so that it is known in which order the results of sites were told.
+//! Records the order in which a cloud node publishes the results of sites.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 
 use crate::evidence::{Given, GivenRecord};
 
-/// What was told, over all lives of the program.
+/// The published results, across restarts.
 #[derive(Clone, Default)]
 pub struct Listener(Arc<Mutex<Vec<Given>>>);
 
 impl Listener {
-    /// Listens to one life of the program: boots of the node, and disks that it had lost.
+    /// A consumer for one process. `boot` counts the node's boots and lost disks.
     pub fn of_boot(&self, boot: (u32, u32)) -> Arc<dyn Consumer> {
         Arc::new(OfBoot { boot, given: self.0.clone() })
     }
@@ -40,7 +40,7 @@ impl Consumer for OfBoot {
     }
 }
 
-/// In whose place a record speaks, and up to where it knew them.
+/// The journals on whose behalf a record was written, and the sequence number up to which each was known.
 fn lives_of(record: &Record) -> Vec<(crate::evidence::JournalId, u64)> {
     if record.kind != RecordKind::Panes {
         return Vec::new();

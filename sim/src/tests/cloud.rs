@@ -1,11 +1,11 @@
-//! A cloud and a site that delivers to it, and what careless changes would do to them.
+//! A cloud and a site that delivers to it, with and without planted bugs.
 
 use millpond_core::planted::{Bug, plant};
 
 use super::{Outcome, run};
 use crate::promise::Promise;
 
-/// A cloud and a site of one or two boxes; what the case needs stands in for the words in capitals.
+/// A cloud and a site of one or two nodes. Each test replaces the words in capitals.
 const CLOUD: &str = r#"
 name = "a_cloud"
 about = "A cloud and a site."
@@ -52,7 +52,7 @@ fn text(config: &str, mate: &str, faults: &str) -> String {
     CLOUD.replace("CONFIG", config).replace("MATE", mate).replace("FAULTS", faults)
 }
 
-/// Seeds until the bug is found, at most 20.
+/// Tries at most 20 seeds until the bug is found.
 fn hunt(bug: Bug, promise: Promise, text: &str) {
     let sound = run(text, 1);
     assert!(sound.report.kept(), "without the bug: {:#?}", sound.report.broken);
@@ -75,21 +75,21 @@ fn what_a_site_has_arrives_in_the_cloud() {
     assert!(counts.in_cloud > 500 && counts.given > 50 && counts.agreed > 50, "{counts:#?}");
 }
 
-/// With the first seed texts come to a node of the canary from another one, and alerts fire there, before it hears of the order; with the
-/// second one a node takes back what another one writes, because that is what the cloud had told it before the line broke; with the
-/// third one power goes when the alerts of new texts are on disk.
+/// First seed: a canary node gets definitions from a peer and fires alerts before it learns of the rollout. Second
+/// seed: a node reverts what a peer writes, because it had those definitions from the cloud before the uplink broke.
+/// Third seed: the power fails when the alerts of new definitions are on disk.
 #[test]
 fn a_canary_that_is_noisy_before_it_knows_why_loses_it() {
     super::keeps("canary_goes_bad", Promise::CanaryFirst, &[46, 30, 85]);
 }
 
-/// The disk of a box is lost while it cannot reach the cloud, and it has shown before what the cloud does not have.
+/// A node loses its disk while it cannot reach the cloud. Before that, it has reported the undelivered records.
 #[test]
 fn what_is_not_delivered_is_shown_while_the_cloud_is_away() {
     super::keeps("site_wiped", Promise::LedgerCloses, &[32]);
 }
 
-/// What a program holds in circles would fill the memory of a search.
+/// Reference cycles would fill the memory during a search.
 #[test]
 fn nothing_of_a_world_outlives_it() {
     let storm =
@@ -106,7 +106,7 @@ fn nothing_of_a_world_outlives_it() {
 
 #[test]
 fn a_receipt_before_the_commit_is_found() {
-    // The cloud's disk takes its time; what it had not written is lost on both sides.
+    // The cloud's disk is slow. Records that it had not written are lost on both sides.
     let faults = r#"
 [[fault]]
 at = "20s"
@@ -132,7 +132,7 @@ down = "3s"
 
 #[test]
 fn results_that_do_not_wait_for_what_they_were_computed_from_are_found() {
-    // South dies while nobody can reach the cloud, and north speaks for it.
+    // South dies while the cloud is unreachable, and north publishes on its behalf.
     let faults = r#"
 [[fault]]
 at = "25s"
@@ -151,17 +151,17 @@ down = "85s"
 
 #[test]
 fn forgotten_receipts_of_what_was_given_up_are_found() {
-    // What is given up while the cloud cannot be reached never gets there.
+    // Events that are deleted while the cloud is unreachable never arrive there.
     let config = ", retention = { raw = { max_bytes = 16384, max_age = \"1d\", floor_bytes = 4096 } }";
     let cut = "[[fault]]\nat = \"20s\"\nkind = \"partition\"\nnode = \"above\"\nlasts = \"90s\"";
-    // The panes of what was given up cannot be compared.
+    // The panes of deleted events cannot be compared.
     let text = text(config, "", cut).replace("watch = \"2s\"", "watch = \"2s\"\npromises = [\"ledger_closes\"]");
     hunt(Bug::ForgetDropRanges, Promise::LedgerCloses, &text);
 }
 
 #[test]
 fn a_line_of_which_only_deliveries_are_counted_is_found() {
-    // What is lost and sent again makes the difference.
+    // The retransmitted bytes make the difference.
     let budget = "uplink = true, budget = { rate = 400 }";
     let lossy = "[[fault]]\nat = \"10s\"\nkind = \"link\"\nnode = \"above\"\nloss = 0.25\nlasts = \"30m\"";
     let text = text("", "", lossy).replace("uplink = true", budget).replace("120s", "30m");
@@ -185,7 +185,7 @@ fn definitions_that_do_not_wait_for_the_first_site_are_found() {
     hunt(Bug::EverybodyIsCanary, Promise::CanaryFirst, text);
 }
 
-/// The cloud moves what is settled into its archive at once.
+/// The cloud archives final events at once.
 fn archiving(text: &str, config: &str) -> String {
     let cloud = "cloud = true\nconfig = { cloud = { archive_every = \"3s\" CONFIG } }\n";
     text.replace("cloud = true\n", &cloud.replace("CONFIG", config))
@@ -198,7 +198,7 @@ fn what_is_archived_and_asked_for_twice_is_found() {
 
 #[test]
 fn copies_that_forget_before_the_manifest_are_found() {
-    // Copies forget once a minute, and most of what the store is asked for is not done then.
+    // Replicas delete once a minute, and the object store refuses most operations at that time.
     let poor = "[[fault]]\nat = \"30s\"\nkind = \"poor_store\"\nnode = \"above\"\nrefused = 0.7\nlasts = \"80s\"";
     let text = archiving(&text("", "", poor), ", hot = \"1s\"");
     hunt(Bug::ReleaseBeforeManifest, Promise::OnceInTheLake, &text);
@@ -241,7 +241,7 @@ down = "1s"
     }
 }
 
-/// Three boxes with `replicas = 1`: of the events of one that is gone each of its mates has a part, or one of them all.
+/// Three nodes with `replicas = 1`: each peer of a failed node has a part of its events, or one peer has all.
 #[test]
 fn what_only_one_mate_of_a_lost_node_has_arrives_too() {
     let west = SOUTH.replace("south", "west").replace("\"b\"", "\"c\"");

@@ -1,4 +1,4 @@
-//! The scenarios in which devices move and definitions change find the bugs that they are there for.
+//! The scenarios in which devices move and definitions change find the bugs that they target.
 
 use millpond_core::{
     ids::Seq,

@@ -1,4 +1,4 @@
-//! Two sites exchange records: all that they may have of each other, once, and nothing else.
+//! Two sites exchange records: each gets all permitted records of the other, once, and no others.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -25,7 +25,7 @@ use crate::{
     world::{HostSpec, World, clock::EPOCH, core::HostId, disk::DiskSpec, net::LinkSpec},
 };
 
-/// Two sites of one box each, and a cut link; what the case needs stands in for `MORE`.
+/// Two sites of one node each, and a cut link. Each test replaces `MORE`.
 const SITES: &str = r#"
 name = "two_sites"
 about = "Two sites of one box each."
@@ -84,14 +84,14 @@ fn a_site_has_all_that_it_may_have_of_another_and_nothing_else() {
     assert!(of("taken_records_total").is_some_and(|records| records > 50.0), "{:#?}", last.metrics);
     assert_eq!(of("lag_records"), Some(0.0));
     assert!(outcome.report.counts.of_other_sites > 100, "{:#?}", outcome.report.counts);
-    // It knew of the cut.
+    // It detected the outage.
     let silent = oven
         .samples
         .iter()
         .filter_map(|sample| sample.metrics.get("millpond_other_site_silent_seconds{site=\"mill\"}"));
     assert!(silent.fold(0.0, |most: f64, seconds| most.max(*seconds)) > 10.0);
     assert!(of("silent_seconds").is_some_and(|seconds| seconds < 10.0));
-    // North takes nothing, though it is trusted with alerts.
+    // North fetches nothing, although it may have alerts.
     assert!(outcome.evidence.node("north").is_some_and(|north| north.others.is_empty()));
 }
 
@@ -106,7 +106,7 @@ fn a_site_that_gives_whatever_is_asked_for_is_found() {
 
 #[test]
 fn a_site_that_lacks_what_it_may_have_is_found() {
-    // The link is cut until the end, and nobody waits until the rest is there.
+    // The link is cut until the end, and the run does not wait for the remaining records.
     let text = SITES.replace("MORE", "").replace("duration = \"60s\"", "duration = \"150s\"");
     let text = text.replace("settle = \"90s\"", "settle = \"1s\"\npromises = [\"keeps_to_terms\"]");
     let report = run(&text.replace("lasts = \"25s\"", "lasts = \"200s\""), 1).report;
@@ -115,7 +115,7 @@ fn a_site_that_lacks_what_it_may_have_is_found() {
 
 #[test]
 fn who_is_not_trusted_gets_nothing() {
-    // The mill does not know the bakery: its box calls, and is turned away.
+    // The mill does not trust the bakery, so it rejects the connection of the bakery's node.
     let text = SITES.replace("MORE", "");
     let begin = text.find("[[node.trusts]]\nsite = \"bakery\"").expect("it is there");
     let end = text.find("[[node]]\nname = \"oven\"").expect("it is there");
@@ -145,7 +145,7 @@ name = "hot"
 when = { type = "threshold", metric = "temperature", op = ">", value = 80 }
 "#;
 
-/// A mill of two boxes and a bakery of one. North and the bakery's oven give each other all of the presses and fetch it.
+/// A mill of two nodes and a bakery of one. North and the bakery's oven share and fetch all records of the presses.
 struct Country {
     world: World,
     nodes: Vec<Node>,
@@ -222,7 +222,7 @@ impl Country {
         self.ask(node, "GET", path, None).unwrap_or_else(|error| panic!("{node} {path}: {error}"))
     }
 
-    /// Five readings of a device, a second apart, from the beginning of the world on.
+    /// Five readings of a device, a second apart, from the start of the simulation.
     fn publish(&mut self, node: &str, device: &str, temperature: f64) {
         let ts = |n: i64| EPOCH.as_millis() + n * 1000;
         let row = |n: i64| json!({ "device": device, "ts": ts(n), "seq": n, "temperature": temperature + n as f64 });
@@ -231,7 +231,7 @@ impl Country {
         assert_eq!(said.map(|said| said["accepted"].clone()), Ok(json!(5)));
     }
 
-    /// The values that a node knows of a device.
+    /// The values that a node returns for a device.
     fn values(&mut self, node: &str, device: &str, site: &str) -> Result<Vec<f64>, String> {
         let end = EPOCH.as_millis() + 600_000;
         let path = format!("/v1/query?device_id={device}&metric=temperature&end={end}{site}");
@@ -258,10 +258,10 @@ fn devices_of_two_sites_with_one_name_are_told_apart() {
     assert_eq!(country.values("oven", "press-1", ""), five(50.0));
     assert_eq!(country.values("north", "press-1", "&site=bakery"), five(50.0));
     assert_eq!(country.values("north", "press-1", ""), five(100.0));
-    // What south wrote came by way of north's copy; what the terms leave out did not come.
+    // South's records arrived through north's replica. Those that the sharing policy excludes did not.
     assert_eq!(country.values("oven", "press-2", "&site=mill"), five(70.0));
     assert_eq!(country.values("oven", "saw-1", "&site=mill"), Ok(Vec::new()));
-    // South takes nothing from the bakery: it asks its mate.
+    // South fetches nothing from the bakery, so it queries its peer.
     assert_eq!(country.values("south", "press-1", "&site=bakery"), five(50.0));
     assert!(country.values("oven", "press-1", "&site=smithy").is_err());
 

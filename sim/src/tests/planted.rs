@@ -1,11 +1,11 @@
-//! Each checker finds the bug that it is there for, and says nothing of the same run without it.
+//! Each checker finds its planted bug, and reports nothing for the same run without the bug.
 
 use millpond_core::planted::{Bug, plant};
 
 use super::{Outcome, run};
 use crate::promise::Promise;
 
-/// A minute and a half of a few devices; what the case needs stands in for `…`.
+/// A minute and a half of a few devices. Each test replaces `…`.
 const SHORT: &str = r#"
 name = "planted"
 about = "A short run in which a planted bug shows."
@@ -45,7 +45,7 @@ mid_commit = true
 down = ["100ms", "2s"]
 "#;
 
-/// Seeds until the bug is found, at most 200.
+/// Tries at most 200 seeds until the bug is found.
 fn hunt(bug: Bug, promises: &[Promise], config: &str, fleet: &str, faults: &str) {
     let names: Vec<&str> = promises.iter().map(|promise| promise.name()).collect();
     let text = SHORT.replace("PROMISES", &format!("promises = {names:?}"));
@@ -183,7 +183,7 @@ node = "edge"
         if !outcome.starts_with("the journal was repaired") {
             continue;
         }
-        // It came back, took what was sent afterwards, and its ledger says that something is missing.
+        // The node restarted and accepted later events, and its ledger reports missing records.
         let reader = node.reader().expect("the repaired journal opens");
         let stats = reader.stats().expect("readable");
         println!("seed {seed}: {outcome}; {:?}", node.failed_starts);

@@ -1,11 +1,11 @@
-//! Boxes of a site find each other, copy records, and go on for each other.
+//! Nodes of a site discover each other, replicate records, and fail over.
 
 use millpond_core::planted::{Bug, plant};
 
 use super::{Outcome, run};
 use crate::{evidence::NodeEvidence, promise::Promise};
 
-/// Three boxes, two fleets that turn to other boxes when theirs is gone; what befalls them stands for `FAULTS`.
+/// Three nodes, and two fleets that use other nodes when theirs is down. Each test replaces `FAULTS`.
 const SITE: &str = r#"
 name = "site"
 about = "Three boxes of a site."
@@ -74,7 +74,7 @@ fn three_boxes_become_a_site() {
     }
 }
 
-/// Nothing is broken without the bug, and with it the promise is, with one of a few seeds.
+/// Without the bug all promises hold. With it, one of a few seeds breaks `promise`.
 pub(super) fn hunt(bug: Bug, promise: Promise, text: &str) {
     let sound = run(text, 1);
     assert!(sound.report.kept(), "without the bug: {:#?}", sound.report.broken);
@@ -105,7 +105,7 @@ devices = 2
 
 #[test]
 fn a_node_that_keeps_what_a_repair_brought_to_itself_is_found() {
-    // What north wrote reaches west by way of south only, and then north is gone.
+    // North's records reach west only through south, and then north fails.
     let faults = r#"
 [[fault]]
 at = "10s"
@@ -135,7 +135,7 @@ down = "3s"
     hunt(Bug::NumbersAgainAfterRestore, Promise::NothingLost, &site("site", "", faults));
 }
 
-/// Somebody changes twins, devices and rules at north all the time.
+/// An operator continuously changes twins, devices and rules at north.
 const OPERATOR: &str = r#"
 [[operator]]
 nodes = ["north"]
@@ -145,7 +145,7 @@ changes = ["desired", "registry", "rules"]
 
 #[test]
 fn a_change_that_is_acknowledged_before_it_is_on_disk_is_found() {
-    // Nobody else has it either.
+    // No other node has it either.
     let alone = ["south", "west"].map(|whom| {
         format!(
             "[[fault]]\nat = \"5s\"\nkind = \"partition\"\nnode = \"north\"\nwhom = \"{whom}\"\nlasts = \"55s\"\n\n"
@@ -173,7 +173,7 @@ down = "1s"
 
 #[test]
 fn a_node_that_counts_its_changes_as_in_an_earlier_life_is_found() {
-    // It comes back without its disk, and sees nobody who knows what it has said before.
+    // It returns without its disk, and reaches no peer that knows its earlier records.
     let alone = ["south", "west"].map(|whom| {
         format!(
             "[[fault]]\nat = \"20s\"\nkind = \"partition\"\nnode = \"north\"\nwhom = \"{whom}\"\nlasts = \"30s\"\n\n"
@@ -229,7 +229,7 @@ down = "1s"
         let last = |node: &NodeEvidence| node.samples.last()?.metrics.get("millpond_site_links").copied();
         outcome.evidence.nodes.iter().map(|node| last(node).unwrap_or(-1.0)).collect::<Vec<_>>()
     };
-    // Nobody issues certificates: those who were linked stay so, and north is let in by nobody.
+    // No node issues certificates. Connected nodes stay connected, and all of them reject north.
     let nobody = run(&text, 1);
     assert_eq!(links(&nobody), [0.0, 1.0, 1.0]);
     assert_eq!(nobody.report.holds(Promise::NothingLost), Some(true), "{:#?}", nobody.report.broken);
@@ -262,8 +262,8 @@ fn what_is_left_out_altogether_is_taken_back() {
     super::keeps("partition_heals", Promise::PanesAgree, &[30, 39]);
 }
 
-/// With the first seed more of what the device had sent arrives at its old node between the question and the move; with the second one the old
-/// node is linked again and still counts as down; with the third one each of two nodes has a part of what the old node stored.
+/// First seed: more of the device's readings reach its old node between the query and the move. Second seed: the old
+/// node has reconnected but still counts as down. Third seed: two nodes each have a part of what the old node stored.
 #[test]
 fn a_device_is_taken_by_one_node_while_partitions_heal() {
     super::keeps("partition_heals", Promise::NothingTwice, &[97, 221, 204]);
@@ -278,13 +278,13 @@ fn boxes_find_each_other_on_the_local_network() {
     }
 }
 
-/// The store of a node is lost, and the node is back: of what it had others have copies.
+/// A node returns after losing its store. Its peers have replicas of its records.
 #[test]
 fn a_device_of_a_node_that_lost_its_store_is_known_from_copies() {
     super::keeps("node_wiped", Promise::NothingTwice, &[93, 133, 282]);
 }
 
-/// South is cut off from its devices and from north, where they go; west sees both.
+/// South is cut off from its devices and from north, to which they move. West reaches both nodes.
 #[test]
 fn a_node_that_is_linked_with_somebody_else_is_asked_through_it() {
     let cut = |whom: &str| {

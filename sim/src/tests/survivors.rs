@@ -1,4 +1,4 @@
-//! The scenarios in which a site loses nodes, links and disks keep their promises, and find the bugs that they are for.
+//! The scenarios in which a site loses nodes, links and disks keep their promises, and find the bugs that they target.
 
 use millpond_core::planted::{Bug, plant};
 

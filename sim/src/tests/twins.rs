@@ -1,4 +1,4 @@
-//! Boxes of a site that share registry, twins, commands and texts.
+//! Nodes of a site that share registry, twins, commands and definitions.
 
 use std::{
     collections::BTreeMap,
@@ -29,7 +29,7 @@ use crate::{
 const TOKEN: &str = "token";
 const BOXES: [&str; 3] = ["north", "south", "west"];
 
-/// Three boxes, and a place from which a person and a device speak to them.
+/// Three nodes, and a client host for an operator and a device.
 struct Town {
     world: World,
     nodes: Vec<Node>,
@@ -75,7 +75,7 @@ impl Town {
         self.nodes.iter().find(|node| node.name == name).expect("a box").host
     }
 
-    /// Asks a box over HTTP and lets the world run until it has answered.
+    /// Sends an HTTP request to a node and runs the simulation until it responds.
     fn ask(&mut self, node: &str, method: &'static str, path: &str, body: Option<Value>) -> Result<Value, String> {
         let answer: Arc<Mutex<Option<Result<Value, String>>>> = Arc::default();
         let client =
@@ -101,7 +101,7 @@ impl Town {
         self.ask(node, "GET", path, None).unwrap_or_else(|error| panic!("{node} {path}: {error}"))
     }
 
-    /// Lets the world run until all boxes give this for an address.
+    /// Runs the simulation until all nodes return the wanted response for a path.
     fn agree(&mut self, path: &str, wanted: impl Fn(&Result<Value, String>) -> bool) {
         let mut last = BTreeMap::new();
         for _ in 0..60 {
@@ -115,7 +115,7 @@ impl Town {
     }
 }
 
-/// A device that does what it is told: it reports its delta, and answers commands with their names.
+/// A device that reports its delta as its state, and responds to each command with the command's name.
 async fn device(env: Env, node: &str, name: &str, heard: Arc<Mutex<Vec<(String, Value)>>>) {
     let options = Options {
         host: node.to_owned(),
@@ -163,7 +163,7 @@ fn three_boxes_share_a_twin() {
             && known["home"] == "north"
             && known["last_seen"].is_i64()
     });
-    // What somebody says elsewhere reaches the device where it is, and what it reports reaches everybody.
+    // A change at another node reaches the device at its home node, and its reported state reaches all nodes.
     let said =
         town.ask("south", "PATCH", "/v1/devices/press/twin/desired", Some(json!({"speed": 5, "net": {"ip": "a"}})));
     assert_eq!(said.expect("accepted")["desired"]["speed"], 5);
@@ -172,7 +172,7 @@ fn three_boxes_share_a_twin() {
             .as_ref()
             .is_ok_and(|twin| twin["reported"] == json!({"speed": 5, "net": {"ip": "a"}}) && twin["delta"] == json!({}))
     });
-    // A command goes to where the device is, and its outcome can be had anywhere.
+    // A command goes to the device's home node, and every node returns its outcome.
     let given = town.ask("west", "POST", "/v1/devices/press/commands", Some(json!({"id": "7", "name": "stop"})));
     assert_eq!(given.expect("accepted")["id"], "7");
     town.agree("/v1/devices/press/commands/7", |answer| {
@@ -182,13 +182,13 @@ fn three_boxes_share_a_twin() {
     });
     let commands = heard.lock().iter().filter(|(topic, _)| topic.ends_with("/commands/7")).count();
     assert_eq!(commands, 1);
-    // Texts are judged, and the same everywhere.
+    // Definitions are validated, and are the same on all nodes.
     let rule = "when = { type = \"threshold\", metric = \"t\", op = \">\", value = 9.0 }";
     let put = town.ask("west", "PUT", "/v1/site/texts/rules/hot", Some(rule.into())).expect("accepted");
     town.agree("/v1/site/texts/rules", |answer| answer.as_ref().is_ok_and(|texts| texts["head"] == put["head"]));
     let refused = town.ask("west", "PUT", "/v1/site/texts/rules/hot", Some("when = 1".into()));
     assert!(refused.as_ref().is_err_and(|error| error.contains("400")), "{refused:?}");
-    // All of it outlives the power.
+    // All of it survives a power loss.
     for at in 0..town.nodes.len() {
         let host = town.nodes[at].host;
         town.world.power_off(host);
@@ -213,7 +213,7 @@ fn a_change_is_made_a_quarter_of_a_second_after_its_edit_whenever_that_is() {
         let edit = json!({ "speed": speed });
         town.ask("north", "PATCH", "/v1/devices/press/twin/desired", Some(edit)).expect("accepted");
         let took = Span((town.world.now().0 - asked.0) as i64);
-        // Whoever asks looks every 50 ms.
+        // The client polls every 50 ms.
         assert!((Span::from_millis(250)..=Span::from_millis(300)).contains(&took), "{speed}: {took}");
         town.run(Span::from_millis(17));
     }
@@ -234,7 +234,7 @@ fn a_command_waits_for_its_device_and_follows_it() {
     assert_eq!(open["commands"].as_array().map(Vec::len), Some(2));
     town.run(Span::from_secs(10));
     assert_eq!(town.get("north", "/v1/devices/press/commands/late")["status"], "expired");
-    // It turns up elsewhere.
+    // The device connects to another node.
     let heard = Arc::new(Mutex::new(Vec::new()));
     let (env, seen) = (town.env.clone(), heard.clone());
     town.world.enter(town.outside, || env.clone().spawn(async move { device(env, "west", "press", seen).await }));
@@ -247,8 +247,8 @@ fn a_command_waits_for_its_device_and_follows_it() {
     assert_eq!(commands, ["devices/press/commands/waits"]);
 }
 
-/// One box is cut off; a device is deleted at another, and long after changed at the one that knows nothing of it. Whether the device stays
-/// deleted everywhere.
+/// One node is cut off. A device is deleted at another node, and much later changed at the isolated one. Returns
+/// whether the device stays deleted everywhere.
 fn absence(seed: u64) -> bool {
     let mut town = Town::new(seed);
     town.ask("north", "PUT", "/v1/devices/press", Some(json!({"type": "press"}))).expect("registered");
@@ -261,7 +261,7 @@ fn absence(seed: u64) -> bool {
     town.run(Span::from_secs(60));
     town.ask("north", "DELETE", "/v1/devices/press", None).expect("deleted");
     town.run(Span::from_secs(60));
-    // Long after, and knowing nothing of it.
+    // Much later, at the node that has not learned of the deletion.
     town.ask("south", "PUT", "/v1/devices/press", Some(json!({"type": "oven"})))
         .expect("it is there for all that south knows");
     town.ask("south", "PATCH", "/v1/devices/press/twin/desired", Some(json!({"speed": 1}))).expect("here too");

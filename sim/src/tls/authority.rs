@@ -16,7 +16,7 @@ use millpond_proto::sites::policy::SharingPolicy;
 
 use crate::world::{clock::EPOCH, core::seed_of};
 
-/// Issues the certificates of a simulated site, on the day on which worlds begin.
+/// Issues the certificates of a simulated site, on the day on which simulations begin.
 pub struct Authority {
     seed: u64,
     authority: identity::Authority,
@@ -33,20 +33,20 @@ impl Authority {
         Authority { seed, authority: identity::Authority::found(site, &key, EPOCH) }
     }
 
-    /// The site as another one trusts it.
+    /// The trust entry that another site has for this one.
     pub fn trusted(&self, terms: SharingPolicy, addresses: Vec<String>) -> Trusted {
         let authority = self.authority.certificate().clone();
         let site = self.node("anybody").site.clone();
         Trusted { site, authority, terms, addresses, take: Class::ALL.to_vec(), uplink: Vec::new(), budget: None }
     }
 
-    /// Certificates are valid for so long.
+    /// Certificates are valid for this long.
     #[must_use]
     pub fn with_validity(self, valid: Span) -> Authority {
         Authority { authority: self.authority.with_validity(valid), ..self }
     }
 
-    /// Who `name` is, by this authority. The same name gets the same origin, key and certificate each time.
+    /// Issues the identity of `name`. The same name gets the same origin, key and certificate each time.
     pub fn issue(&self, name: &str) -> Identity {
         self.node(name).tls()
     }
@@ -56,13 +56,13 @@ impl Authority {
         self.node_as(self.origin(name), name)
     }
 
-    /// The same as files on the box.
+    /// The same, as files for the node's disk.
     pub fn papers(&self, name: &str) -> Arc<Papers> {
         let key = Key::new(seed_of(self.seed, &format!("certificate/{name}")));
         Arc::new(Papers { key, identity: self.node(name), founds: None })
     }
 
-    /// Those of the box where the site of these nodes was founded: it issues their certificates from now on.
+    /// The files of the node that founded the site of these nodes. It issues their certificates from now on.
     pub fn founding_papers<'a>(&self, name: &str, members: impl Iterator<Item = &'a str>) -> Arc<Papers> {
         let key = |name: &str| Key::new(seed_of(self.seed, name));
         let member = |name: &str| {
@@ -80,10 +80,10 @@ impl Authority {
         Origin(origin)
     }
 
-    /// A certificate by which `name` is `origin`, its own or that of somebody else.
+    /// A certificate that gives `name` this `origin`, which may be that of another node.
     ///
     /// # Panics
-    /// Never: what an authority issues is sound.
+    /// Never: an authority issues only valid certificates.
     pub fn node_as(&self, origin: Origin, name: &str) -> Arc<NodeIdentity> {
         let key = Key::new(seed_of(self.seed, &format!("certificate/{name}")));
         let order = Order { origin, node: name, public_key: key.public(), now: EPOCH };
@@ -94,20 +94,20 @@ impl Authority {
     }
 }
 
-/// What makes a box one of a site: a key, a certificate for it, and the authority's.
+/// The credentials of a site's node: a key, its certificate, and the authority's certificate.
 #[derive(Debug)]
 pub struct Papers {
     key: Key,
     identity: Arc<NodeIdentity>,
-    /// Where the site was founded: the authority's key, and whom it has certified.
+    /// Only on the founder: the authority's key, and the nodes that it has certified.
     founds: Option<(Key, BTreeMap<Origin, Member>)>,
 }
 
 impl Papers {
-    /// Enrols a box that has none; one that has lost its disk comes back as the same node with another store.
+    /// Enrolls a node without credentials. One that has lost its disk returns as the same node with a new store.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When a disk operation fails.
     pub fn install(&self, disk: &dyn Disk, lost_disks: u32) -> Result<(), IdentityError> {
         if NodeIdentity::load(disk).is_ok_and(|there| there.is_some()) {
             return Ok(());

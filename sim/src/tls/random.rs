@@ -35,7 +35,7 @@ impl SecureRandom for Random {
     }
 }
 
-/// X25519 as everywhere, with keys from the stream.
+/// Standard X25519, with keys from the stream.
 #[derive(Debug)]
 pub(super) struct SeededX25519(pub Random);
 

@@ -1,4 +1,4 @@
-//! QUIC over a bad network: what it carries is whole, and the run is a function of the seed.
+//! QUIC over a bad network: the data arrives intact, and the run is a function of the seed.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -91,7 +91,7 @@ async fn endpoint(env: &Env, identity: &Identity, port: u16) -> Endpoint {
     endpoint
 }
 
-/// Echoes streams, and remembers what else comes.
+/// Echoes streams, and records all other input.
 async fn serve(env: Env, identity: Identity, seen: Shared) {
     let endpoint = endpoint(&env, &identity, 4433).await;
     while let Some(incoming) = endpoint.accept().await {
@@ -157,7 +157,7 @@ async fn call(env: Env, identity: Identity, seen: Shared) {
     seen.lock().closed = Some(closed.to_string());
 }
 
-/// Transfers with a partition in the middle, an hour of silence, a question, and the power of the server goes.
+/// Transfers across a partition, an hour of silence, a request, and then a power loss of the server.
 fn talk(seed: u64) -> (Seen, u64) {
     let mut world = world(seed);
     let authority = Authority::new(seed);
@@ -195,7 +195,7 @@ fn quic_carries_everything_over_a_bad_network_and_a_run_is_a_function_of_its_see
     assert_ne!(talk(2).1, hash);
 }
 
-/// Reports how its connection ends, on which it always has something to send.
+/// Keeps sending on a connection, and reports how the connection ends.
 async fn chatter(env: Env, identity: Identity, seen: Shared) {
     let endpoint = endpoint(&env, &identity, 0).await;
     let connection = endpoint.connect("10.0.0.1:4433".parse().unwrap(), "server").unwrap().await.unwrap();
@@ -233,7 +233,7 @@ fn who_has_no_certificate_of_the_authority_is_not_let_in() {
     let result = Arc::new(Mutex::new(None));
     let (server, client) = (world.boot(SERVER), world.boot(CLIENT));
     world.enter(SERVER, || server.clone().spawn(serve(server, ours.issue("server"), Shared::default())));
-    // It believes our authority, but shows what another one has issued.
+    // It trusts our authority, but presents a certificate from another one.
     let identity = Identity { roots: ours.issue("x").roots, ..theirs.issue("client") };
     let tell = result.clone();
     world.enter(CLIENT, || {

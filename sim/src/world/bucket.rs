@@ -1,12 +1,12 @@
-//! An object store: a machine of its own, which keeps what was stored there whatever becomes of the programs that use it.
+//! An object store: a separate host that keeps its objects whatever happens to the programs that use it.
 //!
 //! ```text
-//!   program ── request ──► effect ── answer ──► program
-//!              (lost when the link is cut)       (lost likewise; the program waits, and gives up)
+//!   program ── request ──► effect ── response ──► program
+//!              (lost when the link is cut)       (lost likewise; the program times out)
 //! ```
 //!
-//! A request takes effect when it arrives, all at once, as in stores that are strongly consistent. A program that ended meanwhile does not
-//! know whether it did: its request is on the way, or it never left. What the store says need not be what it did ([`StoreSpec`]).
+//! A request takes effect atomically when it arrives, as in a strongly consistent store. If its program ends first, it
+//! may be in flight or may never have been sent. The response may differ from the effect ([`StoreSpec`]).
 
 mod client;
 mod objects;
@@ -29,44 +29,44 @@ use super::{
     net::Network,
 };
 
-/// How a store behaves. Shares are of operations.
+/// How a store behaves. Rates are fractions of all operations.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct StoreSpec {
-    /// Not done, and said to have failed.
+    /// Not executed, and reported as failed.
     pub refused: f64,
-    /// Done, and said to have failed.
+    /// Executed, but reported as failed.
     pub lied: f64,
-    /// Writes that are done a second time, later. The answer may be that of either time.
+    /// Writes that are executed again later. The response may be that of either execution.
     pub duplicate: f64,
-    /// From the request to its effect, and from there to the answer.
+    /// From the request to its effect, and from there to the response.
     pub latency: (Span, Span),
 }
 
 impl StoreSpec {
-    /// A store on a good day.
+    /// A store without faults.
     pub const CALM: StoreSpec =
         StoreSpec { refused: 0.0, lied: 0.0, duplicate: 0.0, latency: (Span(1_000_000), Span(20_000_000)) };
 }
 
-/// What became of operations.
+/// Counts of operations by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreStats {
     pub operations: u64,
     pub refused: u64,
     pub lied: u64,
     pub duplicated: u64,
-    /// The program that asked gave up waiting.
+    /// The client timed out.
     pub unanswered: u64,
 }
 
 impl StoreStats {
-    /// Operations that were said to have failed, or of which nobody heard.
+    /// Operations that were reported as failed or got no response.
     pub fn failures(&self) -> u64 {
         self.refused + self.lied + self.unanswered
     }
 }
 
-/// The store as its world sees it. Cheap to clone.
+/// The world's handle of the store. Cheap to clone.
 #[derive(Clone)]
 pub struct Bucket(Arc<Shared>);
 
@@ -84,14 +84,14 @@ struct State {
     rng: StdRng,
 }
 
-/// What will become of an operation.
+/// The outcome drawn for an operation.
 struct Fate {
-    /// Nanoseconds until it takes effect, each time.
+    /// Nanoseconds until each execution.
     arrives: Vec<u64>,
-    /// Which time it is that is answered, and how long that takes.
+    /// The execution that gets the response, and the latency of that response.
     answers: (usize, u64),
     outcome: Outcome,
-    /// Should the program end before it takes effect: it never left.
+    /// If the program ends before the operation takes effect, the request was never sent.
     stays: bool,
 }
 
@@ -114,12 +114,12 @@ impl Bucket {
         self.0.host
     }
 
-    /// The store as one boot of a host uses it.
+    /// A client of the store for one boot of a host.
     pub fn client(&self, env: Env, place: Place) -> Arc<dyn ObjectStore> {
         Arc::new(Client::new(self.clone(), Some((env, place))))
     }
 
-    /// The store for who looks at it from outside of the world: nothing takes time, and nothing fails.
+    /// A client for use outside the simulation: nothing takes time, and nothing fails.
     pub fn at_rest(&self) -> Arc<dyn ObjectStore> {
         Arc::new(Client::new(self.clone(), None))
     }
@@ -136,7 +136,7 @@ impl Bucket {
         self.0.state.lock()
     }
 
-    /// Sends an operation on its way. `answer` runs at `place` when the answer is there, which may be never.
+    /// Sends an operation. `answer` runs at `place` when the response arrives, which may be never.
     fn send<T: Send + 'static>(
         &self,
         place: Place,
@@ -222,7 +222,7 @@ fn broken(why: &'static str) -> Error {
     Error::Generic { store: "bucket", source: why.into() }
 }
 
-/// Runs what waits for nothing of the world, as what reads a store [at rest](Bucket::at_rest) does.
+/// Runs a future that waits for no simulated event, such as a read of a store [at rest](Bucket::at_rest).
 pub fn at_once<T>(future: impl Future<Output = T>) -> T {
     let (mut future, mut cx) = (std::pin::pin!(future), Context::from_waker(Waker::noop()));
     loop {

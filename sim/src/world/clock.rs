@@ -1,4 +1,4 @@
-//! Clocks of hosts: each has its own offset, drift and jumps. Timers ring by the host's own idea of time.
+//! Clocks of hosts: each has its own offset, drift and jumps. Timers fire by the host's own clock.
 
 use std::{
     future::Future,
@@ -19,13 +19,13 @@ use super::core::{Act, Core, Instant, Place};
 /// True time of the world's first nanosecond: 2026-11-20 08:15:00 UTC.
 pub const EPOCH: Timestamp = Timestamp(1_795_162_500_000_000_000);
 
-/// How a host's clock errs. It outlives the host's boots, as the clock chip does.
+/// The error of a host's clock. It persists across boots, as in a clock chip.
 #[derive(Debug)]
 pub struct Drifting {
     line: Mutex<Line>,
 }
 
-/// Local time as a straight line since the last change.
+/// Local time as a linear function since the last change.
 #[derive(Clone, Copy, Debug)]
 struct Line {
     since: Instant,
@@ -59,7 +59,7 @@ impl Drifting {
         line.wall = line.wall.saturating_add(by.0);
     }
 
-    /// The wall clock shows true time again, and drifts no more than before.
+    /// Sets the wall clock to true time. Its drift is unchanged.
     pub fn set_right(&self, now: Instant) {
         let mut line = self.line();
         *line = line.at(now);
@@ -72,7 +72,7 @@ impl Drifting {
         line.ppm = ppm;
     }
 
-    /// How far the wall clock is from the truth.
+    /// How far the wall clock is from true time.
     pub fn error(&self, now: Instant) -> Span {
         Span(self.line().at(now).wall.saturating_sub(EPOCH.0.saturating_add(now.0 as i64)))
     }
@@ -82,7 +82,7 @@ impl Drifting {
         (Mono(line.mono), Timestamp(line.wall))
     }
 
-    /// When the host's monotonic clock will show `mono`, by its present speed.
+    /// When the host's monotonic clock will show `mono`, at its current rate.
     fn instant_of(&self, mono: Mono) -> Instant {
         let line = *self.line();
         let local = mono.0.saturating_sub(line.mono);
@@ -100,7 +100,7 @@ pub struct HostClock {
     core: Arc<Core>,
     place: Place,
     drifting: Arc<Drifting>,
-    /// Blocking work runs at the end of the time that it takes; while it runs, the clock shows that much less.
+    /// Blocking work runs at the end of its simulated duration. While it runs, the clock is behind by this much.
     behind: Arc<AtomicU64>,
 }
 
@@ -145,17 +145,17 @@ pub struct Alarm {
     drifting: Arc<Drifting>,
     at: Mono,
     waker: Mutex<Option<Waker>>,
-    /// Its future is gone.
+    /// Its future was dropped.
     over: AtomicBool,
 }
 
 impl Alarm {
-    /// Whether anybody still waits for it.
+    /// Whether no task waits for it any more.
     pub(crate) fn is_over(&self) -> bool {
         self.over.load(Ordering::Relaxed)
     }
 
-    /// The heap says that it is time; the host's clock may differ by now.
+    /// The timer is due in the heap, but the host's clock may have changed since it was set.
     pub(crate) fn ring(self: &Arc<Alarm>) {
         if self.is_due() {
             if let Some(waker) = self.waker().take() {

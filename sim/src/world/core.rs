@@ -1,4 +1,4 @@
-//! What everything in the world shares: the time, the heap of what will happen, randomness and the trace.
+//! The state that the whole world shares: the time, the heap of future events, randomness and the trace.
 
 use std::{
     cmp::{Ordering, Reverse},
@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{clock::Alarm, trace::Tracer};
 
-/// Nanoseconds since the world began. Nodes never see it: their clocks lie.
+/// Nanoseconds since the world began. Nodes never see it: they have their own inexact clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Instant(pub u64);
 
@@ -22,19 +22,19 @@ impl Instant {
     }
 }
 
-/// A machine in the world: a box, or the floor with its devices.
+/// A machine in the world: a node, or the floor with its devices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(pub u32);
 
-/// A host between two failures of its power. What was meant for an earlier boot never reaches a later one.
+/// One boot of a host. An event for an earlier boot never reaches a later one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
     pub host: HostId,
     pub boot: u32,
 }
 
-/// The heap is ordered by (time, tie, sequence). Ties are drawn: what happens at the same nanosecond has no natural order, so
-/// whoever needs one (a stream of bytes) keeps it by itself.
+/// The heap is ordered by (time, tie, sequence). Ties are random, because events in the same nanosecond have no natural
+/// order. Code that needs one, such as a byte stream, maintains it itself.
 pub struct Core {
     seed: u64,
     state: Mutex<State>,
@@ -47,7 +47,7 @@ struct State {
     heap: BinaryHeap<Reverse<Item>>,
     ties: StdRng,
     yields: StdRng,
-    /// How likely a handler lets others go first.
+    /// The probability that a handler yields to other tasks.
     yield_share: f64,
     /// Boot number of each host that is up.
     live: Vec<Option<u32>>,
@@ -63,14 +63,14 @@ struct Item {
     act: Act,
 }
 
-/// What happens.
+/// The action of an event.
 pub(crate) enum Act {
-    /// A timer of a node; nobody may be waiting for it any more.
+    /// A timer of a node, which may have been canceled.
     Ring(Arc<Alarm>),
     Run(Box<dyn FnOnce() + Send>),
 }
 
-/// Something that is due: run `act` in the runtime of `to`.
+/// An event that is due: `act` must run in the runtime of `to`.
 pub(crate) struct Due {
     pub to: Option<Place>,
     pub kind: &'static str,
@@ -108,8 +108,8 @@ impl Core {
         self.seed
     }
 
-    /// Has `act` run at `at` in the runtime of `to`, which is then driven until it is idle; without `to` it runs outside of all
-    /// nodes. It is forgotten when that boot of the host is over by then.
+    /// Schedules `act` for `at` in the runtime of `to`, which is then driven until it is idle. Without `to`, it runs
+    /// outside all nodes. It is dropped if that boot of the host has ended by then.
     pub fn schedule(&self, at: Instant, to: Option<Place>, kind: &'static str, act: impl FnOnce() + Send + 'static) {
         self.push(at, to, kind, Act::Run(Box::new(act)));
     }
@@ -122,13 +122,13 @@ impl Core {
         state.heap.push(Reverse(Item { at, tie, seq, to, kind, act }));
     }
 
-    /// Tells the trace what happened at a host. Everything told goes into the hash of the run.
+    /// Records an event of a host in the trace. Every recorded event goes into the hash of the run.
     pub fn note(&self, host: HostId, kind: &'static str, detail: &[u8]) {
         let now = self.now();
         self.tracer().note(now, host, kind, detail);
     }
 
-    /// The lock is not to be held while the world moves.
+    /// The lock must not be held while the world advances.
     pub fn tracer(&self) -> MutexGuard<'_, Tracer> {
         self.tracer.lock()
     }
@@ -153,12 +153,12 @@ impl Core {
         share > 0.0 && state.yields.random_bool(share)
     }
 
-    /// When the next thing happens.
+    /// The time of the next event.
     pub(crate) fn peek(&self) -> Option<Instant> {
         self.state().heap.peek().map(|Reverse(item)| item.at)
     }
 
-    /// Takes what happens next, if that is until `until`, and moves the time there.
+    /// Pops the next event, if it is due by `until`, and advances the time to it.
     pub(crate) fn pop(&self, until: Instant) -> Option<Due> {
         let mut state = self.state();
         if state.heap.peek()?.0.at > until {
@@ -170,13 +170,13 @@ impl Core {
         Some(Due { to: item.to, kind: item.kind, act: item.act })
     }
 
-    /// Nothing happens until `at`.
+    /// Advances the time to `at`. No event is due before it.
     pub(crate) fn skip_to(&self, at: Instant) {
         let mut state = self.state();
         state.now = state.now.max(at);
     }
 
-    /// The world is over: what would have happened is dropped, and with it whatever it kept alive.
+    /// Ends the world: drops all pending events, and everything that they kept alive.
     pub(crate) fn end(&self) {
         loop {
             let heap = std::mem::take(&mut self.state().heap);
@@ -186,7 +186,7 @@ impl Core {
         }
     }
 
-    /// How much has happened so far.
+    /// The number of events so far.
     pub fn happened(&self) -> u64 {
         self.state().happened
     }
@@ -196,7 +196,7 @@ impl Core {
     }
 }
 
-/// The seed of the stream for `purpose`: streams of different purposes have nothing to do with each other.
+/// The seed of the stream for `purpose`: streams of different purposes are independent.
 pub(crate) fn seed_of(seed: u64, purpose: &str) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&seed.to_le_bytes()).update(purpose.as_bytes());

@@ -1,30 +1,30 @@
-//! The disk of one host: files in memory that forget what was not synced when the power goes.
+//! The disk of one host: files in memory that may lose unsynced writes when the power fails.
 //!
 //! # The model
-//! A write lands in memory, the page cache of an operating system, and readers see it at once. From there the system and the disk
-//! write it back when they like and in any order, 512 bytes (a sector) at a time; a sector is never half written. A sync returns
-//! when everything written before is on the medium. So when the power goes,
-//! - what a sync has covered is there, whole;
-//! - each sector written since then holds one of the contents that it had since then, its content at the last sync included: a write
-//!   was kept, lost, or torn. Sectors decide for themselves, so a later write may be there while an earlier one is not;
-//! - of changes of the file's length a beginning has happened, the rest has not: a file system journals them in order. Cutting a file
-//!   is such a change, and what it cut off is gone exactly when it has happened;
+//! A write goes to memory (the page cache), and readers see it at once. The system and the disk write it back at any
+//! time and in any order, in sectors of 512 bytes. A sector is never half written. A sync returns when all earlier
+//! writes are on the medium. So when the power fails,
+//! - everything that a sync has covered is intact;
+//! - each sector written since then holds one of its contents from the last sync on: a write was kept, lost or torn.
+//!   Sectors are independent, so a later write may survive while an earlier one is lost;
+//! - only a prefix of the changes of the file's length has happened, because a file system journals them in order.
+//!   Truncation is such a change, and the truncated data is lost exactly if it has happened;
 //! - replacing, moving, creating and removing whole files have happened when they returned.
 //!
-//! Each file has one image, what readers see. A write never changes a page of 4 KiB but puts another in its place, and the page
-//! replaced goes to a log of what can be undone; a sync forgets the log. So neither costs more than the bytes written, and a page is
-//! copied once. Losing power walks the log backwards and puts back what was lost.
+//! Each file has one image, which readers see. A write never modifies a page of 4 KiB. It replaces the page and puts
+//! the old one into an undo log, which a sync clears. So neither costs more than the bytes written, and a page is
+//! copied once. A power loss walks the log backwards and undoes the lost writes.
 //!
-//! Changing the length of a file gives it no space. A write into such a hole needs some, and on a full disk fails.
+//! Extending a file allocates no space. A write into such a hole needs space, and fails on a full disk.
 //!
-//! The log is bounded ([`log::OLD_PAGES_MAX`]): past it the oldest writes count as written back, as they would be by a system that
-//! does not keep dirty pages for ever, or by a disk that lies and whose cache is finite.
+//! The log is limited ([`log::OLD_PAGES_MAX`]). Beyond that, the oldest writes count as written back, as on a system
+//! that does not keep dirty pages forever, or on a disk that ignores syncs and has a finite cache.
 //!
-//! # What must stay true
-//! 1. What a sync that said yes has covered survives, unless the disk lies ([`Disk::set_lies`]) or rots ([`Disk::flip_bits`]).
-//! 2. Handles of one boot reach nothing in another, and nothing after [`Disk::freeze`] or after the power was lost.
-//! 3. Tearing, times and rot are drawn from streams of their own: a longer sync does not change what a power loss tears.
-//! 4. An operation takes time only within a job, and reading a file from outside ([`Disk::snapshot`]) costs and changes nothing.
+//! # Invariants
+//! 1. Synced data survives, unless the disk ignores syncs ([`Disk::set_lies`]) or flips bits ([`Disk::flip_bits`]).
+//! 2. Handles of one boot fail in another boot, after [`Disk::freeze`], and after a power loss.
+//! 3. Tearing, times and bit flips have separate random streams: a longer sync does not change what is torn.
+//! 4. An operation takes time only within a job. Reading from outside ([`Disk::snapshot`]) has no cost or effect.
 
 mod boot;
 mod file;
@@ -51,12 +51,12 @@ pub use self::state::Backup;
 use self::{boot::Boot, state::State, view::View};
 use super::core::{Core, HostId};
 
-/// A disk, before it is there.
+/// The specification of a disk.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DiskSpec {
     /// Bytes of the file system.
     pub size: u64,
-    /// The shortest and the longest time of a sync; each between them is equally likely.
+    /// The shortest and the longest time of a sync. Times between them are uniformly distributed.
     pub sync: (Span, Span),
     /// How fast bytes are read and written.
     pub bytes_per_second: u64,
@@ -78,24 +78,24 @@ impl Default for DiskSpec {
     }
 }
 
-/// What a disk has been through.
+/// Statistics of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DiskStats {
     /// Writes to block devices and of whole files.
     pub writes: u64,
     pub syncs: u64,
     pub bytes_written: u64,
-    /// Bytes of pages that hold space, now and at most.
+    /// Bytes of allocated pages, now and at the peak.
     pub used: u64,
     pub peak_used: u64,
     pub power_losses: u64,
-    /// Those that found un-synced writes.
+    /// Power losses with unsynced writes.
     pub power_losses_mid_commit: u64,
-    /// Those in which some of the sectors of one write were lost, but not all.
+    /// Power losses in which some of the sectors of one write were lost, but not all.
     pub torn: u64,
-    /// Contents of sectors that a power loss has taken away.
+    /// Contents of sectors that were lost in a power loss.
     pub sectors_lost: u64,
-    /// Sectors whose un-synced content outlived a power loss.
+    /// Sectors whose unsynced content survived a power loss.
     pub sectors_kept: u64,
     /// How often there was no space left.
     pub full: u64,
@@ -126,20 +126,20 @@ impl Disk {
         Arc::new(Boot::new(self.clone(), epoch))
     }
 
-    /// Everything that this boot has of the disk fails from now on.
+    /// All disk operations of this boot fail from now on.
     pub fn freeze(&self) {
         self.lock().freeze();
     }
 
-    /// The power is gone: un-synced writes are kept, lost or torn.
+    /// Cuts the power: unsynced writes are kept, lost or torn.
     pub fn power_off(&self) {
         let mut state = self.lock();
         let tally = state.power_off();
         self.note("disk power off", [tally.kept, tally.lost, u64::from(tally.torn), tally.ops]);
     }
 
-    /// The program has ended and its system lives on, which writes back what was not synced. When the power was lost before
-    /// ([`Disk::die_in`]) this is [`Disk::power_off`].
+    /// The process has ended, and the operating system writes back the unsynced data. If the power was lost before
+    /// ([`Disk::die_in`]), this is [`Disk::power_off`].
     pub fn close(&self) {
         if self.is_dead() {
             return self.power_off();
@@ -147,25 +147,25 @@ impl Disk {
         self.lock().close();
     }
 
-    /// How long the next job may take, in nanoseconds: most are one commit, and that is one sync.
+    /// The expected duration of the next job, in nanoseconds. Most jobs are one commit, which is one sync.
     pub fn foresee(&self) -> u64 {
         self.lock().draw_sync()
     }
 
-    /// From now on operations take time, until [`Disk::end_job`]. `behind` is what is left of `foreseen` at each moment: the job runs
-    /// at the end of the time foreseen for it, so its clock is behind by what it has not spent yet.
+    /// Operations take time from now until [`Disk::end_job`]. `behind` holds the unspent part of `foreseen`: the job
+    /// runs at the end of its expected duration, so its clock is behind by the time that it has not spent yet.
     pub fn begin_job(&self, behind: Arc<AtomicU64>, foreseen: u64) {
         self.lock().meter.begin(behind, foreseen);
     }
 
-    /// Returns what the job has spent, in nanoseconds.
+    /// Returns the time that the job has spent, in nanoseconds.
     pub fn end_job(&self) -> u64 {
         self.lock().meter.end()
     }
 
-    /// The power is lost during the `operations`-th operation from now (from 1) that changes anything, or at once with 0. That
-    /// operation may have happened, or in part; the next call finds a dead disk, whose host somebody has to switch off. It holds
-    /// across boots, until the power is lost.
+    /// Schedules a power loss during the `operations`-th modifying operation from now (from 1), or at once with 0. That
+    /// operation may take effect fully or in part. The next call finds a dead disk, and the caller must power off its
+    /// host. The countdown continues across boots, until the power is lost.
     pub fn die_in(&self, operations: u64) {
         self.lock().die_in(operations);
     }
@@ -175,7 +175,7 @@ impl Disk {
         self.lock().dead
     }
 
-    /// Whether a power loss now would find un-synced writes.
+    /// Whether a power loss now would find unsynced writes.
     pub fn is_mid_commit(&self) -> bool {
         self.lock().unsynced() > 0
     }
@@ -188,29 +188,29 @@ impl Disk {
         self.lock().spec.bytes_per_second = bytes;
     }
 
-    /// So many bytes of the file system are somebody else's.
+    /// Other programs use this many bytes of the file system.
     pub fn set_fill(&self, bytes: u64) {
         self.lock().fill = bytes;
     }
 
-    /// Somebody else takes all but `bytes` of what is free now.
+    /// Other programs fill all but `bytes` of the free space.
     pub fn free_leave(&self, bytes: u64) {
         let mut state = self.lock();
         state.fill = state.spec.size.saturating_sub(state.used()).saturating_sub(bytes);
     }
 
-    /// While set, syncs of block devices say yes and make nothing durable.
+    /// While set, syncs of block devices succeed but make nothing durable.
     pub fn set_lies(&self, lies: bool) {
         self.lock().lies = lies;
     }
 
-    /// The next `count` syncs fail. As Linux does it: what could not be written counts as written from then on, readers see it, and
-    /// it is gone after a power loss, unless it is written once more.
+    /// The next `count` syncs fail. As on Linux, the affected data then counts as written and readers see it, but a
+    /// power loss removes it unless it is written again.
     pub fn fail_syncs(&self, count: u32) {
         self.lock().failing_syncs = count;
     }
 
-    /// Turns random bits over in pages without un-synced writes, and returns how many: fewer than `count` only when there is no page.
+    /// Flips random bits in pages without unsynced writes. Returns their number: `count`, unless there is no page.
     pub fn flip_bits(&self, count: u32) -> u32 {
         let flips = self.lock().flip_bits(count);
         for (inode, bit) in &flips {
@@ -219,7 +219,7 @@ impl Disk {
         flips.len() as u32
     }
 
-    /// Another, empty disk. The boot that is running loses it.
+    /// Replaces the disk by an empty one. The running boot loses access.
     pub fn wipe(&self) {
         self.lock().wipe();
         self.note("disk wiped", [0; 4]);
@@ -246,7 +246,7 @@ impl Disk {
         self.lock().free()
     }
 
-    /// What a reader of the file sees now, un-synced writes included, as a device of its own: writing to it changes nothing here.
+    /// A separate device with the file's current content, including unsynced writes. Writes to it do not affect this.
     pub fn snapshot(&self, path: &str) -> Option<Box<dyn BlockDevice>> {
         let image = self.lock().image(path)?.clone();
         Some(Box::new(View::new(image)))

@@ -1,7 +1,7 @@
-//! Panics: those that the world causes on purpose, and those that nobody asked for.
+//! Injected and unexpected panics.
 //!
-//! A thread that runs a world collects the panics of everything on it, whoever catches them. One that was not injected breaks the
-//! run: in a node that is a bug, even when its supervisors repair the damage.
+//! A thread that runs a world collects all its panics, including caught ones. A panic that was not injected fails the
+//! run: in a node it is a bug, even if the supervisors repair the damage.
 
 use std::{
     backtrace::Backtrace,
@@ -18,10 +18,10 @@ use parking_lot::Mutex;
 
 use super::core::{Core, Place};
 
-/// What the panics of the world's making say.
+/// The message of injected panics.
 pub const INJECTED: &str = "injected panic";
 
-/// Mishaps in store for one host.
+/// The panics that are scheduled for one host.
 #[derive(Debug, Default)]
 pub struct Mishaps {
     /// Handlers that may still pass before one panics; 0: none will.
@@ -66,7 +66,7 @@ impl Mishaps {
     }
 }
 
-/// A panic that nobody asked for.
+/// A panic that was not injected.
 #[derive(Clone, Debug)]
 pub struct Panic {
     pub message: String,
@@ -108,7 +108,7 @@ impl Drop for Watch {
     }
 }
 
-/// Whether the panic happened in a world, and is thus no business of the terminal's.
+/// Whether the panic happened in a world, and so must not be printed to the terminal.
 fn collect(info: &panic::PanicHookInfo<'_>) -> bool {
     PANICS.with_borrow_mut(|panics| {
         let Some(panics) = panics else { return false };
@@ -120,7 +120,7 @@ fn collect(info: &panic::PanicHookInfo<'_>) -> bool {
     })
 }
 
-/// Where a node asks for trips; see `millpond_env::Trace::trips`.
+/// The places at which a node checks for trips; see `millpond_env::Trace::trips`.
 pub fn known_trip(name: &str) -> Option<&'static str> {
     ["gate", "windows"].into_iter().find(|known| *known == name)
 }

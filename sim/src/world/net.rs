@@ -1,16 +1,16 @@
-//! The network between hosts: streams as TCP gives them, datagrams as UDP gives them, and links that are slow, lose, hold back and
-//! break.
+//! The network between hosts: streams as in TCP, datagrams as in UDP, and links that are slow, lose or delay packets,
+//! and break.
 //!
-//! All of it lives outside of the hosts, as wires do. A host's side of it (ports, sockets, open streams) belongs to one boot: when
-//! the power goes, it is gone without a word, and only who sends to it finds out; when just the program ends, the operating system
-//! still says goodbye for it.
+//! The network's state is outside the hosts. A host's part of it (ports, sockets, open streams) belongs to one boot.
+//! After a power loss it disappears silently, and other hosts notice only when they send. When only the process ends,
+//! the operating system still closes its streams.
 //!
-//! What must stay true:
+//! Invariants:
 //! 1. Bytes of a stream arrive in their order, each once, or the stream ends with an error. Loss is delay.
-//! 2. Nothing passes a link while it is cut, not even what was on its way.
-//! 3. Nothing reaches another host sooner than its link's latency. Only the room of a send window is known at once.
-//! 4. A writer is at most [`WINDOW`] bytes ahead of its reader, a socket's unread datagrams are at most [`INBOX_BYTES_MAX`] bytes.
-//! 5. Fate is drawn from the stream of randomness of the pair of hosts, so that one link's traffic does not shift another's.
+//! 2. Nothing passes a link while it is cut, not even data in flight.
+//! 3. Nothing reaches another host sooner than its link's latency. Only free space in a send window is known at once.
+//! 4. A writer is at most [`WINDOW`] bytes ahead of its reader. A socket queues at most [`INBOX_BYTES_MAX`] bytes.
+//! 5. Each pair of hosts has its own random stream, so that one link's traffic does not affect another's.
 
 mod connection;
 mod datagram;
@@ -42,13 +42,13 @@ pub use self::{
 };
 use super::core::{Core, HostId, Instant, Place};
 
-/// The network as its world sees it. Cheap to clone.
+/// The world's handle of the network. Cheap to clone.
 #[derive(Clone)]
 pub struct Network {
     shared: Arc<Shared>,
 }
 
-/// What went over the network so far.
+/// Statistics of the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NetStats {
     /// Pieces of streams that arrived.
@@ -57,13 +57,13 @@ pub struct NetStats {
     pub bytes: u64,
     /// Datagrams that arrived.
     pub datagrams: u64,
-    /// Datagrams that never arrived, and transmissions of streams that were made again.
+    /// Datagrams that never arrived, and retransmissions in streams.
     pub lost: u64,
-    /// Datagrams that were sent on their way twice.
+    /// Datagrams that were duplicated.
     pub duplicated: u64,
     /// Streams that were reset, and connections refused.
     pub refused: u64,
-    /// Streams and connections that ended because nothing came through.
+    /// Streams and connection attempts that timed out.
     pub timed_out: u64,
 }
 
@@ -80,7 +80,7 @@ impl Network {
         Network { shared: Arc::new(Shared { core, state: Mutex::new(state) }) }
     }
 
-    /// Hosts come in the order of their ids.
+    /// Hosts must be added in the order of their ids.
     pub(crate) fn add_host(&self, id: HostId, name: &str, address: IpAddr) {
         let mut state = self.shared.state();
         assert_eq!(id.0 as usize, state.machines.len(), "hosts are numbered in their order");
@@ -92,8 +92,8 @@ impl Network {
         self.shared.state().machines[place.host.0 as usize].attach(place.boot);
     }
 
-    /// A boot of a host is over. When its program ended (`says_goodbye`), what it wrote still arrives, and then the end of each
-    /// stream; when the power went, nothing more leaves it.
+    /// Ends a boot of a host. If its process ended (`says_goodbye`), its written data still arrives, followed by the
+    /// end of each stream. After a power loss it sends nothing more.
     pub(crate) fn detach(&self, host: HostId, says_goodbye: bool) {
         self.shared.detach(host, says_goodbye);
     }
@@ -102,12 +102,12 @@ impl Network {
         Arc::new(HostNet { shared: self.shared.clone(), place })
     }
 
-    /// What links are like that nobody has set.
+    /// Sets the properties of links that have none of their own.
     pub fn set_default(&self, spec: LinkSpec) {
         self.shared.state().links.set_default(spec);
     }
 
-    /// What the way from `from` to `to` is like; the way back is another one.
+    /// Sets the link from `from` to `to`. The reverse direction is a separate link.
     pub fn set_link(&self, from: HostId, to: HostId, spec: LinkSpec) {
         self.shared.state().links.set(from, to, spec);
     }
@@ -154,7 +154,7 @@ impl Network {
         self.shared.state().links.is_open(from, to)
     }
 
-    /// Longer datagrams are lost, as where the path is narrow and fragments do not pass.
+    /// Longer datagrams are lost, as on a path with a small MTU that drops fragments.
     pub fn set_datagram_bytes_max(&self, bytes: usize) {
         self.shared.state().datagram_bytes_max = bytes;
     }
@@ -163,13 +163,13 @@ impl Network {
         self.shared.state().stats
     }
 
-    /// Bytes of datagrams that went over the line between two hosts, either way.
+    /// Bytes of datagrams between two hosts, in both directions.
     pub fn carried(&self, one: HostId, other: HostId) -> u64 {
         let mut state = self.shared.state();
         state.links.carried(one, other) + state.links.carried(other, one)
     }
 
-    /// Bytes that wait, on their way or arrived, until programs of `host` read them.
+    /// Bytes for programs of `host` that are in flight, or have arrived and are unread.
     pub fn buffered(&self, host: HostId) -> u64 {
         let state = self.shared.state();
         let streams = state.connections.values().map(|connection| connection.buffered(host)).sum::<u64>();
@@ -188,8 +188,8 @@ impl fmt::Debug for Network {
     }
 }
 
-/// One lock for the whole network: a world is one thread, and a lock that nobody holds is cheap. Wakers are called after it is
-/// released; they may belong to anybody.
+/// One lock for the whole network: a world is one thread, and an uncontended lock is cheap. Wakers may run any code, so
+/// they are called after it is released.
 struct Shared {
     core: Arc<Core>,
     state: Mutex<State>,
@@ -225,13 +225,13 @@ impl State {
         if machine.is_on(place.boot) { Ok(machine) } else { Err(io::ErrorKind::NetworkDown.into()) }
     }
 
-    /// Numbers of connections, listeners and sockets are never used again, so nothing late finds another one in its place.
+    /// Ids of connections, listeners and sockets are never reused, so a late event cannot reach the wrong one.
     fn next_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
     }
 
-    /// Where those say to be that a host can hear.
+    /// The addresses announced by the hosts that can reach this host.
     fn heard_by(&self, host: HostId) -> Vec<SocketAddr> {
         let ids = (0..self.machines.len() as u32).map(HostId);
         let heard = ids.filter(|from| *from != host && self.links.is_open(*from, host));

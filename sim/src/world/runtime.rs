@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Stray uses of tokio's timers or sockets panic in it, loudly.
+/// Accidental uses of tokio's timers or sockets panic in it.
 pub(crate) struct HostRuntime {
     runtime: Runtime,
     idle: Arc<Idle>,
@@ -53,7 +53,7 @@ impl HostRuntime {
         self.runtime.handle().clone()
     }
 
-    /// Runs `first` inside the executor, then every task until none can go on.
+    /// Runs `first` inside the executor, then every task until all are blocked.
     pub fn drive(&self, first: impl FnOnce()) {
         self.runtime.block_on(async {
             first();
@@ -61,7 +61,7 @@ impl HostRuntime {
         });
     }
 
-    /// The power is gone: tasks are dropped where they stand.
+    /// After a power loss, drops all tasks immediately.
     pub fn drop_all(self) {
         self.runtime.shutdown_background();
     }

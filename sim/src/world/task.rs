@@ -70,8 +70,8 @@ impl Trace for HostTrace {
     }
 }
 
-/// Blocking work takes the time that its disk takes. A job runs, all at once, when its time is over, so that nobody sees its result
-/// earlier; what it used beyond the time foreseen, the next one of its worker waits for.
+/// Blocking work takes as long as its disk operations. A job runs at once at the end of its expected duration, so that
+/// its result is not visible earlier. Any extra time that it used delays the worker's next job.
 pub struct HostBlocking {
     shared: Arc<Shared>,
 }
@@ -93,7 +93,7 @@ impl HostBlocking {
 }
 
 impl Shared {
-    /// Runs a job that was foreseen to take `foreseen` ns and ends now. Returns by how much it took longer.
+    /// Runs a job that was expected to take `foreseen` ns and ends now. Returns the extra time that it took.
     fn run(&self, job: Job, foreseen: u64) -> u64 {
         if let Some(disk) = &self.disk {
             disk.begin_job(self.behind.clone(), foreseen);
@@ -103,7 +103,7 @@ impl Shared {
         self.disk.as_ref().map_or(0, |disk| disk.end_job().saturating_sub(foreseen))
     }
 
-    /// How long the next job may take.
+    /// The expected duration of the next job.
     fn foresee(&self) -> u64 {
         match &self.disk {
             Some(disk) => disk.foresee(),
@@ -111,7 +111,7 @@ impl Shared {
         }
     }
 
-    /// What handing work to a thread and back costs.
+    /// The time to pass work to a thread and back.
     fn pause(&self) -> u64 {
         self.rng.lock().random_range(5_000..80_000)
     }
@@ -166,7 +166,7 @@ impl Worker for HostWorker {
 }
 
 impl Drop for HostWorker {
-    /// What still waits is done at once, unless the power is gone.
+    /// Runs the remaining jobs at once, unless the power is off.
     fn drop(&mut self) {
         if self.shared.core.is_live(self.shared.place) {
             loop {
@@ -177,7 +177,7 @@ impl Drop for HostWorker {
     }
 }
 
-/// The first job of the line runs when the time that it takes is over; then the next.
+/// Runs the first job of the queue at the end of its duration, and then the next.
 fn next(shared: Arc<Shared>, line: Arc<Mutex<Line>>, debt: u64) {
     let foreseen = shared.foresee();
     let (at, place) = (shared.core.now().after(debt + foreseen), shared.place);

@@ -1,4 +1,4 @@
-//! What happened, as a hash; on demand also as a list, compared with another run's, or as lines for a reader.
+//! The trace of a run: a hash and, on demand, a list of events to compare with another run or to print.
 
 use std::{
     backtrace::Backtrace,
@@ -11,7 +11,7 @@ use foldhash::fast::FixedState;
 
 use super::core::{HostId, Instant};
 
-/// What a run notes. The hash is over time, host, kind and detail of everything noted, in its order.
+/// Records a run. The hash covers time, host, kind and detail of every event, in order.
 #[derive(Debug, Default)]
 pub struct Tracer {
     hash: u64,
@@ -21,7 +21,7 @@ pub struct Tracer {
     tail: Option<Tail>,
 }
 
-/// One thing that happened, short enough to keep millions.
+/// One event, small enough to keep millions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Note {
     pub at: Instant,
@@ -29,7 +29,7 @@ pub struct Note {
     digest: u64,
 }
 
-/// Where two runs that should be the same part.
+/// The point at which two runs that should be identical diverge.
 #[derive(Clone, Debug)]
 pub struct Divergence {
     /// Number of the event, from 0.
@@ -37,9 +37,9 @@ pub struct Divergence {
     pub at: Instant,
     pub host: HostId,
     pub kind: &'static str,
-    /// What the other run did in its place; `None`: it was over.
+    /// The other run's event at this index; `None` if that run had ended.
     pub other: Option<(Instant, HostId)>,
-    /// Who noted it in this run.
+    /// The code that recorded it in this run.
     pub backtrace: String,
 }
 
@@ -58,7 +58,7 @@ struct Tail {
     lines: VecDeque<Line>,
 }
 
-/// An event for a reader.
+/// An event in readable form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     pub index: u64,
@@ -68,7 +68,7 @@ pub struct Line {
     pub detail: String,
 }
 
-/// Bytes of an event's detail that a reader sees.
+/// The maximum bytes of an event's detail that are shown.
 const DETAIL_BYTES_MAX: usize = 160;
 
 impl Tracer {
@@ -129,7 +129,7 @@ impl Tracer {
         self.compare.as_ref().and_then(|compare| compare.found.as_ref())
     }
 
-    /// Keeps the last `events` for readers.
+    /// Keeps the last `events` in readable form.
     pub fn keep(&mut self, events: usize) {
         self.tail = Some(Tail { keep: events.max(1), lines: VecDeque::new() });
     }

@@ -1,4 +1,4 @@
-//! A site that was offline for long, and comes back with live events beside its backlog.
+//! A site that reconnects after a long outage, and delivers live events along with its backlog.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -29,7 +29,7 @@ size = "1m"
 "#;
 
 /// # Errors
-/// When a node does not do what is waited for.
+/// When a wait for a node fails.
 pub async fn run(env: &Env, plan: &CloudPlan) -> anyhow::Result<Drain> {
     eprintln!("a site of {} devices that was offline for {}", plan.devices, plan.offline);
     let mut rng = env.rng("bench/drain");
@@ -84,7 +84,7 @@ pub async fn run(env: &Env, plan: &CloudPlan) -> anyhow::Result<Drain> {
     })
 }
 
-/// One event a second of each device, in blocks; returns how many bytes they are as JSON, one event a line.
+/// Publishes one event per second and device, in blocks. Returns their size as JSON lines.
 pub(super) async fn publish_history(
     client: &HttpClient,
     devices: u32,

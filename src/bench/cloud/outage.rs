@@ -14,7 +14,7 @@ const WAITING_BYTES_MAX: f64 = 16e6;
 const BLOCKS_PER_LOOK: usize = 60;
 
 /// # Errors
-/// When something is lost, or a node does not do what is waited for.
+/// When something is lost, or a wait for a node fails.
 pub async fn run(env: &Env, plan: &CloudPlan) -> anyhow::Result<Report> {
     let outage = Outage::scaled(plan.outage);
     eprintln!("an outage of {}, with limits for a disk of {} MB", outage.length, outage.disk_bytes / 1_000_000);

@@ -1,4 +1,4 @@
-//! Values of one device and metric out of the archive.
+//! Queries the archive for the values of one device and metric.
 
 use anyhow::Context;
 use millpond_core::time::{Span, Timestamp};
@@ -18,7 +18,7 @@ const DEVICES: u32 = 2;
 const QUESTIONS: i64 = 40;
 
 /// # Errors
-/// When a node does not do what is waited for.
+/// When a wait for a node fails.
 pub async fn run(env: &Env, plan: &CloudPlan) -> anyhow::Result<QueryTimes> {
     eprintln!("{} days of {DEVICES} devices, one event a second", plan.days);
     let mut rng = env.rng("bench/query");
@@ -56,7 +56,7 @@ pub async fn run(env: &Env, plan: &CloudPlan) -> anyhow::Result<QueryTimes> {
         };
         day.record(ask(at, at + 86_400_000_000_000, "&aggregate=mean&step=1m").await?)?;
         day_raw.record(ask(at, at + 86_400_000_000_000, "").await?)?;
-        // Never the same question: answers are kept.
+        // Each query is different, because responses are cached.
         let from = start.0 + number * 1_000_000_000;
         all.record(ask(from, start.0 + seconds * 1_000_000_000, "&aggregate=mean&step=1h").await?)?;
     }

@@ -1,4 +1,4 @@
-//! Many sites that deliver blocks as fast as they are confirmed, over real connections of this process.
+//! Many sites that deliver blocks as fast as they are acknowledged, over real connections of this process.
 
 use std::sync::{
     Arc,
@@ -30,11 +30,11 @@ use crate::{bench::process, world::World};
 /// Readings of one block: six numbers of as many devices, one second after the other.
 const ROWS: u32 = 2048;
 const BLOCKS: u64 = 16;
-/// Runs of one site on their way.
+/// The number of runs that one site has in flight.
 const AHEAD: u64 = 8;
 
 /// # Errors
-/// When the cloud does not take what is delivered.
+/// When the cloud does not accept a delivery.
 pub async fn run(env: &Env, plan: &CloudPlan) -> anyhow::Result<Reconcile> {
     eprintln!("{} sites that deliver blocks for {}", plan.sites, plan.duration);
     let mut rng = env.rng("bench/reconcile");

@@ -1,4 +1,4 @@
-//! What the measurement of a cloud came to.
+//! The results of the cloud benchmark.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::bench::Quantiles;
 
-/// The parts that were asked for.
+/// The parts that were requested.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct CloudReport {
     pub visible: Option<Visible>,
@@ -18,7 +18,7 @@ pub struct CloudReport {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Visible {
-    /// From the publish at a site to the answer of a query in the cloud that has it.
+    /// From the publish at a site until a query in the cloud returns the event.
     pub event: Quantiles,
     /// From the publish that closes a window of two sites to the alert that the cloud raises on it.
     pub alert: Quantiles,
@@ -29,7 +29,7 @@ pub struct Reconcile {
     pub sites: u16,
     pub events: u64,
     pub seconds: f64,
-    /// Events in blocks that the cloud confirmed.
+    /// Events in blocks that the cloud acknowledged.
     pub events_per_s: f64,
     /// Of the cloud's process.
     pub cpu_ns_per_event: f64,
@@ -42,11 +42,11 @@ pub struct Drain {
     pub offline_s: u64,
     pub seconds: f64,
     pub times_real_time: f64,
-    /// From the publish of an event to the answer of a query in the cloud that has it, while the backlog drains.
+    /// From the publish of an event until a query in the cloud returns it, while the backlog drains.
     pub live: Quantiles,
-    /// What the events are as JSON, one a line.
+    /// The size of the events as JSON lines.
     pub json_bytes: u64,
-    /// What went to the cloud for them: blocks, panes, and the book-keeping.
+    /// The bytes sent to the cloud for them: blocks, panes and bookkeeping.
     pub sent_bytes: u64,
     pub sent_share: f64,
     /// The same without the events themselves.

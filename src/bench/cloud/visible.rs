@@ -25,7 +25,7 @@ when = { type = "window", window = "second", metric = "n", aggregate = "max", op
 "#;
 
 /// # Errors
-/// When a node does not do what is waited for.
+/// When a wait for a node fails.
 pub async fn run(env: &Env, events: u32) -> anyhow::Result<Visible> {
     eprintln!("a cloud and two sites of one node each");
     let mut rng = env.rng("bench/cloud");
@@ -68,7 +68,7 @@ pub async fn run(env: &Env, events: u32) -> anyhow::Result<Visible> {
         post(&bakes, "b", at, seq, value).await
     };
     for number in 0..u64::from((events / 10).max(5)) {
-        // A hot second, closed by the first event of the next one, which is not, and that by the one after.
+        // A second with a high value. The next second's first, normal event closes it, and a third event closes that.
         let start = env.wall().as_millis() / 1000 * 1000 + 1000;
         both(start, number * 3 + 1, 5_000).await?;
         env.sleep(Span::from_millis(start + 1000 - env.wall().as_millis())).await;

@@ -1,4 +1,4 @@
-//! A change on its way through a large site, which no single machine could run but in simulated time.
+//! Measures how a change spreads through a large site, which one machine can only run in simulated time.
 
 use std::fmt;
 
@@ -19,18 +19,18 @@ const CHANGES: u32 = 20;
 pub struct BoxesReport {
     pub boxes: u16,
     pub changes: u32,
-    /// Simulated time until every box is linked with every other.
+    /// Simulated time until every node is connected to every other.
     pub joined_s: f64,
-    /// Simulated time of a change from one box until all boxes show it.
+    /// Simulated time from a change at one node until all nodes show it.
     pub reached: Quantiles,
-    /// What the simulation took.
+    /// The CPU time of the simulation.
     pub cpu_s: f64,
 }
 
 pub async fn run(env: &Env, boxes: u16) -> anyhow::Result<BoxesReport> {
     eprintln!("a simulated site of {boxes} nodes, and {CHANGES} changes of devices");
     let (done, result) = oneshot::channel();
-    // A simulation brings executors of its own, and must not run inside of another.
+    // A simulation has its own executors, and must not run inside another.
     let worker = env.blocking.worker("boxes");
     worker.run(Box::new(move || {
         let begun = os::thread_cpu();

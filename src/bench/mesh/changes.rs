@@ -1,4 +1,4 @@
-//! Changes of what a site says of its devices: made at one node, until every node shows them.
+//! Measures the time from a change of a device at one node until every node shows it.
 
 use std::fmt;
 
@@ -18,9 +18,9 @@ use super::{
 pub struct ChangesReport {
     /// Changes of each kind.
     pub changes: u32,
-    /// What is said of a device.
+    /// Changes of the registry.
     pub registry: Quantiles,
-    /// What a device should be.
+    /// Changes of the desired state.
     pub twin: Quantiles,
 }
 
@@ -29,7 +29,7 @@ pub async fn run(env: &Env, changes: u32) -> anyhow::Result<ChangesReport> {
     let site = Site::start(env, &["site.replicas=2", "site.ack=\"local\""]).await?;
     let (mut registry, mut twin) = (histogram(), histogram());
     let mut rng = env.rng("bench/changes");
-    // Nodes do some things every 100 ms: a change falls anywhere between.
+    // Nodes do periodic work every 100 ms. A random pause spreads the changes over that interval.
     let mut pause = || env.sleep(Span(rng.random_range(0..100_000_000)));
     for number in 1..=changes {
         pause().await;
@@ -54,7 +54,7 @@ struct Asked {
 }
 
 impl Asked {
-    /// Asks one node after the other; timed from the question until the answers of all nodes have it.
+    /// Polls one node after another, and measures the time from the request until all nodes return the change.
     async fn until_all_show(
         &self,
         site: &Site,
@@ -66,7 +66,7 @@ impl Asked {
         let writer = &site.clients[number as usize % site.clients.len()];
         writer.ask(self.method, &self.path, Some(Bytes::from(self.body.to_string()))).await?;
         for reader in &site.clients {
-            // A node that knows nothing of the device yet refuses to speak of it.
+            // A node that does not know the device yet returns an error.
             site.until("a change at every node", async |_| {
                 Ok(reader.get(read).await.is_ok_and(|answer| shows(&answer)))
             })

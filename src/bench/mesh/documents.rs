@@ -1,4 +1,4 @@
-//! Two nodes whose copies of a document have gone apart become one again: the machines alone, without network and disk.
+//! Merges two diverged replicas of a document, with the state machines alone and without network or disk.
 
 use std::{collections::VecDeque, fmt};
 
@@ -19,7 +19,7 @@ const ORIGINS: [Origin; 2] = [Origin([1; 16]), Origin([2; 16])];
 
 #[derive(Clone, Debug, Serialize)]
 pub struct DocumentsReport {
-    /// Changes that each of the two made while it did not see the other.
+    /// Changes that each node made while it could not reach the other.
     pub edits: u32,
     pub wall_s: f64,
     pub cpu_s: f64,
@@ -47,7 +47,7 @@ fn converge(env: &Env, edits: u32) -> anyhow::Result<DocumentsReport> {
     }
     for side in &pair.sides {
         let size = side.size();
-        // A document that began an epoch on its own would have less to say.
+        // A document that began a new epoch would have fewer changes to send.
         ensure!(size.changes == u64::from(edits) && size.epoch == 0, "not {edits} changes but {size:?}");
     }
     let (begun, cpu) = (env.now(), os::thread_cpu());
@@ -70,7 +70,7 @@ fn converge(env: &Env, edits: u32) -> anyhow::Result<DocumentsReport> {
     })
 }
 
-/// Two nodes, and between them a line that takes no time. What is saved is on disk at once.
+/// Two nodes with a connection without latency. Saves complete at once.
 struct Pair {
     sides: [Documents; 2],
     now: Mono,
@@ -111,7 +111,7 @@ impl Pair {
         }
     }
 
-    /// Until nobody has more to say.
+    /// Delivers messages until neither node has more.
     fn deliver(&mut self) {
         while let Some((to, bytes)) = self.under_way.pop_front() {
             self.tell(to, Input::Heard { from: ORIGINS[1 - to], bytes: &bytes });

@@ -1,4 +1,4 @@
-//! What the measurement of a site came to.
+//! The results of the site benchmark.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{boxes::BoxesReport, changes::ChangesReport, documents::DocumentsReport};
 
-/// The parts that were asked for.
+/// The parts that were requested.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct MeshReport {
     #[serde(flatten)]
@@ -26,7 +26,7 @@ pub struct Quantiles {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct SiteReport {
-    /// From the publish at one node to the answer of a query at another one that has it.
+    /// From the publish at one node until a query at another node returns the event.
     pub visible: Quantiles,
     /// Acknowledgements that wait for the node's own disk, and for one more node's.
     pub ack_local: Quantiles,
@@ -44,7 +44,7 @@ pub struct SiteReport {
     pub idle_bytes_per_s_and_pair: f64,
 }
 
-/// Of nanoseconds.
+/// A histogram of nanoseconds.
 pub fn histogram() -> Histogram<u64> {
     Histogram::new(3).expect("three digits are a number of digits")
 }

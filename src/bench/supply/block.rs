@@ -11,9 +11,9 @@ use millpond_core::{
 use super::{FIRST_SEQ, Outgoing, PAYLOAD_BYTES, Stamps, pool::Pool};
 use crate::bench::plan::Plan;
 
-/// The most that is prepared for all connections together.
+/// The limit on prepared bytes, for all connections together.
 const READY_BYTES_MAX: u64 = 6 << 30;
-/// Room in the payload for groups that compress less than the one that was tried.
+/// A margin in the payload for groups that compress less than the sampled one.
 const MARGIN: f64 = 0.85;
 
 /// The blocks of one connection, in order.
@@ -83,7 +83,7 @@ impl Ready {
     }
 }
 
-/// The readings of one round of devices of one kind; times and sequence numbers are still to come.
+/// The readings of one round of devices of one type. Times and sequence numbers are set later.
 fn make(pool: &Pool, group: &[usize], round: usize) -> Batch {
     let kind = pool.devices[group[0]].kind;
     let metric = |info: &millpond_sim::fleet::MetricInfo| Metric {

@@ -1,4 +1,4 @@
-//! Readings of a fleet, kept small.
+//! A compact pool of a fleet's readings.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use millpond_sim::fleet::{Fleet, FleetSpec, METRICS_MAX, MachineKind, MetricInfo
 
 use crate::bench::plan::Plan;
 
-/// Readings that are simulated; a longer run goes through them again.
+/// The maximum number of simulated readings. A longer run repeats them.
 const READINGS_MAX: u64 = 1_000_000;
 /// Rounds of the pool, at most.
 const ROUNDS_MAX: u64 = 16;
@@ -19,7 +19,7 @@ pub struct Pool {
     pub devices: Vec<Device>,
     /// Readings of a device in one round.
     pub batch: usize,
-    /// Rounds until the values come again.
+    /// Rounds until the values repeat.
     pub rounds: usize,
     metrics: usize,
 }
@@ -75,7 +75,7 @@ impl Pool {
         &kind.metrics()[..self.metrics]
     }
 
-    /// The devices of connection `lane` of `lanes`, those of one kind together, cut into groups of at most `limit`.
+    /// The devices of connection `lane` of `lanes`, sorted by type, in groups of at most `limit`.
     pub fn groups(&self, lane: usize, lanes: usize, limit: usize) -> Vec<Vec<usize>> {
         let mine = |kind: MachineKind| -> Vec<usize> {
             (lane..self.devices.len()).step_by(lanes).filter(|at| self.devices[*at].kind == kind).collect()

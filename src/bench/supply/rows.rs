@@ -7,7 +7,7 @@ use millpond_core::value::Value;
 use super::{FIRST_SEQ, Outgoing, PAYLOAD_BYTES, Stamps, pool::Pool};
 use crate::bench::plan::{Format, Plan};
 
-/// The payloads of one connection, gone through again and again with new stamps.
+/// The payloads of one connection, reused with new timestamps.
 #[derive(Debug)]
 pub struct Patched {
     templates: Vec<Template>,
@@ -29,7 +29,7 @@ struct Template {
     places: Vec<Place>,
 }
 
-/// Where a row's time and sequence number stand in the payload.
+/// The positions of a row's time and sequence number in the payload.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     ts: u32,

@@ -1,10 +1,10 @@
-//! What is different between two sets of texts.
+//! The differences between two definition sets.
 
 use std::{collections::BTreeMap, fmt::Write};
 
 use serde_json::Value;
 
-/// Added, changed and removed texts, each with the lines that differ; empty when there are none.
+/// Added, changed and removed definitions, each with the lines that differ. Empty if the sets are equal.
 pub fn of(before: &Value, after: &Value) -> String {
     let (before, after) = (by_name(before), by_name(after));
     let mut out = String::new();
@@ -38,7 +38,7 @@ fn by_name(texts: &Value) -> BTreeMap<(&str, &str), &str> {
     all
 }
 
-/// Lines that are only in one of them, in their order: the longest common part is left out.
+/// The lines that are only in one of the texts, in order. The longest common subsequence is omitted.
 fn lines<'a>(old: &'a str, new: &'a str) -> Vec<(char, &'a str)> {
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
     // common[i][j]: lines that old[i..] and new[j..] have in common.

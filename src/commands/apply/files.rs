@@ -9,10 +9,10 @@ use crate::{
     world::os,
 };
 
-/// Endings of names for copies that an editor or a person keeps, and of texts about definitions.
+/// File name endings of backup copies, and of documents about definitions.
 const NOT_MEANT: [&str; 12] =
     ["~", ".bak", ".old", ".orig", ".rej", ".swp", ".tmp", ".disabled", ".md", ".adoc", ".rst", ".html"];
-/// A larger file is none that a person wrote.
+/// A larger file is not handwritten.
 const BYTES_MAX: usize = 1 << 20;
 
 /// All `*.toml` files in a directory and those below it, whatever the case of the ending.
@@ -27,7 +27,7 @@ pub fn definitions(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let (mut chosen, mut others) = (Vec::new(), Vec::new());
     for file in os::files_below(folder).map_err(unreadable)? {
         let name = file.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        // Emacs and macOS keep notes of their own beside a file.
+        // Emacs and macOS create such metadata files beside a file.
         if name.starts_with(".#") || name.starts_with("._") {
             continue;
         }

@@ -24,12 +24,12 @@ use crate::{
     world::World,
 };
 
-/// Events of one question.
+/// The number of events per query.
 const PAGE_EVENTS: usize = 20_000;
 /// Before and after all events: the years 1779 and 2255.
 const ALL: (Timestamp, Timestamp) = (Timestamp(-6_000_000_000_000_000_000), Timestamp(9_000_000_000_000_000_000));
 
-/// Enters `name` with all that is known of `device`, then deletes that.
+/// Registers `name` with all data of `device`, then deletes `device`.
 pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -> anyhow::Result<()> {
     if device == name {
         return Err(UserError::new(format!("the device already has the name `{device}`")).into());
@@ -66,7 +66,7 @@ async fn copy(
     warnings: &mut Warnings,
 ) -> Result<(u64, u64), HttpError> {
     let known = client.get(&path(device, "")).await?;
-    // What people entered for the new name holds.
+    // An existing registry entry for the new name takes precedence.
     let is_new = found(client.get(&path(name, "")).await)?["registry"].is_null();
     if let (true, Some(fields)) = (is_new, known["registry"].as_object()) {
         client.ask("PUT", &path(name, ""), Some(json!(fields).to_string().into())).await?;
@@ -88,7 +88,7 @@ fn found(answer: Result<Json, HttpError>) -> Result<Json, HttpError> {
     }
 }
 
-/// Copies events page by page, in the order of their times. What an earlier try has stored is not stored again.
+/// Copies events page by page, in time order. Events that an earlier attempt has stored are not stored again.
 async fn copy_events(
     client: &HttpClient,
     device: &str,
@@ -101,7 +101,7 @@ async fn copy_events(
     loop {
         let (events, truncated) = page(client, device, (start, ALL.1), limit, warnings).await?;
         let last = events.last().map(time_of).unwrap_or_default();
-        // Questions know whole milliseconds: the next page begins with the last one again.
+        // Queries use whole milliseconds, so the next page begins with the last one again.
         let next = Timestamp::from_millis(last.as_millis());
         if truncated && next <= start && limit < QUERY_POINTS_MAX {
             limit = QUERY_POINTS_MAX;
@@ -149,12 +149,12 @@ fn time_of(event: &Json) -> Timestamp {
     Timestamp(event["time_ns"].as_i64().unwrap_or_default())
 }
 
-/// What an event says, its number aside.
+/// The content of an event without its sequence number.
 fn content(event: &Json) -> String {
     format!("{} {} {}", event["time_ns"], event["quality"], event["metrics"])
 }
 
-/// Without their numbers: the device counts anew under its new name.
+/// Omits the sequence numbers, because the device restarts them under its new name.
 fn batches(name: &str, events: &[&Json]) -> Vec<Batch> {
     let mut builder = BatchBuilder::default();
     for event in events {

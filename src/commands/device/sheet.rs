@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::commands::{out, remote::Remote, table, table_file};
 
 const USUAL: [&str; 5] = ["type", "place", "groups", "tags", "notes"];
-/// Their cells have texts with commas between them.
+/// The columns whose cells are comma-separated lists.
 const LISTS: [&str; 2] = ["groups", "tags"];
 const PAGE: usize = 5000;
 
@@ -94,7 +94,7 @@ fn read(name: &str, file: &Path, form: &Form) -> Result<BTreeMap<String, Vec<(St
         (table_file::open(name, table_file::input(file)?, form, 1)?, |problem| table_file::told(name, problem));
     let (mut header, mut devices) = (None::<(usize, Vec<String>)>, BTreeMap::new());
     while let Some(row) = table.next_row().map_err(told)? {
-        // An export guards text that a spreadsheet would take for a formula.
+        // An export escapes text that a spreadsheet would read as a formula.
         let text = |at: usize| {
             let text = row.cell(at).to_string();
             text.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@'])).unwrap_or(&text).to_owned()

@@ -136,7 +136,7 @@ fn backups(subject: &Subject, data: &Path, report: &mut Report) {
     }
 }
 
-/// Looks into the journal of a stopped node.
+/// Inspects the journal of a stopped node.
 async fn journal(subject: &Subject, data: &Path, report: &mut Report) {
     let open = stopped_journal(&subject.env.disk);
     match subject.env.unblock(move || inspect(&open)).await {

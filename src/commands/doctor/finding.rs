@@ -9,7 +9,7 @@ pub struct Finding {
     pub subject: &'static str,
     pub what: String,
     pub why: String,
-    /// A command.
+    /// A command that fixes it.
     pub fix: String,
 }
 

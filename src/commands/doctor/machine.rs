@@ -18,7 +18,7 @@ const FREE_BYTES: u64 = 512 << 20;
 /// How often flash can be overwritten completely before it fails: cheap SD cards, and SSDs.
 const CYCLES: [(&str, u64); 2] = [("mmcblk", 300), ("", 600)];
 const YEARS_MIN: u64 = 3;
-/// A shorter time since the start says little about a day.
+/// A shorter uptime is too little to extrapolate to a day.
 const UPTIME_S_MIN: f64 = 600.0;
 const DAY_S: f64 = 86_400.0;
 

@@ -1,4 +1,4 @@
-//! Which column of a table is what: by the names in its header, by what stands in the cells, and by what the user says.
+//! Determines the role of each column of a table from its header, its cells and the user's options.
 //!
 //! There are two forms. A *wide* table has a column for each metric, and a row is an event. A *long* one has a column with the names of the
 //! metrics and one with their values, and a row is one value.
@@ -25,7 +25,7 @@ pub enum Role {
     Unit,
     /// A metric of this name, in a wide table.
     Named(String),
-    /// Left out, and why.
+    /// Ignored, for this reason.
     Out(&'static str),
 }
 
@@ -35,23 +35,23 @@ pub struct Columns {
     pub roles: Vec<Role>,
     /// Names of the columns in the file, where it has a header.
     pub header: Vec<String>,
-    /// How many columns a row may have, where a header tells.
+    /// The maximum number of columns in a row, if a header defines it.
     pub width: Option<usize>,
     /// Rows above the first event.
     pub above: usize,
-    /// The header says that the times are in UTC.
+    /// The header states that the times are in UTC.
     pub utc: bool,
 }
 
 /// Rows among which the first event is searched.
 const ABOVE_MAX: usize = 100;
-/// Rows that show what stands in a column.
+/// The number of rows from which a column's content is inferred.
 const ROWS_SEEN: usize = 20;
 const NAME_THEM: &str =
     "name the columns, for example --columns time=Zeit,device=Machine or --columns device,time,temperature,-";
 
 impl Columns {
-    /// `wanted` is what the user says of the columns, and `device` of the device of all rows.
+    /// `wanted` is the user's list of columns, and `device` the user's device for all rows.
     pub fn find(rows: &[&Row], wanted: Option<&str>, device: Option<&str>) -> Result<Columns, Problem> {
         if rows.is_empty() {
             return Err(Problem::new(
@@ -95,7 +95,7 @@ impl Columns {
         self.roles.iter().position(|known| known == role)
     }
 
-    /// A column as the user knows it.
+    /// The name of a column in messages.
     pub fn name(&self, at: usize) -> String {
         match self.header.get(at).filter(|name| !name.is_empty()) {
             Some(name) => format!("column {} `{name}`", at + 1),
@@ -137,7 +137,7 @@ impl Columns {
     }
 }
 
-/// What the user says of the columns.
+/// The columns that the user specified.
 enum Wanted {
     /// `device,time,temperature,-`: from the left.
     Positions(Vec<Role>),
@@ -182,12 +182,12 @@ fn role(name: &str) -> Role {
     }
 }
 
-/// Names in spreadsheets may have line breaks, so that the column is narrow.
+/// Names in spreadsheets may have line breaks, to keep the column narrow.
 fn one_line(name: &str) -> String {
     name.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// The header, if there is one, and how many rows stand above the first event. The columns are known.
+/// The header, if there is one, and how many rows are above the first event, for known columns.
 fn first_event<'a>(rows: &[&'a Row], roles: &[Role]) -> Result<(Option<&'a Row>, usize), Problem> {
     let at = |wanted: Role| roles.iter().position(|role| *role == wanted);
     let column = at(Role::Date).or_else(|| at(Role::Time)).unwrap_or(0);
@@ -198,9 +198,9 @@ fn first_event<'a>(rows: &[&'a Row], roles: &[Role]) -> Result<(Option<&'a Row>,
     Ok((above.checked_sub(1).map(|header| rows[header]), above))
 }
 
-/// The row with the names, and how many rows stand above the first event.
+/// The row with the names, and how many rows are above the first event.
 fn header_of<'a>(rows: &[&'a Row], wanted: &[(Role, String)]) -> Result<(Option<&'a Row>, usize), Problem> {
-    // A name that the user gives, or one that times usually have, above something that can be a time.
+    // A name from the user, or a common name for times, above a cell that can be a time.
     let names_time = |cell: &Cell| {
         let name = one_line(&cell.to_string());
         let is_wanted = wanted.iter().any(|(role, column)| matches!(role, Role::Time | Role::Date) && *column == name);
@@ -209,7 +209,7 @@ fn header_of<'a>(rows: &[&'a Row], wanted: &[(Role, String)]) -> Result<(Option<
     for (at, row) in rows.iter().enumerate().take(ABOVE_MAX) {
         let columns = (0..row.cells.len()).filter(|column| row.filled() > 1 && names_time(row.cell(*column)));
         for column in columns {
-            // A row of units may stand between.
+            // A row of units may come in between.
             let first = (at + 1..(at + 4).min(rows.len())).find(|below| may_be_time(rows[*below].cell(column)));
             if let Some(first) = first {
                 return Ok((Some(row), first));
@@ -230,7 +230,7 @@ fn header_of<'a>(rows: &[&'a Row], wanted: &[(Role, String)]) -> Result<(Option<
     }
 }
 
-/// Also a number of days, as spreadsheets count them: only below a name for times.
+/// Also accepts a spreadsheet's number of days. Use it only below a name for times.
 fn may_be_time(cell: &Cell) -> bool {
     let is_day = |number: f64| (20_000.0..80_000.0).contains(&number);
     Times::looks(cell).is_some()
@@ -241,7 +241,7 @@ fn may_be_time(cell: &Cell) -> bool {
         }
 }
 
-/// What the first rows show.
+/// The first rows, from which the roles are inferred.
 struct Seen<'a> {
     data: &'a [&'a Row],
     names: &'a [String],
@@ -281,7 +281,7 @@ impl Seen<'_> {
         let is_named = |at: &usize| matches!(self.word(*at), Some(Word::Time | Word::Date));
         let named = |columns: &[usize]| -> Vec<usize> { columns.iter().copied().filter(is_named).collect() };
         let (moments, dates, clocks) = (of(&[Looks::Moment]), of(&[Looks::Date]), of(&[Looks::Clock]));
-        // A number can be a time only where the name says so.
+        // A number can be a time only if the column's name indicates that.
         let numbers = free
             .iter()
             .copied()
@@ -296,7 +296,7 @@ impl Seen<'_> {
                 [] => {}
                 [time] => {
                     roles[time] = Some(Role::Time);
-                    // What it says already.
+                    // Separate date and time columns are redundant then.
                     named(&[dates, clocks].concat())
                         .into_iter()
                         .for_each(|at| roles[at] = Some(Role::Out("another column has both date and time")));
@@ -328,7 +328,7 @@ impl Seen<'_> {
         all(*date, is_day).then_some((*date, *clock))
     }
 
-    /// Columns that only their names show.
+    /// Finds the columns that can be recognized only by their names.
     fn find_names(&self, roles: &mut [Option<Role>], device: Option<&str>) -> Result<(), Problem> {
         let of = |word: Word, roles: &[Option<Role>]| -> Vec<usize> {
             (0..roles.len()).filter(|at| roles[*at].is_none() && self.word(*at) == Some(word)).collect()
@@ -365,7 +365,7 @@ impl Seen<'_> {
         words::of(self.names.get(at)?)
     }
 
-    /// What most cells of a column look like, empty ones apart.
+    /// What most cells of a column look like, ignoring empty ones.
     fn looks(&self, at: usize) -> Option<Looks> {
         let cells = self.data.iter().take(ROWS_SEEN).map(|row| row.cell(at)).filter(|cell| **cell != Cell::Empty);
         let seen: Vec<Option<Looks>> = cells.map(Times::looks).collect();

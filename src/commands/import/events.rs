@@ -1,7 +1,7 @@
 //! Rows of a table as events.
 //!
-//! A file is read twice. [`Survey`] looks at every row: it learns what the file proves of its dates and numbers, which type each metric has, and
-//! which rows cannot be used. Then [`Events`] reads the rows again, and gives each metric one type from the first row to the last.
+//! A file is read twice. [`Survey`] reads every row to find the formats of dates and numbers, each metric's type, and
+//! the unusable rows. Then [`Events`] rereads the rows, and gives each metric the same type in all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use millpond_payload::tables::{Cell, Form, Number, Numbers, Problem, Row, Small,
 
 use super::columns::{Columns, Role};
 
-/// One event, with its place in the file.
+/// One event, with its position in the file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
     pub line: u64,
@@ -44,7 +44,7 @@ impl Datum {
     }
 }
 
-/// Names and types of a file's metrics. In a long table, a metric with several units is there once for each.
+/// Names and types of a file's metrics. In a long table, a metric with several units occurs once per unit.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     pub all: Vec<(String, ValueType)>,
@@ -66,7 +66,7 @@ fn without_unit(name: &str) -> (&str, &str) {
     name.split_once('\n').unwrap_or((name, ""))
 }
 
-/// Places in a file where something cannot be used. The first ones are kept.
+/// The positions of unusable content in a file. Only the first ones are kept.
 #[derive(Clone, Debug, Default)]
 pub struct Places {
     pub count: u64,
@@ -84,9 +84,9 @@ impl Places {
     }
 }
 
-/// Devices whose names are kept to be counted.
+/// The maximum number of device names that are kept for counting.
 const DEVICES_MAX: usize = 100_000;
-/// Metrics of a long table at most: more are not names of metrics.
+/// The maximum number of metrics in a long table. A column with more values does not hold metric names.
 const METRICS_MAX: usize = 10_000;
 
 /// What a file holds.
@@ -111,7 +111,7 @@ pub struct Rows {
     pub range: (Timestamp, Timestamp),
 }
 
-/// What a cell holds, as far as it can be told before the metric has a type.
+/// The kind of a cell's content, before the metric has a type.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Found {
     Nothing,
@@ -127,11 +127,11 @@ struct Reading {
     times: Times,
     numbers: Numbers,
     device: Option<String>,
-    /// Columns that a row may have.
+    /// The maximum number of columns in a row.
     width: usize,
 }
 
-/// What was seen of a metric.
+/// Statistics of a metric's cells.
 #[derive(Default)]
 struct Tally {
     integers: u64,
@@ -139,12 +139,12 @@ struct Tally {
     large: u64,
     fractions: u64,
     bools: u64,
-    /// Cells that are no number, and the first of them.
+    /// Cells that are not numbers, and the first of them.
     texts: u64,
     first_text: Option<Problem>,
-    /// A number that nothing explained yet.
+    /// A number whose format is still ambiguous.
     open: Option<(Cell, u64)>,
-    /// `0012` is a name.
+    /// Cells such as `0012`, which are names and not numbers.
     codes: u64,
 }
 
@@ -152,7 +152,7 @@ impl Survey {
     /// Reads the whole table.
     ///
     /// # Errors
-    /// When the table cannot be read to its end, has no events, or leaves something open that the user has to decide.
+    /// When the table cannot be read to its end, has no events, or has an ambiguity that the user must resolve.
     pub fn of(mut table: Table, wanted: Option<&str>, device: Option<&str>, form: &Form) -> Result<Survey, Problem> {
         let columns = match Columns::find(&table.ahead().iter().collect::<Vec<_>>(), wanted, device) {
             Ok(columns) => columns,
@@ -321,7 +321,7 @@ impl Tally {
 
     fn value_type(&self) -> ValueType {
         let numbers = self.integers + self.fractions;
-        // A few words among numbers are faults of the sensor. Names and codes have no fractions, so there may be more words among those.
+        // A few words among numbers are sensor faults. Names have no fractions, so fractions allow more words.
         let faults_max = if self.fractions > 0 { numbers / 2 } else { numbers / 20 };
         let is_number = numbers > 0 && self.codes == 0 && self.bools == 0 && self.texts <= faults_max;
         match self {
@@ -387,7 +387,7 @@ impl Columns {
     }
 }
 
-/// The events of a file, in its order. Rows that the survey called unreadable are left out.
+/// The events of a file, in its order. Rows that the survey found unreadable are skipped.
 pub struct Events<'a> {
     table: Table,
     reading: Reading,
@@ -439,7 +439,7 @@ fn boolean(cell: &Cell) -> Option<bool> {
     }
 }
 
-/// A word, or a number of OPC. `None` when it is neither.
+/// A word, or an OPC quality code. `None` if it is neither.
 pub fn quality(cell: &Cell) -> Option<Quality> {
     Some(match cell.to_string().to_lowercase().as_str() {
         "" | "good" | "192" | "216" => Quality::Good,

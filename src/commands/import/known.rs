@@ -1,7 +1,7 @@
-//! What the node has already, so that an import can be repeated.
+//! Finds the values that the node already has, so that an import can be repeated.
 //!
-//! A node recognizes repeated events only among the newest of a device. An import asks: once for each series whether it has anything in the time
-//! of the file, and if so, for the time of each batch.
+//! A node detects duplicates only among a device's newest events. So an import queries each series once for the time
+//! range of the file and, if it has values there, again for the range of each batch.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,12 +24,12 @@ pub struct Known<'a> {
     metrics: &'a Metrics,
     /// Times of the first and the last event of the file.
     range: (Timestamp, Timestamp),
-    /// By device and metric: whether the node had any value in that range when it was asked first.
+    /// By device and metric: whether the node had any value in that range at the first query.
     series: BTreeMap<(String, usize), bool>,
     warned: Once,
 }
 
-/// Where a value stands: number of the event, and of the value in it.
+/// The position of a value: the index of the event, and of the value in it.
 type Place = (usize, usize);
 
 impl<'a> Known<'a> {
@@ -37,7 +37,7 @@ impl<'a> Known<'a> {
         Known { client, metrics, range, series: BTreeMap::new(), warned: Once::new() }
     }
 
-    /// Takes out of the events the values that the node has.
+    /// Removes the values that the node has from the events.
     pub async fn take_out(&mut self, events: &mut [Event]) -> Result<(), HttpError> {
         let mut known = BTreeSet::new();
         for ((device, metric), places) in by_series(events) {
@@ -61,7 +61,7 @@ impl<'a> Known<'a> {
         Ok(())
     }
 
-    /// The events of a batch of which the node has nothing, after it was sent.
+    /// The events of a sent batch of which the node has no value.
     pub async fn missing<'e>(&self, events: &'e [Event]) -> Result<Vec<&'e Event>, HttpError> {
         let mut known = BTreeSet::new();
         for ((device, metric), places) in by_series(events) {
@@ -70,7 +70,7 @@ impl<'a> Known<'a> {
         Ok(events.iter().enumerate().filter(|(at, _)| !known.contains(at)).map(|(_, event)| event).collect())
     }
 
-    /// Those of these places whose values the node has.
+    /// The positions whose values the node has.
     async fn known(
         &self,
         device: &str,
@@ -98,7 +98,7 @@ impl<'a> Known<'a> {
             if !truncated {
                 return Ok(known);
             }
-            // The next page begins with the last millisecond again, which may be cut.
+            // The next page begins with the last millisecond again, which may be incomplete.
             range.0 = if last > range.0 { last } else { Timestamp::from_millis(last.as_millis() + 1) };
         }
     }
@@ -140,7 +140,7 @@ fn by_series(events: &[Event]) -> BTreeMap<(String, usize), Vec<Place>> {
     series
 }
 
-/// Answers have milliseconds with a fraction; more digits than these do not survive in them.
+/// Responses have fractional milliseconds, which are exact only to microseconds.
 fn micros(time: Timestamp) -> i64 {
     let ms = time.as_millis() as f64 + time.0.rem_euclid(1_000_000) as f64 / 1e6;
     (ms * 1e3).round() as i64
@@ -151,7 +151,7 @@ fn is_same(value: Value<'_>, other: &Json) -> bool {
         Value::Text(text) => other.as_str() == Some(text),
         Value::Bool(on) => other.as_bool() == Some(on),
         Value::I64(n) if other.as_i64().is_some() => other.as_i64() == Some(n),
-        // The last digit may be lost on the way.
+        // The last digit may be lost in transmission.
         _ => value.as_f64().zip(other.as_f64()).is_some_and(|(a, b)| (a - b).abs() <= 4.0 * f64::EPSILON * a.abs()),
     }
 }

@@ -1,4 +1,4 @@
-//! Events on their way to a node.
+//! Sends events to a node.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,7 +20,7 @@ use rand::RngExt;
 
 use super::events::{Event, Metrics};
 
-/// What became of events at the node.
+/// Counts of events by their outcome at the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub stored: u64,
@@ -44,7 +44,7 @@ const RETRIES_MAX: u32 = 9;
 /// Sends events, and returns when they are on disk or rejected.
 ///
 /// # Errors
-/// When the node cannot be reached or cannot take them. Some of them may be stored then.
+/// When the node cannot be reached or cannot accept them. Some of them may be stored then.
 pub async fn send(env: &Env, client: &HttpClient, metrics: &Metrics, events: &[Event]) -> Result<Counts, HttpError> {
     send_batches(env, client, &batches(metrics, events)).await
 }
@@ -74,7 +74,7 @@ async fn send_block(env: &Env, client: &HttpClient, block: bytes::Bytes) -> Resu
             {
                 problem
             }
-            // Nothing was kept, so that the same block can be sent again.
+            // Nothing was stored, so the same block can be resent.
             Err(HttpError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) if failures < RETRIES_MAX => {
                 env.sleep(RETRY.pause(failures, env.rng("import").random())).await;
                 failures += 1;
@@ -87,7 +87,7 @@ async fn send_block(env: &Env, client: &HttpClient, block: bytes::Bytes) -> Resu
     }
 }
 
-/// Why the node rejected events of a device last.
+/// The reason for the node's last rejection of a device's events.
 pub async fn reason(client: &HttpClient, device: &str) -> Option<String> {
     let query = query_string(&[("device", Some(device.to_owned())), ("limit", Some("10000".to_owned()))]);
     let answer = client.get(&format!("/v1/dead-letters{query}")).await.ok()?;
@@ -95,7 +95,7 @@ pub async fn reason(client: &HttpClient, device: &str) -> Option<String> {
     letters.and_then(|letter| letter["detail"].as_str()).map(str::to_owned)
 }
 
-/// The events in columns. An event has one place for each metric of its batch, so that missing values make no batches of their own.
+/// The events in columns. Each has a slot for every metric of its batch, so missing values cause no extra batches.
 fn batches(metrics: &Metrics, events: &[Event]) -> Vec<Batch> {
     let mut used: Vec<usize> = events.iter().flat_map(|event| event.values.iter().map(|(metric, _)| *metric)).collect();
     used.sort_unstable();
@@ -150,7 +150,7 @@ pub fn line(metrics: &Metrics, event: &Event) -> String {
     String::from_utf8_lossy(&line).into_owned()
 }
 
-/// What a node that cannot be asked says.
+/// Whether the node refused the query for lack of permission.
 pub fn is_not_allowed(error: &HttpError) -> bool {
     matches!(error, HttpError::Refused { status: StatusCode::FORBIDDEN, .. })
 }

@@ -1,4 +1,4 @@
-//! Files as people have them, and the events that are in them.
+//! Realistic files, and the events that they contain.
 
 use millpond_payload::tables::{Form, Problem, Table, Zone};
 

@@ -59,7 +59,7 @@ impl Keys {
         }
     }
 
-    /// Takes the first of some keys, unless it has a template or a variable of Vector.
+    /// Removes and returns the first of some keys, unless it has a template or a variable of Vector.
     fn text(&mut self, keys: &[&str]) -> Option<String> {
         self.text_if(keys, |text| !text.contains(['{', '$']))
     }

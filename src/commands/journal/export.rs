@@ -78,7 +78,7 @@ impl ExportKind {
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let env = journal::world_of(&args.data)?;
     let open = stopped_journal(&env.disk);
-    // Opening counts as a boot of the origin that is there; in a journal nothing is founded.
+    // Opening counts as a boot of the stored origin. An existing journal never gets a new one.
     let store =
         journal::spin(&env, "opening the journal", move || Store::open(open, Options::default(), Origin::default()))
             .await?;

@@ -8,7 +8,7 @@ use crate::{commands::table_file::count, exit::UserError};
 /// The key of all rows of a file without keys.
 const KEY_OF_ALL: &str = "all";
 
-/// Positions of what is needed.
+/// The positions of the required columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Columns {
     names: Vec<String>,
@@ -47,7 +47,7 @@ impl Columns {
         self.key.unwrap_or(0).max(self.time).max(self.value) + 1
     }
 
-    /// Takes the order of a header that has the same names in another one.
+    /// Adopts the order of a header that has the same names in a different order.
     fn follow(&mut self, header: &tables::Row) -> bool {
         let found = |name: &String| header.cells.iter().position(|cell| cell.to_string().eq_ignore_ascii_case(name));
         let places: Option<Vec<usize>> = self.names.iter().map(found).collect();
@@ -72,7 +72,7 @@ pub struct Rows {
     columns: Columns,
     times: Times,
     numbers: Numbers,
-    /// Columns that a row may have; `None` when the file has no header that says so.
+    /// The maximum number of columns in a row; `None` if the file has no header that defines it.
     width: Option<usize>,
     notes: Vec<String>,
     read: u64,
@@ -81,7 +81,7 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Learns from the first rows, and leaves out what stands above the first time.
+    /// Infers the format from the first rows, and skips the rows above the first time.
     pub fn new(mut table: Table, mut columns: Columns, form: &Form) -> Result<Rows, Problem> {
         let mut notes = Vec::new();
         if table.ahead().iter().take(HEADERS_MAX).any(|row| columns.follow(row)) {
@@ -98,7 +98,7 @@ impl Rows {
             let _ = numbers.read(row.cell(columns.value));
             times.is_open() || numbers.is_open()
         });
-        // A row with a value is no header, even when its time cannot be read.
+        // A row with a value is not a header, even when its time cannot be read.
         let mut is_above = |row: &tables::Row| {
             times.clone().read("", None, row.cell(columns.time)).is_err()
                 && !matches!(numbers.read(row.cell(columns.value)), Ok(Some(_)))
@@ -194,7 +194,7 @@ fn too_narrow(columns: usize, needed: usize) -> Problem {
     )
 }
 
-/// Without a header nothing tells whether `861,5` is one number or two columns.
+/// Without a header, `861,5` may be one number or two columns.
 fn split_decimals(row: &tables::Row, columns: &Columns) -> Option<String> {
     let is_whole = |cell: &Cell| matches!(cell, Cell::Text(text) if text.trim_start_matches('-').bytes().all(|b| b.is_ascii_digit()));
     let (value, next) = (row.cell(columns.value), row.cell(columns.value + 1));

@@ -10,7 +10,7 @@ use crate::{
     world::os,
 };
 
-/// What the configuration depends on.
+/// The inputs of the configuration.
 pub struct Answers {
     pub name: String,
     pub local: bool,
@@ -21,7 +21,7 @@ pub struct Answers {
 }
 
 impl Answers {
-    /// Takes the options, and asks for what they leave open.
+    /// Uses the options, and prompts for the missing ones.
     pub fn new(args: &Args) -> anyhow::Result<Answers> {
         let asks = !args.yes && io::stdin().is_terminal();
         let given = |value: &Option<String>, question: &str, default: String| match value {

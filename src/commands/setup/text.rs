@@ -4,7 +4,7 @@ use std::{fmt::Write, net::IpAddr, path::Path};
 
 use super::{answers::Answers, console};
 
-/// The configuration, with comments for those who change it.
+/// The configuration, with comments for users who edit it.
 pub fn configuration(answers: &Answers, data: &Path, password_hash: &str, token_hash: &str) -> String {
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
     let host = if answers.local { "127.0.0.1" } else { "0.0.0.0" };
@@ -55,7 +55,7 @@ size = "1m"
     )
 }
 
-/// What the user needs next. `password` is shown only when it is new.
+/// The user's next steps. `password` is shown only when it is new.
 pub fn summary(answers: &Answers, config: &Path, addresses: &[IpAddr], password: Option<&str>) -> String {
     let mut text = format!("Configuration  {}\n", config.display());
     let mut consoles: Vec<String> = addresses.iter().take(3).map(|address| console(Some(address))).collect();

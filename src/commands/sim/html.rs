@@ -1,4 +1,4 @@
-//! Reports as one page that needs nothing else: no scripts, no fonts, no network.
+//! Reports as one self-contained page: no scripts, no fonts, no network.
 
 mod chart;
 

@@ -1,4 +1,4 @@
-//! Step by step through a run: commands from stdin, answers on stdout. Only looks are taken; the run is the same as without them.
+//! Steps through a run, with commands from stdin and output on stdout. The commands only read, so the run is unchanged.
 
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -34,7 +34,7 @@ help           show this help
 quit           stop without finishing the run
 ";
 
-/// What a line asks for.
+/// A parsed input line.
 #[derive(Clone, Debug, PartialEq)]
 enum Command {
     Next(u64),
@@ -51,7 +51,7 @@ enum Command {
     Quit,
 }
 
-/// Reads commands until the run is over or the user leaves; the report, when it is over.
+/// Reads commands until the run ends or the user quits. Returns the report if the run ended.
 ///
 /// # Errors
 /// When stdout or stdin fail.
@@ -113,7 +113,7 @@ fn parse(line: &str) -> Result<Option<Command>, String> {
     Ok(Some(command))
 }
 
-/// A run that stands still, and how it was at the last stop.
+/// A paused run, and its state at the last stop.
 struct Stepper {
     rehearsal: Rehearsal,
     last: State,
@@ -126,14 +126,14 @@ impl Stepper {
         Stepper { last: State::of(&rehearsal), mark: None, rehearsal }
     }
 
-    /// Does as it is told; `true` when the run is over.
+    /// Executes a command. Returns `true` when the run has ended.
     fn obey(&mut self, command: Command, out: &mut impl Write) -> std::io::Result<bool> {
         match command {
             Command::Next(many) => {
                 let first = self.noted();
                 let over = self.go(|stepper| stepper.noted() >= first + many);
                 let lines: Vec<Line> = self.kept().into_iter().filter(|line| line.index >= first).collect();
-                // A step may bring hundreds, such as all writes of a new journal.
+                // A step may produce hundreds of events, such as all writes of a new journal.
                 let shown = lines.len().min((many as usize).max(SHOWN_MAX));
                 self.write_events(&lines[..shown], out)?;
                 if shown < lines.len() {

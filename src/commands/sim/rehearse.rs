@@ -1,4 +1,4 @@
-//! One rehearsal from its beginning to its end, on a thread of its own, and how it is watched meanwhile.
+//! Runs one rehearsal on its own thread, and shows its progress.
 
 use std::{
     io::IsTerminal,
@@ -20,19 +20,19 @@ use tokio::sync::oneshot;
 use super::words;
 use crate::{exit::UserError, world::os};
 
-/// Steps between two looks at a rehearsal.
+/// Steps between two progress checks.
 const STEPS: u64 = 1024;
-/// How often a line tells how far it is, where there is no terminal.
+/// The interval of progress lines when there is no terminal.
 const LINE_EVERY: Span = Span::from_secs(5);
 
-/// What came of a rehearsal, as far as it may leave its thread.
+/// The parts of a rehearsal's result that can be sent to another thread.
 #[derive(Debug)]
 pub struct Ran {
     pub report: Report,
     pub injections: Vec<Injection>,
     /// Of the thread, for this rehearsal alone.
     pub cpu: Span,
-    /// What happened, when that was asked for.
+    /// The recorded events, if they were requested.
     pub notes: Vec<Note>,
 }
 
@@ -44,7 +44,7 @@ pub enum Tracing {
     Compare(Arc<Vec<Note>>),
 }
 
-/// Runs it to its end. `watch` is called now and then; when it returns `false`, the rehearsal is given up: `None`.
+/// Runs it to its end, and calls `watch` regularly. If that returns `false`, abandons the run and returns `None`.
 pub fn rehearse(
     plan: Plan,
     options: Options,
@@ -72,7 +72,7 @@ pub fn rehearse(
     Some(Ran { report, injections, cpu: Span(os::thread_cpu().0 - begun.0), notes })
 }
 
-/// Does work of minutes on a thread of its own, as rehearsals need it: outside of any executor.
+/// Runs long work on its own thread. Rehearsals must run outside any executor.
 ///
 /// # Errors
 /// When it panics.
@@ -86,7 +86,7 @@ pub async fn on_thread<T: Send + 'static>(env: &Env, work: impl FnOnce() -> T + 
 }
 
 /// # Errors
-/// A panic, in words: a rehearsal keeps panics from the terminal.
+/// The message of a panic, because a rehearsal does not print panics to the terminal.
 pub fn caught<T>(work: impl FnOnce() -> T) -> anyhow::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
@@ -94,7 +94,7 @@ pub fn caught<T>(work: impl FnOnce() -> T) -> anyhow::Result<T> {
     })
 }
 
-/// How far a rehearsal is: a bar on a terminal, a line every few seconds elsewhere; both on stderr.
+/// The progress of a rehearsal: a bar on a terminal, a line every few seconds elsewhere; both on stderr.
 #[derive(Debug)]
 pub struct Progress {
     env: Env,
@@ -115,7 +115,7 @@ impl Progress {
         Progress { env: env.clone(), bar, told: env.now(), what: what.into() }
     }
 
-    /// Looks at the rehearsal; always `true`, to go on.
+    /// Updates the progress. Always returns `true`, to continue.
     pub fn look(&mut self, rehearsal: &Rehearsal) -> bool {
         let scenario = rehearsal.scenario();
         let end = (scenario.duration + scenario.settle).0.max(1) as u64;
@@ -126,7 +126,7 @@ impl Progress {
         true
     }
 
-    /// `part` is of 1000.
+    /// `part` is in thousandths.
     pub fn say(&mut self, part: u64, text: &str) {
         match &self.bar {
             Some(bar) => {

@@ -99,7 +99,7 @@ async fn twice(env: &Env, plan: &Plan, options: &Options) -> anyhow::Result<Ran>
     if same {
         eprintln!("both runs are the same: {} events, hash {}", second.report.noted, second.report.hash);
     } else if second.report.broken.iter().all(|broken| broken.promise.is_some()) {
-        // The second run was over while the first still had something to do: no event of it differs.
+        // The second run ended before the first, without a differing event.
         let detail =
             format!("the second run differs: it ends after {} of {} events", second.report.noted, first.report.noted);
         second.report.broken.push(Broken { promise: None, node: String::new(), detail });
@@ -107,7 +107,7 @@ async fn twice(env: &Env, plan: &Plan, options: &Options) -> anyhow::Result<Ran>
     Ok(second)
 }
 
-/// Writes the trace, to where it usually goes when nothing else is said, and tells how to play it again.
+/// Writes the trace to `path` or the default location, and prints how to replay it.
 pub fn write_trace(plan: &Plan, ran: &Ran, path: Option<&Path>) -> anyhow::Result<PathBuf> {
     let report = &ran.report;
     let usual = || PathBuf::from(format!("millpond-sim-{}-{}.toml", stage::file_name(&report.scenario), report.seed));

@@ -84,7 +84,7 @@ fn seeds(text: &str) -> Result<Seeds, String> {
     if from > to { Err("the first seed is greater than the last".to_owned()) } else { Ok(Seeds(from, to)) }
 }
 
-/// What all jobs take from and look at.
+/// The state that all jobs share.
 #[derive(Debug)]
 struct Work {
     plans: Vec<Plan>,
@@ -93,7 +93,7 @@ struct Work {
     keep_going: bool,
 }
 
-/// A run that is over: which scenario, which seed, and what came of it.
+/// A finished run: its scenario, its seed and its result.
 type Done = (usize, u64, anyhow::Result<Option<Ran>>);
 
 /// All runs of one scenario.
@@ -131,7 +131,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     Ok(if failed == 0 { exit::OK } else { exit::FAILED })
 }
 
-/// Runs until there is no work left, or enough is known; returns how many runs broke a promise.
+/// Runs until no work is left or the search can stop early. Returns how many runs broke a promise.
 async fn look_for(env: &Env, args: &Args, work: &Arc<Work>, total: u64, sums: &mut [Sum]) -> anyhow::Result<u64> {
     let mut progress = Progress::new(env, "search");
     let (done, mut results) = mpsc::unbounded_channel::<Done>();
@@ -169,7 +169,7 @@ async fn look_for(env: &Env, args: &Args, work: &Arc<Work>, total: u64, sums: &m
     Ok(failed)
 }
 
-/// A job: a rehearsal lives on one thread from its beginning to its end.
+/// One job. Each rehearsal stays on one thread from start to end.
 fn take_turns(work: &Work, done: &mpsc::UnboundedSender<Done>) {
     while !work.enough.load(Ordering::Relaxed) {
         let next = work.left.lock().pop_front();

@@ -76,12 +76,12 @@ fn beside(trace: &Path) -> PathBuf {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Failing {
     Promise(Promise),
-    /// The run itself, with what it says, numbers left out.
+    /// A failure of the run itself, with its message without numbers.
     Run(String),
 }
 
 impl Failing {
-    /// A promise, when one is broken: that less happened than expected is of no interest then.
+    /// Prefers a broken promise. Unmet expectations do not matter then.
     fn of(report: &Report) -> Option<Failing> {
         let promise = report.broken.iter().find_map(|broken| broken.promise).map(Failing::Promise);
         promise.or_else(|| report.broken.first().map(|broken| Failing::Run(words_of(broken))))
@@ -125,7 +125,7 @@ impl Shrinking {
         let least = minimise(&all, |some| self.fails(some, &failing));
         let last = least.last().map_or(0, |injection| injection.at_ns);
         let whole = self.plan.scenario.duration;
-        // A fault at the very end of the measuring would be no part of it.
+        // A fault at the very end of the duration would not be injected.
         shorten(Span(last as i64), whole, |duration| {
             self.plan.scenario.duration = duration;
             let kept: Vec<Injection> =

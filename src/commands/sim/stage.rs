@@ -1,5 +1,5 @@
-//! From what a user names to a plan: the scenario's text, what is laid over it, and the configurations of its nodes, read as
-//! `millpond edge` reads them. Every error names the file, line and column.
+//! Builds a plan from the user's arguments: the scenario's text, its overrides, and the configurations of its nodes,
+//! read as `millpond edge` reads them. Every error names the file, line and column.
 
 use std::path::{Path, PathBuf};
 
@@ -19,18 +19,18 @@ use crate::{
     world::os,
 };
 
-/// A text with the name under which problems speak of it.
+/// A text, with its name for error messages.
 struct Text {
     name: String,
     text: String,
-    /// What file names in it are relative to.
+    /// The directory to which its file names are relative.
     folder: PathBuf,
 }
 
-/// A scenario that came with the program.
+/// A scenario that comes with the program.
 ///
 /// # Errors
-/// When there is none of that name; says which there are.
+/// When no scenario has that name. The error lists the names.
 pub fn shipped(name: &str) -> anyhow::Result<&'static Shipped> {
     millpond_sim::scenario::shipped(name).ok_or_else(|| {
         let meant = did_you_mean(name, SHIPPED.iter().map(|scenario| scenario.name));
@@ -44,7 +44,7 @@ pub fn shipped(name: &str) -> anyhow::Result<&'static Shipped> {
 /// Reads a scenario by its name or from its file.
 ///
 /// # Errors
-/// What is wrong with it, with its configurations, or with what was to be laid over it.
+/// The problems of the scenario, its configurations or its overrides.
 pub fn plan(env: &Env, scenario: &str, configs: &[String], sets: &[String]) -> anyhow::Result<Plan> {
     let mut text = text_of(scenario)?;
     let mut read = parse(&text)?;
@@ -68,7 +68,7 @@ pub fn plan(env: &Env, scenario: &str, configs: &[String], sets: &[String]) -> a
 /// Reads a trace file and makes the plan of its run.
 ///
 /// # Errors
-/// When it cannot be read, or is not what this program can play.
+/// When it cannot be read, or this program cannot replay it.
 pub fn trace(env: &Env, path: &Path) -> anyhow::Result<(TraceFile, Plan)> {
     let text = read_text(path)?;
     let file = TraceFile::parse(&text.text).map_err(|error| {
@@ -84,7 +84,7 @@ pub fn trace(env: &Env, path: &Path) -> anyhow::Result<(TraceFile, Plan)> {
     Ok((file, plan))
 }
 
-/// A scenario's name as a part of a file's.
+/// A scenario's name for use in a file name.
 pub fn file_name(scenario: &str) -> String {
     scenario.chars().map(|c| if c.is_alphanumeric() || "_-".contains(c) { c } else { '_' }).collect()
 }
@@ -111,7 +111,7 @@ fn parse(text: &Text) -> anyhow::Result<Scenario> {
     Scenario::parse(&text.text).map_err(|error| told(text, "", error).into())
 }
 
-/// `prefix` is what stands before the keys of the scenario in the text.
+/// `prefix` precedes the scenario's keys in the text.
 fn told(text: &Text, prefix: &str, error: BadScenario) -> UserError {
     let name = &text.name;
     match error {
@@ -135,13 +135,13 @@ fn unknown_key(why: &str) -> Option<String> {
     did_you_mean(unknown, words)
 }
 
-/// Lays `key.path=value` over a scenario. Places in it are lost by that, so problems of the scenario itself are looked for before.
+/// Applies `key.path=value` overrides to a scenario. That loses its positions, so the scenario is checked first.
 fn with_sets(text: Text, sets: &[String]) -> anyhow::Result<Text> {
     let mut table: toml::Table = toml::from_str(&text.text)?;
     for set in sets {
         let bad = |why: &str| UserError::new(format!("--set {set}: {why}")).hint("for example --set duration=10m");
         let (path, value) = set.split_once('=').ok_or_else(|| bad("needs a `=`"))?;
-        // What is not TOML is text, so that lengths of time need no quotes.
+        // A value that is not TOML is text, so that durations need no quotes.
         let value = toml::from_str::<toml::Table>(&format!("value = {value}"))
             .ok()
             .and_then(|mut read| read.remove("value"))
@@ -173,7 +173,7 @@ fn put(table: &mut toml::Table, keys: &[&str], value: toml::Value) -> Option<()>
     }
 }
 
-/// The files of `--config`, by node: `NODE=FILE`, or `FILE` for all nodes that the scenario gives none.
+/// The files of `--config`, by node: `NODE=FILE`, or `FILE` for all nodes without one in the scenario.
 fn named_configs(scenario: &Scenario, configs: &[String]) -> anyhow::Result<Vec<Option<PathBuf>>> {
     let mut named = vec![None; scenario.nodes.len()];
     let names = || scenario.nodes.iter().map(|node| node.name.as_str());
@@ -217,7 +217,7 @@ fn place_layer(text: &Text, prefix: &[&str], at: usize) -> Layer {
     Layer { name: text.name.clone(), text: text.text.clone(), within: within.collect() }
 }
 
-/// Reads each node's configuration from its layers, and writes it into the scenario in place.
+/// Reads each node's configuration from its layers, and inlines it in the scenario.
 fn configure(
     env: &Env,
     mut scenario: Scenario,

@@ -1,10 +1,10 @@
-//! What can be seen of a run without disturbing it, as a list of names and values, and what changed between two looks.
+//! The state of a run as names and values, read without affecting the run, and the changes between two states.
 
 use std::collections::BTreeMap;
 
 use millpond_sim::{rehearsal::Rehearsal, site::Phase};
 
-/// What there is to see, by `place name`: places are the nodes, `floor` and `net`.
+/// The visible values, by `place name`. Places are the nodes, `floor` and `net`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State(BTreeMap<String, Shown>);
 
@@ -73,7 +73,7 @@ impl State {
         mine.filter(|(name, _)| !is_metric(name)).map(|(name, value)| format!("  {name:<30} {value}")).collect()
     }
 
-    /// What is not as it was, one line each.
+    /// The changed values, one line each.
     pub fn since(&self, before: &State) -> Vec<String> {
         let mut lines = Vec::new();
         let mut gone: BTreeMap<&str, usize> = BTreeMap::new();

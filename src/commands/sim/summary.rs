@@ -1,4 +1,4 @@
-//! What a run has shown, for a person.
+//! A readable summary of a run.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use millpond_sim::{
 
 use super::words::{bytes, number, plural, rounded, time};
 
-/// Several lines; the last of `sim run` comes after them.
+/// Several lines. `sim run` prints its last line after them.
 pub fn summary(report: &Report, cpu: Option<Span>) -> String {
     let mut text = format!("{}: {}\n", report.scenario, report.about);
     let _ = writeln!(text, "{}", length(report, cpu));

@@ -1,8 +1,8 @@
-//! Numbers as people read them.
+//! Formats numbers for people.
 
 use millpond_core::time::Span;
 
-/// With blanks between thousands.
+/// With spaces between thousands.
 pub fn number(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -43,7 +43,7 @@ pub fn time(ns: u64) -> Span {
     Span((ns - ns % grain) as i64)
 }
 
-/// A point in the run, exactly enough to be found again.
+/// A point in the run, precise enough to find it again.
 pub fn moment(ns: u64) -> String {
     let (seconds, micros) = (ns / 1_000_000_000, ns / 1_000 % 1_000_000);
     format!("{:02}:{:02}:{:02}.{micros:06}", seconds / 3600, seconds / 60 % 60, seconds % 60)

@@ -129,7 +129,7 @@ pub fn trust(args: Trust) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What the command line names; `None` is what it does not name.
+/// The settings from the command line; `None` for those that it omits.
 struct Wanted {
     classes: Option<Vec<Class>>,
     devices: Option<Vec<String>>,
@@ -165,7 +165,7 @@ impl Wanted {
         })
     }
 
-    /// What is not named stays as it was, or has its default when the site is `new`.
+    /// Omitted settings are unchanged, or have their defaults if the site is `new`.
     fn applied_to(self, before: Option<&Trusted>, new: Trusted) -> Trusted {
         let mut trusted = before.cloned().unwrap_or_else(|| {
             let all = self.uplink.as_ref().is_some_and(|uplink| !uplink.is_empty());
@@ -189,7 +189,7 @@ fn is_none(values: &[String]) -> bool {
     matches!(values, [value] if value == "none")
 }
 
-/// A line for each setting that is not as before.
+/// A line for each setting that has changed.
 fn changes(before: &Trusted, after: &Trusted) -> Vec<String> {
     let settings = |trusted: &Trusted| {
         let masks: Vec<String> = trusted.terms.masks.masks.iter().map(shown_mask).collect();

@@ -3,9 +3,9 @@
 use toml::{Table, Value};
 
 const MASK: &str = "(masked)";
-/// Shorter values are words that stand everywhere.
+/// Shorter values are common words.
 const CHARS_MIN: usize = 6;
-/// Sections with logins and receivers, and their keys that are no secrets. All others are masked, also future ones.
+/// Sections with logins and receivers, and their keys that are not secret. All others, even future ones, are masked.
 const SECTIONS: [(&[&str], &[&str]); 5] = [
     (&["auth", "users"], &["name", "certificate", "role", "tenant", "publish", "subscribe"]),
     (&["webhooks"], RECEIVER),
@@ -66,7 +66,7 @@ impl Masked {
         *value = MASK.into();
     }
 
-    /// Leaves scheme and host of an address.
+    /// Keeps only the scheme and host of an address.
     fn address(&mut self, value: &mut Value) {
         let Value::String(text) = value else { return self.value(value) };
         let Some((scheme, rest)) = text.split_once("://") else { return };

@@ -19,7 +19,7 @@ pub fn decode(format: PayloadFormat, device: Option<&str>, metric: Option<&str>,
     let decoded = decoder.decode(&Delivery { format, device, metric, ..delivery }, payload);
     assert_eq!(decoder.decode(&delivery, &good).rows, 1);
     let kept: usize = decoded.rejected.iter().map(|rejected| rejected.payload.len()).sum();
-    // Bytes of Windows-1252 become up to three, and lines get an end.
+    // A Windows-1252 byte becomes up to three bytes, and lines get a line ending.
     assert!(kept <= 4 * payload.len(), "{kept} bytes are kept of {}", payload.len());
     let batches = decoder.finish();
     let rows: usize = batches.iter().map(|inbound| inbound.batch.rows()).sum();

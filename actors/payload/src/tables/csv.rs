@@ -6,14 +6,14 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 
 use super::{Cell, Form, Problem, Row, number, text::Lines};
 
-/// What stands between the columns.
+/// The column separator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Separator(char);
 
 impl Separator {
     pub const COMMA: Separator = Separator(',');
     const TAB: Separator = Separator('\t');
-    /// In the order in which they are preferred when all fit: a comma also stands in numbers.
+    /// In order of preference when several fit. The comma is last, because it also occurs in numbers.
     const ALL: [Separator; 4] = [Separator::TAB, Separator(';'), Separator('|'), Separator::COMMA];
 }
 
@@ -36,9 +36,9 @@ impl fmt::Display for Separator {
     }
 }
 
-/// Lines that show which separator it is.
+/// The number of lines from which the separator is inferred.
 const LINES_SEEN: usize = 200;
-/// Lines of one row at most: a quoted cell may have several.
+/// The maximum number of lines in one row. A quoted cell may have several.
 const ROW_LINES_MAX: usize = 1000;
 const ROW_BYTES_MAX: usize = 1 << 20;
 
@@ -60,7 +60,7 @@ impl Rows {
                 Err(problem) => failed = Some(problem),
             }
         }
-        // Spreadsheets write it for each other.
+        // Spreadsheets declare the separator in such a line.
         let told = ahead.front().and_then(|(_, line)| line.trim_matches('"').strip_prefix("sep=")?.chars().next());
         if told.is_some() {
             ahead.pop_front();
@@ -138,7 +138,7 @@ fn split(line: &str, separator: Separator) -> Option<Vec<Cell>> {
     (!quoted).then_some(cells)
 }
 
-/// Without what programs put around a text to fill a column. Accents are composed, as keyboards write them, so that one name stays one name.
+/// Removes padding around a text. Accents are composed, as keyboards write them, so that equal names compare equal.
 pub(super) fn cell(text: &str) -> Cell {
     let text = text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\0' | '\u{feff}'));
     if text.is_ascii() { Cell::text(text) } else { Cell::text(&ComposingNormalizerBorrowed::new_nfc().normalize(text)) }
@@ -164,7 +164,7 @@ fn infer<'a>(lines: impl Iterator<Item = &'a str> + Clone, columns: usize) -> Se
         if usual < columns { cells / 2 } else { cells }
     };
     let scored = Separator::ALL.iter().map(|separator| (score(*separator), *separator));
-    // Of equals the first.
+    // On a tie, the first wins.
     let best = scored.rev().max_by_key(|(score, _)| *score);
     best.filter(|(score, _)| *score > 0).map_or(Separator::COMMA, |(_, separator)| separator)
 }

@@ -1,13 +1,13 @@
 //! Numbers as people and programs write them: `1234.5`, `1.234,5`, `1 234,5`, `1,234.5`, `8.615e2`.
 //!
-//! One number may not tell whether its comma or point stands before decimals (`1,234`). Others in the same file do: [`Numbers`] learns from
-//! them. When none does, such a number is refused.
+//! In a single number such as `1,234`, the decimal separator may be ambiguous. [`Numbers`] infers it from other numbers
+//! in the same file. If none decides it, such a number is rejected.
 
 use std::str::FromStr;
 
 use super::{Cell, Problem};
 
-/// What stands before the decimals.
+/// The decimal separator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decimal {
     Point,
@@ -46,19 +46,19 @@ impl Number {
 #[derive(Clone, Debug)]
 pub struct Numbers {
     known: Known,
-    /// A number was refused that others may explain.
+    /// An ambiguous number was rejected, which other numbers may resolve.
     is_open: bool,
     /// The columns are separated by commas, so that an unproven point is a decimal point.
     commas_between: bool,
 }
 
-/// What is known of the numbers of a file.
+/// What is known about the decimal separator of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Known {
     Nothing,
-    /// By a number that can be read in one way only.
+    /// Proven by an unambiguous number.
     Proven(Decimal),
-    /// By numbers that prove both: each column may have its own way.
+    /// Both separators are proven, so each column may have its own.
     Both,
     Told(Decimal),
 }
@@ -96,10 +96,10 @@ impl Numbers {
         Numbers { known: decimal.map_or(Known::Nothing, Known::Told), is_open: false, commas_between }
     }
 
-    /// The number in a cell; `None` when the cell says that there is none.
+    /// The number in a cell; `None` when the cell marks a missing value.
     ///
     /// # Errors
-    /// When it is something else, or when nothing tells what its point or comma means.
+    /// When it is not a number, or its point or comma is ambiguous.
     pub fn read(&mut self, cell: &Cell) -> Result<Option<Number>, Problem> {
         let text = match cell {
             Cell::Empty => return Ok(None),
@@ -133,7 +133,7 @@ impl Numbers {
         Ok(Some(Number::Float(number)))
     }
 
-    /// Whether more rows may explain a number that was refused.
+    /// Whether more rows may resolve a number that was rejected as ambiguous.
     pub fn is_open(&self) -> bool {
         self.is_open && self.known == Known::Nothing
     }
@@ -161,7 +161,7 @@ pub fn is_nothing(text: &str) -> bool {
     text.len() <= 9 && NOTHING.contains(&text.to_lowercase().as_str())
 }
 
-/// The value when `decimal` stands before the decimals; `None` when the text is no number then.
+/// The value with `decimal` as the decimal separator; `None` if the text is not a number then.
 fn read_as(text: &str, decimal: Decimal) -> Option<f64> {
     let (mark, other) = if decimal == Decimal::Point { ('.', ',') } else { (',', '.') };
     let (sign, rest) = match text.strip_prefix(['-', '\u{2212}']) {

@@ -6,11 +6,11 @@ use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx, XlsxError};
 
 use super::{Cell, Problem, Row, unpack::too_large};
 
-/// Days between the two ways in which Excel counts: from 1899-12-30, and on old Macintoshs from 1904-01-01.
+/// Days between Excel's two epochs: 1899-12-30, and 1904-01-01 on old Macintoshes.
 const DAYS_TO_1904: f64 = 1462.0;
-/// Columns of a sheet, as Excel has them: more are not of a table.
+/// The maximum number of columns of a sheet in Excel.
 const COLUMNS_MAX: u32 = 16_384;
-/// An allocation is about so much larger than its content.
+/// The approximate overhead of an allocation.
 const ALLOCATION_BYTES: usize = 24;
 
 /// The rows of one sheet, read as a whole.

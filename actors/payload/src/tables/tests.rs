@@ -1,4 +1,4 @@
-//! What people save, and what it means.
+//! Realistic files, and their expected values.
 
 use proptest::{prelude::*, test_runner::RngSeed};
 
@@ -397,7 +397,7 @@ proptest! {
         let _ = text.parse::<Zone>();
     }
 
-    /// Whatever stands in the cells, quoted or not: it comes back.
+    /// Any cell content is read back unchanged, whether it is quoted or not.
     #[test]
     fn what_a_spreadsheet_writes_is_read_back(
         cells in prop::collection::vec(prop::collection::vec("[a-zA-Z0-9.,;\"\n é-]{0,8}", 3), 1..20),

@@ -1,7 +1,7 @@
 //! Bytes as lines of text, whatever program saved them.
 //!
-//! A byte order mark decides. Without one, text is UTF-8 until a byte contradicts; up to there it was ASCII, which is the same in Windows'
-//! code pages, so reading can continue in one. A file that has both UTF-8 and such bytes is refused: one of the two would be misread.
+//! A byte order mark decides. Otherwise text is UTF-8 until a byte is invalid. If it was ASCII until then, reading
+//! continues in a Windows code page. A file with both UTF-8 and such bytes is rejected, as one would be misread.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use encoding_rs::{CoderResult, Decoder, Encoding, MACINTOSH, UTF_8, UTF_16BE, UT
 
 use super::{Form, Input, Problem, unpack::unreadable};
 
-/// A longer line is not one of a table.
+/// The maximum length of a table's line.
 const LINE_BYTES_MAX: usize = 1 << 20;
 const CHUNK: usize = 64 << 10;
 
@@ -17,18 +17,18 @@ const CHUNK: usize = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {} is not UTF-8 but {encoding}; save the file as UTF-8", 1 + .text[..*.at].matches('\n').count())]
 pub struct NotUtf8 {
-    /// What it seems to be.
+    /// Its probable encoding.
     pub encoding: &'static str,
-    /// The text, decoded as that.
+    /// The text, decoded in that encoding.
     pub text: String,
-    /// Where in it the first character is that is not UTF-8.
+    /// The position in `text` of the first character that was not UTF-8.
     pub at: usize,
 }
 
-/// Text of a file that must be UTF-8, such as TOML; a byte order mark is left out.
+/// Text of a file that must be UTF-8, such as TOML. A byte order mark is skipped.
 ///
 /// # Errors
-/// With the text as it was probably meant, to show the place.
+/// Contains the text as it was probably meant, to show the position.
 pub fn utf8(bytes: Vec<u8>) -> Result<String, NotUtf8> {
     let encoding = match Encoding::for_bom(&bytes) {
         Some((encoding, _)) if encoding != UTF_8 => encoding,
@@ -144,7 +144,7 @@ impl Lines {
         let before = self.bytes.len();
         self.bytes.resize(before + CHUNK, 0);
         let mut read = 0;
-        // The first piece decides a lot, so it is as long as the file allows.
+        // The first chunk decides the encoding, so it is filled as far as the file allows.
         while read < CHUNK {
             match self.input.read(&mut self.bytes[before + read..]) {
                 Ok(0) => self.ended = true,
@@ -208,7 +208,7 @@ impl Lines {
     /// Continues in a code page from the first byte on that is not UTF-8.
     fn infer(&mut self, rest: &[u8]) -> Result<(), Problem> {
         check_inferred(rest)?;
-        // Only old programs on a Macintosh end their lines so.
+        // Only old programs on a Macintosh end lines with a carriage return alone.
         let has = |end: u8| self.text.as_bytes().contains(&end) || rest.contains(&end);
         let is_mac = has(b'\r') && !has(b'\n');
         let encoding = if is_mac { MACINTOSH } else { WINDOWS_1252 };
@@ -240,7 +240,7 @@ fn decode(decoder: &mut Decoder, mut bytes: &[u8], last: bool, text: &mut String
     }
 }
 
-/// Refuses what is more likely something else than text in the code page of western Europe.
+/// Rejects bytes that are unlikely to be text in the Western European code page.
 fn check_inferred(bytes: &[u8]) -> Result<(), Problem> {
     let is_utf8 = |pair: &[u8]| matches!(pair, [0xc2..=0xc5, 0x80..=0xbf]);
     if bytes.windows(2).any(is_utf8) || bytes.windows(3).any(|three| matches!(three, [0xe2, 0x80..=0x84, 0x80..=0xbf]))

@@ -1,7 +1,7 @@
-//! When something was measured.
+//! Parses the times in a table.
 //!
-//! [`written`] takes a cell apart; [`Times`] knows what the whole file shows: whether the day or the month comes first, and what numbers count.
-//! Local times become instants in a time zone of the bundled database.
+//! [`written`] splits a cell into its parts. [`Times`] infers from the whole file whether the day or the month comes
+//! first, and the unit of numeric times. Local times become instants in a time zone of the bundled database.
 
 mod order;
 mod written;
@@ -60,14 +60,14 @@ pub enum Looks {
     Epoch,
 }
 
-/// What numbers stand for that are too small to count seconds since 1970.
+/// The meaning of numbers that are too small to be seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Small {
-    /// Milliseconds since 1970, unless all of them can be days of a spreadsheet.
+    /// Milliseconds since 1970, unless all of them can be spreadsheet days.
     Millis,
-    /// All numbers are milliseconds, also large ones.
+    /// All numbers are milliseconds, even large ones.
     AlwaysMillis,
-    /// No time, unless they can be days of a spreadsheet.
+    /// They are rejected, unless they can be spreadsheet days.
     Refused,
 }
 
@@ -78,7 +78,7 @@ pub struct Times {
     zone: Option<Zone>,
     small: Small,
     days: Days,
-    /// The first and the last local time that was learned from: the newest may come first.
+    /// The first and the last local time that `learn` saw. The newest may come first.
     span: Option<(DateTime, DateTime)>,
     /// By series, its last event in an hour that occurs twice.
     repeated_hours: BTreeMap<String, Timestamp>,
@@ -130,7 +130,7 @@ impl Times {
         }
     }
 
-    /// Learns what a row shows of the whole file. `date` is the cell of a column of its own.
+    /// Infers the file's format from a row. `date` is the cell of a separate date column.
     pub fn learn(&mut self, date: Option<&Cell>, time: &Cell) {
         for cell in date.into_iter().chain([time]) {
             if let Cell::Text(text) = cell
@@ -149,15 +149,15 @@ impl Times {
         }
     }
 
-    /// Whether a date was learned that more rows may explain.
+    /// Whether an ambiguous date was seen, which more rows may resolve.
     pub fn is_open(&self) -> bool {
         self.orders.is_open()
     }
 
-    /// The instant of a row. `series` is what its times belong to: it tells an hour that occurs twice.
+    /// The instant of a row. The earlier times of its `series` resolve an hour that occurs twice.
     ///
     /// # Errors
-    /// When this is no time, or nothing tells which one.
+    /// When the cell is not a time, or is ambiguous.
     pub fn read(&mut self, series: &str, date: Option<&Cell>, time: &Cell) -> Result<Timestamp, Problem> {
         match self.moment(date, time)? {
             Moment::At(at) => Ok(at),
@@ -167,7 +167,7 @@ impl Times {
 
     fn moment(&self, date: Option<&Cell>, time: &Cell) -> Result<Moment, Problem> {
         let Some(date) = date else { return self.whole(time) };
-        // Databases write a clock as a time on their first day, and a date as its midnight.
+        // Databases write a time of day on their epoch's date, and a date as its midnight.
         let day = match self.whole(date)? {
             Moment::Local(local) => local.date(),
             Moment::At(_) => return Err(not_a_time(date)),
@@ -252,7 +252,7 @@ impl Times {
                 return Err(Problem::new(message, hint));
             }
             AmbiguousOffset::Fold { before, after } => {
-                // The first pass of the hour, unless the series has been there already.
+                // The first occurrence of the hour, unless the series has already passed it.
                 let is_backwards = self.span.is_some_and(|(first, last)| first > last);
                 let (first, second) = if is_backwards { (after, before) } else { (before, after) };
                 let known = self.repeated_hours.get(series).zip(at(first, local));
@@ -292,7 +292,7 @@ fn not_a_time(cell: &Cell) -> Problem {
     Problem::new(format!("`{cell}` is not a time"), HINT)
 }
 
-/// A cell as a number, and how many decimals it has. Dates without separators (`20260313`) are none.
+/// A cell as a number, and how many decimals it has. Dates without separators (`20260313`) are not numbers.
 fn number_of(cell: &Cell) -> Option<(f64, usize)> {
     match cell {
         Cell::Number(number) | Cell::Date(number) => Some((*number, 15)),
@@ -329,12 +329,12 @@ fn epoch(cell: &Cell, number: f64, unit_ns: f64) -> Option<Moment> {
         Cell::Text(text) => text.parse::<i64>().ok().and_then(|n| n.checked_mul(unit_ns as i64)),
         _ => None,
     };
-    // A fraction is kept to the microsecond: there are no more digits in it.
+    // A fraction is rounded to microseconds, because it has no more significant digits.
     let rounded = || Some((number * unit_ns / 1e3).round()).filter(|us| us.abs() < 9.2e15).map(|us| us as i64 * 1000);
     exact.or_else(rounded).map(|ns| Moment::At(Timestamp(ns)))
 }
 
-/// The time that a spreadsheet means by a number of days. `None` when its decimals don't tell the minute.
+/// The time that a spreadsheet means by a number of days. `None` when its decimals do not determine the minute.
 fn sheet_time(days: f64, decimals: usize) -> Option<DateTime> {
     let seconds = (days - DAYS_TO_1970) * 86_400.0;
     let is_exact = |unit: f64| (seconds / unit - (seconds / unit).round()).abs() < 1e-6;

@@ -1,4 +1,4 @@
-//! What kind of file it is, by its first bytes.
+//! Detects the type of a file by its first bytes.
 
 use std::io::{self, Cursor, Read};
 
@@ -8,7 +8,7 @@ use super::{Input, Problem};
 pub(super) const WORKBOOK_BYTES_MAX: u64 = 256 << 20;
 
 pub(super) enum Unpacked {
-    /// Any text, or something that cannot be told from it.
+    /// Any text, or something that cannot be distinguished from text.
     Text(Input),
     /// The bytes of an xlsx file.
     Workbook(Vec<u8>),
@@ -16,7 +16,7 @@ pub(super) enum Unpacked {
 
 const SAVE_AS: &str = "open it in the program that wrote it, and save it as CSV or xlsx";
 
-/// Files that people take for tables, and what to do with them.
+/// File types that are mistaken for tables, with a hint for each.
 const OTHERS: [(&[u8], &str, &str); 11] = [
     (b"\xd0\xcf\x11\xe0", "an Excel 97 workbook (xls)", "open it in a spreadsheet, and save it as xlsx or CSV"),
     (b"%PDF", "a PDF", "export the table as CSV from the program that made the PDF"),
@@ -33,7 +33,7 @@ const OTHERS: [(&[u8], &str, &str); 11] = [
 
 const MARKUP: [&[u8]; 5] = [b"<!doc", b"<html", b"<?xml", b"<tabl", b"<head"];
 
-/// Looks at the first bytes, and takes off gzip.
+/// Inspects the first bytes, and decompresses gzip.
 pub(super) fn unpack(mut input: Input, workbook_bytes_max: u64) -> Result<Unpacked, Problem> {
     let mut start = first_bytes(&mut input)?;
     if start.starts_with(b"\x1f\x8b") {
@@ -92,7 +92,7 @@ pub(super) fn too_large(bytes_max: u64) -> Problem {
     Problem::new(message, "save it as CSV, which is read in pieces, or raise --workbook-bytes-max")
 }
 
-/// Up to 512 bytes: a pipe may give fewer at a time.
+/// Up to 512 bytes: a pipe may return fewer per read.
 fn first_bytes(input: &mut Input) -> Result<Vec<u8>, Problem> {
     let mut start = Vec::new();
     input.by_ref().take(512).read_to_end(&mut start).map_err(|error| unreadable(&error))?;

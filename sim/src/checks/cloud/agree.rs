@@ -1,7 +1,7 @@
-//! The panes of a site's windows are the same whether its nodes are asked or the cloud, each from what is on its disk.
+//! A site's nodes and its cloud compute the same panes from their disks.
 //!
-//! Of windows around the loss of a disk nothing is said: the cloud may know more of them than the site. A node that has lost its disk is not
-//! asked: it does not fetch what it wrote before.
+//! Windows around the loss of a disk are not checked: the cloud may know more about them than the site. A node that has
+//! lost its disk is not used, because it does not fetch its earlier records.
 
 use millpond_actors::panes::site_windows;
 

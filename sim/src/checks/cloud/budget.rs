@@ -1,7 +1,7 @@
-//! The bounds of a line are kept, whatever goes over it: deliveries, receipts, questions, repetitions. And as long as a box says that it
-//! can go on without its cloud, it gives up nothing that the cloud does not have.
+//! An uplink keeps its bandwidth limits for all traffic: deliveries, acknowledgements, queries and retries. While a
+//! node reports that it can last without its cloud, it deletes nothing that the cloud lacks.
 //!
-//! Bytes are counted as datagrams in the network. What keeps a connection alive goes on when the bytes of a day are used up.
+//! Bytes are counted as datagrams in the network. Keep-alive traffic continues after the daily limit is reached.
 
 use std::ops::ControlFlow;
 
@@ -20,18 +20,18 @@ use crate::{
     world::{clock::EPOCH, core::Instant},
 };
 
-/// Besides what the rate gives: one message of each lane, handshakes, what was counted after it went.
+/// Allowed beyond the rate: one message per lane, handshakes, and bytes that were counted after they were sent.
 const BESIDES_BYTES: f64 = 64.0 * 1024.0;
 const BESIDES_SECONDS: f64 = 10.0;
-/// A connection that is kept alive, by what was measured.
+/// The measured traffic of keep-alives.
 const ALIVE_BYTES_PER_SECOND: f64 = 15.0;
 const DAY_SECONDS: f64 = 86_400.0;
-/// The rate is known when a box has looked at it for so long.
+/// The rate is known after a node has measured it for this long.
 const WARM_NS: u64 = 900_000_000_000;
-/// What is said of the time left may be too much by this share.
+/// The reported remaining time may be too high by this fraction.
 const SHARE: f64 = 0.25;
 
-/// What went over the lines to a cloud.
+/// Checks the traffic on the uplinks to a cloud.
 pub fn check(cloud: &str, evidence: &Evidence) -> Vec<Broken> {
     let mut broken = Vec::new();
     for node in &evidence.nodes {
@@ -57,7 +57,7 @@ fn rate(node: &NodeEvidence, cloud: &str, budget: &BudgetSpec, said: &mut Findin
     let Some(rate) = budget.rate.map(|rate| rate as f64 / budget.metered.max(1.0)) else { return };
     let (mut over, mut least) = (Tally::default(), 0.0_f64);
     for (seconds, bytes) in line(node, cloud) {
-        // How far the line is ahead of the rate, since it was behind it the most.
+        // How far the uplink is ahead of the rate, measured from when it was furthest behind.
         let ahead = bytes - rate * seconds;
         if ahead - least > BESIDES_BYTES + BESIDES_SECONDS * rate {
             over.add(|| format!("at {} by {:.0}", at(Instant((seconds * 1e9) as u64)), ahead - least));
@@ -83,7 +83,7 @@ fn day(node: &NodeEvidence, cloud: &str, budget: &BudgetSpec, said: &mut Finding
     said.tell(&over, &format!("times more bytes had gone over the line to {cloud} than a day has"));
 }
 
-/// When a box gave up events that the cloud does not have, and did not get from elsewhere later.
+/// The times at which a node deleted events that the cloud lacks and did not get from elsewhere later.
 fn given_up(node: &NodeEvidence, delivered: &Delivered<'_>) -> Vec<u64> {
     let (Ok(reader), Some(copy)) = (node.reader(), delivered.copies.get(&node.journal_id)) else { return Vec::new() };
     let has = |drop: &DropRange| {
@@ -101,7 +101,7 @@ fn given_up(node: &NodeEvidence, delivered: &Delivered<'_>) -> Vec<u64> {
     if scanned.is_err() { Vec::new() } else { given_up }
 }
 
-/// Returns how often something was given up.
+/// Returns the number of deletions.
 pub fn endurance(delivered: &Delivered<'_>, cloud: &str, said: &mut Findings) -> u64 {
     let (class, evidence) = (Class::Raw.name(), delivered.site.evidence);
     let hours = format!("millpond_uplink_offline_budget_hours{{class=\"{class}\",cloud=\"{cloud}\"}}");
@@ -111,7 +111,7 @@ pub fn endurance(delivered: &Delivered<'_>, cloud: &str, said: &mut Findings) ->
         let node = member.node;
         for given_up in given_up(node, delivered) {
             times += 1;
-            // The cut in which it happened.
+            // The outage in which it happened.
             let lasts = |fault: &Fault| fault.clone().lasts_mut().map_or(0, |lasts| lasts.1.0.max(0) as u64);
             let ends = [&node.name, &delivered.cloud.name];
             let is_cut = |fault: &Fault| match fault {

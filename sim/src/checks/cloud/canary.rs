@@ -1,7 +1,7 @@
-//! What is given to a cloud for its sites ends as the scenario says; what came back was at no site but the first ones, and is nowhere any
-//! more; and the rules of the last set that was good are at all nodes.
+//! Each rollout ends as the scenario expects. A set that was rolled back reached only the canary sites and is no longer
+//! in use. All nodes have the rules of the last good set.
 //!
-//! That definitions were at a site is seen by its alerts: the rules of a set that goes bad fire wherever they are.
+//! Alerts show which sites had a definition set: the rules of a bad set fire wherever they run.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,8 +1,8 @@
-//! Each event that the cloud has taken counts once: in the lake, when the manifest's ledger has its record, or else in the copy. What was
-//! left out counts in neither.
+//! Each event that the cloud has accepted counts once: in the lake if the manifest's ledger has its record, otherwise
+//! in the replica. Excluded events count in neither.
 //!
-//! The lake is read as it is in its object store at the end, by its own reader, and held against the journals of the site and the copies.
-//! Beside it stands what the cloud's node answered when it was asked for readings over both.
+//! At the end, the lake's own reader reads it from the object store. The result is compared with the site's journals,
+//! the replicas, and the cloud node's response to a query over both lake and replicas.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,13 +25,13 @@ use crate::{
     world::{bucket::at_once, clock::EPOCH, core::Instant},
 };
 
-/// What is settled is in the lake so long after it came, while the store is well: a round of the archive, and its pause after an error.
+/// Time from arrival until a final event is in a healthy lake: one archive round, plus its pause after an error.
 const MOVES_MS: i64 = 60_000;
 
 /// What a cloud has archived.
 pub struct Archived {
     manifest: Arc<Manifest>,
-    /// Rows of readings by record and device, with how often each is there.
+    /// Rows of readings by record and device, with the count of each.
     rows: BTreeMap<(String, JournalId), BTreeMap<(u64, Reading), u32>>,
 }
 
@@ -60,13 +60,13 @@ impl Archived {
         self.manifest.rows()
     }
 
-    /// Numbers of records of events that count in the lake.
+    /// Sequence numbers of the event records that count in the lake.
     pub fn ledger(&self, site: &str, (origin, incarnation): JournalId) -> RangeSet {
         let source = Source { site: site.into(), origin, incarnation };
         self.manifest.ledger.of(&source).cloned().unwrap_or_default()
     }
 
-    /// Rows of a site: journal, record, reading, and how often it is there.
+    /// Rows of a site: journal, record, reading, and count.
     pub fn rows_of_site<'a>(&'a self, site: &'a str) -> impl Iterator<Item = (JournalId, u64, Reading, u32)> + 'a {
         let of_site = self.rows.iter().filter(move |((of, _), _)| of == site);
         of_site.flat_map(|((_, journal_id), rows)| {
@@ -74,7 +74,7 @@ impl Archived {
         })
     }
 
-    /// Rows of a journal: record, reading, and how often it is there.
+    /// Rows of a journal: record, reading, and count.
     pub fn rows_of(&self, site: &str, journal_id: JournalId) -> impl Iterator<Item = (u64, Reading, u32)> {
         let rows = self.rows.get(&(site.to_owned(), journal_id)).into_iter().flatten();
         rows.map(|((record, reading), count)| (*record, *reading, *count))
@@ -104,7 +104,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
         rows(delivered, lake, journal_id, &ledger, &mut tallies);
         let journal = delivered.site.journals.get(&journal_id).map(|(_, journal)| journal);
         let copy = delivered.copies.get(&journal_id).map(|copy| &copy.book);
-        // Each of both may have given up what the other one has.
+        // Either one may have deleted records that the other has.
         let only_copied = |reading: &Reading| journal.is_none_or(|journal| !journal.readings.contains_key(reading));
         if let Some(journal) = journal {
             contents((delivered, lake), journal_id, &ledger, journal, |_| true, &mut tallies);
@@ -131,7 +131,7 @@ fn journal_ids(delivered: &Delivered<'_>, lake: &Archived) -> BTreeSet<JournalId
     copied.chain(archived.map(|(source, _)| (source.origin, source.incarnation))).chain(rows).collect()
 }
 
-/// Each row is there once, in a record that the ledger has, and was measured.
+/// Each row occurs once, belongs to a record in the ledger, and was measured.
 fn rows(delivered: &Delivered<'_>, lake: &Archived, journal_id: JournalId, ledger: &RangeSet, tallies: &mut Tallies) {
     let devices = &delivered.site.evidence.witness.devices;
     let journal = delivered.site.journals.get(&journal_id).map(|(_, journal)| journal);
@@ -152,7 +152,7 @@ fn rows(delivered: &Delivered<'_>, lake: &Archived, journal_id: JournalId, ledge
     }
 }
 
-/// What the ledger covers is there, but for what was left out.
+/// The lake has everything that the ledger covers, except excluded events.
 fn contents(
     (delivered, lake): (&Delivered<'_>, &Archived),
     journal_id: JournalId,
@@ -174,12 +174,12 @@ fn contents(
     }
 }
 
-/// Whether the node left something out so late that the archive may not know of it.
+/// Whether the node excluded events so late that the archive may not know of it.
 fn says_late(delivered: &Delivered<'_>, journal_id: JournalId, book: &Book) -> bool {
     book.records.values().any(|row| row.leaves_out && delivered.is_on_its_way(journal_id, row.said_ms))
 }
 
-/// What has settled is moved in time.
+/// Final events are archived in time.
 fn is_moved(delivered: &Delivered<'_>, journal_id: JournalId, ledger: &RangeSet, tallies: &mut Tallies) {
     let Some(copy) = delivered.copies.get(&journal_id) else { return };
     let Ok(account) = account_of(&copy.reader) else { return };
@@ -195,12 +195,12 @@ fn is_moved(delivered: &Delivered<'_>, journal_id: JournalId, ledger: &RangeSet,
     }
 }
 
-/// When everything was well, in ms since 1970.
+/// When the last fault ended, in ms since 1970.
 fn healed_ms(delivered: &Delivered<'_>) -> i64 {
     EPOCH.as_millis() + (delivered.site.evidence.ended.0.0 / 1_000_000) as i64
 }
 
-/// What the node answered is what stands on both sides of the border.
+/// The node's response matches the lake and the replicas together.
 fn counted(delivered: &Delivered<'_>, said: &mut Findings) {
     let evidence = delivered.site.evidence;
     let (mut wrong, mut silent) = (Tally::default(), Tally::default());
@@ -232,16 +232,16 @@ fn is_of(evidence: &Evidence, device: u32, node: &str) -> bool {
     evidence.witness.devices[device as usize].node == node
 }
 
-/// When something came last that changes how often readings count.
+/// The arrival time of the last record that changes how often readings count.
 fn changed_at(delivered: &Delivered<'_>) -> Instant {
     let rows = delivered.copies.values().flat_map(|copy| copy.book.records.values());
     let counts = rows.filter(|row| row.class == Class::Raw || row.leaves_out);
     let last = counts.map(|row| delivered.cloud.true_ms(row.written_ms)).max().unwrap_or_default();
-    // A record has the time before it was committed.
+    // A record's timestamp is earlier than its commit.
     Instant(((last - EPOCH.as_millis()).max(0) as u64 + 1_000) * 1_000_000)
 }
 
-/// Whether the node was up for the last minute before.
+/// Whether the node was up during the minute before `asked`.
 fn is_well(delivered: &Delivered<'_>, asked: Instant) -> bool {
     let began = asked.0.saturating_sub(60_000_000_000);
     let up = delivered.cloud.up.iter().any(|(from, to)| from.0 <= began && asked < *to);

@@ -1,4 +1,4 @@
-//! The cloud has every record of a site that a node which delivers has, as its origin wrote it, and its accounts say so.
+//! The cloud has every record that a delivering node has, unchanged, and its accounts reflect that.
 
 use millpond_cloud::account_of;
 use millpond_core::record::{Class, Track};
@@ -75,7 +75,7 @@ fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &Book, tallie
     compared
 }
 
-/// What is in the cloud was written by the node of the journal, as far as that is there to compare; a reading was measured in any case.
+/// The cloud's records match the original journal, where that still exists. Every reading must have been measured.
 fn nothing_made_up(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tallies: &mut Tallies) {
     if let Some((_, journal)) = delivered.site.journals.get(&journal_id) {
         for (seq, row) in &copy.book.records {
@@ -98,7 +98,7 @@ fn nothing_made_up(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Repl
     }
 }
 
-/// The line of a journal adds up, nothing is missing, and nothing is at the site that could have come.
+/// The account of a journal adds up, nothing is missing, and nothing deliverable is still at the site.
 fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tallies: &mut Tallies) {
     let read = account_of(&copy.reader).and_then(|account| {
         let stats = copy.reader.stats().map_err(|error| error.to_string())?;
@@ -119,7 +119,7 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tal
     if line.sum() != line.records {
         wrong(format!("the parts come to {}, of {} records", line.sum(), line.records));
     }
-    // What is archived may have gone from the copy.
+    // Archived records may have been deleted from the replica.
     let there = copy.book.records.len() as u64 + gone;
     if line.delivered != there {
         wrong(format!("{} records are said to be there, and {there} are", line.delivered));
@@ -139,7 +139,7 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tal
     if line.aggregated > summarized {
         wrong(format!("{} records count as aggregated, and summaries replace {summarized}", line.aggregated));
     }
-    // What no node has that delivers cannot come any more.
+    // Records that no delivering node has can no longer arrive.
     let offer = delivered.on_offer(journal_id);
     let mut known = Track::ALL.map(|track| covered[track as usize].clone());
     Track::ALL.into_iter().for_each(|track| known[track as usize].merge(&offer[track as usize]));
@@ -152,7 +152,7 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tal
     }
 }
 
-/// What is told to have been given up is what the journal has receipts for and the cloud has not.
+/// The records reported as expired are those in the journal's drop ranges that the cloud lacks.
 fn expired(told: &u64, (copy, gone): (&Replica, u64), journal: &Book, wrong: &mut impl FnMut(String)) {
     let both = copy.held.track(Track::Results).intersection(copy.held.track(Track::Raw));
     let closed = both.iter().flat_map(|(first, last)| first..=last);

@@ -1,7 +1,7 @@
-//! What is new comes to the cloud at once, however much from before is still to come.
+//! New events reach the cloud at once, however large the backlog is.
 //!
-//! A reading is asked for when the node that acknowledged it had its connection for so long before, and until it was due: nobody was
-//! down or cut off. A slow link excuses nothing, unless it loses most of what it carries.
+//! A reading is checked if the node that acknowledged it was connected from some time before until the reading was due,
+//! with no node down or cut off. A slow link is no excuse unless it loses most packets.
 
 use super::Delivered;
 use crate::{
@@ -14,10 +14,10 @@ use crate::{
 
 /// From acknowledgement to the disk of the cloud.
 const BOUND_NS: u64 = 15_000_000_000;
-/// After trouble a node calls again within this, and from then on what is new is live.
+/// After a fault, a node reconnects within this time. From then on new events are live.
 const CALLS_NS: u64 = 60_000_000_000;
 
-/// Returns how many readings came while older ones of the same journal were still to come.
+/// Returns how many readings arrived before older ones of the same journal.
 pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
     let evidence = delivered.site.evidence;
     let above = cut_off(delivered.cloud, evidence);
@@ -28,7 +28,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
         cut.extend(&above);
         let arrived =
             |record: u64| copy.book.records.get(&record).map(|row| ns(delivered.cloud.true_ms(row.written_ms)));
-        // When the last of the records up to each number came.
+        // For each sequence number, when the last of the records up to it arrived.
         let mut last_of: Vec<(u64, u64)> = Vec::new();
         for (seq, row) in copy.book.records.iter().filter(|(_, row)| row.class == millpond_core::record::Class::Raw) {
             let came = ns(delivered.cloud.true_ms(row.written_ms));
@@ -44,7 +44,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
             };
             let due = sent.acked.0.saturating_add(BOUND_NS);
             let quiet = (sent.acked.0.saturating_sub(CALLS_NS), due);
-            // When it came nobody can tell any more.
+            // Its arrival time is no longer known.
             if delivered.has_moved(member.node.journal_id, *record) {
                 continue;
             }

@@ -1,7 +1,7 @@
 //! A reading that counts once at its site counts once in the cloud.
 //!
-//! The site leaves all but one of the records out that hold a reading; what it says of that is among the results that it delivers. For
-//! journals that no longer exist, that is unknown: their readings must count in the cloud, and may count more than once.
+//! The site excludes a reading from all but one of its records, and delivers the exclusions with its results. Those of
+//! lost journals are unknown: their readings must count in the cloud, and may count more than once.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,9 @@ use crate::{
 #[derive(Default)]
 struct Counts {
     counts: u64,
-    /// A record that holds it is of a journal that is gone, or may be on its way.
+    /// A record that holds it belongs to a lost journal, or may be in flight.
     uncertain: bool,
-    /// Of such a record that must be in the cloud.
+    /// It is in such a record that must be in the cloud.
     wanted: bool,
 }
 
@@ -63,7 +63,7 @@ fn at_site(delivered: &Delivered<'_>) -> BTreeMap<Reading, Counts> {
     all
 }
 
-/// Whether the node left something out so late that the cloud may not know of it.
+/// Whether the node excluded events so late that the cloud may not know of it.
 fn says_late(delivered: &Delivered<'_>, journal_id: JournalId, book: &Book) -> bool {
     let late = book.records.values().filter(|row| row.leaves_out);
     late.into_iter().any(|row| delivered.is_on_its_way(journal_id, row.said_ms))

@@ -1,8 +1,8 @@
-//! What a node of a cloud tells of the results of sites, it tells in causal order: of each journal in the order of the numbers, without
-//! leaving one out, and what was said in the place of another journal not before that one was told up to where it was known.
+//! A cloud node publishes the results of sites in causal order: each journal in sequence order, without gaps. A result
+//! on behalf of another journal follows the records of that journal that its writer knew.
 //!
-//! After a restart it may tell again what it told before, from any point on; never does it begin beyond where it was. A cloud that
-//! has lost its disk begins anew.
+//! After a restart the node may repeat results from any earlier point, but it never skips any. A cloud that has lost
+//! its disk starts from the beginning.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +19,10 @@ use crate::{
 
 type Name<'a> = (&'a str, JournalId);
 
-/// Results of each journal that the cloud has, by their numbers.
+/// The sequence numbers of the results that the cloud has, by journal.
 struct Shelf<'a>(BTreeMap<Name<'a>, Vec<u64>>);
 
-/// Returns how many results were told for the first time.
+/// Returns how many results were published for the first time.
 pub fn check(cloud: &NodeEvidence, said: &mut Findings) -> u64 {
     let shelf = match Shelf::read(cloud) {
         Ok(shelf) => shelf,
@@ -32,7 +32,7 @@ pub fn check(cloud: &NodeEvidence, said: &mut Findings) -> u64 {
         }
     };
     let mut tallies = Tallies::default();
-    // How far each journal was told: by this boot, and by all since the disk was new.
+    // How far each journal was published: by this boot, and by all boots with this disk.
     let (mut now, mut ever): (BTreeMap<Name<'_>, u64>, BTreeMap<Name<'_>, u64>) = Default::default();
     let mut boot = None;
     let mut first_told = 0;
@@ -114,7 +114,7 @@ impl<'a> Shelf<'a> {
         results[..results.partition_point(|seq| *seq <= through)].last().copied().unwrap_or_default()
     }
 
-    /// Notes results that lie between two that were told one after the other.
+    /// Counts results that were skipped between two consecutively published ones.
     fn left_out(&self, name: Name<'_>, after: u64, before: u64, tally: &mut Tally) {
         let results = self.of(name);
         let from = results.partition_point(|seq| *seq <= after);
@@ -124,7 +124,7 @@ impl<'a> Shelf<'a> {
     }
 }
 
-/// Numbers without a gap from the first on: what came beyond one waits for it.
+/// The sequence numbers up to the first gap. Later results wait until it is filled.
 fn results(replica: &ReplicaStore) -> Result<Vec<u64>, String> {
     let through = replica.held().track(Track::Results).prefix_end();
     let mut results = sequence_of(&replica.reader(), Track::Results)?;

@@ -1,7 +1,7 @@
-//! What a node was told that the cloud has, the cloud has, also when the node has lost its disk since.
+//! The cloud has every record that a node considers delivered, even if the node has since lost its disk.
 //!
-//! A node shows how many of its records are not delivered. While that is none, all that it had when it looked last is in the cloud.
-//! Asked for is what was acknowledged so long before that it had looked since: readings of devices that send to no other node.
+//! A node reports its number of undelivered records. While that is zero, the cloud has all records that the node had at
+//! its last check. Only readings acknowledged before then are expected, and only of devices that use no other node.
 
 use std::{collections::BTreeSet, ops::Range};
 
@@ -13,7 +13,7 @@ use crate::{
     witness::Sent,
 };
 
-/// A node looks more often than this, and gives up a cloud that says nothing for so long.
+/// A node checks more often than this, and disconnects from a cloud that is silent for this long.
 const LOOKS_NS: u64 = 25_000_000_000;
 
 pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
@@ -40,8 +40,8 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
     said.tell(&gone, &format!("readings of {} were told to be in the cloud and are not", delivered.name));
 }
 
-/// When what was acknowledged that was in the cloud, by what the node showed before it lost a disk. After that it knows nothing of what was on the
-/// disk alone.
+/// The ranges of acknowledgement times whose readings the node reported as delivered before it lost a disk. After the
+/// loss it knows nothing of records that were only on that disk.
 fn told(delivered: &Delivered<'_>, node: &NodeEvidence) -> Vec<Range<u64>> {
     let wipes = delivered.site.evidence.injections.iter().filter(|injection| match &injection.fault {
         Fault::Wipe { node: of, .. } => *of == node.name,

@@ -1,7 +1,7 @@
-//! A pane over all sites is what the panes of the sites come to, each as a node of its site tells it.
+//! A pane over all sites equals the merge of the sites' panes, each as a node of its site computes it.
 //!
-//! Counts are compared, and sums as far as adding in another order lets them be the same. Of windows around the loss of a disk nothing is
-//! said, nor of what may be on its way, nor of sites of several tenants.
+//! Counts are compared, and sums within the error of adding in another order. Not checked: windows around the loss of a
+//! disk, records that may be in flight, and sites of several tenants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +20,14 @@ use crate::{
 /// By metric: how many values, and their sum.
 type Sums = BTreeMap<String, (u64, f64)>;
 
-/// Sums of adding in another order differ by less than this share.
+/// Adding in another order changes a sum by less than this fraction.
 const TOLERANCE: f64 = 1e-9;
 
-/// What the sites say of one window.
+/// The sites' results for one window.
 #[derive(Default)]
 struct Expected {
     panes: BTreeMap<Name, Sums>,
-    /// Panes of which nothing is said.
+    /// Panes that are not checked.
     open: BTreeSet<Name>,
 }
 
@@ -72,12 +72,12 @@ pub fn check(cloud: &NodeEvidence, sites: &[Delivered<'_>], evidence: &Evidence,
     compared
 }
 
-/// `None`: nobody at one of the sites can be asked.
+/// `None` if one of the sites has no node that can be queried.
 fn expected(spec: &WindowSpec, sites: &[Delivered<'_>]) -> Option<Expected> {
     let mut all = Expected::default();
     for delivered in sites {
         let member = agree::asked(delivered)?;
-        // A site says of a window what its own definition of it says.
+        // A site computes a window by its own definition of it.
         let Some(own) = member.node.config.windows.iter().find(|own| own.name == spec.name) else { continue };
         let uncertain = uncertain(&delivered.site);
         for (name, pane) in told_by(member, own) {

@@ -14,7 +14,7 @@ use crate::checks::{
 pub fn check(site: &Site<'_>, said: &mut Findings) {
     let witness = &site.evidence.witness;
     let (mut silent, mut needless) = (Tally::default(), Tally::default());
-    // A disk that is lost takes along what its node had not replicated yet, and responses go on naming that.
+    // A lost disk may hold records that were not replicated yet, and responses continue to name them as missing.
     let may_have_lost = !site.lost.is_empty() && site.members.iter().any(|of| of.node.config.site.ack == Ack::Local);
     for member in &site.members {
         let (node, troubled) = (&member.node.name, Troubled::of(member.node, site.evidence, true));

@@ -1,4 +1,4 @@
-//! One journal, or a copy of one, as the checkers of a site need it.
+//! One journal or replica, in the form that the checkers of a site need.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,43 +18,43 @@ use millpond_store::{Reader, RecordRef};
 use super::super::{letters, tally::Tally};
 use crate::witness::Witness;
 
-/// A reading: the witness's number of the device, and its own.
+/// A reading: the witness's device number and the sequence number.
 pub type Reading = (u32, u64);
 
 #[derive(Debug, Default)]
 pub struct Book {
     /// By sequence number.
     pub records: BTreeMap<u64, Row>,
-    /// In which record each reading stands.
+    /// The record that contains each reading.
     pub readings: BTreeMap<Reading, u64>,
-    /// Readings that were rejected. Of copies there are none.
+    /// Rejected readings. Empty for replicas.
     pub letters: BTreeSet<Reading>,
-    /// Readings by record that the node leaves out of its windows, because another node has them too.
+    /// Readings by record that the node excludes from its windows, because another node has them too.
     pub left_out: BTreeSet<(u64, Reading)>,
     pub receipts: Vec<DropRange>,
     pub homes: Vec<Home>,
     pub late: Vec<LateEvent>,
     /// The number that the next record would get.
     pub next_seq: u64,
-    /// Records that copies tell differently.
+    /// Records that differ between replicas.
     pub differing: Tally,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Row {
     pub class: Class,
-    /// Of all that its origin wrote.
+    /// The digest of everything that its origin wrote.
     pub digest: u64,
     /// When its origin wrote it, by the origin's clock.
     pub said_ms: i64,
     /// When it was written here.
     pub written_ms: i64,
-    /// It leaves events out of windows.
+    /// Whether it excludes events from windows.
     pub leaves_out: bool,
 }
 
 impl Book {
-    /// The books in a node's own journal: a repair begins another one.
+    /// The books in a node's own journal. Each repair starts a new one.
     pub fn read(reader: &Reader, witness: &Witness) -> Result<BTreeMap<Incarnation, Book>, String> {
         let mut books: BTreeMap<Incarnation, Book> = BTreeMap::new();
         each(reader, |row| books.entry(row.incarnation).or_default().take(row, witness))?;
@@ -73,7 +73,7 @@ impl Book {
         Ok(book)
     }
 
-    /// Takes in another copy of the same journal.
+    /// Merges another replica of the same journal.
     pub fn absorb(&mut self, other: &Book) {
         for (seq, row) in &other.records {
             let known = *self.records.entry(*seq).or_insert(*row);
@@ -96,14 +96,14 @@ impl Book {
         }
     }
 
-    /// Whether a record of the class was given up with a receipt.
+    /// Whether a drop range covers this record of the class.
     pub fn gave_up(&self, class: Class, seq: u64) -> bool {
         self.receipts.iter().any(|receipt| receipt.class == class && (receipt.first..=receipt.last).contains(&seq))
     }
 
     fn take(&mut self, row: &RecordRef<'_>, witness: &Witness) {
         let class = row.kind.class();
-        // Copies have panes in another form.
+        // Replicas encode panes differently.
         let panes = (row.kind == RecordKind::Panes).then(|| decode_panes(row.payload).ok()).flatten();
         let payload = panes.map_or_else(|| row.payload.to_vec(), |panes| record::encode(&panes));
         let said = (row.kind as u8, row.hlc.0, row.rows, row.min_time.0, row.max_time.0, payload);
@@ -131,7 +131,7 @@ impl Book {
     }
 
     fn take_events(&mut self, row: &RecordRef<'_>, witness: &Witness) {
-        // What cannot be decoded was said elsewhere.
+        // A block that cannot be decoded is reported elsewhere.
         let mut decoder = block::Decoder::new();
         let Ok(batch) = decoder.decode(row.payload) else { return };
         for run in batch.runs() {

@@ -1,5 +1,5 @@
-//! At the end every node of a site holds all results of all origins, the events are with as many nodes as were asked for, and all answer
-//! alike.
+//! At the end, every node of a site holds all results of all origins, events have the configured number of replicas,
+//! and all nodes return the same responses.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use crate::{
     world::core::Instant,
 };
 
-/// A node that was up for so long before the end has caught up.
+/// A node that was up for this long before the end has caught up.
 const SETTLED_NS: u64 = 60_000_000_000;
-/// What was written in the last moments may be on its way.
+/// Records written this shortly before the end may be in flight.
 const ON_ITS_WAY_NS: u64 = 15_000_000_000;
 
 pub fn check(site: &Site<'_>, said: &mut Findings) {
@@ -74,7 +74,7 @@ fn records(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
     said.tell(&raw, "records of events are on fewer other nodes than were asked for");
 }
 
-/// Where each device is at home, by the later move.
+/// Checks the home node of each device. The later move wins.
 fn homes(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
     let of = |member: &Member<'_>| {
         let mut homes: BTreeMap<&str, (u64, Origin)> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! What copies hold and say that they cover, against the journals that they are copies of.
+//! Compares the contents and covered ranges of replicas with the original journals.
 
 use millpond_core::record::{Class, Track};
 
@@ -8,7 +8,7 @@ use crate::{
     evidence::JournalId,
 };
 
-/// No copy covers a number that its origin never gave, or one whose record it does not have though its origin does.
+/// No replica covers a sequence number that its origin never assigned, or lacks a covered record that its origin has.
 pub fn closes(site: &Site<'_>, said: &mut Findings) {
     let (mut ahead, mut hollow, mut unreadable) = (Tally::default(), Tally::default(), Tally::default());
     for member in &site.members {
@@ -42,7 +42,7 @@ fn missing(journal_id: JournalId, copy: &Replica, journal: &Book, mut each: impl
     }
 }
 
-/// Copies are of nodes of the site, and each record in them is one that its origin wrote.
+/// Every replica belongs to a node of the site, and holds only records that its origin wrote.
 pub fn nobody_impersonates(site: &Site<'_>, said: &mut Findings) {
     let (mut strangers, mut other, mut unknown) = (Tally::default(), Tally::default(), Tally::default());
     for member in &site.members {

@@ -1,5 +1,5 @@
-//! Every acknowledged reading stands in a journal of the site, or in the copies of one that is gone, or is a dead letter, or is
-//! covered by a receipt. What a node acknowledged for the site stands in as many copies besides.
+//! Every acknowledged reading is in a journal of the site, a replica of a lost journal, a dead letter or a drop range.
+//! A reading acknowledged for the site is also in the required number of replicas.
 
 use millpond_actors::settings::Ack;
 use millpond_core::record::Class;
@@ -16,7 +16,7 @@ use crate::{
     world::core::Instant,
 };
 
-/// How long an acknowledgement is on its way, and a record to its replica.
+/// How long an acknowledgement is in flight, and a record on the way to its replica.
 const ACK_NS: u64 = 1_000_000_000;
 const REPLICATED_NS: u64 = 15_000_000_000;
 
@@ -67,7 +67,7 @@ fn is_rejected(site: &Site<'_>, reading: Reading) -> bool {
     site.books().any(|(_, book)| book.letters.contains(&reading))
 }
 
-/// A node that acknowledges what is on its own disk alone takes it along when it loses the disk.
+/// A node that acknowledges from its own disk alone loses those readings with the disk.
 fn is_excused(site: &Site<'_>, sent: &Sent) -> bool {
     let lost = |member: &Member<'_>| {
         site.evidence.injections.iter().any(|injection| match &injection.fault {
@@ -78,13 +78,13 @@ fn is_excused(site: &Site<'_>, sent: &Sent) -> bool {
         })
     };
     let is_local = |member: &Member<'_>| member.node.config.site.ack == Ack::Local;
-    // The configuration of a destroyed node is not part of the evidence. That of its peers stands for it.
+    // The configuration of a destroyed node is not part of the evidence. That of its peers is used instead.
     let is_recent = |at: Instant| sent.acked <= at.after(ACK_NS) && at <= sent.acked.after(REPLICATED_NS);
     let with_node = site.destroyed.iter().any(|node| is_recent(node.at));
     site.members.iter().any(|member| is_local(member) && (with_node || lost(member)))
 }
 
-/// What stands in a journal that is gone was found in a copy; of who acknowledges by itself no more was asked.
+/// A record of a lost journal was found in a replica. A node that acknowledges locally needs no replicas.
 fn has_enough_copies(site: &Site<'_>, journal_id: JournalId, record: u64) -> bool {
     let Some(member) = site.member_of(journal_id) else { return true };
     if !site.journals.contains_key(&journal_id) || member.node.config.site.ack == Ack::Local {

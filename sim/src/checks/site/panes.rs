@@ -1,10 +1,10 @@
-//! The site's pane of a window (the merge of the newest share of each node, as a node answers it from its journal and its copies) is
-//! what the model makes of all readings that are stored in the site, whoever stored them, and whoever said the share of a node that was
-//! gone.
+//! The site's pane of a window equals the model's result for all readings stored in the site, whichever node stored
+//! them or published the partial pane of a failed node. The site's pane is the merge of each node's newest partial
+//! pane, as a node computes it from its journal and replicas.
 //!
-//! A reading that is stored twice (see [`super::twice`]) is left out by all who have it but one. A pane may be said to be open for ever when the device
-//! moved on to another node; what it says must be right all the same once the device has come past its end. Of windows from around
-//! the loss of a disk nothing is said: shares of it may know of events that reached no copy.
+//! All nodes but one exclude a reading that is stored twice (see [`super::twice`]). A pane may stay open forever if the
+//! device moved to another node, but it must be correct once the device has passed its end. Windows around the loss of
+//! a disk are not checked: their partial panes may include events that reached no replica.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ use crate::{
     world::core::Instant,
 };
 
-/// A window is compared when its device has come so far beyond its close, or when its pane is closed and the run has been quiet so long.
+/// A window is compared once its device is this far past its close, or it is closed and the run was quiet this long.
 const MARGIN: Span = Span::from_secs(60);
 const AROUND_LOSS: Span = Span::from_secs(60);
 
@@ -37,16 +37,16 @@ pub type Name = (String, i64, i64);
 #[derive(Default)]
 struct Modelled {
     windows: BTreeMap<(u32, i64), model::Window>,
-    /// Greatest stamps by (key, device).
+    /// Greatest timestamps by (key, device).
     highs: BTreeMap<(u32, u32), i64>,
 }
 
-/// What a node says of a window, from its journal and its copies.
+/// The panes of a window, as a node computes them from its journal and replicas.
 pub fn told_by(member: &Member<'_>, spec: &WindowSpec) -> BTreeMap<Name, Pane> {
     let own = [(&member.reader, member.node.journal_id)];
     let copies = member.copies.iter().map(|(journal_id, copy)| (&copy.reader, *journal_id));
     let journals: Vec<_> = own.into_iter().chain(copies).collect();
-    // What cannot be read was said elsewhere.
+    // Read errors are reported elsewhere.
     let panes = site_windows::of_site(spec, &journals).unwrap_or_default();
     let own = panes.into_iter().filter(|pane| !pane.merged);
     own.map(|pane| ((pane.key.clone(), pane.start.0, pane.end.0), pane)).collect()
@@ -65,7 +65,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     let uncertain = uncertain(site);
     for spec in &first.node.config.windows {
         let plan = Plan::of(spec, &types);
-        // Windows of each node alone are held against its own journal; sessions on several nodes are not joined.
+        // Windows by node are compared with that node's journal. Sessions on several nodes are not joined.
         if spec.by == GroupBy::Node || plan.rules.aligned.is_none() {
             continue;
         }
@@ -147,7 +147,7 @@ fn model(
             }
         });
     })?;
-    // A late event is in no window that its node had closed by then; which of several, it does not say.
+    // A late event is missing from the windows that its node had closed by then. The record does not list them.
     for late in site.books().flat_map(|(_, book)| &book.late).filter(|late| late.window == spec.name) {
         let key = names.enter(&late.key);
         for (start, end) in plan.rules.windows(late.time.0) {
@@ -161,7 +161,7 @@ fn window(modelled: &mut Modelled, key: u32, start: i64, end: i64) -> &mut model
     modelled.windows.entry((key, start)).or_insert_with(|| model::Window { end, ..model::Window::default() })
 }
 
-/// Stretches of event time of which journals that are gone may have held more than their copies.
+/// Ranges of event time for which lost journals may have held more than their replicas.
 pub fn uncertain(site: &Site<'_>) -> Vec<(Timestamp, Timestamp)> {
     let lost = site.evidence.injections.iter().filter_map(|injection| match &injection.fault {
         Fault::Wipe { node, .. } | Fault::Destroy { node } if site.has(node) => {

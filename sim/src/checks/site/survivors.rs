@@ -1,4 +1,4 @@
-//! The nodes that are left acknowledge, forward and report, whatever has happened to the others.
+//! The surviving nodes acknowledge, forward and report, whatever has happened to their peers.
 //!
 //! It checks sites whose only faults are nodes that go down and links that break. Slow disks and poor links have no
 //! limit in time.
@@ -55,7 +55,7 @@ fn is_plain(site: &Site<'_>) -> bool {
     })
 }
 
-/// Of devices that stay with their node. Those that move have their own timeouts.
+/// Checks only devices that stay with their node. Those that move have their own timeouts.
 fn acknowledgements(site: &Site<'_>, said: &mut Findings) {
     let (evidence, mut late) = (site.evidence, Tally::default());
     let is_prompt = |fleet: &&FleetSpec| {

@@ -1,16 +1,16 @@
-//! A reading stands once in all journals of a site.
+//! A reading occurs once in all journals of a site.
 //!
-//! There is one exception, which is counted and not held against the site: a node had the reading on disk and told nobody when it was cut
-//! off or died, so that its device sent it again to another node, and nobody whom that node could ask knew of it. The first node comes back
-//! with its record, and then there are two. So a second record is excused when
+//! One exception is counted but allowed. A node had the reading on disk but had not acknowledged it when it failed or
+//! was cut off. The device resent it to another node, which could reach no peer that knew of it. When the first node
+//! returns, there are two records. So a second record is excused if
 //!
-//! 1. the device had no acknowledgement when it was written; or none when it had sent the reading to the second node and gave up the connection,
-//!    while that node was cut off: what was on its way arrived when nobody waited for it any more, and
-//! 2. everybody who had the first one by then (the node that wrote it, and those who hold a copy that was written earlier) was down or
-//!    cut off at some time while the other node asked; or the other node itself was cut off or had just started.
+//! 1. the device had no acknowledgement when the record was written, or when it abandoned its connection to the second
+//!    node while that was cut off, so that the reading in flight arrived afterwards, and
+//! 2. every node that had the first record by then (its writer, and the holders of earlier replicas) was down or cut
+//!    off at some time during the second node's request, or the second node was cut off or had just started.
 //!
-//! However it came about: when the run is over, all but one of the nodes that have a reading leave it out of their windows. The exception is a
-//! journal on a disk that was lost before it was compared: its readings may count there and at one other node.
+//! In every case, all but one of the nodes that have a reading exclude it from their windows by the end. The exception
+//! is a journal whose disk was lost before deduplication: its readings may count there and at one other node.
 
 use std::collections::BTreeMap;
 
@@ -22,15 +22,15 @@ use crate::{
     world::{clock::EPOCH, core::Instant},
 };
 
-/// How long a node asks others for what they know of a device, and more.
+/// The time for which a node queries its peers about a device, plus a margin.
 const ASKS_NS: u64 = 7_000_000_000;
 /// How long after a fault nodes may need to be linked again.
 const LINKS_NS: u64 = 15_000_000_000;
 const CLOCKS_NS: u64 = 1_000_000_000;
-/// With fewer losses a link is a poor one, but it is there.
+/// A link with less loss is poor, but not cut.
 const CUT_LOSS: f64 = 0.5;
 
-/// Returns how many readings are there twice with an excuse.
+/// Returns the number of excused duplicates.
 pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     let mut first: BTreeMap<Reading, (JournalId, u64)> = BTreeMap::new();
     let (mut excused, mut twice, mut counted, mut nowhere) = (0, Tally::default(), Tally::default(), Tally::default());
@@ -128,7 +128,7 @@ fn ns(ms: i64) -> u64 {
     u64::try_from(i128::from(ms) * 1_000_000 - i128::from(true_time(Instant(0)).0)).unwrap_or(0)
 }
 
-/// When nobody could ask the node anything, with the time it takes to be linked again.
+/// The periods in which the node was unreachable, including the time to reconnect.
 pub fn cut_off(node: &NodeEvidence, evidence: &Evidence) -> Vec<(u64, u64)> {
     debug_assert_eq!(true_time(Instant(0)), EPOCH);
     let mut all: Vec<(u64, u64)> = Vec::new();

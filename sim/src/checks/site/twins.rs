@@ -1,9 +1,9 @@
-//! A change that a node has acknowledged stands in the tables of every node at the end, unless a later one of the same key replaced it.
+//! At the end, every node has each acknowledged change in its tables, unless a later one replaced that key.
 //!
-//! Each change has a value of its own, so what is found says which change it was. It may be one that was not acknowledged: such a change
-//! may hold or not. What is found is wrong when an acknowledged change was surely later: it was asked for after the other was done, at
-//! the same node, or later by more than the clocks of nodes differ. A node that has lost its disk took with it what it had
-//! acknowledged shortly before, or cut off.
+//! Each change has a unique value, so the stored value identifies it. An unacknowledged change may or may not take
+//! effect. The stored value is wrong if an acknowledged change was certainly later: it was requested after the other
+//! completed, either at the same node or later by more than the difference between the nodes' clocks. A node that loses
+//! its disk may lose the changes that it acknowledged shortly before, or while it was cut off.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -23,7 +23,7 @@ use crate::{
     witness::{Change, Sent},
 };
 
-/// By how much a stamp may be off beside the clock's error: what a node needs to look at it.
+/// The error of a timestamp beyond that of the clock: the time that a node needs to read the clock.
 const LOOKS_NS: u64 = 1_000_000_000;
 
 type Key<'a> = (What, &'a str, &'a str);
@@ -74,14 +74,14 @@ fn is_of(site: &Site<'_>, change: &Change) -> bool {
     site.members.iter().any(|member| member.node.name == change.node)
 }
 
-/// Whether an acknowledged change is later than the one that holds, whatever the clocks say.
+/// Whether an acknowledged change is later than the stored one, despite any clock error.
 fn is_later(change: &Change, holds: Option<&Change>, apart: u64) -> bool {
     let Some(holds) = holds else { return change.acked != Sent::NEVER };
     let slack = if change.node == holds.node { 0 } else { apart };
     change.acked != Sent::NEVER && holds.acked.0.saturating_add(slack) < change.asked.0
 }
 
-/// By how much the stamps of two nodes may differ that were made at one time, in ns.
+/// The greatest difference between simultaneous timestamps of two nodes, in ns.
 fn clocks_apart(site: &Site<'_>) -> u64 {
     let evidence = site.evidence;
     let errors = site.members.iter().flat_map(|member| &member.node.clock_errors).map(|(_, error)| *error);
@@ -96,7 +96,7 @@ fn clocks_apart(site: &Site<'_>) -> u64 {
     jumps + (2.0 * ppm * evidence.ended.1.0 as f64 / 1e6) as u64 + LOOKS_NS
 }
 
-/// A change that its node alone may have known when it lost its disk.
+/// Whether a change may have been only on its node's disk when that was lost.
 fn is_excused(site: &Site<'_>, change: &Change) -> bool {
     site.evidence.injections.iter().any(|injection| match &injection.fault {
         Fault::Wipe { node, .. } => *node == change.node && change.asked.0 <= injection.at_ns,
@@ -108,7 +108,7 @@ fn words((what, name, key): Key<'_>) -> String {
     format!("{} {name} {key}", what.name())
 }
 
-/// What a node knows, by what is on its disk.
+/// The tables on a node's disk.
 struct Tables<'a> {
     member: &'a Member<'a>,
     documents: Documents,
@@ -123,7 +123,7 @@ impl<'a> Tables<'a> {
                 rows.push((key.to_vec(), value.to_vec()));
                 ControlFlow::Continue(())
             });
-            // What cannot be read is missing then.
+            // Unreadable rows count as missing.
             read.map(|()| rows).unwrap_or_default()
         };
         let documents = Documents::new(member.node.journal_id.0, 0, rows(Table::Documents));

@@ -13,7 +13,7 @@ fn check(said: &[String], expected: &str) {
     assert!(said.len() == 1 && said[0].contains(expected), "{said:?} does not say {expected:?}");
 }
 
-/// The honest stage with one size at one time.
+/// The correct stage with one sample of sizes.
 fn bounded(edit: impl FnOnce(&mut crate::evidence::Sample)) -> Vec<String> {
     let mut stage = Stage::honest();
     edit(&mut stage.node().samples[3]);
@@ -51,7 +51,7 @@ fn a_class_and_the_file_stay_within_retention() {
     check(&said(&mut stage, StaysBounded), "class alert has 3146");
 }
 
-/// The honest stage with another answer at 2:31, and what was done at a time.
+/// The correct stage with a different response at 2:31, and an optional fault.
 fn answered(answer: Answer, fault_at: Option<i64>) -> Vec<String> {
     let mut stage = Stage::honest();
     stage.evidence.witness.probes[5].answer = answer;

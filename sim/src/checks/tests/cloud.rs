@@ -52,7 +52,7 @@ devices = 2
 const ALL: Edit = |_, append| Some(append);
 const ABOVE: usize = 1;
 
-/// What stands in the cloud besides the records.
+/// The cloud's state besides the records.
 struct Told {
     edit: Edit,
     /// The last number that is covered, when it is not that of the journal.
@@ -102,7 +102,7 @@ fn accounted(mut replica: ReplicaStore, account: &Account) -> ReplicaStore {
     replica
 }
 
-/// What is said of a promise of the cloud; nothing else may be said.
+/// The findings for a promise of the cloud. Other promises must have none.
 #[track_caller]
 fn said(stage: &mut Stage, promise: Promise) -> Vec<String> {
     stage.evidence.scenario.promises = vec![promise];
@@ -171,14 +171,14 @@ fn an_account_says_what_is_there() {
     assert!(told.contains("4 of 84 records are said to be at the site, at most 0 are"), "{told}");
 }
 
-/// The journal has given up its records 2 and 3, and says so.
+/// The journal has deleted its records 2 and 3, and has a drop range for them.
 fn with_receipt(account: fn(&mut Account)) -> Vec<String> {
     let mut edge = edge();
     let range = DropRange { class: Class::Raw, first: 2, last: 3, records: 2, events: 10, reason: DropReason::Quota };
     edge.append(RecordKind::DropRange, 0, range.encode(), 150);
     let without: Edit = |seq, append| (seq != 2 && seq != 3).then_some(append);
     let mut stage = with_cloud(edge, &Told { edit: without, account, ..HONEST });
-    // The journal still has them, which is no matter of the account.
+    // The journal still has them, but that does not concern the account.
     said(&mut stage, Promise::LedgerCloses).into_iter().filter(|what| what.contains("accounts")).collect()
 }
 
@@ -198,12 +198,12 @@ fn results_are_told_in_their_order_and_none_is_left_out() {
         edit(given(&mut stage));
         said(&mut stage, Promise::CausalOrder)
     };
-    // What is told too late was passed over as well.
+    // A result that is published too late was also skipped.
     let swapped = told(|given| given[0].records.swap(1, 2));
     assert!(swapped[0].contains("results were told twice or out of order"), "{swapped:?}");
     check(&told(|given| drop(given[0].records.remove(1))), "1 results were passed over");
     check(&told(|given| drop(given[0].records.pop())), "1 of");
-    // Told again after a restart, from an earlier point on; but not twice by one program.
+    // Results may be repeated after a restart, from an earlier point, but not within one boot.
     let again = |boot: u32| {
         let mut stage = with_cloud(edge(), &HONEST);
         let mut more = given(&mut stage)[0].clone();
@@ -214,7 +214,7 @@ fn results_are_told_in_their_order_and_none_is_left_out() {
     };
     assert_eq!(again(2), [""; 0]);
     check(&again(1), "results were told twice");
-    // A restart is no reason to begin beyond what was told.
+    // A restart must not skip results.
     let beyond = told(|given| {
         let mut rest = given[0].clone();
         rest.records.drain(..2);
@@ -257,7 +257,7 @@ fn the_cloud_tells_the_panes_that_the_site_tells() {
     let older: Edit = |_, append| (append.kind != RecordKind::Panes || append.rows == 0).then_some(append);
     let mut edge = edge();
     edge.panes(&[Pane { revision: 1, ..pane("d1", 20, 20..=28) }]);
-    // The revision did not come.
+    // The revision did not arrive.
     let told =
         said(&mut with_cloud(edge, &Told { edit: older, last: Some(84), account: |_| {} }), Promise::EdgeAndCloudAgree);
     check(&told, "1 panes of mill are told differently by the cloud: ten of d1");
@@ -274,7 +274,7 @@ fn what_is_new_comes_in_time() {
         said(&mut stage, Promise::LiveFirst)
     };
     assert_eq!(written(0), [""; 0]);
-    // Those of the first minute are not asked for, and those of the end came in time.
+    // Readings of the first minute are not checked, and the last ones arrived in time.
     let late = written(200);
     assert!(late.len() == 1 && late[0].contains("readings of mill were new and came late"), "{late:?}");
 }
@@ -282,7 +282,7 @@ fn what_is_new_comes_in_time() {
 /// The last record that is archived.
 const ARCHIVED: u64 = 30;
 
-/// What is said when the cloud has archived its first records, of each of which `edit` says what the lake holds.
+/// The findings when the cloud has archived its first records. `edit` returns what the lake holds for each.
 #[track_caller]
 fn archived(edit: fn(u64, Batch) -> Option<Batch>, answer: u64) -> Vec<String> {
     let mut stage = with_cloud(edge(), &HONEST);
@@ -312,7 +312,7 @@ fn archived(edit: fn(u64, Batch) -> Option<Batch>, answer: u64) -> Vec<String> {
 fn each_reading_counts_once_in_the_lake_or_in_the_copy() {
     assert_eq!(archived(|_, batch| Some(batch), 200), [""; 0]);
     check(&archived(|_, batch| Some(batch), 345), "1 questions for readings of mill were answered with other numbers");
-    // The ledger has the record, and the lake has not what is in it.
+    // The ledger has the record, but the lake lacks its rows.
     let told = archived(|seq, batch| (seq != 7).then_some(batch), 195);
     check(&told, "5 readings of mill are not in the lake, whose ledger has their records: d1 seq 26 in record 7");
     let other = archived(|seq, own| Some(if seq == 7 { batch("d1", 31..36) } else { own }), 200);

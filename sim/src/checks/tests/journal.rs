@@ -103,7 +103,7 @@ fn an_event_that_nobody_sent_is_a_stranger() {
     assert!(said.len() == 1 && said[0].contains("never sent: d3 seq Some(1)"), "{said:?}");
 }
 
-/// The oldest records are given up by a quota.
+/// A quota deletes the oldest records.
 fn with_a_quota() -> Stage {
     let mut stage = Stage::honest();
     let mut rules = [RetentionRule::default(); 4];

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{checks, promise::Promise::PanesAgree};
 
-/// The honest stage, with the panes of `d1` changed by `edit`.
+/// The correct stage, with the panes of `d1` changed by `edit`.
 fn with(edit: impl FnOnce(&mut Vec<Pane>)) -> Vec<String> {
     let mut stage = Stage::without_panes();
     let mut panes = Stage::all_panes("d1");
@@ -95,7 +95,7 @@ fn late(device: &str, n: i64) -> Vec<u8> {
     record::encode(&vec![event])
 }
 
-/// Reading 41 of `d1` comes after reading 60, when its window has fired and takes nothing more; the pane is with it or without.
+/// Reading 41 of `d1` arrives after reading 60, when its window is dropped. `with` decides whether the pane has it.
 fn out_of_order(with: bool) -> Stage {
     let mut stage = Stage::empty();
     stage.events(&batch("d1", (1..=60).filter(|n| *n != 41)), 60);

@@ -45,7 +45,7 @@ devices = 2
 const EDGE: usize = 0;
 const WEST: usize = 1;
 
-/// What of a journal goes into a copy: `None` leaves a record out.
+/// Changes a record on its way into a replica. `None` omits it.
 pub type Edit = fn(u64, Append) -> Option<Append>;
 
 pub struct Pair {
@@ -62,7 +62,7 @@ impl Pair {
         let first =
             std::iter::once(pane("d1", 0, 1..=9)).chain((1..9).map(|n| pane("d1", n * 10, n * 10..=n * 10 + 9)));
         let mut panes: Vec<_> = first.collect();
-        // Nobody closes it here: the device went away.
+        // The pane stays open here, because the device moved to another node.
         panes.push(millpond_core::window::Pane { open: true, ..pane("d1", 90, 90..=99) });
         edge.panes(&panes);
         home(&mut west, "d2", 1, 1);
@@ -74,12 +74,12 @@ impl Pair {
         Pair { edge, west }
     }
 
-    /// With copies as they should be.
+    /// With correct replicas.
     pub fn stage(self) -> Stage {
         self.with_copies(|_, append| Some(append), |_, append| Some(append))
     }
 
-    /// `of_edge` is what `west` has of the journal of `edge`.
+    /// `of_edge` changes the replica that `west` has of the journal of `edge`.
     fn with_copies(mut self, of_edge: Edit, of_west: Edit) -> Stage {
         let (at_west, at_edge) = (copy(&mut self.edge, of_edge), copy(&mut self.west, of_west));
         self.edge.node().copies.push(at_edge);
@@ -105,7 +105,7 @@ fn copy(stage: &mut Stage, edit: Edit) -> CopyEvidence {
     CopyEvidence { journal_id, replica: Ok(replica(journal_id, records, last)) }
 }
 
-/// What a journal holds, and the last number that it gave.
+/// The records of a journal, and its last sequence number.
 pub fn records(stage: &mut Stage, edit: Edit) -> (JournalId, Vec<(Seq, Append)>, Seq) {
     let (journal_id, mut records) = (stage.node().journal_id, Vec::new());
     let reader = stage.node().reader().unwrap();
@@ -130,12 +130,12 @@ pub fn records(stage: &mut Stage, edit: Edit) -> (JournalId, Vec<(Seq, Append)>,
     (journal_id, records, last)
 }
 
-/// A copy that covers all up to `last`.
+/// A replica that covers everything up to `last`.
 pub fn replica(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq) -> ReplicaStore {
     replica_at(journal_id, records, last, 1)
 }
 
-/// The same, written when the clock said so.
+/// The same, written at `now_ms`.
 pub fn replica_at(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq, now_ms: i64) -> ReplicaStore {
     let open = Box::new(|| Ok(Box::new(Memory::default()) as Box<dyn BlockDevice>));
     let (mut replica, _) = ReplicaStore::open(open, Options::default(), journal_id.0, journal_id.1).unwrap();
@@ -149,7 +149,7 @@ pub fn replica_at(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq,
     replica
 }
 
-/// What is said of a promise of the site; nothing else may be said.
+/// The findings for a promise of the site. Other promises must have none.
 #[track_caller]
 pub fn said(stage: &mut Stage, promise: Promise) -> Vec<String> {
     stage.evidence.scenario.promises = vec![promise];
@@ -222,7 +222,7 @@ fn stored_again() -> Stage {
     stored_again_and([true, false])
 }
 
-/// Reading 99 stands in both journals, and is left out by those that say so.
+/// Reading 99 is in both journals. The flags select which nodes exclude it.
 fn stored_again_and([edge, west]: [bool; 2]) -> Stage {
     let mut pair = Pair::honest();
     pair.west.events(&batch("d1", 99..=99), 120);
@@ -266,7 +266,7 @@ fn a_reading_that_nobody_could_ask_for_may_be_there_twice() {
     let excused = |at: i64, acked: bool| {
         let mut stage = stored_again();
         stage.sent(0, 99).acked = if acked { second(101) } else { Sent::NEVER };
-        // The copy at west is older than all that: without it nobody knew.
+        // The replica at west is older than all that. Without it, no reachable node knew of the reading.
         stage.evidence.nodes[WEST].copies.clear();
         stage.evidence.injections.push(cut(at));
         let said = said(&mut stage, Promise::NothingTwice);
@@ -322,7 +322,7 @@ fn a_share_that_was_said_in_the_place_of_a_node_gives_way_to_its_own() {
     let further = millpond_core::window::Pane { open: true, of, ..pane("d1", 20, 20..=30) };
     pair.west.panes(std::slice::from_ref(&further));
     check(&said(&mut pair.stage(), Promise::PanesAgree), "it counts 11 (+0), not 10 (+0)");
-    // Whoever said it did not know what the node left out since.
+    // The node that published it did not know of later exclusions.
     let mut pair = Pair::honest();
     pair.west.panes(&[further]);
     pair.edge.append(RecordKind::LeftOut, 0, record::encode(&Vec::<LeftOut>::new()), 131);

@@ -1,5 +1,5 @@
-//! Evidence by hand: devices `d1` and `d2` measure once a second; reading n is stamped and measured n seconds into the run. Five readings
-//! are stored and acknowledged together, a second after the last.
+//! Handwritten evidence: devices `d1` and `d2` measure once a second; reading n is stamped and measured n seconds into
+//! the run. Five readings are stored and acknowledged together, a second after the last.
 
 use std::{io, sync::Arc};
 
@@ -186,7 +186,7 @@ pub fn second(n: i64) -> Instant {
     Instant((n * S) as u64)
 }
 
-/// What is said of a promise; nothing else may be said.
+/// The findings for a promise. Other promises must have none.
 #[track_caller]
 pub fn said(stage: &mut Stage, promise: Promise) -> Vec<String> {
     stage.evidence.scenario.promises = vec![promise];
@@ -256,7 +256,7 @@ impl Stage {
         }
     }
 
-    /// Everything is as it should be.
+    /// A stage that keeps all promises.
     pub fn honest() -> Stage {
         let mut stage = Stage::without_panes();
         for device in ["d1", "d2"] {
@@ -278,7 +278,7 @@ impl Stage {
         stage
     }
 
-    /// What has fired: the last stamp is 200 s, the bound 2 s.
+    /// The panes that have fired: the last timestamp is 200 s, and `bound` is 2 s.
     pub fn all_panes(device: &str) -> Vec<Pane> {
         let first = std::iter::once(pane(device, 0, 1..=9));
         first.chain((1..19).map(|n| pane(device, n * 10, n * 10..=n * 10 + 9))).collect()

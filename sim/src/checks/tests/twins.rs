@@ -1,4 +1,4 @@
-//! Two nodes of a site with documents on their disks, and what operators were told.
+//! Two nodes of a site with documents on their disks, and the acknowledgements that operators got.
 
 use millpond_core::{ids::Origin, record, time::Mono};
 use millpond_proto::{
@@ -18,14 +18,14 @@ use crate::{
     witness::{Change, Sent},
 };
 
-/// A change of one key by way of a node: when it was asked for and acknowledged, in seconds.
+/// A change of one key through a node, with the times of request and acknowledgement in seconds.
 fn change(what: What, node: &str, asked: i64, acked: Option<i64>) -> Change {
     let key = if matches!(what, What::Desired | What::Reported) { "key-1" } else { "" };
     let acked = acked.map_or(Sent::NEVER, second);
     Change { what, name: "press".to_owned(), key: key.to_owned(), node: node.to_owned(), asked: second(asked), acked }
 }
 
-/// Writes to a disk what a node knows after these edits.
+/// Writes a node's documents to a disk after these edits.
 fn documents(stage: &mut Stage, edits: impl FnOnce(&mut Documents)) {
     let mut documents = Documents::new(Origin([7; 16]), 1, []);
     edits(&mut documents);
@@ -45,7 +45,7 @@ fn desired(stage: &mut Stage, value: usize) {
     });
 }
 
-/// Both nodes say this of what a device should be, and this was asked for.
+/// Both nodes have this desired state, after these changes were requested.
 fn both(value: Option<usize>, changes: &[Change]) -> Stage {
     let mut pair = Pair::honest();
     for stage in [&mut pair.edge, &mut pair.west] {
@@ -73,14 +73,14 @@ fn the_later_change_holds() {
     let one_node = [at("edge", 10), at("edge", 12)];
     check(&said(&mut both(Some(0), &one_node), TwinNeverLost), "are gone");
     assert_eq!(said(&mut both(Some(1), &one_node), TwinNeverLost), [""; 0]);
-    // Of what two nodes took within a second either may be the later one by their clocks.
+    // Of two changes that two nodes accepted within a second, either may be later by their clocks.
     let two_nodes = [at("edge", 10), at("west", 12)];
     for value in [0, 1] {
         assert_eq!(said(&mut both(Some(value), &two_nodes), TwinNeverLost), [""; 0], "{value}");
     }
     let mut far = both(Some(0), &[at("edge", 10), at("west", 14)]);
     check(&said(&mut far, TwinNeverLost), "are gone");
-    // Unless a clock is as wrong as that.
+    // Unless a clock is wrong by that much.
     far.evidence.nodes[0].clock_errors.push((second(1), 5_000_000_000));
     assert_eq!(said(&mut far, TwinNeverLost), [""; 0]);
     // A change that was not acknowledged may come late.

@@ -57,7 +57,7 @@ impl Compressor {
         };
         let supply = if self.loaded { self.capacity } else { 0.0 };
         self.flow = lag(self.flow, supply, dt, 0.8);
-        // A leak lets out more than the compressor can give; what escapes falls with the pressure.
+        // A leak loses more air than the compressor supplies. The loss falls with the pressure.
         let lost =
             self.demand * (self.pressure / 7.0).min(1.0) + 1.1 * self.capacity * forces.leak * self.pressure / 7.0;
         // A tank of 3 m³: one m³/min for a minute is a third of a bar.

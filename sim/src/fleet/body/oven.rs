@@ -10,7 +10,7 @@ use crate::fleet::{
 const HEATER_KW: f64 = 30.0;
 /// kJ to warm a zone by one degree.
 const CAPACITY: f64 = 45.0;
-/// kW lost to the hall per degree, and between neighbouring zones.
+/// kW lost to the hall per degree, and between neighboring zones.
 const LOSS: f64 = 0.055;
 const EXCHANGE: f64 = 0.08;
 
@@ -50,7 +50,7 @@ impl Oven {
             let error = self.set_point - before[at];
             let wanted = 1.5 * error + self.integral[at];
             let heat = wanted.clamp(0.0, HEATER_KW);
-            // The integral stands still while the heater is at a stop, or it would wind up.
+            // The integral is frozen while the heater is saturated, to prevent windup.
             if wanted == heat {
                 self.integral[at] = (self.integral[at] + 0.01 * error * dt).clamp(0.0, HEATER_KW);
             }

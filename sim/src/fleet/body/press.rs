@@ -11,7 +11,7 @@ use crate::fleet::{
 pub struct Press {
     strokes_per_s: f64,
     nominal_force: f64,
-    /// Whole strokes and the part of the one under way.
+    /// Completed strokes plus the fraction of the current one.
     strokes: f64,
     force: f64,
     oil: f64,

@@ -28,7 +28,7 @@ fn founder_addr() -> SocketAddr {
 }
 
 impl Site {
-    /// A site that was founded, and whose founder runs.
+    /// A site whose founder is running.
     fn new(seed: u64) -> Site {
         let mut world = World::new(seed, 0.0);
         for n in 0..3 {
@@ -127,7 +127,7 @@ fn a_node_joins_with_an_invitation_once_and_keeps_what_it_became() {
     let joined = site.join(OTHERS[0], &token, newcomer("press-hall", 2)).unwrap();
     assert_eq!((joined.node.as_str(), joined.site.as_str(), joined.founder), ("press-hall", "plant", false));
     assert!(refusal(site.join(OTHERS[1], &token, newcomer("oven", 3))).contains("used already"));
-    // What it became is on its disk, and the power of the disk may go.
+    // Its new identity is on disk and survives a power loss.
     site.world.power_off(FOUNDER);
     let env = site.world.boot(OTHERS[0]);
     let inside = env.clone();
@@ -175,7 +175,7 @@ fn a_certificate_is_renewed_though_it_has_expired() {
     for host in [FOUNDER, OTHERS[0]] {
         site.world.clock(host).step(now, Span::from_secs(400 * DAY));
     }
-    // The founder's own has expired too: it renews itself before it serves.
+    // The founder's certificate has expired too. It renews it before it serves.
     site.world.kill(FOUNDER);
     let founder = site.world.boot(FOUNDER);
     let env = founder.clone();

@@ -1,4 +1,4 @@
-//! Nodes that talk through transports: what arrives, who gets in, and what ends.
+//! Nodes connected by transports: delivery, admission, and the closing of connections.
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
@@ -23,16 +23,16 @@ const MS: u64 = 1_000_000;
 /// A network of a site with a radio link in it.
 const LOSSY: LinkSpec = LinkSpec { loss: 0.05, ..LinkSpec::LOCAL };
 
-/// What a node has seen, and how it is asked to do something.
+/// The events that a node has seen, and the means to control it.
 #[derive(Default)]
 struct Node {
     transport: Option<Transport>,
     links: Vec<Link>,
-    /// In words, in their order.
+    /// As text, in order.
     seen: Vec<String>,
     messages: Vec<(Class, Bytes)>,
     datagrams: usize,
-    /// Events are not taken while it is set.
+    /// While this is set, the node does not receive events.
     asleep: bool,
 }
 
@@ -165,7 +165,7 @@ async fn live(handle: Handle, mut events: mpsc::Receiver<Event>) {
     }
 }
 
-/// Asks the other node for an echo.
+/// Requests an echo from the other node.
 fn ask(stage: &Stage, from: &Handle, question: &'static [u8]) -> Arc<Mutex<Option<Result<Vec<u8>, String>>>> {
     let answer = Arc::new(Mutex::new(None));
     let (tell, link) = (answer.clone(), from.link());
@@ -226,11 +226,11 @@ fn nodes_that_dial_each_other_at_once_keep_the_same_connection() {
         let mut stage = Stage::new(seed, LOSSY);
         let (small, large) = stage.pair();
         stage.dial(&small, &large);
-        // From together to one after the other.
+        // The seeds range from simultaneous to consecutive dials.
         stage.run(seed * 100_000);
         stage.dial(&large, &small);
         stage.run(10 * SECOND);
-        // The one that the smaller origin has dialled, from its port to the other's.
+        // The connection that the smaller origin dialed remains, from its port to the other's.
         for (handle, peer) in [(&small, &large), (&large, &small)] {
             let node = handle.node();
             let closed = node.seen.iter().filter(|seen| seen.starts_with("closed")).count();
@@ -244,7 +244,7 @@ fn nodes_that_dial_each_other_at_once_keep_the_same_connection() {
     }
 }
 
-/// What becomes of somebody who dials a node of the site: what the dialler saw last, and whether the node counts on it.
+/// An intruder dials a node of the site. Returns the intruder's last event, and whether the node admitted it.
 fn intrude(seed: u64, intruder: impl FnOnce(&Authority) -> Arc<NodeIdentity>) -> (String, bool) {
     let mut stage = Stage::new(seed, LinkSpec::LOCAL);
     let node = stage.open(SERVER, stage.authority.node("server"));
@@ -263,7 +263,7 @@ fn who_is_not_of_the_site_gets_nowhere() {
     let other_site = |seed: u64| Authority::new(seed + 1000);
     let (seen, connected) = intrude(1, |_| other_site(1).node("client"));
     assert!(seen.starts_with("failed") && !connected, "{seen}");
-    // It believes this site, but is of another.
+    // It trusts this site, but belongs to another.
     let (seen, connected) = intrude(2, |ours| {
         let theirs = other_site(2).node("client");
         Arc::new(identity_with_roots(&theirs, ours))
@@ -334,7 +334,7 @@ fn a_link_that_is_full_says_so_and_others_go_on() {
     let mut stage = Stage::new(7, LinkSpec::LOCAL);
     let (a, b) = stage.connected();
     b.node().asleep = true;
-    // It takes the next event before it falls asleep.
+    // It receives one more event before it pauses.
     assert!(a.send(&stage, Class::Pane, &b"wake"[..]));
     stage.run(SECOND);
     let mut sent = 0;
@@ -355,7 +355,7 @@ fn a_link_that_is_full_says_so_and_others_go_on() {
     assert!(a.send(&stage, Class::Raw, &b"room again"[..]));
 }
 
-/// A peer that dials as the protocol wants, and then sends these bytes on a stream.
+/// A peer that connects correctly, and then sends these bytes on a stream.
 fn break_protocol(seed: u64, bidirectional: bool, bytes: &'static [u8]) -> (Vec<String>, String) {
     let mut stage = Stage::new(seed, LinkSpec::LOCAL);
     let node = stage.open(SERVER, stage.authority.node("server"));
@@ -384,7 +384,7 @@ fn break_protocol(seed: u64, bidirectional: bool, bytes: &'static [u8]) -> (Vec<
         });
     });
     stage.run(5 * SECOND);
-    // Others are not concerned.
+    // Other peers are not affected.
     stage.world.power_off(CLIENT);
     let good = stage.open(CLIENT, stage.authority.node("other"));
     stage.dial(&good, &node);

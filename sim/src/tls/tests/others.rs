@@ -1,4 +1,4 @@
-//! Nodes of two sites: who is answered, and that a connection between sites is good for nothing else.
+//! Nodes of two sites: which requests are served, and that a connection between sites allows nothing else.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ const PORT: u16 = 7400;
 #[derive(Default)]
 struct Node {
     transport: Option<Transport>,
-    /// In words, in their order.
+    /// As text, in order.
     seen: Vec<String>,
     link: Option<SiteLink>,
 }
@@ -106,7 +106,7 @@ impl Stage {
         self.world.enter(who.host, || who.transport().set_others(others).expect("they can be used"));
     }
 
-    /// Calls the server and asks it something; the answer or the reason for none is in what it saw.
+    /// Connects to the server and sends a request. The response or error is recorded in `seen`.
     fn ask(&mut self, from: &Handle, site: &'static str) {
         let asking = from.clone();
         self.world.enter(from.host, || {
@@ -157,7 +157,7 @@ fn a_node_of_a_trusted_site_is_answered_and_is_who_its_authority_says() {
     stage.ask(&client, "mill");
     assert!(client.saw("answer bread"), "{:?}", client.node().seen);
     assert_eq!(server.node().seen, [format!("bakery {origin} asks for flour")]);
-    // Not trusted any more, the connection ends, and there is no other.
+    // When trust is revoked, the connection is closed and no new one is accepted.
     stage.trust(&server, Vec::new());
     stage.run(SECOND);
     assert!(client.node().link.as_ref().is_some_and(SiteLink::is_over));
@@ -167,7 +167,7 @@ fn a_node_of_a_trusted_site_is_answered_and_is_who_its_authority_says() {
 
 #[test]
 fn a_node_of_a_site_that_is_not_trusted_is_not_heard() {
-    // There is nobody to trust, or it is somebody else.
+    // The server trusts no site, or another authority of that name.
     for trusted in [Vec::new(), vec![other("bakery", &Authority::named(7, "bakery"))]] {
         let mut stage = Stage::new(2);
         let caller = stage.bakery.node("client");
@@ -193,7 +193,7 @@ fn a_node_of_a_trusted_site_that_was_revoked_is_not_heard() {
 fn a_node_of_a_trusted_site_does_not_become_a_member() {
     let mut stage = Stage::new(4);
     let theirs = stage.bakery.node("client");
-    // It believes the mill's nodes, and speaks as one of them.
+    // It trusts the mill's nodes, and connects as if it were their peer.
     let caller = NodeIdentity {
         origin: theirs.origin,
         incarnation: theirs.incarnation,
@@ -231,7 +231,7 @@ fn who_answers_must_be_of_the_site_that_is_called() {
     let mut stage = Stage::new(6);
     let (caller, bakery) = (stage.bakery.node("client"), other("bakery", &stage.bakery));
     let (server, client) = stage.pair(vec![bakery], caller);
-    // The address leads to the mill, but a smithy is called.
+    // The address leads to the mill, but the client expects a smithy.
     let smithy = other("smithy", &Authority::named(8, "smithy"));
     stage.trust(&client, vec![other("mill", &Stage::new(6).mill), smithy]);
     stage.ask(&client, "smithy");

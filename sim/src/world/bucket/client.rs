@@ -1,4 +1,4 @@
-//! A store as a program uses it, by the interface that real stores have.
+//! A client of the simulated store, with the interface of real object stores.
 
 use std::{fmt, sync::Arc};
 
@@ -20,13 +20,13 @@ use tokio::sync::oneshot;
 use super::{Bucket, broken, objects::Objects};
 use crate::world::core::Place;
 
-/// A request that is not answered within this time has failed.
+/// A request without a response within this time fails.
 const TIMEOUT: Span = Span::from_secs(10);
 
 #[derive(Clone)]
 pub(super) struct Client {
     bucket: Bucket,
-    /// Who uses it; nobody: what is asked for is done at once.
+    /// The host that uses it. With `None`, operations complete at once.
     user: Option<(Env, Place)>,
 }
 
@@ -47,7 +47,7 @@ impl Client {
         let answered = async {
             match answer.await {
                 Ok(said) => said,
-                // It is lost; nobody tells.
+                // The response is lost silently.
                 Err(_) => std::future::pending().await,
             }
         };
@@ -138,7 +138,7 @@ impl ObjectStore for Client {
     }
 }
 
-/// An object that comes in parts. It is there when all of it is.
+/// A multipart upload. The object appears when it is complete.
 #[derive(Debug)]
 struct Parts {
     client: Client,

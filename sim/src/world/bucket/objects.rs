@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, ops::Bound};
 use bytes::Bytes;
 use object_store::{CopyMode, Error, GetOptions, ObjectMeta, PutMode, PutResult, Result, UpdateVersion, path::Path};
 
-/// By path. Nothing here looks at a clock: objects have the age of 1970.
+/// By path. The store reads no clock, so all objects are dated 1970.
 #[derive(Default)]
 pub(super) struct Objects {
     held: BTreeMap<Path, Object>,
-    /// Objects that were written so far: each version has a tag of its own.
+    /// The number of writes so far, which gives each version its own tag.
     written: u64,
 }
 
@@ -37,7 +37,7 @@ impl Objects {
         Ok(PutResult { e_tag: Some(tag(self.written)), version: None, extensions: Default::default() })
     }
 
-    /// The object whole, with what is said of it.
+    /// The whole object, with its metadata.
     pub fn get(&self, path: &Path, options: &GetOptions) -> Result<(ObjectMeta, Bytes)> {
         let object = self.held.get(path).ok_or_else(|| missing(path))?;
         let meta = meta(path, object);
@@ -49,7 +49,7 @@ impl Objects {
         self.held.remove(path);
     }
 
-    /// What lies below a folder, in the order of paths.
+    /// The objects below a prefix, sorted by path.
     pub fn list(&self, prefix: Option<&Path>) -> Vec<ObjectMeta> {
         let from = prefix.map_or(Bound::Unbounded, Bound::Excluded);
         let below = |(path, _): &(&Path, &Object)| prefix.is_none_or(|prefix| path.prefix_matches(prefix));

@@ -4,7 +4,7 @@ use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 use super::*;
 use crate::world::{HostSpec, World, core::Instant};
 
-/// What a program heard of each of its operations.
+/// The result that a program got for each of its operations.
 type Heard = Arc<Mutex<Vec<Result<(), String>>>>;
 
 struct Bench {

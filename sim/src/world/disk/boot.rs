@@ -1,4 +1,4 @@
-//! The disk as one boot of its host has it.
+//! The disk's interface for one boot of its host.
 
 use std::{
     fmt,
@@ -31,7 +31,7 @@ impl Boot {
         Ok(state)
     }
 
-    /// An operation that happens as a whole, or not at all. `f` is told whether it happens.
+    /// An atomic operation. `f` gets whether it takes effect.
     fn whole<T>(
         &self,
         kind: &'static str,
@@ -118,7 +118,7 @@ impl Handle {
         Ok(state)
     }
 
-    /// An operation that changes something. `f` is told whether the power is lost during it.
+    /// A modifying operation. `f` gets whether the power is lost during it.
     fn change(
         &self,
         kind: &'static str,

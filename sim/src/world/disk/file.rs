@@ -1,4 +1,4 @@
-//! One file: what readers see, what can be undone, and what only seems to be written.
+//! One file: its image for readers, its undo log, and the sectors that a failed sync did not write.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ use super::{
 pub struct File {
     pub image: Image,
     log: Log,
-    /// Sectors that a failed sync has not written although readers see them, with what is on the medium.
+    /// Sectors that readers see but a failed sync has not written, with their content on the medium.
     doomed: BTreeMap<u64, Sector>,
     /// Pages that were written to a new place since the last sync, while the old one is still in use.
     copied: FixedSet<u64>,
     /// The boot that has it open.
     pub owner: Option<u64>,
-    /// It has no name any more and goes when its owner drops it.
+    /// It is unlinked, and is deleted when its owner drops it.
     pub unlinked: bool,
 }
 
@@ -46,12 +46,12 @@ impl File {
         self.image.allocated() + self.copied.len() as u64 * PAGE as u64
     }
 
-    /// Un-synced operations.
+    /// The number of unsynced operations.
     pub fn unsynced(&self) -> usize {
         self.log.ops().len()
     }
 
-    /// Pages with un-synced or doomed content.
+    /// Pages with unsynced or doomed content.
     pub fn dirty_pages(&self) -> impl Iterator<Item = u64> {
         self.log.pages().chain(self.doomed.keys().map(|sector| sector / SECTORS_PER_PAGE))
     }
@@ -102,7 +102,7 @@ impl File {
         self.write_back(self.log.ops().len(), spare);
     }
 
-    /// The `count` oldest operations are on the medium.
+    /// Marks the `count` oldest operations as written to the medium.
     fn write_back(&mut self, count: usize, spare: &mut Spare) {
         if count == 0 {
             return;
@@ -116,7 +116,7 @@ impl File {
         self.log.forget(count, spare);
     }
 
-    /// Some of what was to be written has failed. Changes of length are in the file system's journal, and happen.
+    /// Fails some of the pending writes. Changes of length are in the file system's journal, and take effect.
     pub fn fail_sync(&mut self, rng: &mut StdRng) {
         let mood = if rng.random() { Mood::Lose } else { Mood::Mix };
         let mut failed = BTreeMap::new();
@@ -132,7 +132,7 @@ impl File {
         }
     }
 
-    /// The power is gone: what readers see is now what was on the medium.
+    /// After a power loss, readers see the content of the medium.
     pub fn lose_power(&mut self, rng: &mut StdRng, tally: &mut Tally) {
         self.copied.clear();
         if self.log.ops().is_empty() && self.doomed.is_empty() {

@@ -1,4 +1,4 @@
-//! What readers of a file see: pages, and holes that cost nothing.
+//! The image of a file that readers see: pages, and holes that take no space.
 
 use std::{io, mem, sync::Arc};
 
@@ -6,12 +6,12 @@ pub const PAGE: usize = 4096;
 pub const SECTOR: usize = 512;
 pub const SECTORS_PER_PAGE: u64 = (PAGE / SECTOR) as u64;
 
-/// A file ends here at the latest; the table of its pages stays small.
+/// The maximum size of a file, which keeps its page table small.
 pub const FILE_BYTES_MAX: u64 = 64 << 30;
 
 pub type Page = Arc<[u8; PAGE]>;
 
-/// Pages that nobody needs any more, for the next write.
+/// Unused pages, for reuse by the next write.
 #[derive(Debug)]
 pub struct Spare {
     pages: Vec<Page>,
@@ -19,7 +19,7 @@ pub struct Spare {
     zeros: Page,
 }
 
-/// A commit replaces some dozens of pages; more than this is somebody filling a file.
+/// A commit replaces a few dozen pages. More than this means that a file is being filled.
 const SPARE_PAGES_MAX: usize = 512;
 
 impl Default for Spare {
@@ -29,7 +29,7 @@ impl Default for Spare {
 }
 
 impl Spare {
-    /// A page that is owned here alone, with any content.
+    /// An exclusively owned page with arbitrary content.
     fn take(&mut self) -> Page {
         self.pages.pop().unwrap_or_else(|| Arc::new([0; PAGE]))
     }
@@ -46,7 +46,7 @@ impl Spare {
     }
 }
 
-/// Pages are never changed while somebody else has them: a clone is another file with the same content.
+/// Shared pages are never modified, so a clone is an independent file with the same content.
 ///
 /// Beyond `len` there is no page, and the rest of the last one is zeros.
 #[derive(Clone, Debug, Default)]
@@ -63,12 +63,12 @@ impl Image {
         self.len
     }
 
-    /// Bytes of pages that hold space.
+    /// Bytes of allocated pages.
     pub fn allocated(&self) -> u64 {
         self.allocated * PAGE as u64
     }
 
-    /// Bytes that a write would have to find space for.
+    /// Bytes that a write would have to allocate.
     pub fn missing(&self, offset: u64, data: &[u8]) -> u64 {
         let parts = parts(offset, data).filter(|(page, _, part)| self.page(*page).is_none() && !self.leaves_hole(part));
         parts.count() as u64 * PAGE as u64
@@ -88,7 +88,7 @@ impl Image {
         self.pages.get(page as usize)?.as_ref()
     }
 
-    /// Numbers of the pages that hold space.
+    /// Numbers of the allocated pages.
     pub fn pages(&self) -> impl Iterator<Item = u64> {
         self.pages.iter().enumerate().filter(|(_, page)| page.is_some()).map(|(at, _)| at as u64)
     }
@@ -106,8 +106,8 @@ impl Image {
         Ok(())
     }
 
-    /// Puts new pages in the place of those that `data` concerns and hands out what was there before. The file grows when it has to;
-    /// the caller has checked [`FILE_BYTES_MAX`].
+    /// Replaces the pages that `data` touches, and passes the old ones to `replaced`. The file grows if necessary; the
+    /// caller has checked [`FILE_BYTES_MAX`].
     pub fn write(&mut self, offset: u64, data: &[u8], spare: &mut Spare, mut replaced: impl FnMut(u64, Option<Page>)) {
         for (page, from, part) in parts(offset, data) {
             let old = self.take(page);
@@ -129,7 +129,7 @@ impl Image {
         self.len = self.len.max(offset + data.len() as u64);
     }
 
-    /// Gives space to every hole before `len`, and extends the file to that length.
+    /// Allocates every hole before `len`, and extends the file to that length.
     pub fn allocate(&mut self, len: u64, spare: &Spare) {
         for page in 0..len.div_ceil(PAGE as u64) {
             if self.page(page).is_none() {
@@ -139,7 +139,7 @@ impl Image {
         self.len = self.len.max(len);
     }
 
-    /// Cuts the file or extends it with a hole; hands out what was cut off.
+    /// Truncates the file or extends it with a hole. Passes the removed pages to `replaced`.
     pub fn set_len(&mut self, len: u64, spare: &mut Spare, mut replaced: impl FnMut(u64, Option<Page>)) {
         if len < self.len {
             let (page, keep) = (len / PAGE as u64, (len % PAGE as u64) as usize);
@@ -164,7 +164,7 @@ impl Image {
         self.len = len;
     }
 
-    /// Gives the file its length when pages have been put back on either side of it.
+    /// Sets the file's length after pages on either side of it were restored.
     pub fn cut(&mut self, len: u64) {
         let (first, keep) = (len.div_ceil(PAGE as u64), (len % PAGE as u64) as usize);
         for page in first..self.pages.len() as u64 {
@@ -180,7 +180,7 @@ impl Image {
         self.len = len;
     }
 
-    /// Puts the sectors of `mask` (bit 0: the first of the page) back as they were in `old`.
+    /// Restores the sectors of `mask` (bit 0: the first of the page) from `old`.
     pub fn put_back(&mut self, page: u64, old: Option<Page>, mask: u8) {
         match mask {
             0 => {}
@@ -203,7 +203,7 @@ impl Image {
         }
     }
 
-    /// Turns one bit over, counted from the file's beginning.
+    /// Flips one bit, counted from the file's beginning.
     pub fn flip(&mut self, bit: u64) {
         if let Some(Some(page)) = self.pages.get_mut((bit / 8 / PAGE as u64) as usize) {
             Arc::make_mut(page)[(bit / 8 % PAGE as u64) as usize] ^= 1 << (bit % 8);

@@ -1,16 +1,16 @@
-//! What happened to a file since its last sync, and what was there before.
+//! The undo log of a file: its operations since the last sync, and the pages that they replaced.
 
 use std::ops::Range;
 
 use super::image::{Page, SECTOR, Spare};
 
-/// Past so many pages (64 MiB) the older half of the log is forgotten: it counts as written back.
+/// Beyond this many pages (64 MiB), the older half of the log is dropped and counts as written back.
 pub const OLD_PAGES_MAX: usize = 16 << 10;
 
 #[derive(Debug, Default)]
 pub struct Log {
     ops: Vec<Op>,
-    /// Pages that were replaced, of all operations in their order.
+    /// The replaced pages of all operations, in order.
     olds: Vec<Old>,
 }
 
@@ -19,13 +19,13 @@ pub struct Op {
     pub what: What,
     pub len_before: u64,
     pub len_after: u64,
-    /// Where its pages end in the list of all.
+    /// The end of its pages in `olds`.
     olds_end: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub enum What {
-    /// Never of no bytes.
+    /// Never empty.
     Write {
         offset: u64,
         len: u64,
@@ -45,12 +45,12 @@ impl Op {
         self.len_before != self.len_after
     }
 
-    /// Whether it took something off the file's end.
+    /// Whether it truncated the file.
     pub fn is_cut(&self) -> bool {
         self.len_after < self.len_before
     }
 
-    /// Sectors whose content it may have changed; those of a cut have no end.
+    /// Sectors whose content it may have changed; for a truncation, the range has no end.
     pub fn sectors(&self) -> Range<u64> {
         let sector = SECTOR as u64;
         match self.what {
@@ -80,7 +80,7 @@ impl Log {
         self.olds.iter().map(|old| old.page)
     }
 
-    /// How many of the oldest operations are to be forgotten so that the log stays within its bound.
+    /// How many of the oldest operations must be dropped to keep the log within its limit.
     pub fn surplus(&self) -> usize {
         if self.olds.len() <= OLD_PAGES_MAX { 0 } else { self.ops.len().div_ceil(2) }
     }

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-/// Jobs that run now: one, or several when a job runs what another worker has left.
+/// The running jobs: one, or several when a job runs the remaining jobs of another worker.
 #[derive(Debug, Default)]
 pub struct Meter {
     jobs: Vec<Job>,
@@ -36,7 +36,7 @@ impl Meter {
         }
     }
 
-    /// Nanoseconds that the job has spent; the job around it, if any, has spent them too.
+    /// Nanoseconds that the job has spent; the enclosing job, if any, has spent them too.
     pub fn end(&mut self) -> u64 {
         let Some(job) = self.jobs.pop() else { return 0 };
         job.behind.store(0, Ordering::Relaxed);

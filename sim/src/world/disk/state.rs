@@ -19,7 +19,7 @@ pub struct State {
     pub stats: DiskStats,
     pub meter: Meter,
     pub dead: bool,
-    /// Somebody else's bytes.
+    /// Bytes that other programs use.
     pub fill: u64,
     pub lies: bool,
     pub failing_syncs: u32,
@@ -146,8 +146,8 @@ impl State {
         self.dies_in = (operations > 0).then_some(operations);
     }
 
-    /// Counts an operation that changes something. Whether the power is lost during this one: then it may happen, or in part, and
-    /// its caller hears nothing but that.
+    /// Counts a modifying operation, and returns whether the power is lost during it. If so, it may take effect fully
+    /// or in part, and its caller only gets the power loss as an error.
     pub fn dies_now(&mut self) -> bool {
         let Some(left) = &mut self.dies_in else { return false };
         *left -= 1;
@@ -158,12 +158,12 @@ impl State {
         true
     }
 
-    /// Whether an operation that happens as a whole or not at all has happened, although the power was lost during it.
+    /// Whether an atomic operation takes effect, even if the power was lost during it.
     pub fn happens(&mut self, dies: bool) -> bool {
         !dies || self.tear.random()
     }
 
-    /// File and bit of each.
+    /// Returns the file and position of each flipped bit.
     pub fn flip_bits(&mut self, count: u32) -> Vec<(u64, u64)> {
         let mut pages = Vec::new();
         for (inode, file) in &self.files {
@@ -322,7 +322,7 @@ impl State {
         Ok(())
     }
 
-    /// With `dies` nothing becomes durable for certain.
+    /// With `dies`, durability is not guaranteed.
     pub fn sync(&mut self, inode: u64, dies: bool) -> io::Result<()> {
         self.spend_sync();
         self.stats.syncs += 1;
@@ -364,7 +364,7 @@ impl State {
         Ok(Some(content))
     }
 
-    /// The new content finds its space beside the old.
+    /// The new content needs space while the old one still exists.
     pub fn replace(&mut self, path: &str, content: &[u8], happens: bool) -> io::Result<()> {
         let len = content.len() as u64;
         self.find_space(len.next_multiple_of(PAGE as u64))?;

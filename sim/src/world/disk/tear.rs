@@ -1,4 +1,4 @@
-//! Which un-synced writes are on the medium.
+//! Decides which unsynced writes are on the medium.
 
 use millpond_core::map::FixedSet;
 use rand::{RngExt, rngs::StdRng};
@@ -8,8 +8,8 @@ use super::{
     log::{Log, Op, What},
 };
 
-/// How an interruption treats everything that was not synced. Operations that decide each for themselves would hardly ever all be
-/// kept, or all lost, and these are what happens most.
+/// How an interruption treats all unsynced writes. With an independent draw for each operation, they would hardly ever
+/// all be kept or all be lost, although these are the most common cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mood {
     Keep,
@@ -33,7 +33,7 @@ pub struct Tally {
     /// Sectors.
     pub kept: u64,
     pub lost: u64,
-    /// Some write is there in part.
+    /// Whether a write survived only in part.
     pub torn: bool,
 }
 
@@ -41,7 +41,7 @@ pub struct Tally {
 #[derive(Debug)]
 pub struct Settled {
     sectors: FixedSet<u64>,
-    /// Cut off by a change of length that has happened: from here on, all.
+    /// All sectors from here on were removed by a truncation that took effect.
     from: u64,
 }
 
@@ -58,11 +58,11 @@ enum Fate {
     Torn,
 }
 
-/// Walks the log backwards and hands each page with sectors that were lost to `undo`, with the mask of those sectors; of two calls
-/// for one sector the later is right. The first `lengths_kept` changes of length have happened.
+/// Walks the log backwards and passes each page with lost sectors to `undo`, with their mask. Of two calls for one
+/// sector, the later one wins. The first `lengths_kept` changes of length have taken effect.
 ///
-/// When the walk comes to an operation, the image holds for each sector either what the operation left there (everything later
-/// was lost) or something newer that was kept. So it is enough to know which sectors are settled.
+/// When the walk reaches an operation, each sector of the image holds either what the operation wrote (all later writes
+/// were lost) or newer content that was kept. So it is enough to know which sectors are in `Settled`.
 pub fn tear(
     log: &mut Log,
     mood: Mood,
@@ -110,7 +110,7 @@ fn draw_fate(mood: Mood, rng: &mut StdRng) -> Fate {
     }
 }
 
-/// Sectors of the page that the operation wrote in vain and that nothing newer has settled.
+/// Sectors of the page whose write by this operation is lost, and that no newer write has decided.
 fn lost_sectors(op: &Op, fate: Fate, page: u64, settled: &mut Settled, rng: &mut StdRng, tally: &mut Tally) -> u8 {
     let (first, wrote) = (page * SECTORS_PER_PAGE, op.sectors());
     let mut lost = 0;

@@ -1,4 +1,4 @@
-//! Disks alone; `model` holds them against a naive one, `store` puts a real store on them.
+//! Tests of the disk alone. `model` compares it with a naive one, and `store` runs a real store on it.
 
 mod faults;
 mod model;

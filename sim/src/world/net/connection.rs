@@ -8,9 +8,9 @@ use crate::world::core::{HostId, Instant, Place};
 
 /// Bytes that a writer may be ahead of its reader.
 pub const WINDOW: usize = 256 * 1024;
-/// Bytes of one segment at most.
+/// The maximum size of a segment.
 pub const SEGMENT_BYTES_MAX: usize = 64 * 1024;
-/// A writer that waits is told of room when there is this much: not of each byte.
+/// A blocked writer is woken when this much space is free, not for each byte.
 pub(super) const ROOM_WORTH_TELLING: usize = WINDOW / 4;
 
 pub(super) struct Connection {
@@ -19,16 +19,16 @@ pub(super) struct Connection {
     pub pipes: [Pipe; 2],
 }
 
-/// One end: a program's side and what its operating system knows.
+/// One end: the state of a program's side and of its operating system.
 pub(super) struct End {
     pub place: Place,
     pub local: SocketAddr,
     pub peer: SocketAddr,
-    /// It takes what arrives. Otherwise its program has closed it, or it has failed, or its power is gone.
+    /// It accepts incoming data. Otherwise it was closed, has failed, or has lost power.
     pub open: bool,
     /// A program has it, or will when it accepts.
     pub held: bool,
-    /// Its power is gone: not even its operating system sends any more.
+    /// It has lost power, so not even its operating system sends.
     pub dark: bool,
     /// How it failed.
     pub error: Option<io::ErrorKind>,
@@ -36,28 +36,28 @@ pub(super) struct End {
     pub writer: Option<Waker>,
 }
 
-/// Bytes on their way: waiting for the link, travelling, arrived.
+/// Bytes in one direction: waiting for the link, in flight, or arrived.
 #[derive(Default)]
 pub(super) struct Pipe {
     pub wire: VecDeque<Segment>,
-    /// How many segments at the head of `wire` travel; the others wait for the link to be open.
+    /// How many segments at the head of `wire` are in flight. The rest wait for the link to open.
     pub travelling: usize,
-    /// When the last that travels arrives: no later one arrives before.
+    /// The arrival time of the last segment in flight. No later segment arrives before it.
     pub last_arrival: Instant,
-    /// The arrival of the first that travels is in the heap.
+    /// The arrival of the first segment in flight is in the heap.
     pub armed: bool,
     pub arrived: VecDeque<Vec<u8>>,
     /// Bytes of the first of `arrived` that were read.
     pub read: usize,
     /// Bytes that count against the window.
     pub ahead: usize,
-    /// Bytes that were read, but the writer's side does not know.
+    /// Bytes that were read, but not yet credited to the writer.
     pub untold: usize,
-    /// The writer has said that it is done.
+    /// The writer has shut down.
     pub finished: bool,
-    /// The reader knows.
+    /// The end of the stream has reached the reader.
     pub ended: bool,
-    /// Nothing comes through at present.
+    /// Set while nothing gets through.
     pub stall: Option<Stall>,
 }
 
@@ -90,17 +90,17 @@ impl Connection {
         Connection { ends, pipes: [Pipe::default(), Pipe::default()] }
     }
 
-    /// From which host to which the pipe goes.
+    /// The source and destination host of a pipe.
     pub fn way(&self, pipe: usize) -> (HostId, HostId) {
         (self.ends[pipe].place.host, self.ends[1 - pipe].place.host)
     }
 
-    /// Nobody has it, and nothing of it can arrive anywhere.
+    /// No program holds it, and none of its data can arrive.
     pub fn is_over(&self) -> bool {
         self.ends.iter().all(|end| !end.open && !end.held)
     }
 
-    /// Bytes on their way to programs of `host`, or there.
+    /// Bytes for programs of `host` that are in flight or unread.
     pub fn buffered(&self, host: HostId) -> u64 {
         (0..2).filter(|pipe| self.ends[1 - pipe].place.host == host).map(|pipe| self.pipes[pipe].ahead as u64).sum()
     }
@@ -143,7 +143,7 @@ impl Pipe {
         before - into.remaining()
     }
 
-    /// Bytes that have arrived and nobody will read.
+    /// Drops the arrived bytes that will never be read, and returns their number.
     pub fn forget_arrived(&mut self) -> usize {
         let bytes = self.arrived.iter().map(Vec::len).sum::<usize>() - self.read;
         self.read = 0;
@@ -151,12 +151,12 @@ impl Pipe {
         bytes
     }
 
-    /// What was on its way is lost, and has to be sent again.
+    /// The segments in flight are lost and must be resent.
     pub fn lose(&mut self) {
         self.travelling = 0;
     }
 
-    /// Nobody will read any of it.
+    /// Drops all data, because it will never be read.
     pub fn discard(&mut self) {
         self.ahead = 0;
         self.travelling = 0;
@@ -172,7 +172,7 @@ impl Pipe {
         self.wire.iter().all(|segment| segment.last)
     }
 
-    /// What has not left yet never will.
+    /// Drops the data that has not been sent yet.
     pub fn cut_off(&mut self, now: Instant) {
         let left = self.wire.iter().take(self.travelling).take_while(|segment| segment.depart <= now).count();
         self.wire.truncate(left);

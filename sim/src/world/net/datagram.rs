@@ -19,7 +19,7 @@ use crate::world::core::{HostId, Instant, Place};
 
 /// What fits into an Ethernet frame beside the headers of IP and UDP.
 pub const DATAGRAM_BYTES_MAX: usize = 1472;
-/// Bytes that wait in a socket to be received; what comes then is lost.
+/// The limit of a socket's receive queue. Further datagrams are lost.
 pub const INBOX_BYTES_MAX: usize = 1024 * 1024;
 
 pub(super) struct HostSocket {

@@ -19,14 +19,14 @@ use super::{
 };
 use crate::world::core::{HostId, Instant, Place};
 
-/// Who does not answer is given up after a time drawn from here.
+/// A connection attempt without a response times out after a time drawn from this range.
 const SILENT_NS: std::ops::Range<u64> = 19_000_000_000..21_000_000_000;
-/// The pause before a host knocks again; it doubles each time.
+/// The pause before a host retries a connection attempt; it doubles each time.
 const KNOCK_AGAIN_NS: u64 = 1_000_000_000;
-/// How long it takes to learn that nobody has a name.
+/// How long the lookup of an unknown name takes.
 const LOOK_UP_NS: u64 = 5_000_000;
 
-/// A host that wants a connection.
+/// A connection attempt.
 struct Dial {
     from: Place,
     to: HostId,
@@ -89,7 +89,7 @@ impl Shared {
         });
     }
 
-    /// A host's first word reaches another one.
+    /// A connection request reaches its destination host.
     fn knock(self: &Arc<Self>, dial: Dial) {
         let now = self.now();
         let mut state = self.state();
@@ -152,7 +152,7 @@ impl Shared {
     }
 }
 
-/// A program that waits for others to connect.
+/// A listening socket.
 pub(super) struct HostListener {
     shared: Arc<Shared>,
     place: Place,
@@ -199,7 +199,7 @@ impl Listener for HostListener {
 }
 
 impl Drop for HostListener {
-    /// Who still waits in the backlog finds its stream ended.
+    /// Closes the streams that are still in the backlog.
     fn drop(&mut self) {
         let mut state = self.shared.state();
         let Ok(machine) = state.live(self.place) else { return };

@@ -1,8 +1,8 @@
-//! How bytes of streams move: what programs do with their ends, and what becomes of it on the way.
+//! Moves the bytes of streams: the operations of programs on their ends, and the transmission.
 //!
-//! The arrival of a pipe's first segment is in the heap, never more of it, so ties cannot change the order. A pipe through which
-//! nothing comes (a link is cut, the other end is gone) stalls: it tries again after 200 ms, 400 ms, 800 ms and so on, as TCP
-//! retransmits, until it comes through, is told that nobody is there, or gives up.
+//! Only the arrival of a pipe's first segment is in the heap, so ties cannot change the order. A pipe stalls when
+//! nothing gets through (a link is cut, or the other end is down). Like TCP, it retransmits after 200 ms, 400 ms, 800
+//! ms and so on, until it succeeds, is reset, or times out.
 
 use std::{
     fmt,
@@ -23,9 +23,9 @@ use super::{
 };
 use crate::world::core::{HostId, Instant};
 
-/// A stream gives up when the path has been broken for so long.
+/// A stream times out when the path has been broken for this long.
 const BROKEN_NS_MAX: u64 = 60_000_000_000;
-/// Or when the other host was silent for so long.
+/// It also times out when the other host has been silent for this long.
 const SILENT_NS_MAX: u64 = 20_000_000_000;
 
 /// A program's end of a stream.
@@ -74,7 +74,7 @@ impl AsyncWrite for HostStream {
     }
 }
 
-/// A pipe and what it needs to move.
+/// A pipe and the state that it needs to transmit.
 struct Flow<'a> {
     shared: &'a Arc<Shared>,
     links: &'a mut Links,
@@ -145,7 +145,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The program lets its end go: what it has written still arrives, and then the end.
+    /// The program closes its end. Its written data still arrives, followed by the end of the stream.
     pub(super) fn close(self: &Arc<Self>, id: u64, end: usize) {
         let mut state = self.state();
         let wakers = state.connections.contains_key(&id).then(|| {
@@ -204,7 +204,7 @@ impl Shared {
         drop((bound, wakers));
     }
 
-    /// The power of an end is gone. The other one notices nothing before it sends.
+    /// One end loses power. The other end notices nothing until it sends.
     fn darken(self: &Arc<Self>, state: &mut State, id: u64, end: usize) -> Vec<Waker> {
         let Some(mut flow) = self.flow(state, id, 1 - end) else { return Vec::new() };
         let Connection { ends, pipes } = &mut *flow.connection;
@@ -222,7 +222,7 @@ impl Shared {
         wakers
     }
 
-    /// What was due has arrived, in the runtime of the host that it was meant for.
+    /// Delivers the segments that are due, in the runtime of the receiving host.
     fn arrive(self: &Arc<Self>, id: u64, pipe: usize) {
         let mut state = self.state();
         let Some(mut flow) = self.flow(&mut state, id, pipe) else { return };
@@ -233,7 +233,7 @@ impl Shared {
         }
     }
 
-    /// A stalled pipe tries again.
+    /// Retries a stalled pipe.
     fn retry(self: &Arc<Self>, id: u64, pipe: usize) {
         let mut state = self.state();
         let Some((_, to)) = state.connections.get(&id).map(|connection| connection.way(pipe)) else { return };
@@ -252,7 +252,7 @@ impl Shared {
 }
 
 impl State {
-    /// Forgets a connection that is over.
+    /// Removes a finished connection.
     fn bury(&mut self, id: u64) {
         if self.connections.get(&id).is_some_and(Connection::is_over)
             && let Some(connection) = self.connections.remove(&id)
@@ -297,7 +297,7 @@ impl Flow<'_> {
         }
     }
 
-    /// Sends what waits, if anybody is there.
+    /// Sends the waiting segments, if the other end is reachable.
     fn launch(&mut self) {
         let (from, to) = self.connection.way(self.pipe);
         let Connection { ends, pipes } = &mut *self.connection;
@@ -308,7 +308,7 @@ impl Flow<'_> {
         if receiver.open && self.links.is_open(from, to) {
             return self.travel();
         }
-        // Who has closed its end in peace does not mind that the other one does, too.
+        // An end that was closed normally accepts the close of the other end.
         let parted = !receiver.open && !receiver.dark && receiver.error.is_none();
         if parted && pipes[self.pipe].only_the_end() {
             return pipes[self.pipe].discard();
@@ -316,7 +316,7 @@ impl Flow<'_> {
         self.stall();
     }
 
-    /// All that waits leaves.
+    /// Sends all waiting segments.
     fn travel(&mut self) {
         let (from, to) = self.connection.way(self.pipe);
         let pipe = &mut self.connection.pipes[self.pipe];
@@ -378,7 +378,7 @@ impl Flow<'_> {
         reader
     }
 
-    /// `bytes` were read (or nobody will): so much may be written again, as soon as the writer's side knows.
+    /// `bytes` were read or discarded. The writer may send as many more, once its side learns of it.
     fn credit(&mut self, bytes: usize) {
         let (from, to) = self.connection.way(self.pipe);
         let Connection { ends, pipes } = &mut *self.connection;
@@ -399,7 +399,7 @@ impl Flow<'_> {
         }
     }
 
-    /// Nothing comes through. Who is there without wanting it says so after a round trip; silence takes longer.
+    /// Nothing gets through. A host that rejects the data resets after a round trip; a timeout takes longer.
     fn stall(&mut self) {
         let (from, to) = self.connection.way(self.pipe);
         if self.connection.pipes[self.pipe].stall.is_some() {
@@ -448,7 +448,7 @@ impl Flow<'_> {
         self.retry_at(self.now.after(RETRANSMIT_NS << tries).min(give_up));
     }
 
-    /// The writer's end is told that the stream is over.
+    /// Fails the writer's end of the stream.
     fn fail(&mut self, how: io::ErrorKind) {
         let Connection { ends, pipes } = &mut *self.connection;
         let end = &mut ends[self.pipe];

@@ -1,4 +1,4 @@
-//! Links: how long what is sent travels, and whether it arrives.
+//! Links: the latency and loss of transmissions.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -7,23 +7,23 @@ use rand::{RngExt, rngs::StdRng};
 
 use crate::world::core::{Core, HostId, Instant};
 
-/// One way between two hosts.
+/// One direction between two hosts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LinkSpec {
-    /// Shortest and longest time on the way; each datagram and segment draws its own, which is what jitter is.
+    /// Minimum and maximum latency. Each datagram and segment draws its own, which produces jitter.
     pub latency: (Span, Span),
-    /// Share of transmissions that are lost. Of a stream they are made again later, a datagram stays lost.
+    /// The fraction of transmissions that are lost. Streams retransmit them; datagrams stay lost.
     pub loss: f64,
-    /// Share of datagrams that arrive twice.
+    /// The fraction of datagrams that arrive twice.
     pub duplicate: f64,
-    /// Share of datagrams that are held back until later ones have passed.
+    /// The fraction of datagrams that are held back until later ones have passed.
     pub reorder: f64,
-    /// `None`: as much as anybody sends.
+    /// `None`: unlimited.
     pub bytes_per_second: Option<u64>,
 }
 
 impl LinkSpec {
-    /// Machines of one site.
+    /// A link between machines of one site.
     pub const LOCAL: LinkSpec = LinkSpec {
         latency: (Span(150_000), Span(400_000)),
         loss: 0.0,
@@ -32,10 +32,10 @@ impl LinkSpec {
         bytes_per_second: None,
     };
 
-    /// What a host has with itself.
+    /// The link of a host to itself.
     const LOOPBACK: LinkSpec = LinkSpec { latency: (Span(25_000), Span(35_000)), ..LinkSpec::LOCAL };
 
-    /// How long so many bytes take to leave, in nanoseconds.
+    /// The time to transmit this many bytes, in nanoseconds.
     fn time_of(&self, bytes: usize) -> u64 {
         let Some(rate) = self.bytes_per_second else { return 0 };
         let ns = (bytes as u128 * 1_000_000_000).div_ceil(u128::from(rate.max(1)));
@@ -49,15 +49,15 @@ impl Default for LinkSpec {
     }
 }
 
-/// The pause before a transmission is made again; it doubles each time.
+/// The pause before a retransmission; it doubles each time.
 pub(super) const RETRANSMIT_NS: u64 = 200_000_000;
 /// Retransmissions of one segment in a row that a lossy link can cause.
 const LOSSES_MAX: u32 = 7;
 /// A datagram that would wait longer than this for a full link is dropped,
 const QUEUE_NS_MAX: u64 = 250_000_000;
-/// when as many bytes wait before it: a thin link has room for a few packets, too.
+/// if at least this many bytes are queued before it: even a slow link buffers a few packets.
 const QUEUE_BYTES: usize = 4 * 1500;
-/// How often the kernel has no room for a datagram for a moment: one in so many.
+/// For one in this many datagrams, the kernel's buffer is briefly full.
 const BUSY_ONE_IN: u32 = 4096;
 
 pub(super) struct Links {
@@ -68,16 +68,16 @@ pub(super) struct Links {
 
 struct Link {
     spec: Option<LinkSpec>,
-    /// How many hold it cut.
+    /// The number of active cuts.
     cuts: u32,
     /// When the last byte that is waiting will have left.
     busy_until: Instant,
-    /// Bytes of datagrams that went into it, whether they arrive or not.
+    /// Bytes of datagrams that were sent into it, whether they arrive or not.
     carried: u64,
     rng: StdRng,
 }
 
-/// The way of a segment that will arrive.
+/// The timing of a segment that will arrive.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transit {
     /// Until then it waits for the link.
@@ -90,7 +90,7 @@ pub(super) struct Transit {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fate {
     Lost,
-    /// The kernel has no room before then.
+    /// The kernel's buffer is full until then.
     Busy(Instant),
     Arrives(Instant, Option<Instant>),
 }
@@ -112,7 +112,7 @@ impl Links {
         self.link(from, to).1
     }
 
-    /// Until it was healed as often as it was cut.
+    /// The link stays cut until it is healed as often as it was cut.
     pub fn cut(&mut self, from: HostId, to: HostId) {
         if from != to {
             self.link(from, to).0.cuts += 1;
@@ -132,18 +132,18 @@ impl Links {
         self.links.get(&(from, to)).is_none_or(|link| link.cuts == 0)
     }
 
-    /// Bytes of datagrams that went that way.
+    /// Bytes of datagrams sent in this direction.
     pub fn carried(&mut self, from: HostId, to: HostId) -> u64 {
         self.link(from, to).0.carried
     }
 
-    /// How long something small travels now, in nanoseconds.
+    /// The current latency of a small packet, in nanoseconds.
     pub fn latency(&mut self, from: HostId, to: HostId) -> u64 {
         let (link, spec) = self.link(from, to);
         link.latency(&spec)
     }
 
-    /// Something of a host's own that takes a random time.
+    /// Draws the duration of a local operation of a host.
     pub fn draw(&mut self, host: HostId, range: Range<u64>) -> u64 {
         self.link(host, host).0.rng.random_range(range)
     }
@@ -153,7 +153,7 @@ impl Links {
         spec.loss > 0.0 && link.rng.random_bool(spec.loss)
     }
 
-    /// Sends a segment on its way.
+    /// Sends a segment.
     pub fn segment(&mut self, from: HostId, to: HostId, now: Instant, bytes: usize) -> Transit {
         let (link, spec) = self.link(from, to);
         let depart = link.queue(&spec, now, bytes);
@@ -219,7 +219,7 @@ impl Link {
         if least >= most { least } else { self.rng.random_range(least..=most) }
     }
 
-    /// The latency of a datagram, which may be held back on its way.
+    /// The latency of a datagram, which may be held back for reordering.
     fn delay(&mut self, spec: &LinkSpec) -> u64 {
         let latency = self.latency(spec);
         let held = spec.reorder > 0.0 && self.rng.random_bool(spec.reorder);

@@ -1,4 +1,4 @@
-//! Programs that say on the local network that they are there: all hosts are on one.
+//! Discovery of programs that announce themselves on the local network. All hosts are on the same one.
 
 use std::{collections::BTreeSet, fmt, io, net::SocketAddr, sync::Arc};
 
@@ -18,7 +18,7 @@ pub(super) struct HostNeighbours {
     found: BTreeSet<SocketAddr>,
 }
 
-/// The host says from now on that it takes datagrams at that port.
+/// Starts to announce that the host receives datagrams at this port.
 pub(super) fn look(shared: &Arc<Shared>, place: Place, at: SocketAddr) -> io::Result<HostNeighbours> {
     shared.state().live(place)?.says = Some(at.port());
     Ok(HostNeighbours { shared: shared.clone(), place, found: BTreeSet::new() })

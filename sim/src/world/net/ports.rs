@@ -7,9 +7,9 @@ use std::{
     task::Waker,
 };
 
-/// Connections that wait for a listener to accept them; further ones are not answered.
+/// Connections that wait for a listener to accept them; further ones get no response.
 pub const BACKLOG_MAX: usize = 1024;
-/// The first of the ports that are taken when nobody asks for one.
+/// The first ephemeral port, used when the caller requests none.
 const EPHEMERAL: u16 = 49_152;
 
 /// A host's side of the network.
@@ -22,7 +22,7 @@ pub(super) struct Machine {
     /// Local ports of streams that this host has opened.
     dialled: BTreeSet<u16>,
     next_port: u16,
-    /// The port at which it says on the local network that it takes datagrams.
+    /// The datagram port that it announces on the local network.
     pub says: Option<u16>,
 }
 
@@ -59,7 +59,7 @@ impl Machine {
         self.boot = Some(boot);
     }
 
-    /// All ports are free; returns what held them, for the caller to drop when nothing is locked.
+    /// Frees all ports. Returns their owners, which the caller must drop outside the lock.
     pub fn detach(&mut self) -> (BTreeMap<u16, Listening>, BTreeMap<u16, Socket>) {
         self.boot = None;
         self.dialled.clear();
@@ -114,7 +114,7 @@ impl Machine {
         if own { Ok(()) } else { Err(io::ErrorKind::AddrNotAvailable.into()) }
     }
 
-    /// The port that was asked for, or for 0 the next one that is free.
+    /// The requested port, or for 0 the next free one.
     fn port(&mut self, wanted: u16, taken: impl Fn(&Machine, u16) -> bool) -> io::Result<u16> {
         if wanted != 0 {
             return if taken(self, wanted) { Err(io::ErrorKind::AddrInUse.into()) } else { Ok(wanted) };
@@ -130,7 +130,7 @@ impl Machine {
     }
 }
 
-/// Whether something bound to `address` hears what was sent by the machine itself (`inside`) or by another.
+/// Whether a socket bound to `address` receives traffic from its own machine (`inside`) or from another.
 pub(super) fn hears(address: IpAddr, inside: bool) -> bool {
     inside || !address.is_loopback()
 }

@@ -1,4 +1,4 @@
-//! Two machines and what they can and cannot tell each other.
+//! Tests of the network between two hosts.
 
 mod datagrams;
 mod failures;
@@ -57,7 +57,7 @@ impl Pair {
     }
 }
 
-/// A link without loss, of one latency.
+/// A link without loss, with constant latency.
 fn quick(latency_ms: i64) -> LinkSpec {
     let latency = Span::from_millis(latency_ms);
     LinkSpec { latency: (latency, latency), ..LinkSpec::LOCAL }
@@ -67,7 +67,7 @@ fn port(port: u16) -> SocketAddr {
     SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port)
 }
 
-/// What tasks tell the test.
+/// Passes a value from a task to the test.
 #[derive(Debug)]
 struct Slot<T>(Arc<Mutex<Option<T>>>);
 
@@ -112,7 +112,7 @@ fn stream<F, G>(
     });
 }
 
-/// Bytes that differ from place to place.
+/// Bytes that differ by position.
 fn pattern(bytes: usize) -> Vec<u8> {
     (0..bytes as u64).map(|n| (n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8).collect()
 }

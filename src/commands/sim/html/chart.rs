@@ -1,4 +1,4 @@
-//! A curve over the time of a run, as SVG, with the times shaded in which the program was not up.
+//! A curve over the time of a run, as SVG. Periods in which the process was down are shaded.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use crate::commands::sim::words::{bytes, time};
 
 const WIDTH: f64 = 720.0;
 const HEIGHT: f64 = 150.0;
-/// Room for the labels below and above the curve.
+/// Space for the labels below and above the curve.
 const FOOT: f64 = 18.0;
 const HEAD: f64 = 22.0;
 

@@ -63,7 +63,7 @@ impl DateOrder {
 pub(super) struct Orders {
     possible: Vec<DateOrder>,
     told: bool,
-    /// The numbers that stood first and last in dates with a short year, as bits: a year changes less often than a day.
+    /// The numbers seen first and last in dates with a short year, as bits. A year changes less often than a day.
     ends: [u128; 2],
     seen: bool,
 }

@@ -1,6 +1,6 @@
-//! The forms in which people and programs write a time, taken apart but not yet understood: which number is the day may depend on the file.
+//! Splits written times into their parts, without interpreting them: which number is the day may depend on the file.
 
-/// What stands in a cell. At least one of date and clock is there.
+/// The parts of a cell. At least one of date and time of day is present.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Written {
     pub day: Option<Day>,
@@ -95,7 +95,7 @@ const OFFSETS: [(&str, i32); 17] = [
 ];
 
 impl Written {
-    /// `None` when the text is no time. Plain numbers are none.
+    /// `None` if the text is not a time. Plain numbers are not times.
     pub fn of(text: &str) -> Option<Written> {
         let mut scan = Scan(text.trim());
         let mut written = Written::default();
@@ -175,7 +175,7 @@ impl<'a> Scan<'a> {
         self.0.bytes().take_while(u8::is_ascii_digit).count()
     }
 
-    /// All digits that stand here, when they are that many.
+    /// Consumes all digits at this position, if there are between `least` and `most`.
     fn digits(&mut self, least: usize, most: usize) -> Option<(u16, usize)> {
         let count = self.count_digits();
         let number = (least..=most).contains(&count).then(|| self.0[..count].parse().ok())??;
@@ -183,12 +183,12 @@ impl<'a> Scan<'a> {
         Some((number, count))
     }
 
-    /// The same, and nothing is taken when they are the hours of a clock.
+    /// The same, but consumes nothing if they are the hours of a time of day.
     fn try_digits(&mut self, least: usize, most: usize) -> Option<(u16, usize)> {
         if self.0[self.count_digits()..].starts_with(':') { None } else { self.digits(least, most) }
     }
 
-    /// Exactly so many digits of a longer number.
+    /// Exactly this many digits of a longer number.
     fn part(&mut self, digits: usize) -> Option<u16> {
         let number = self.0.get(..digits).filter(|part| part.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok();
         self.skip(digits);
@@ -207,7 +207,7 @@ impl<'a> Scan<'a> {
     fn some_day(&mut self) -> Option<Day> {
         if matches!(self.count_digits(), 8 | 12 | 14) {
             let date @ [year, month, day] = [self.part(4)?, self.part(2)?, self.part(2)?];
-            // Other numbers of this length count something.
+            // Other numbers of this length are not dates.
             let is_date = (1970..2100).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day);
             return is_date.then_some(Day::Known(date));
         }
@@ -241,7 +241,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Whether hours and minutes stand behind so many bytes.
+    /// Whether hours and minutes follow after `behind` bytes.
     fn has_clock(&self, behind: usize) -> bool {
         Scan(&self.0[behind..]).clock().is_some()
     }
@@ -301,7 +301,7 @@ impl<'a> Scan<'a> {
         self.0 = "";
     }
 
-    /// The offset from Greenwich; the outer `None` when something else stands here.
+    /// The offset from UTC. The outer `None` means that something else is at this position.
     fn offset(&mut self) -> Option<Option<i32>> {
         let mut hours = None;
         if let Some(word) = self.peek_word() {
@@ -328,7 +328,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Two digits of a year, as spreadsheets complete them.
+/// Completes a two-digit year as spreadsheets do.
 pub fn century(year: u16) -> u16 {
     if year < 70 { 2000 + year } else { 1900 + year }
 }

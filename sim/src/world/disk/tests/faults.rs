@@ -1,4 +1,4 @@
-//! What goes wrong on request.
+//! Injected faults.
 
 use super::*;
 use crate::world::disk::log::OLD_PAGES_MAX;

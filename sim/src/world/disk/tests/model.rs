@@ -1,4 +1,4 @@
-//! A disk held against one that keeps every image it ever was.
+//! Compares a disk with a naive one that keeps all its past images.
 
 use proptest::{collection::vec, prelude::*};
 
@@ -39,7 +39,7 @@ impl Naive {
         self.images.drain(..self.images.len() - 1);
     }
 
-    /// What a power loss left must be made of what was there.
+    /// The content after a power loss must consist of earlier contents.
     fn check_torn(&self, found: &[u8]) {
         assert!(self.images.iter().any(|image| image.len() == found.len()), "no image was {} bytes long", found.len());
         for (at, sector) in found.chunks(SECTOR).enumerate() {

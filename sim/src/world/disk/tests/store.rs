@@ -40,7 +40,7 @@ fn some_commit(tag: u64) -> Commit {
     Commit { records, now_ms: tag as i64, ..Commit::default() }
 }
 
-/// Commits until `commits` are there or the power is gone. Returns how many are acknowledged, and whether the store was founded.
+/// Commits until there are `commits` or the power fails. Returns the acknowledged count, and if the store was created.
 fn run(disk: &Disk, commits: u64) -> (u64, bool) {
     let Some((mut store, opened)) = open(disk) else { return (0, false) };
     assert!(opened.created);
@@ -48,7 +48,7 @@ fn run(disk: &Disk, commits: u64) -> (u64, bool) {
     (acknowledged as u64, true)
 }
 
-/// How many commits are in the store, each whole; `None` when it does not open or is not sound.
+/// How many complete commits the store has; `None` if it does not open or is corrupt.
 fn commits_found(disk: &Disk) -> Option<(u64, Opened)> {
     if !millpond_store::verify(&opener(disk)).ok()?.is_sound() {
         return None;

@@ -1,4 +1,4 @@
-//! Exactly which of the contents of a sector is left: what the walk back has counted says it.
+//! Checks exactly which content of each sector survives, against the counts of the backward walk.
 
 use rand::{SeedableRng, rngs::StdRng};
 

@@ -5,7 +5,7 @@ use millpond_env::Datagrams;
 use super::*;
 use crate::world::net::{DATAGRAM_BYTES_MAX, INBOX_BYTES_MAX};
 
-/// `b` hears on port 5 what `a` sends; each datagram is its number, padded to `bytes`.
+/// `b` receives on port 5 what `a` sends; each datagram is its number, padded to `bytes`.
 fn sending(pair: &mut Pair, count: u32, bytes: usize, every: Span) -> Vec<u32> {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let (env, list) = (pair.b.clone(), heard.clone());
@@ -93,7 +93,7 @@ fn nothing_passes_a_cut_not_even_what_was_on_its_way() {
 
 #[test]
 fn a_full_inbox_and_a_full_link_drop_what_comes_later() {
-    // Nobody receives.
+    // The socket is never read.
     let mut deaf = pair(5, quick(5));
     let (listening, sending_env) = (deaf.b.clone(), deaf.a.clone());
     deaf.on(B, async move {
@@ -108,7 +108,7 @@ fn a_full_inbox_and_a_full_link_drop_what_comes_later() {
     });
     deaf.run(SECOND);
     assert_eq!(deaf.world.network().buffered(B), INBOX_BYTES_MAX as u64);
-    // A quarter of a second of a narrow link is all that waits.
+    // A slow link queues at most a quarter of a second of data.
     let narrow = LinkSpec { bytes_per_second: Some(100_000), ..quick(5) };
     let mut full = pair(6, narrow);
     let heard = sending(&mut full, 1000, 1000, Span::ZERO);

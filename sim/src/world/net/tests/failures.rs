@@ -104,7 +104,7 @@ fn a_partition_delays_and_loses_nothing() {
 
 #[test]
 fn a_writer_gives_up_after_a_minute_without_an_answer() {
-    // With the way back cut, the first bytes arrive, but the writer does not learn that.
+    // With the reverse direction cut, the first bytes arrive, but the writer does not learn that.
     for cut_back in [false, true] {
         let mut pair = pair(4, quick(5));
         let ticks = ticking(&pair, 2000);
@@ -210,7 +210,7 @@ fn who_loses_power_is_missed_only_by_those_who_send() {
 fn a_program_that_is_killed_leaves_what_it_wrote_and_an_end() {
     let mut pair = pair(9, quick(5));
     let ticks = ticking(&pair, 2000);
-    // The last byte is on its way when the program ends.
+    // The last byte is in flight when the program ends.
     pair.run(10 * SECOND + 11 * MS);
     pair.world.kill(A);
     pair.run(20 * MS);
@@ -226,7 +226,7 @@ fn a_killed_program_is_answered_for_by_its_machine() {
     pair.run(10 * SECOND);
     pair.world.kill(B);
     pair.run(200 * MS);
-    // The machine is not there as long as its program is not: that is what being down means here.
+    // In this model, a host is unreachable as long as its process is down.
     pair.b = pair.world.boot(B);
     pair.run(SECOND);
     assert_eq!(ticks.written.take().unwrap().unwrap_err().kind(), ErrorKind::ConnectionReset);
@@ -250,7 +250,7 @@ fn nothing_of_one_boot_reaches_the_next() {
         let _ = stream.write_all(b"for the first boot").await;
         env.sleep(Span::from_secs(60)).await;
     });
-    // The bytes are on their way.
+    // The bytes are in flight.
     pair.run(120 * MS);
     pair.world.power_off(B);
     pair.b = pair.world.boot(B);

@@ -40,7 +40,7 @@ fn echo(seed: u64, spec: LinkSpec, bytes: usize, write: usize) -> (Vec<u8>, u64,
 fn what_is_sent_comes_back() {
     let (back, at, _) = echo(1, quick(5), 1_000_000, 100_000);
     assert!(back == pattern(1_000_000));
-    // A round trip to connect, and for each window one more; none of it is slower than that.
+    // A round trip to connect, and at most one more for each window.
     assert!((20 * MS..100 * MS).contains(&at), "{at}");
 }
 
@@ -155,7 +155,7 @@ fn a_dropped_stream_delivers_what_was_written_and_refuses_what_comes_later() {
         move |env, mut stream| async move {
             let mut all = Vec::new();
             stream.read_to_end(&mut all).await.unwrap();
-            // The other one cannot read any more, but nobody has told.
+            // The other end has stopped reading, but this end does not know yet.
             stream.write_all(b"anyone?").await.unwrap();
             let before = env.now().0;
             while stream.write(b"?").await.is_ok() {
