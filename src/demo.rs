@@ -28,7 +28,7 @@ use millpond_client::node::HttpClient;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
 use parking_lot::{Mutex, MutexGuard};
-use reconcile::{Found, Question};
+use reconcile::{Comparison, Question};
 use status::{Audit, NodeStatus, Status};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -210,7 +210,7 @@ impl Demo {
     }
 
     /// Waits for the last acknowledgements and for the cloud to have everything, then stops monitoring.
-    async fn count(&mut self) -> anyhow::Result<(Audit, Found)> {
+    async fn count(&mut self) -> anyhow::Result<(Audit, Comparison)> {
         for task in std::mem::take(&mut self.published) {
             task.await.context("the fleet failed")?;
         }
@@ -251,7 +251,7 @@ impl Demo {
     }
 
     /// The readings in the cloud. Polls until they match those of the sites.
-    async fn reconciled(&self, measured: (Timestamp, Timestamp)) -> anyhow::Result<Found> {
+    async fn reconciled(&self, measured: (Timestamp, Timestamp)) -> anyhow::Result<Comparison> {
         let Demo { clients: nodes, cloud, before, since, .. } = self;
         let question = Question { nodes, cloud, before, since: *since, measured };
         let until = self.env.now().after(SETTLE_CLOUD);

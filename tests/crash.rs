@@ -75,10 +75,10 @@ fn event(device: usize, seq: u64) -> String {
 }
 
 /// The node's current addresses. Publishers read them after each broken connection.
-type Doors = Arc<Mutex<Option<(std::net::SocketAddr, std::net::SocketAddr)>>>;
+type NodeAddresses = Arc<Mutex<Option<(std::net::SocketAddr, std::net::SocketAddr)>>>;
 
 /// Publishes all events of a device, and resends unacknowledged ones. Records the acknowledged ones in `acked`.
-fn publish_mqtt(device: usize, doors: &Doors, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
+fn publish_mqtt(device: usize, doors: &NodeAddresses, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         let Some((mqtt, _)) = *doors.lock().expect("not poisoned") else {
             std::thread::sleep(Duration::from_millis(2));
@@ -109,7 +109,7 @@ fn publish_mqtt(device: usize, doors: &Doors, acked: &Mutex<BTreeSet<u64>>, stop
     }
 }
 
-fn publish_http(device: usize, doors: &Doors, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
+fn publish_http(device: usize, doors: &NodeAddresses, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         let todo: Vec<u64> = {
             let acked = acked.lock().expect("not poisoned");
@@ -201,7 +201,7 @@ const WINDOWS: [&str; 4] = ["tumbling", "sliding", "node", "sessions"];
 fn kill_9_at_any_moment_loses_nothing_acknowledged_and_doubles_nothing() {
     let (folder, data) = (folder(), folder());
     let config = write(folder.path(), "edge.toml", CONFIG);
-    let doors: Doors = Arc::default();
+    let doors: NodeAddresses = Arc::default();
     let stop = Arc::new(AtomicBool::new(false));
     let running = Arc::new(AtomicUsize::new(DEVICES));
     let acked: Vec<Arc<Mutex<BTreeSet<u64>>>> = (0..DEVICES).map(|_| Arc::default()).collect();

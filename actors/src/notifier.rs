@@ -98,11 +98,11 @@ struct State {
     sender: Sender,
     jitter: StdRng,
     /// One queue per receiver: one that is down does not delay the others.
-    lines: Vec<Line>,
+    lines: Vec<ReceiverQueue>,
 }
 
 #[derive(Default)]
-struct Line {
+struct ReceiverQueue {
     trying: bool,
     /// Delivered notifications whose removal is not on disk yet.
     leaving: BTreeMap<Vec<u8>, ()>,
@@ -147,10 +147,10 @@ impl Pause {
 impl Child for Notifier {
     async fn run(&mut self, env: Env) {
         let args = Arguments { env: env.clone(), ..self.args.clone() };
-        let line = |Receiver { queue, .. }: &Receiver| Line {
+        let line = |Receiver { queue, .. }: &Receiver| ReceiverQueue {
             untold: untold(&args.reader, queue),
             status: Status::read(&args.reader, queue),
-            ..Line::default()
+            ..ReceiverQueue::default()
         };
         let lines = args.settings.webhooks.iter().map(line).collect();
         let reader = Some(args.reader.clone());
@@ -256,7 +256,7 @@ impl State {
     /// Also returns how long the notification waits for its receiver.
     fn standing(
         &self,
-        line: &Line,
+        line: &ReceiverQueue,
         receiver: &Receiver,
         notification: &Notification,
         mutes: &[Mute],

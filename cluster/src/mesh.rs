@@ -20,9 +20,9 @@
 
 mod actor;
 mod alerts;
+mod api;
 mod commands;
 mod credentials;
-mod data_plane_port;
 mod dedup;
 mod definitions;
 mod devices;
@@ -66,7 +66,7 @@ pub(crate) use self::{
     replicas::OnOffer,
 };
 pub use self::{
-    data_plane_port::DataPlanePort,
+    api::MeshApi,
     replicas::{FOLDER, Open, journal_of},
 };
 use crate::{
@@ -93,7 +93,7 @@ const GOODBYE: Span = Span::from_secs(2);
 /// The running mesh of a node.
 pub struct MeshHandle {
     pub addr: SocketAddr,
-    pub api: Arc<DataPlanePort>,
+    pub api: Arc<MeshApi>,
     actor: ActorRef<MeshMsg>,
     transport: Transport,
     sites: Sites,
@@ -195,7 +195,7 @@ impl MeshHandle {
                 }
             }
         });
-        let api = Arc::new(DataPlanePort::new(env.clone(), actor.clone(), copies, sites.clone()));
+        let api = Arc::new(MeshApi::new(env.clone(), actor.clone(), copies, sites.clone()));
         Ok(MeshHandle { addr: transport.local_addr(), api, actor, transport, sites, env })
     }
 

@@ -76,7 +76,7 @@ use tally::Findings;
 
 /// Counts of what the journals of all nodes contain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct JournalCounts {
     /// Events in the journals.
     pub stored: u64,
     /// Dead letters, including those deleted to make space for newer ones.
@@ -112,8 +112,8 @@ pub struct Found {
 }
 
 /// Checks the scenario's promises and its expectations.
-pub fn check(evidence: &Evidence) -> (Vec<Broken>, Found) {
-    let (mut broken, mut found) = (Vec::new(), Found::default());
+pub fn check(evidence: &Evidence) -> (Vec<Broken>, JournalCounts) {
+    let (mut broken, mut found) = (Vec::new(), JournalCounts::default());
     for node in &evidence.nodes {
         broken.extend(check_node(node, evidence, &mut found));
     }
@@ -131,7 +131,7 @@ pub fn check(evidence: &Evidence) -> (Vec<Broken>, Found) {
     (broken, found)
 }
 
-fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut Found) -> Vec<Broken> {
+fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
     let findings = |promise| Findings::new(promise, &node.name);
     let read = || -> Result<(Journal, Panes), String> {
         let reader = node.reader().map_err(str::to_owned)?;

@@ -43,11 +43,11 @@ pub struct NodeEvidence {
     /// The identity of that journal.
     pub journal_id: JournalId,
     /// Its replicas of other nodes' journals.
-    pub copies: Vec<CopyEvidence>,
+    pub copies: Vec<ReplicaEvidence>,
     /// Its replicas of other sites' records.
-    pub others: Vec<OtherCopy>,
+    pub others: Vec<OtherSiteReplica>,
     /// The results of sites that it published, if it is a cloud node.
-    pub given: Vec<Given>,
+    pub given: Vec<PublishedResults>,
     /// Its archive, if it is a cloud node.
     pub lake: Option<LakeEvidence>,
     pub disk: DiskStats,
@@ -71,14 +71,14 @@ pub struct Destroyed<'a> {
 }
 
 /// A replica of another node's journal.
-pub struct CopyEvidence {
+pub struct ReplicaEvidence {
     pub journal_id: JournalId,
     /// `Err`: why it could not be opened at the end.
     pub replica: Result<ReplicaStore, String>,
 }
 
 /// A replica of another site's records.
-pub struct OtherCopy {
+pub struct OtherSiteReplica {
     pub site: String,
     pub journal_id: JournalId,
     /// `Err`: why it could not be opened at the end.
@@ -94,17 +94,17 @@ pub struct LakeEvidence {
 
 /// Results of one journal that a cloud node published together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Given {
+pub struct PublishedResults {
     /// Boots of the node, and disks that it had lost.
     pub boot: (u32, u32),
     pub site: String,
     pub journal_id: JournalId,
     /// In the order in which they were published.
-    pub records: Vec<GivenRecord>,
+    pub records: Vec<PublishedRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GivenRecord {
+pub struct PublishedRecord {
     pub seq: u64,
     /// The journals on whose behalf it holds results, and the sequence number up to which each was known.
     pub of: Vec<(JournalId, u64)>,

@@ -27,7 +27,7 @@ pub use kind::{METRICS_MAX, MachineKind, MetricInfo, Reading, Sample};
 pub use machine::Condition;
 use machine::Machine;
 use millpond_core::time::Timestamp;
-pub use mischief::{Delivery, Mischief, Troublemaker};
+pub use mischief::{Delivery, DeliveryFaults, Mischief};
 pub use spec::{Clocks, FaultKind, FaultRates, FleetSpec, PlannedFault, Shifts};
 
 /// A set of machines at a point in time.

@@ -5,11 +5,11 @@
 
 mod census;
 mod commander;
-mod costume;
 mod firmware;
 mod line;
 mod operator;
 mod probe;
+mod profile;
 mod reader;
 mod receiver;
 mod rollout;
@@ -26,8 +26,8 @@ use millpond_node::config::Config;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use self::costume::Costume;
 pub use self::operator::{read_rule, rule};
+use self::profile::DeviceProfile;
 use crate::{
     fleet::Reading,
     promise::Promise,
@@ -41,7 +41,7 @@ const COUNTED_BEFORE_NS: u64 = 20_000_000_000;
 
 /// The addresses of a node's listeners.
 #[derive(Clone, Debug)]
-pub struct Doors {
+pub struct NodeAddresses {
     pub host: String,
     pub config: Arc<Config>,
     pub mqtt: u16,
@@ -69,14 +69,14 @@ struct Shared {
 /// What faults do to a fleet.
 #[derive(Debug, Default)]
 struct Controls {
-    mood: Mutex<Mood>,
-    /// Signals a change of `mood`.
+    state: Mutex<FleetState>,
+    /// Signals a change of `state`.
     changed: Notify,
     lines: Vec<Arc<Queue>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Mood {
+struct FleetState {
     /// This fraction of the devices (the lowest numbers) sends nothing.
     silenced: f64,
     /// Devices have stopped measuring.
@@ -88,7 +88,7 @@ struct Mood {
 struct Queue {
     waiting: Mutex<VecDeque<Item>>,
     more: Notify,
-    costume: OnceLock<Arc<Costume>>,
+    profile: OnceLock<Arc<DeviceProfile>>,
     /// Signals that the connection must break.
     storm: Notify,
 }
@@ -101,17 +101,21 @@ enum Item {
 }
 
 impl Floor {
-    /// Starts all tasks of the floor. `doors` has an entry for each node.
-    pub fn start(&self, env: &Env, scenario: &Scenario, doors: &BTreeMap<String, Doors>, seed: u64) {
+    /// Starts all tasks of the floor. `addresses` has an entry for each node.
+    pub fn start(&self, env: &Env, scenario: &Scenario, addresses: &BTreeMap<String, NodeAddresses>, seed: u64) {
         for fleet in &scenario.fleets {
-            let to: Vec<Doors> =
-                [&fleet.node].into_iter().chain(&fleet.others).filter_map(|node| doors.get(node)).cloned().collect();
+            let to: Vec<NodeAddresses> = [&fleet.node]
+                .into_iter()
+                .chain(&fleet.others)
+                .filter_map(|node| addresses.get(node))
+                .cloned()
+                .collect();
             if !to.is_empty() {
                 self.start_fleet(env, fleet, &to, seed);
             }
         }
         for operator in &scenario.operators {
-            let to = operator.nodes.iter().filter_map(|node| doors.get(node)).cloned().collect();
+            let to = operator.nodes.iter().filter_map(|node| addresses.get(node)).cloned().collect();
             env.spawn(operator::operate(env.clone(), self.clone(), operator.clone(), to));
         }
         for (number, spec) in scenario.readers.iter().enumerate() {
@@ -120,18 +124,18 @@ impl Floor {
                 false => spec.nodes.contains(&node.name),
             };
             for node in scenario.nodes.iter().filter(is_read) {
-                let Some(doors) = doors.get(&node.name).cloned() else { continue };
+                let Some(addresses) = addresses.get(&node.name).cloned() else { continue };
                 let site = scenario.nodes.iter().filter(|peer| peer.site == node.site).map(|peer| peer.name.clone());
                 let name = format!("reader/{number}/{}", node.name);
-                env.spawn(reader::read(env.clone(), self.clone(), name, doors, site.collect(), spec.every));
+                env.spawn(reader::read(env.clone(), self.clone(), name, addresses, site.collect(), spec.every));
             }
         }
         for (number, spec) in scenario.firmware.iter().enumerate() {
-            let nodes = Vec::from_iter(spec.nodes.iter().filter_map(|node| rollout::client(env, doors.get(node)?)));
+            let nodes = Vec::from_iter(spec.nodes.iter().filter_map(|node| rollout::client(env, addresses.get(node)?)));
             firmware::start(env, self, number, spec, &nodes);
         }
         for (node, source) in
-            doors.iter().flat_map(|(node, of)| of.config.sources.http.iter().map(move |source| (node, source)))
+            addresses.iter().flat_map(|(node, of)| of.config.sources.http.iter().map(move |source| (node, source)))
         {
             self.with_witness(|witness| {
                 let device = witness.add(&source.name, node, "");
@@ -139,57 +143,63 @@ impl Floor {
             });
         }
         for spec in &scenario.subscribers {
-            if let Some(doors) = doors.get(&spec.node) {
-                subscriber::start(env, self, spec, doors);
+            if let Some(addresses) = addresses.get(&spec.node) {
+                subscriber::start(env, self, spec, addresses);
             }
         }
         let end = scenario.duration.0.saturating_add(scenario.settle.0).max(0) as u64;
         let count_at = Instant(end.saturating_sub((scenario.settle.0.max(0) as u64 / 4).min(COUNTED_BEFORE_NS)));
         for spec in scenario.nodes.iter().filter(|spec| spec.cloud && scenario.checks(Promise::OnceInTheLake)) {
-            let Some(doors) = doors.get(&spec.name).cloned() else { continue };
+            let Some(addresses) = addresses.get(&spec.name).cloned() else { continue };
             let tenants: BTreeMap<String, String> = scenario
                 .delivering_to(spec)
-                .map(|(node, site)| (node.to_owned(), doors.config.cloud.site(site).tenant))
+                .map(|(node, site)| (node.to_owned(), addresses.config.cloud.site(site).tenant))
                 .collect();
             // Devices with a configured device type have other metrics.
             let plain = scenario.fleets.iter().filter(|fleet| fleet.device_type.is_none());
             let plain: BTreeSet<String> = plain.map(|fleet| fleet.name.clone()).collect();
             let tenant_of = move |node: &str, fleet: &str| tenants.get(node).filter(|_| plain.contains(fleet)).cloned();
-            env.spawn(census::count(env.clone(), self.clone(), (spec.name.clone(), doors), count_at, tenant_of));
+            env.spawn(census::count(env.clone(), self.clone(), (spec.name.clone(), addresses), count_at, tenant_of));
         }
         for (number, spec) in scenario.rollouts.iter().enumerate() {
-            let Some(doors) = doors.get(&spec.node).cloned() else { continue };
-            env.spawn(rollout::roll_out(env.clone(), self.clone(), number, spec.clone(), doors));
+            let Some(addresses) = addresses.get(&spec.node).cloned() else { continue };
+            env.spawn(rollout::roll_out(env.clone(), self.clone(), number, spec.clone(), addresses));
         }
         for spec in scenario.nodes.iter().filter(|_| !scenario.rollouts.is_empty()) {
-            let Some(doors) = doors.get(&spec.name).cloned() else { continue };
-            env.spawn(rollout::look(env.clone(), self.clone(), (spec.name.clone(), doors), spec.cloud, count_at));
+            let Some(addresses) = addresses.get(&spec.name).cloned() else { continue };
+            env.spawn(rollout::look(env.clone(), self.clone(), (spec.name.clone(), addresses), spec.cloud, count_at));
         }
-        for (node, doors) in doors {
-            env.spawn(probe::ask(env.clone(), self.clone(), node.clone(), doors.clone(), scenario.watch));
+        for (node, addresses) in addresses {
+            env.spawn(probe::ask(env.clone(), self.clone(), node.clone(), addresses.clone(), scenario.watch));
         }
     }
 
-    fn start_fleet(&self, env: &Env, spec: &FleetSpec, doors: &[Doors], seed: u64) {
+    fn start_fleet(&self, env: &Env, spec: &FleetSpec, addresses: &[NodeAddresses], seed: u64) {
         let lines = if spec.connections == 0 { spec.devices } else { spec.connections.min(spec.devices) };
         let queues: Vec<Arc<Queue>> = (0..lines).map(|_| Arc::default()).collect();
         for (number, queue) in queues.iter().enumerate() {
-            let line = line::Line {
+            let line = line::DeviceConnection {
                 env: env.clone(),
                 floor: self.clone(),
                 spec: spec.clone(),
-                doors: doors.to_vec(),
+                addresses: addresses.to_vec(),
                 number,
                 queue: queue.clone(),
             };
             env.spawn(line.run());
         }
         if let Some((every, line)) = spec.commands_every.zip(queues.first().cloned()) {
-            env.spawn(commander::command(env.clone(), self.clone(), (spec.name.clone(), every), line, doors.to_vec()));
+            env.spawn(commander::command(
+                env.clone(),
+                self.clone(),
+                (spec.name.clone(), every),
+                line,
+                addresses.to_vec(),
+            ));
         }
         let controls = Arc::new(Controls { lines: queues, ..Controls::default() });
         self.lock().fleets.insert(spec.name.clone(), controls.clone());
-        env.spawn(supply::supply(env.clone(), self.clone(), spec.clone(), doors[0].config.clone(), seed, controls));
+        env.spawn(supply::supply(env.clone(), self.clone(), spec.clone(), addresses[0].config.clone(), seed, controls));
     }
 
     /// Starts a receiver of notifications on a host of its own.
@@ -201,7 +211,7 @@ impl Floor {
     pub fn stop_measuring(&self) {
         self.lock().quiet = true;
         for controls in self.lock().fleets.values() {
-            controls.set(|mood| *mood = Mood { silenced: 0.0, stopped: true });
+            controls.set(|state| *state = FleetState { silenced: 0.0, stopped: true });
         }
     }
 
@@ -213,7 +223,7 @@ impl Floor {
     /// From now on this fraction of a fleet's devices buffers its readings and sends nothing.
     pub fn silence(&self, fleet: &str, share: f64) {
         if let Some(controls) = self.lock().fleets.get(fleet) {
-            controls.set(|mood| mood.silenced = share);
+            controls.set(|state| state.silenced = share);
         }
     }
 
@@ -259,12 +269,12 @@ impl Floor {
 }
 
 impl Controls {
-    fn mood(&self) -> Mood {
-        *self.mood.lock()
+    fn state(&self) -> FleetState {
+        *self.state.lock()
     }
 
-    fn set(&self, change: impl FnOnce(&mut Mood)) {
-        change(&mut self.mood.lock());
+    fn set(&self, change: impl FnOnce(&mut FleetState)) {
+        change(&mut self.state.lock());
         self.changed.notify_one();
     }
 }

@@ -144,13 +144,13 @@ impl Outage {
     pub fn simulate(&self, progress: &mut dyn FnMut(Span)) -> Result<Report, String> {
         let mut rehearsal = Rehearsal::new(self.plan()?, Options { seed: 1, injections: None });
         let result = Arc::new(OnceLock::new());
-        rehearsal.start_client(|env, doors| {
+        rehearsal.start_client(|env, addresses| {
             let (outage, inside, result) = (*self, env.clone(), result.clone());
             let client = |at: usize| {
                 HttpClient::new(
                     env.clone(),
-                    &format!("http://{}:{}", doors[at].host, doors[at].http),
-                    Some(&doors[at].token),
+                    &format!("http://{}:{}", addresses[at].host, addresses[at].http),
+                    Some(&addresses[at].token),
                 )
             };
             let clients = client(0).and_then(|node| Ok((node, client(1)?))).map_err(|error| error.to_string());

@@ -24,8 +24,8 @@ use millpond_store::{OpenDevice, Options as StoreOptions, ReplicaStore, Store, w
 
 use self::agenda::{Agenda, Todo};
 use crate::{
-    evidence::{CopyEvidence, Evidence, JournalId, LakeEvidence, NodeEvidence, OtherCopy, Sample},
-    floor::{Doors, Floor},
+    evidence::{Evidence, JournalId, LakeEvidence, NodeEvidence, OtherSiteReplica, ReplicaEvidence, Sample},
+    floor::{Floor, NodeAddresses},
     report::{self, Report},
     scenario::{Fault, Injection, NodeSpec, Scenario, TrustSpec, timeline},
     site::{Node, Phase},
@@ -120,25 +120,25 @@ impl Rehearsal {
             });
             let config = with_simulated_connectors(config.clone(), &scenario.receivers);
             let mut node = Node::new(spec.name.clone(), id, config, spec.cores, spec.restart, TOKEN);
-            node.habits.dialect = spec.wire;
+            node.options.dialect = spec.wire;
             if let Some(operations) = spec.document_operations {
-                node.habits.document_operations = operations;
+                node.options.document_operations = operations;
             }
             if let Some(site) = &spec.stranger_to {
-                node.papers = Some(Authority::new(!site_seed(options.seed, site)).papers(&spec.name));
+                node.credentials = Some(Authority::new(!site_seed(options.seed, site)).credentials(&spec.name));
                 let called = scenario.nodes.iter().filter(|other| other.site.as_ref() == Some(site));
                 node.config.site.seeds.extend(called.map(|other| format!("{}:{}", other.name, SITE_PORT)));
             }
             if let Some(site) = &spec.site {
                 let mut authority = authority(options.seed, site);
                 if let Some(journal_id) = spec.certificate_life {
-                    node.habits.certificate_life = journal_id;
+                    node.options.certificate_life = journal_id;
                     authority = authority.with_validity(journal_id);
                 }
                 let members = scenario.nodes.iter().filter(|mate| mate.site == spec.site).map(|mate| &*mate.name);
-                node.papers = Some(match spec.founder {
+                node.credentials = Some(match spec.founder {
                     true => authority.founding_papers(&spec.name, members),
-                    false => authority.papers(&spec.name),
+                    false => authority.credentials(&spec.name),
                 });
                 node.cloud = spec.cloud;
                 node.trusts = spec.trusts.iter().map(|trust| trusted(options.seed, trust, scenario)).collect();
@@ -190,8 +190,8 @@ impl Rehearsal {
     fn begin(&mut self) {
         let floor_env = self.world.boot(self.floor_host);
         self.floor_env = Some(floor_env.clone());
-        let doors: BTreeMap<String, Doors> =
-            self.nodes.iter().map(|node| (node.name.clone(), node.doors(TOKEN))).collect();
+        let addresses: BTreeMap<String, NodeAddresses> =
+            self.nodes.iter().map(|node| (node.name.clone(), node.addresses(TOKEN))).collect();
         for (name, host) in &self.receivers {
             let env = self.world.boot(*host);
             let floor = self.floor.clone();
@@ -205,7 +205,7 @@ impl Rehearsal {
             self.clock_errors[at].push((now, self.world.clock(node.host).error(now).0));
         }
         let (floor, scenario, seed) = (self.floor.clone(), self.plan.scenario.clone(), self.seed);
-        self.world.enter(self.floor_host, || floor.start(&floor_env, &scenario, &doors, seed));
+        self.world.enter(self.floor_host, || floor.start(&floor_env, &scenario, &addresses, seed));
         for at in 0..self.injections.len() {
             let at_ns = self.injections[at].at_ns;
             if let Fault::Wipe { before: Some(before), .. } = &self.injections[at].fault {
@@ -219,10 +219,10 @@ impl Rehearsal {
     }
 
     /// Starts another client on the floor. It gets the addresses of the nodes.
-    pub fn start_client(&mut self, start: impl FnOnce(&Env, Vec<Doors>)) {
-        let doors = self.nodes.iter().map(|node| node.doors(TOKEN)).collect();
+    pub fn start_client(&mut self, start: impl FnOnce(&Env, Vec<NodeAddresses>)) {
+        let addresses = self.nodes.iter().map(|node| node.addresses(TOKEN)).collect();
         if let Some(env) = &self.floor_env {
-            self.world.enter(self.floor_host, || start(env, doors));
+            self.world.enter(self.floor_host, || start(env, addresses));
         }
     }
 
@@ -449,7 +449,7 @@ fn open_journal(world: &World, host: HostId) -> Result<(Store, JournalId), Strin
 }
 
 /// The replicas of other nodes' journals, likewise.
-fn open_copies(world: &World, host: HostId) -> Vec<CopyEvidence> {
+fn open_copies(world: &World, host: HostId) -> Vec<ReplicaEvidence> {
     let Some(disk) = world.disk(host).cloned() else { return Vec::new() };
     let mut names = disk.power_on().list(mesh::FOLDER).unwrap_or_default();
     names.sort_unstable();
@@ -459,13 +459,13 @@ fn open_copies(world: &World, host: HostId) -> Vec<CopyEvidence> {
         let open = move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into());
         let opened = ReplicaStore::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
         let replica = opened.map(|(replica, _)| replica).map_err(|error| with_cause(&error));
-        Some(CopyEvidence { journal_id: (whose.origin, whose.incarnation), replica })
+        Some(ReplicaEvidence { journal_id: (whose.origin, whose.incarnation), replica })
     };
     names.into_iter().filter_map(open).collect()
 }
 
 /// The replicas of other sites' records, likewise.
-fn open_others(world: &World, host: HostId) -> Vec<OtherCopy> {
+fn open_others(world: &World, host: HostId) -> Vec<OtherSiteReplica> {
     let Some(disk) = world.disk(host).cloned() else { return Vec::new() };
     let folder = millpond_cluster::OTHER_SITES_FOLDER;
     let list = |path: &str| disk.power_on().list(path).unwrap_or_default();
@@ -477,7 +477,7 @@ fn open_others(world: &World, host: HostId) -> Vec<OtherCopy> {
             let open = move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into());
             let opened = ReplicaStore::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
             let replica = opened.map(|(replica, _)| replica).map_err(|error| with_cause(&error));
-            all.push(OtherCopy { site: site.clone(), journal_id: (whose.origin, whose.incarnation), replica });
+            all.push(OtherSiteReplica { site: site.clone(), journal_id: (whose.origin, whose.incarnation), replica });
         }
     }
     all

@@ -18,8 +18,8 @@ use tokio::sync::oneshot;
 
 pub use self::listener::Listener;
 use crate::{
-    floor::Doors,
-    tls::{self, Papers},
+    floor::NodeAddresses,
+    tls::{self, Credentials},
     world::{
         World,
         bucket::Bucket,
@@ -39,8 +39,8 @@ pub struct Node {
     /// The delay before a restart, when the process has exited by itself.
     pub restart: Span,
     /// Its key and certificates, if it belongs to a site.
-    pub papers: Option<Arc<Papers>>,
-    pub habits: RehearsalOptions,
+    pub credentials: Option<Arc<Credentials>>,
+    pub options: RehearsalOptions,
     /// It accepts deliveries from other sites.
     pub cloud: bool,
     /// Its object store, if it is a cloud node.
@@ -53,7 +53,7 @@ pub struct Node {
     pub lost_disks: u32,
     /// It never starts again.
     pub is_destroyed: bool,
-    life: Life,
+    life: ProcessState,
     /// The periods in which its process was up.
     pub up: Vec<(Instant, Instant)>,
     pub failed_starts: BTreeMap<String, u64>,
@@ -61,7 +61,7 @@ pub struct Node {
 
 /// The state of one process, shared with the task that runs it.
 #[derive(Clone, Default)]
-struct Life {
+struct ProcessState {
     state: Arc<Mutex<State>>,
 }
 
@@ -97,15 +97,15 @@ impl Node {
         }
         let admin = millpond_gateway::auth::Role::Admin;
         config.auth.users.push(millpond_gateway::auth::UserSettings::with_token(USER, token, admin));
-        let life = Life::default();
+        let life = ProcessState::default();
         Node {
             name,
             host,
             config,
             cores,
             restart,
-            papers: None,
-            habits: RehearsalOptions::default(),
+            credentials: None,
+            options: RehearsalOptions::default(),
             cloud: false,
             store: None,
             listener: Listener::default(),
@@ -118,8 +118,8 @@ impl Node {
         }
     }
 
-    pub fn doors(&self, token: &str) -> Doors {
-        Doors {
+    pub fn addresses(&self, token: &str) -> NodeAddresses {
+        NodeAddresses {
             host: self.name.clone(),
             config: Arc::new(self.config.clone()),
             mqtt: self.config.mqtt.listen.port(),
@@ -135,18 +135,19 @@ impl Node {
     /// Powers on the host and starts the process.
     pub fn start(&mut self, world: &mut World) {
         let env = world.boot(self.host);
-        self.life = Life::default();
+        self.life = ProcessState::default();
         self.life.lock().phase = Phase::Starting;
         let (life, config) = (self.life.clone(), self.config.clone());
-        let machine = (self.cores, self.habits);
+        let machine = (self.cores, self.options);
         let boot = (world.boots(self.host), self.lost_disks);
         let place = Place { host: self.host, boot: boot.0 - 1 };
         let parts = self.cloud.then(|| Parts {
             store: self.store.as_ref().map(|store| store.client(env.clone(), place)),
             consumers: vec![self.listener.of_boot(boot)],
         });
-        let papers = self.papers.clone().map(|papers| (papers, self.lost_disks, self.trusts.clone()));
-        world.enter(self.host, || env.clone().spawn(live(env, life, config, machine, papers, parts)));
+        let credentials =
+            self.credentials.clone().map(|credentials| (credentials, self.lost_disks, self.trusts.clone()));
+        world.enter(self.host, || env.clone().spawn(live(env, life, config, machine, credentials, parts)));
     }
 
     /// Requests a clean shutdown.
@@ -172,7 +173,7 @@ impl Node {
 
     /// Records a power loss or the end of the process.
     pub fn gone(&mut self, now: Instant) {
-        self.life = Life::default();
+        self.life = ProcessState::default();
         self.note_up(false, now);
     }
 
@@ -190,7 +191,7 @@ impl Node {
     }
 }
 
-impl Life {
+impl ProcessState {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
@@ -202,15 +203,15 @@ impl Life {
 
 async fn live(
     env: Env,
-    life: Life,
+    life: ProcessState,
     config: Config,
-    (cores, habits): (usize, RehearsalOptions),
-    papers: Option<(Arc<Papers>, u32, Vec<Trusted>)>,
+    (cores, options): (usize, RehearsalOptions),
+    credentials: Option<(Arc<Credentials>, u32, Vec<Trusted>)>,
     parts: Option<Parts>,
 ) {
-    if let Some((papers, lost_disks, trusts)) = papers {
+    if let Some((credentials, lost_disks, trusts)) = credentials {
         let disk = env.disk.as_ref();
-        let installed = papers.install(disk, lost_disks);
+        let installed = credentials.install(disk, lost_disks);
         let installed = installed.and_then(|()| trusts.iter().try_for_each(|trusted| save_trusted(disk, trusted)));
         if let Err(error) = installed {
             return life.set(Phase::Ended(chain(&error)));
@@ -221,7 +222,7 @@ async fn live(
         role,
         cores,
         crypto: tls::provider(&env, "node"),
-        rehearsal: habits,
+        rehearsal: options,
         models: None,
         read_config: None,
     };

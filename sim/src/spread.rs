@@ -57,7 +57,7 @@ pub enum Stuck {
 /// # Errors
 /// When the nodes do not all connect, or a change does not reach every node.
 pub fn spread(seed: u64, boxes: u16, changes: u32) -> Result<Spread, Stuck> {
-    let mut town = Town::new(seed, boxes);
+    let mut town = LargeSite::new(seed, boxes);
     let joined = town.join()?;
     let mut reached = Vec::new();
     for number in 0..changes {
@@ -68,15 +68,15 @@ pub fn spread(seed: u64, boxes: u16, changes: u32) -> Result<Spread, Stuck> {
 }
 
 /// The nodes, and a client host that can reach all of them.
-struct Town {
+struct LargeSite {
     world: World,
     nodes: Vec<Node>,
     outside: HostId,
     env: Env,
 }
 
-impl Town {
-    fn new(seed: u64, boxes: u16) -> Town {
+impl LargeSite {
+    fn new(seed: u64, boxes: u16) -> LargeSite {
         let mut world = World::new(seed, 0.0);
         world.network().set_default(LinkSpec { latency: (Span(150_000), Span(900_000)), ..LinkSpec::default() });
         let outside = world.add(host("outside".to_owned(), 0, None));
@@ -90,12 +90,12 @@ impl Town {
             let seeds = names.iter().take(SEEDS).filter(|mate| *mate != name);
             config.site.seeds = seeds.map(|mate| format!("{mate}:{SITE_PORT}")).collect();
             let mut node = Node::new(name.clone(), id, config, 2, Span::from_secs(1), TOKEN);
-            node.papers = Some(authority.papers(name));
+            node.credentials = Some(authority.credentials(name));
             nodes.push(node);
         }
         let env = world.boot(outside);
         nodes.iter_mut().for_each(|node| node.start(&mut world));
-        Town { world, nodes, outside, env }
+        LargeSite { world, nodes, outside, env }
     }
 
     fn run(&mut self, span: Span) {

@@ -33,7 +33,7 @@ use self::{
     clock::{Drifting, HostClock},
     core::{Act, Core, HostId, Instant, Place},
     disk::{Disk, DiskSpec},
-    mishap::Mishaps,
+    mishap::InjectedPanics,
     net::Network,
     runtime::HostRuntime,
     task::{HostBlocking, HostTrace, RuntimeSpawner, SeededEntropy},
@@ -64,7 +64,7 @@ struct Host {
     up: Option<Up>,
     drifting: Arc<Drifting>,
     disk: Option<Disk>,
-    mishaps: Arc<Mishaps>,
+    mishaps: Arc<InjectedPanics>,
 }
 
 struct Up {
@@ -101,7 +101,7 @@ impl World {
             boots: 0,
             up: None,
             drifting: Drifting::new(spec.clock_offset, spec.clock_ppm),
-            mishaps: Arc::new(Mishaps::default()),
+            mishaps: Arc::new(InjectedPanics::default()),
         });
         id
     }
@@ -126,7 +126,7 @@ impl World {
         self.hosts[host.0 as usize].disk.as_ref()
     }
 
-    pub fn mishaps(&self, host: HostId) -> &Mishaps {
+    pub fn mishaps(&self, host: HostId) -> &InjectedPanics {
         &self.hosts[host.0 as usize].mishaps
     }
 

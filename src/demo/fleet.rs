@@ -66,7 +66,7 @@ impl Measured {
 
 /// The machines with one home node, and their connection.
 #[derive(Debug)]
-pub struct Line {
+pub struct FleetConnection {
     connection: Connection,
     home: usize,
     /// The node that they are connected to now.
@@ -91,7 +91,7 @@ pub async fn open(
     addresses: &[(String, u16)],
     token: &str,
     status: &Shared,
-) -> Result<(Vec<Machines>, Vec<Line>), MqttError> {
+) -> Result<(Vec<Machines>, Vec<FleetConnection>), MqttError> {
     let begun = (env.now(), env.wall());
     let (mut machines, mut lines) = (Vec::new(), Vec::new());
     for site in 0..SITES.len() {
@@ -128,7 +128,17 @@ pub async fn open(
             senders.push(sender);
             let (addresses, topics, status) = (addresses.to_vec(), topics.clone(), status.clone());
             let waiting = VecDeque::new();
-            lines.push(Line { connection, home, at: home, addresses, first, topics, source, waiting, status });
+            lines.push(FleetConnection {
+                connection,
+                home,
+                at: home,
+                addresses,
+                first,
+                topics,
+                source,
+                waiting,
+                status,
+            });
         }
         machines.push(Machines { site, fleet, foreign, begun, lines: senders, status: status.clone() });
     }
@@ -176,7 +186,7 @@ impl Machines {
     }
 }
 
-impl Line {
+impl FleetConnection {
     /// Publishes until the machines have ended and everything is acknowledged, or until the timeout.
     pub async fn run(mut self, env: Env) {
         let mut give_up = None;

@@ -9,7 +9,7 @@ use super::{
     cloud::SiteStatus,
     fleet,
     mesh::{NAMES, NODES, SITES},
-    reconcile::{Counted, Found},
+    reconcile::{Comparison, Counted},
     status::{Audit, NodeStatus, Status},
 };
 use crate::commands::out;
@@ -134,7 +134,7 @@ pub fn audit(status: &Status) -> String {
 }
 
 /// The final summary of the cloud, whose numbers must also agree.
-pub fn summary_of_cloud(status: &Status, found: &Found) -> String {
+pub fn summary_of_cloud(status: &Status, found: &Comparison) -> String {
     let mut text = String::new();
     for (site, (ledger, heads)) in SITES.iter().zip(&found.ledgers) {
         let state = if ledger.is_closed(heads) { "closed" } else { "OPEN" };

@@ -41,7 +41,7 @@ pub struct Question<'a> {
 
 /// The cloud's data, compared with the expected data.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct Comparison {
     pub ledgers: Vec<(Ledger, Heads)>,
     /// The acknowledged readings, and how many the cloud has; `None` while the ledgers are open.
     pub readings: Option<Counted>,
@@ -58,7 +58,7 @@ pub struct Counted {
     pub differ: Vec<String>,
 }
 
-impl Found {
+impl Comparison {
     pub fn agrees(&self) -> bool {
         self.problems().is_empty()
     }
@@ -95,8 +95,8 @@ fn named(differ: &[String]) -> Vec<String> {
 ///
 /// # Errors
 /// When a node does not respond.
-pub async fn look(question: &Question<'_>, status: &Shared, last: bool) -> anyhow::Result<Found> {
-    let mut found = Found::default();
+pub async fn look(question: &Question<'_>, status: &Shared, last: bool) -> anyhow::Result<Comparison> {
+    let mut found = Comparison::default();
     for (site, name) in SITES.iter().enumerate() {
         for node in nodes_of(site) {
             let journal = question.nodes[node].get("/v1/journal").await;
@@ -194,12 +194,12 @@ mod tests {
         by_name(&json!({ "panes": counts.iter().map(pane).collect::<Vec<_>>() }))
     }
 
-    fn closed() -> Found {
+    fn closed() -> Comparison {
         let rows =
             json!({ "rows": [{ "name": "hall", "origin": "aa", "incarnation": 0, "records": 1, "delivered": 1 }] });
         let ledger = (Ledger::of_json(&rows), Heads::new());
         let same = Counted { at_sites: 1, in_cloud: 1, differ: Vec::new() };
-        Found { ledgers: vec![ledger; 2], readings: Some(same.clone()), panes: vec![same; 2] }
+        Comparison { ledgers: vec![ledger; 2], readings: Some(same.clone()), panes: vec![same; 2] }
     }
 
     #[test]
@@ -214,11 +214,11 @@ mod tests {
     #[test]
     fn it_agrees_when_everything_was_asked_and_is_the_same() {
         assert!(closed().agrees());
-        assert_eq!(Found::default().problems(), ["the queries to the cloud did not finish"]);
-        assert!(!Found { panes: Vec::new(), ..closed() }.agrees());
+        assert_eq!(Comparison::default().problems(), ["the queries to the cloud did not finish"]);
+        assert!(!Comparison { panes: Vec::new(), ..closed() }.agrees());
         let differ = (0..5).map(|n| format!("m-{n}")).collect();
         let readings = Some(Counted { at_sites: 5, in_cloud: 0, differ });
-        assert_eq!(Found { readings, ..closed() }.problems(), ["m-0", "m-1", "m-2", "and 2 more"]);
+        assert_eq!(Comparison { readings, ..closed() }.problems(), ["m-0", "m-1", "m-2", "and 2 more"]);
     }
 
     #[test]

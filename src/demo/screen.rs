@@ -21,7 +21,7 @@ use super::{
 
 /// A keyboard command of the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum UserCommand {
     End,
     /// Kill the node with this index.
     Kill(usize),
@@ -47,7 +47,7 @@ impl Screen {
     }
 
     /// Draws the screen, and returns the command for the keys that were pressed.
-    pub fn draw(&mut self, status: &Status, now: Mono) -> anyhow::Result<Option<Wish>> {
+    pub fn draw(&mut self, status: &Status, now: Mono) -> anyhow::Result<Option<UserCommand>> {
         let kills = self.kills;
         self.terminal.draw(|frame| render(frame, status, now, kills))?;
         while event::poll(Duration::ZERO)? {
@@ -57,18 +57,20 @@ impl Screen {
             }
             let kills = std::mem::take(&mut self.kills);
             match key.code {
-                KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Ok(Some(Wish::End)),
-                KeyCode::Char('q') | KeyCode::Esc => return Ok(Some(Wish::End)),
+                KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => {
+                    return Ok(Some(UserCommand::End));
+                }
+                KeyCode::Char('q') | KeyCode::Esc => return Ok(Some(UserCommand::End)),
                 KeyCode::Char('k') => self.kills = true,
-                KeyCode::Char('r') => return Ok(Some(Wish::Restart)),
+                KeyCode::Char('r') => return Ok(Some(UserCommand::Restart)),
                 KeyCode::Char('c') => {
                     let is_cut = status.cloud.sites[REMOTE].is_cut;
-                    return Ok(Some(if is_cut { Wish::Heal } else { Wish::Cut }));
+                    return Ok(Some(if is_cut { UserCommand::Heal } else { UserCommand::Cut }));
                 }
                 KeyCode::Char(digit @ '1'..='9') if kills => {
                     let node = digit as usize - '1' as usize;
                     if node < NODES {
-                        return Ok(Some(Wish::Kill(node)));
+                        return Ok(Some(UserCommand::Kill(node)));
                     }
                 }
                 _ => {}

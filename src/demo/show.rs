@@ -10,7 +10,7 @@ use super::{
     Options, Shared, TICK,
     lines::Lines,
     mesh::{Mesh, NAMES, NODES, REMOTE, SITES},
-    screen::{Screen, Wish},
+    screen::{Screen, UserCommand},
 };
 use crate::{bench::node::ChildNode, roles::signals::Signals};
 
@@ -32,16 +32,16 @@ struct Plan {
 
 impl Plan {
     /// The action that is due now.
-    fn wish(&mut self, now: Mono, heal_after: Span) -> Option<Wish> {
+    fn wish(&mut self, now: Mono, heal_after: Span) -> Option<UserCommand> {
         let due = |after: &mut Option<Span>| after.take_if(|after| now.since(self.begun) >= *after).is_some();
         if due(&mut self.kill_after) {
-            return Some(Wish::Kill(VICTIM));
+            return Some(UserCommand::Kill(VICTIM));
         }
         if due(&mut self.cut_after) {
             self.heal_at = Some(now.after(heal_after));
-            return Some(Wish::Cut);
+            return Some(UserCommand::Cut);
         }
-        self.heal_at.take_if(|at| now >= *at).map(|_| Wish::Heal)
+        self.heal_at.take_if(|at| now >= *at).map(|_| UserCommand::Heal)
     }
 }
 
@@ -87,21 +87,21 @@ async fn until_the_end(
                 None
             }
         };
-        if wish == Some(Wish::End) || options.length.is_some_and(|length| now.since(begun) >= length) {
+        if wish == Some(UserCommand::End) || options.length.is_some_and(|length| now.since(begun) >= length) {
             return Ok(());
         }
         let wish = wish.or_else(|| plan.wish(now, options.heal_after));
         match wish {
-            Some(Wish::Kill(node)) => mesh.nodes[node].kill(),
-            Some(Wish::Cut) => cut(now, mesh, status, true),
-            Some(Wish::Heal) => cut(now, mesh, status, false),
-            Some(Wish::Restart | Wish::End) | None => {}
+            Some(UserCommand::Kill(node)) => mesh.nodes[node].kill(),
+            Some(UserCommand::Cut) => cut(now, mesh, status, true),
+            Some(UserCommand::Heal) => cut(now, mesh, status, false),
+            Some(UserCommand::Restart | UserCommand::End) | None => {}
         }
         let is_plain = matches!(view, View::Lines(_));
         for (at, node) in mesh.nodes.iter_mut().enumerate() {
             note_death(now, at, node, &mut died[at], status);
             let waited = is_plain && died[at].is_some_and(|died| now.since(died) >= options.restart_after);
-            if died[at].is_some() && (waited || wish == Some(Wish::Restart)) {
+            if died[at].is_some() && (waited || wish == Some(UserCommand::Restart)) {
                 // A slow start must not keep the user from quitting.
                 tokio::select! {
                     biased;
@@ -177,9 +177,10 @@ mod tests {
         let second = |second: u64| Mono(second * 1_000_000_000);
         let (kill_after, cut_after) = (Some(Span::from_secs(2)), Some(Span::from_secs(2)));
         let mut plan = Plan { begun: second(1), kill_after, cut_after, heal_at: None };
-        let wishes: Vec<Option<Wish>> =
+        let wishes: Vec<Option<UserCommand>> =
             [2, 3, 4, 5, 6, 7, 8].map(|at| plan.wish(second(at), Span::from_secs(3))).into();
-        let expected = [None, Some(Wish::Kill(VICTIM)), Some(Wish::Cut), None, None, Some(Wish::Heal), None];
+        let expected =
+            [None, Some(UserCommand::Kill(VICTIM)), Some(UserCommand::Cut), None, None, Some(UserCommand::Heal), None];
         assert_eq!(wishes, expected);
     }
 }

@@ -37,7 +37,7 @@ impl Submission {
 }
 
 /// A sender that keeps its events until they are acknowledged. It can receive the acknowledgement as long as its
-/// [`Line`] exists.
+/// [`ConnectionGuard`] exists.
 #[derive(Clone, Debug)]
 pub struct Keeper(Weak<()>);
 
@@ -49,9 +49,9 @@ impl Keeper {
 
 /// The listener's end of a connection or request.
 #[derive(Debug, Default)]
-pub struct Line(Arc<()>);
+pub struct ConnectionGuard(Arc<()>);
 
-impl Line {
+impl ConnectionGuard {
     pub fn keeper(&self) -> Keeper {
         Keeper(Arc::downgrade(&self.0))
     }

@@ -24,21 +24,21 @@ const METRIC: &str = "value";
 
 /// A line of output.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Line {
+pub enum ReplayOutput {
     /// A pane fired: `W,key,start_ms,end_ms,count,sum,min,max`.
     Pane { key: String, start: Timestamp, end: Timestamp, count: u64, sum: f64, min: f64, max: f64 },
     /// A late event: `L,key,event_time_ms,value`.
     Late { key: String, time: Timestamp, value: f64 },
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for ReplayOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Line::Pane { key, start, end, count, sum, min, max } => {
+            ReplayOutput::Pane { key, start, end, count, sum, min, max } => {
                 let (start, end) = (start.as_millis(), end.as_millis());
                 write!(f, "W,{key},{start},{end},{count},{sum:?},{min:?},{max:?}")
             }
-            Line::Late { key, time, value } => write!(f, "L,{key},{},{value:?}", time.as_millis()),
+            ReplayOutput::Late { key, time, value } => write!(f, "L,{key},{},{value:?}", time.as_millis()),
         }
     }
 }
@@ -102,7 +102,7 @@ impl Replay {
     }
 
     /// Processes the next event.
-    pub fn push(&mut self, key: &str, time: Timestamp, value: f64, emit: &mut dyn FnMut(Line)) {
+    pub fn push(&mut self, key: &str, time: Timestamp, value: f64, emit: &mut dyn FnMut(ReplayOutput)) {
         let next = self.keys.len() as u32;
         let index = match self.keys.get(key) {
             Some(index) => *index,
@@ -126,7 +126,7 @@ impl Replay {
     }
 
     /// Ends the input: all remaining panes fire.
-    pub fn finish(mut self, emit: &mut dyn FnMut(Line)) {
+    pub fn finish(mut self, emit: &mut dyn FnMut(ReplayOutput)) {
         self.slicer.raise_all(Timestamp::MAX, &mut self.deltas);
         self.say(emit);
     }
@@ -136,7 +136,7 @@ impl Replay {
         Timestamp(self.high.saturating_sub(self.bound).0.saturating_sub(1))
     }
 
-    fn say(&mut self, emit: &mut dyn FnMut(Line)) {
+    fn say(&mut self, emit: &mut dyn FnMut(ReplayOutput)) {
         self.panes.apply(0, std::mem::take(&mut self.deltas), &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {
@@ -146,7 +146,7 @@ impl Replay {
                 }
                 WindowEffect::Late(event) => {
                     let value = event.metrics.first().map_or(f64::NAN, |(_, value)| *value);
-                    emit(Line::Late { key: event.key, time: event.time, value });
+                    emit(ReplayOutput::Late { key: event.key, time: event.time, value });
                 }
                 WindowEffect::Watermark { .. } => {}
             }
@@ -154,9 +154,9 @@ impl Replay {
     }
 }
 
-fn say_pane(pane: &window::Pane, emit: &mut dyn FnMut(Line)) {
+fn say_pane(pane: &window::Pane, emit: &mut dyn FnMut(ReplayOutput)) {
     for metric in pane.metrics.iter().filter(|metric| metric.count > 0) {
-        emit(Line::Pane {
+        emit(ReplayOutput::Pane {
             key: pane.key.clone(),
             start: pane.start,
             end: pane.end,

@@ -45,7 +45,7 @@ impl Precision {
 
 /// Whether a text is in line protocol, determined by its first line.
 pub(super) fn is_lines(text: &str) -> bool {
-    text.lines().find(|line| is_line(line)).is_some_and(|line| Line::parse(line).is_some())
+    text.lines().find(|line| is_line(line)).is_some_and(|line| InfluxPoint::parse(line).is_some())
 }
 
 /// Neither empty nor a comment.
@@ -55,7 +55,7 @@ pub(super) fn is_line(line: &str) -> bool {
 
 /// Reads one line and writes its event.
 pub(super) fn read<'t>(line: &'t str, sheet: &mut Sheet<'t>, out: &mut Output<'_>) -> Result<(), PayloadError> {
-    let Some(line) = Line::parse(line) else {
+    let Some(line) = InfluxPoint::parse(line) else {
         return Err(PayloadError::malformed("this is not a line of InfluxDB's line protocol"));
     };
     let delivery = sheet.delivery();
@@ -80,7 +80,7 @@ pub(super) fn read<'t>(line: &'t str, sheet: &mut Sheet<'t>, out: &mut Output<'_
 
 type Tag<'t> = (Cow<'t, str>, Cow<'t, str>);
 
-struct Line<'t> {
+struct InfluxPoint<'t> {
     measurement: Cow<'t, str>,
     tags: Vec<Tag<'t>>,
     fields: Vec<(Cow<'t, str>, Value<'t>)>,
@@ -92,8 +92,8 @@ enum Value<'t> {
     Text(Cow<'t, str>),
 }
 
-impl<'t> Line<'t> {
-    fn parse(line: &'t str) -> Option<Line<'t>> {
+impl<'t> InfluxPoint<'t> {
+    fn parse(line: &'t str) -> Option<InfluxPoint<'t>> {
         // The format allows an equals sign in a measurement, but in practice these are pairs of names and values.
         let (measurement, mut rest) = token(line.trim(), &[',', ' ']).filter(|(name, _)| !name.contains('='))?;
         let (mut tags, mut fields) = (Vec::new(), Vec::new());
@@ -113,7 +113,7 @@ impl<'t> Line<'t> {
                 None => {
                     let time = more.trim();
                     let time = if time.is_empty() { None } else { Some(time.parse().ok()?) };
-                    return Some(Line { measurement, tags, fields, time });
+                    return Some(InfluxPoint { measurement, tags, fields, time });
                 }
             }
         }
@@ -207,8 +207,8 @@ mod tests {
     proptest! {
         #[test]
         fn no_text_panics(text in "\\PC{0,60}", like_a_line in "[a-c,= \\\\\"0-9ti.\n#]{0,60}") {
-            let _ = Line::parse(&text);
-            let _ = Line::parse(&like_a_line);
+            let _ = InfluxPoint::parse(&text);
+            let _ = InfluxPoint::parse(&like_a_line);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use millpond_core::time::Timestamp;
 
 use crate::{
-    ApiError, Found, Json, Query,
+    ApiError, Json, PartialResult, Query,
     budget::{Gauge, bytes_of},
 };
 
@@ -54,9 +54,9 @@ impl<'a> Earliest<'a> {
         Ok(())
     }
 
-    pub fn found(mut self) -> Found {
+    pub fn found(mut self) -> PartialResult {
         self.trim();
-        Found::of_points(vec![self.points], self.next)
+        PartialResult::of_points(vec![self.points], self.next)
     }
 
     fn trim(&mut self) {
@@ -104,7 +104,7 @@ mod tests {
         };
         let mut all = Vec::new();
         loop {
-            let mut found = Found::Points(Vec::new());
+            let mut found = PartialResult::Points(Vec::new());
             for (journal, times) in journals.iter().enumerate() {
                 let end = Cell::new(query.end);
                 let mut earliest = Earliest::new(&query, &end);

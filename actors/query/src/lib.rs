@@ -1,6 +1,6 @@
 //! Queries for one metric of one device, or of many (`series`).
 //!
-//! [`Found`] is the result from one node's journals. It is merged with those of other nodes before it becomes the
+//! [`PartialResult`] is the result from one node's journals. It is merged with those of other nodes before it becomes the
 //! response.
 
 pub mod budget;
@@ -60,31 +60,31 @@ pub type Points = Vec<Vec<(i64, Json)>>;
 
 /// The result from some journals, before it is limited and formatted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Found {
+pub enum PartialResult {
     Points(Points),
     /// By the number of the step, counted from the epoch.
     Steps(BTreeMap<i64, Step>),
     /// The values of many devices.
     Rows(series::Rows),
     /// Points or steps of which some come from summaries.
-    Coarse(Box<Found>, Coarse),
+    Coarse(Box<PartialResult>, Coarse),
     /// Points that are complete only before a time. Only for queries with `page_bytes`.
     Page(Points, i64),
 }
 
-impl Found {
+impl PartialResult {
     /// The values, and where they come from summaries.
-    pub fn split(self) -> (Found, Coarse) {
+    pub fn split(self) -> (PartialResult, Coarse) {
         match self {
-            Found::Coarse(found, coarse) => (*found, coarse),
+            PartialResult::Coarse(found, coarse) => (*found, coarse),
             found => (found, Coarse::new()),
         }
     }
 
-    pub fn of_points(points: Points, next: Option<i64>) -> Found {
+    pub fn of_points(points: Points, next: Option<i64>) -> PartialResult {
         match next {
-            Some(next) => Found::Page(points, next),
-            None => Found::Points(points),
+            Some(next) => PartialResult::Page(points, next),
+            None => PartialResult::Points(points),
         }
     }
 
@@ -92,10 +92,10 @@ impl Found {
     ///
     /// # Errors
     /// The result itself, if it is of another kind.
-    pub fn into_points(self) -> Result<(Points, Option<i64>), Found> {
+    pub fn into_points(self) -> Result<(Points, Option<i64>), PartialResult> {
         match self {
-            Found::Points(points) => Ok((points, None)),
-            Found::Page(points, next) => Ok((points, Some(next))),
+            PartialResult::Points(points) => Ok((points, None)),
+            PartialResult::Page(points, next) => Ok((points, Some(next))),
             other => Err(other),
         }
     }
@@ -103,19 +103,19 @@ impl Found {
     /// The memory of the result on its way to the response.
     pub fn bytes(&self) -> usize {
         match self {
-            Found::Points(all) | Found::Page(all, _) => {
+            PartialResult::Points(all) | PartialResult::Page(all, _) => {
                 all.iter().flatten().map(|(_, value)| bytes_of_point(value)).sum()
             }
-            Found::Steps(steps) => steps.len() * STEP_BYTES,
-            Found::Rows(rows) => rows.bytes(),
-            Found::Coarse(found, _) => found.bytes(),
+            PartialResult::Steps(steps) => steps.len() * STEP_BYTES,
+            PartialResult::Rows(rows) => rows.bytes(),
+            PartialResult::Coarse(found, _) => found.bytes(),
         }
     }
 
     /// The reverse of [`split`](Self::split).
     #[must_use]
-    pub fn with(self, coarse: Coarse) -> Found {
-        if coarse.is_empty() { self } else { Found::Coarse(Box::new(self), coarse) }
+    pub fn with(self, coarse: Coarse) -> PartialResult {
+        if coarse.is_empty() { self } else { PartialResult::Coarse(Box::new(self), coarse) }
     }
 }
 
@@ -174,7 +174,7 @@ impl Step {
 ///
 /// # Errors
 /// When the query contradicts itself or a journal cannot be read.
-pub fn find(journals: &[&Reader], query: &Query) -> Result<Found, ApiError> {
+pub fn find(journals: &[&Reader], query: &Query) -> Result<PartialResult, ApiError> {
     find_in(&journals.iter().map(|reader| Journal::whole((*reader).clone())).collect::<Vec<_>>(), query)
 }
 
@@ -191,7 +191,7 @@ pub fn halves(query: &Query) -> [Query; 2] {
 ///
 /// # Errors
 /// When the query contradicts itself or a journal cannot be read.
-pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, ApiError> {
+pub fn find_in(journals: &[Journal], query: &Query) -> Result<PartialResult, ApiError> {
     if query.end < query.start {
         return Err(ApiError::Invalid("`end` is before `start`".into()));
     }
@@ -206,9 +206,9 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, ApiError> {
     }
     if query.metric == NEWEST_VALUES && query.aggregate.is_none() {
         let newest = journals.iter().map(|journal| newest::values(&journal.snapshot()?, query));
-        return newest.collect::<Result<_, _>>().map(Found::Points);
+        return newest.collect::<Result<_, _>>().map(PartialResult::Points);
     }
-    let (mut all, mut steps, mut coarse) = (Found::Points(Vec::new()), BTreeMap::new(), Coarse::new());
+    let (mut all, mut steps, mut coarse) = (PartialResult::Points(Vec::new()), BTreeMap::new(), Coarse::new());
     let mut gauge = query.meter.gauge();
     for journal in journals {
         let journal = &journal.snapshot()?;
@@ -219,45 +219,47 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<Found, ApiError> {
             Some(_) => add_steps(journal, &summaries, query, &mut steps, &mut gauge)?,
         }
     }
-    Ok(if query.aggregate.is_none() { all } else { Found::Steps(steps) }.with(coarse))
+    Ok(if query.aggregate.is_none() { all } else { PartialResult::Steps(steps) }.with(coarse))
 }
 
 /// Adds the results of other nodes. Those that do not match the query are ignored.
-pub fn join(found: &mut Found, more: Found) {
-    let (mut values, mut coarse) = std::mem::replace(found, Found::Points(Vec::new())).split();
+pub fn join(found: &mut PartialResult, more: PartialResult) {
+    let (mut values, mut coarse) = std::mem::replace(found, PartialResult::Points(Vec::new())).split();
     let (more, more_coarse) = more.split();
     more_coarse.into_iter().for_each(|(resolution, times)| widen(&mut coarse, resolution, times));
     match (&mut values, more) {
-        (Found::Points(points) | Found::Page(points, _), Found::Points(more)) => points.extend(more),
-        (Found::Page(points, next), Found::Page(more, other)) => {
+        (PartialResult::Points(points) | PartialResult::Page(points, _), PartialResult::Points(more)) => {
+            points.extend(more)
+        }
+        (PartialResult::Page(points, next), PartialResult::Page(more, other)) => {
             points.extend(more);
             *next = other.min(*next);
         }
-        (Found::Points(points), Found::Page(more, next)) => {
+        (PartialResult::Points(points), PartialResult::Page(more, next)) => {
             points.extend(more);
-            values = Found::Page(std::mem::take(points), next);
+            values = PartialResult::Page(std::mem::take(points), next);
         }
-        (Found::Steps(steps), Found::Steps(more)) => {
+        (PartialResult::Steps(steps), PartialResult::Steps(more)) => {
             for (at, step) in more {
                 steps.entry(at).and_modify(|held| held.merge(&step)).or_insert(step);
             }
         }
-        (Found::Rows(rows), Found::Rows(more)) => rows.merge(more),
+        (PartialResult::Rows(rows), PartialResult::Rows(more)) => rows.merge(more),
         _ => {}
     }
     *found = values.with(coarse);
 }
 
 /// Sorts and limits the result.
-pub fn answer(query: &Query, found: Found) -> QueryAnswer {
+pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
     let (found, coarse) = found.split();
     let (points, next) = match found {
-        Found::Points(journals) => (in_order(journals), None),
-        Found::Page(mut journals, next) => {
+        PartialResult::Points(journals) => (in_order(journals), None),
+        PartialResult::Page(mut journals, next) => {
             journals.iter_mut().for_each(|points| points.retain(|(time, _)| *time < next));
             (in_order(journals), Some(next))
         }
-        Found::Steps(steps) => {
+        PartialResult::Steps(steps) => {
             let count = steps_max(query);
             let next = steps.keys().nth(count).filter(|_| count < query.limit);
             let points = steps.iter().take(count.saturating_add(usize::from(next.is_none())));
@@ -265,7 +267,7 @@ pub fn answer(query: &Query, found: Found) -> QueryAnswer {
             (points, next.map(|number| number.saturating_mul(step_length(query))))
         }
         // These have an answer of their own.
-        Found::Rows(_) | Found::Coarse(..) => (Vec::new(), None),
+        PartialResult::Rows(_) | PartialResult::Coarse(..) => (Vec::new(), None),
     };
     let truncated = points.len() > query.limit;
     let next = next.filter(|_| !truncated).map(Timestamp);
@@ -295,7 +297,7 @@ fn in_order(journals: Points) -> Vec<(f64, Json)> {
 }
 
 /// The first points or whole events in order of time, one more than the response may have.
-fn points(journal: &Journal, summaries: &Summaries<'_>, query: &Query) -> Result<Found, ApiError> {
+fn points(journal: &Journal, summaries: &Summaries<'_>, query: &Query) -> Result<PartialResult, ApiError> {
     let end = Cell::new(query.end);
     let mut earliest = Earliest::new(query, &end);
     if query.metric == WHOLE_EVENTS {

@@ -21,7 +21,9 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{ApiError, Found, Journal, Query, QueryAggregate, Step, Summaries, budget::Gauge, exclusions, step_length};
+use crate::{
+    ApiError, Journal, PartialResult, Query, QueryAggregate, Step, Summaries, budget::Gauge, exclusions, step_length,
+};
 
 /// What a peer needs to know of a query over many devices, in addition to [`Query`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -93,13 +95,13 @@ pub fn sought(query: &Query) -> Option<Sought> {
 ///
 /// # Errors
 /// When the query has no aggregate, when it finds more than its limits allow, or when a journal cannot be read.
-pub fn find(journals: &[Journal], query: &Query, sought: &Sought) -> Result<Found, ApiError> {
+pub fn find(journals: &[Journal], query: &Query, sought: &Sought) -> Result<PartialResult, ApiError> {
     let aggregate = query.aggregate.ok_or_else(|| ApiError::Invalid("several devices need an `aggregate`".into()))?;
     let mut scan = Scan::new(query, sought, aggregate);
     for journal in journals {
         scan.read(&journal.snapshot()?)?;
     }
-    Ok(Found::Rows(Rows { aggregate, rows: scan.rows }))
+    Ok(PartialResult::Rows(Rows { aggregate, rows: scan.rows }))
 }
 
 impl Cell {

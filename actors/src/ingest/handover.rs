@@ -289,7 +289,7 @@ pub struct Arrived {
 
 #[cfg(test)]
 mod tests {
-    use millpond_api::ingest::{Line, Receipt, Source};
+    use millpond_api::ingest::{ConnectionGuard, Receipt, Source};
     use millpond_core::{batch::BatchBuilder, value::Value};
     use millpond_payload::Inbound;
     use tokio::sync::oneshot;
@@ -304,7 +304,7 @@ mod tests {
         assert!(keys.iter().all(|key| key.starts_with(b"learnt/press-1")));
     }
 
-    fn submission(device: &str, line: Option<&Line>) -> (Submission, oneshot::Receiver<Receipt>) {
+    fn submission(device: &str, line: Option<&ConnectionGuard>) -> (Submission, oneshot::Receiver<Receipt>) {
         let mut rows = BatchBuilder::default();
         rows.begin(device);
         rows.cell("v", Value::F64(1.0));
@@ -317,7 +317,7 @@ mod tests {
             received: Timestamp::MIN,
             credit: None,
             receipt,
-            keeper: line.map(Line::keeper),
+            keeper: line.map(ConnectionGuard::keeper),
             traces: Vec::new(),
         };
         (submission, told)
@@ -333,7 +333,7 @@ mod tests {
 
     #[test]
     fn what_waited_is_left_to_its_sender_when_that_one_has_gone_and_keeps_it() {
-        let (stays, goes, mut state) = (Line::default(), Line::default(), State::default());
+        let (stays, goes, mut state) = (ConnectionGuard::default(), ConnectionGuard::default(), State::default());
         let (lines, mut told) = ([("stays", Some(&stays)), ("goes", Some(&goes)), ("keeps-nothing", None)], Vec::new());
         for (device, line) in lines {
             let (submission, receipt) = submission(device, line);

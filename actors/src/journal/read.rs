@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_query::{ApiError, Found, Journal, Query, find_in, halves, join};
+use millpond_query::{ApiError, Journal, PartialResult, Query, find_in, halves, join};
 
 const READ_TRIES: usize = 5;
 
@@ -31,7 +31,7 @@ pub(crate) async fn read<T: Send + 'static>(
 ///
 /// # Errors
 /// When the query contradicts itself or a journal cannot be read.
-pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<Found, ApiError> {
+pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<PartialResult, ApiError> {
     let read = |query: Query| {
         let journals = journals.clone();
         crate::journal::read::read(env, move || find_in(&journals, &query))

@@ -113,8 +113,8 @@ impl File {
         open: OpenDevice,
         log: Option<OpenDevice>,
         options: Options,
-        fresh: Found,
-        accept: impl FnOnce(&Found) -> Result<(), OpenError>,
+        fresh: FileState,
+        accept: impl FnOnce(&FileState) -> Result<(), OpenError>,
     ) -> Result<(File, OpenedFile), OpenError> {
         let device = open().map_err(OpenError::Device)?;
         salvage::clear_unfinished(device.as_ref()).map_err(OpenError::Device)?;
@@ -128,7 +128,7 @@ impl File {
             accept(found)?;
         }
         let created = found.is_none();
-        let Found { schema, mut identity, state, ballast } = found.unwrap_or(fresh);
+        let FileState { schema, mut identity, state, ballast } = found.unwrap_or(fresh);
         let shared = Arc::new(Shared { db: RwLock::new(Some(db)), watch, suspect: Mutex::default() });
         identity.boots += 1;
         let (health, log) =
@@ -467,7 +467,7 @@ impl File {
     pub fn merge_log(open: OpenDevice, log: &OpenDevice, options: Options) -> Result<(), Fault> {
         let watch = Arc::new(Watch::default());
         let (db, _) = open_database(open().map_err(Fault::io)?, watch.clone(), &options)?;
-        let Some(Found { schema, identity, state, ballast }) = load(&db, &watch)? else { return Ok(()) };
+        let Some(FileState { schema, identity, state, ballast }) = load(&db, &watch)? else { return Ok(()) };
         if schema != SCHEMA_VERSION {
             return Ok(());
         }
@@ -579,19 +579,19 @@ impl std::fmt::Debug for File {
 }
 
 /// The state in a file.
-pub(crate) struct Found {
+pub(crate) struct FileState {
     pub schema: u32,
     pub identity: Identity,
     pub state: State,
     pub ballast: bool,
 }
 
-impl Found {
+impl FileState {
     /// The state of a new file.
-    pub fn fresh(origin: Origin, incarnation: Incarnation, held: Option<Held>) -> Found {
+    pub fn fresh(origin: Origin, incarnation: Incarnation, held: Option<Held>) -> FileState {
         let identity = Identity { origin, incarnation, boots: 0 };
         let state = State { usage: transaction::empty_usage(), held, logged: 0 };
-        Found { schema: SCHEMA_VERSION, identity, state, ballast: false }
+        FileState { schema: SCHEMA_VERSION, identity, state, ballast: false }
     }
 }
 
@@ -617,7 +617,7 @@ pub(crate) fn open_database(
 
 /// Reads the rows of the table `store`; `None` when the file was never initialized. With a newer schema only the
 /// version is valid, and the rest is empty.
-pub(crate) fn load(db: &Database, watch: &Watch) -> Result<Option<Found>, Fault> {
+pub(crate) fn load(db: &Database, watch: &Watch) -> Result<Option<FileState>, Fault> {
     let txn = db.begin_read()?;
     let store = match txn.open_table(STORE) {
         Ok(store) => store,
@@ -632,7 +632,7 @@ pub(crate) fn load(db: &Database, watch: &Watch) -> Result<Option<Found>, Fault>
     let schema =
         schema.try_into().map(u32::from_le_bytes).map_err(|_| Fault::corrupt("the schema version is damaged"))?;
     if schema > SCHEMA_VERSION {
-        return Ok(Some(Found { schema, ..Found::fresh(Origin::default(), Incarnation(1), None) }));
+        return Ok(Some(FileState { schema, ..FileState::fresh(Origin::default(), Incarnation(1), None) }));
     }
     let identity = Identity::decode(&row(names::IDENTITY)?)?;
     let usage = Usage::decode(&row(names::USAGE)?, watch.len())?;
@@ -641,7 +641,7 @@ pub(crate) fn load(db: &Database, watch: &Watch) -> Result<Option<Found>, Fault>
     let logged = store.get(names::LOGGED)?.map(|row| row.value().try_into().map(u64::from_le_bytes));
     let logged = logged.transpose().map_err(|_| Fault::corrupt("the number of the log's last entry is damaged"))?;
     let state = State { usage, held, logged: logged.unwrap_or_default() };
-    Ok(Some(Found { schema, identity, state, ballast }))
+    Ok(Some(FileState { schema, identity, state, ballast }))
 }
 
 pub(crate) fn open_error(fault: Fault) -> OpenError {

@@ -23,7 +23,7 @@ use crate::{
     device::{OpenDevice, Watch},
     entries,
     fault::Fault,
-    file::{self, Found, State},
+    file::{self, FileState, State},
     index::{Filter, IndexRow},
     layout::{Author, Value, ValueHeader},
     options::Options,
@@ -176,10 +176,10 @@ fn survey(source: &Arc<dyn BlockDevice>) -> Result<Survey, RepairError> {
         report: Report::default(),
     };
     match verify::open_overlay(source) {
-        Ok((_, Some(Found { schema, .. }))) if schema > tables::SCHEMA_VERSION => {
+        Ok((_, Some(FileState { schema, .. }))) if schema > tables::SCHEMA_VERSION => {
             return Err(RepairError::TooNew { found: schema });
         }
-        Ok((_, Some(Found { state: State { held: Some(_), .. }, .. }))) => return Err(RepairError::Copy),
+        Ok((_, Some(FileState { state: State { held: Some(_), .. }, .. }))) => return Err(RepairError::Copy),
         Ok((db, found)) => {
             survey.identity = found.as_ref().map(|found| found.identity);
             survey.kept = found.map(|found| found.state.usage);

@@ -12,7 +12,7 @@ use millpond_core::{
 use crate::{
     commit::{Append, CommitError, Put, Retention, Shed},
     device::OpenDevice,
-    file::{File, Found, OpenError, OpenedFile},
+    file::{File, FileState, OpenError, OpenedFile},
     held::Held,
     options::Options,
     reader::Reader,
@@ -81,8 +81,8 @@ impl ReplicaStore {
         origin: Origin,
         incarnation: Incarnation,
     ) -> Result<(ReplicaStore, Opened), OpenError> {
-        let fresh = Found::fresh(origin, incarnation, Some(Held::default()));
-        let accept = |found: &Found| {
+        let fresh = FileState::fresh(origin, incarnation, Some(Held::default()));
+        let accept = |found: &FileState| {
             let theirs = found.identity;
             if found.state.held.is_some() && (theirs.origin, theirs.incarnation) == (origin, incarnation) {
                 return Ok(());

@@ -7,7 +7,7 @@ use redb::WriteTransaction;
 use crate::{
     commit::{Append, Commit, CommitError, Committed},
     device::OpenDevice,
-    file::{File, Found, OpenError, OpenedFile, State},
+    file::{File, FileState, OpenError, OpenedFile, State},
     options::Options,
     reader::Reader,
     scrub::{self, Hole},
@@ -64,7 +64,7 @@ impl Store {
         options: Options,
         fresh: Origin,
     ) -> Result<(Store, Opened), OpenError> {
-        let fresh = Found::fresh(fresh, options.fresh_incarnation, None);
+        let fresh = FileState::fresh(fresh, options.fresh_incarnation, None);
         let (file, OpenedFile { created, repaired }) = File::open(open, log, options, fresh, |_| Ok(()))?;
         let (origin, incarnation) = (file.identity.origin, file.identity.incarnation);
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);

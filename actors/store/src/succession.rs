@@ -21,7 +21,7 @@ use crate::{
     commit::{Append, Commit, Put},
     device::OpenDevice,
     fault::Fault,
-    file::{File, Found, OpenError, State},
+    file::{File, FileState, OpenError, State},
     held::Held,
     index::IndexRow,
     layout::{Author, RecordRef, Value},
@@ -126,7 +126,7 @@ fn append_of(record: &RecordRef<'_>) -> Append {
 /// # Errors
 /// When the file cannot be opened or written. It is unchanged then.
 pub fn retire(journal: OpenDevice, common: Seq, missing: &[(u64, u64)]) -> Result<(), SuccessionError> {
-    let fresh = Found::fresh(Default::default(), Incarnation(0), None);
+    let fresh = FileState::fresh(Default::default(), Incarnation(0), None);
     let (mut file, _) = File::open(journal, None, Options::default(), fresh, |_| Ok(()))?;
     if file.state.held.is_some() {
         return Ok(());

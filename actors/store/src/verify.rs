@@ -19,7 +19,7 @@ use crate::{
     device::{OpenDevice, Watch},
     entries,
     fault::Fault,
-    file::{self, Found},
+    file::{self, FileState},
     held::Held,
     index::IndexRow,
     layout::{Value, ValueHeader},
@@ -117,7 +117,7 @@ pub fn inspect(open: &OpenDevice) -> Result<Inspection, file::OpenError> {
         }
         Ok((found, entries))
     };
-    let (Found { schema, identity, state, .. }, entries) =
+    let (FileState { schema, identity, state, .. }, entries) =
         guarded(look).map_err(|fault| file::OpenError::Corrupt { detail: fault.detail() })?;
     if schema > SCHEMA_VERSION {
         return Err(file::OpenError::TooNew { found: schema, known: SCHEMA_VERSION });
@@ -158,7 +158,7 @@ impl fmt::Display for Inspection {
 /// may panic; here a panic is reported as damage.
 pub(crate) fn open_overlay(
     device: &Arc<dyn millpond_core::disk::BlockDevice>,
-) -> Result<(Database, Option<Found>), Fault> {
+) -> Result<(Database, Option<FileState>), Fault> {
     guarded(|| {
         let overlay = Overlay::new(device.clone()).map_err(Fault::io)?;
         let watch = Arc::new(Watch::default());
@@ -187,7 +187,7 @@ pub fn is_damage(panic: &PanicHookInfo<'_>) -> bool {
     GUARDED.get() && panic.location().is_some_and(|at| of_redb(at.file()) || at.file().starts_with("/rustc/"))
 }
 
-fn walk(db: &Database, found: &Found, report: &mut Report) {
+fn walk(db: &Database, found: &FileState, report: &mut Report) {
     report.origin = Some(found.identity.origin);
     report.incarnation = found.identity.incarnation;
     if found.schema > SCHEMA_VERSION {
@@ -263,7 +263,7 @@ impl Seqs {
 fn walk_class(
     txn: &ReadTransaction,
     class: Class,
-    found: &Found,
+    found: &FileState,
     report: &mut Report,
     seqs: &mut Seqs,
 ) -> Result<(), Fault> {
@@ -308,7 +308,7 @@ fn check_value(
     class: Class,
     first: u64,
     before: Seq,
-    found: &Found,
+    found: &FileState,
     row: &IndexRow,
     seqs: &mut Seqs,
 ) -> Result<ValueHeader, String> {

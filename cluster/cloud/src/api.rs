@@ -5,10 +5,10 @@ use millpond_api::cloud::{
     self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlQuery,
 };
 use millpond_lake::{File, Manifest, Tier};
-use millpond_proto::uplink::account::Line;
+use millpond_proto::uplink::account::Balance;
 use millpond_query::{ApiError, DEFAULT_TENANT, budget::Meter, sql::SqlAnswer};
 
-use crate::{Cloud, JournalLine, archive::Archive};
+use crate::{Cloud, JournalBalance, archive::Archive};
 
 #[async_trait]
 impl CloudApi for Cloud {
@@ -99,7 +99,7 @@ impl Cloud {
 
     async fn site_row(&self, site: String) -> SiteOfCloud {
         let lines = self.lines(&site).await.unwrap_or_default();
-        let sum = |part: fn(&Line) -> u64| lines.iter().map(|line| part(&line.line)).sum::<u64>();
+        let sum = |part: fn(&Balance) -> u64| lines.iter().map(|line| part(&line.line)).sum::<u64>();
         let known = self.inner.settings.site(&site);
         SiteOfCloud {
             tenant: known.tenant,
@@ -135,8 +135,8 @@ fn shown(manifest: &Manifest, tenant: Option<&str>) -> cloud::Archive {
     cloud::Archive { manifest: manifest.number, rows, bytes, files }
 }
 
-fn row_of(line: JournalLine) -> JournalLedger {
-    let Line { records, delivered, aggregated, expired, quarantined, missing, at_site } = line.line;
+fn row_of(line: JournalBalance) -> JournalLedger {
+    let Balance { records, delivered, aggregated, expired, quarantined, missing, at_site } = line.line;
     JournalLedger {
         name: line.account.name,
         origin: line.journal_id.origin.to_string(),

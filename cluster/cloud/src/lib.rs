@@ -49,7 +49,7 @@ use millpond_lake::{Lake, LakeError, Options};
 use millpond_proto::{
     replication::JournalId,
     sites::Question,
-    uplink::account::{Account, Line},
+    uplink::account::{Account, Balance},
     wire::Record,
 };
 use millpond_query::feed::{Feed, Forgotten, Forwarded, Ready};
@@ -162,10 +162,10 @@ impl Inner {
 
 /// The state of a journal of a site.
 #[derive(Clone, Debug)]
-pub struct JournalLine {
+pub struct JournalBalance {
     pub journal_id: JournalId,
     pub account: Account,
-    pub line: Line,
+    pub line: Balance,
     /// The node that delivers it now.
     pub by: Option<Origin>,
     /// Results up to this number have been applied.
@@ -249,7 +249,7 @@ impl Cloud {
     }
 
     pub fn lake(&self) -> Option<Lake> {
-        self.0.archive.as_ref().map(|archive| archive.lake().clone())
+        self.inner.archive.as_ref().map(|archive| archive.lake().clone())
     }
 
     async fn site(&self, site: &str) -> Option<ActorRef<SiteMsg>> {
@@ -259,8 +259,8 @@ impl Cloud {
     }
 
     /// The ledger of a site, one line per journal. `None` when the cloud has nothing of the site.
-    pub async fn lines(&self, site: &str) -> Option<Vec<JournalLine>> {
-        if !self.0.replicas.all().iter().any(|(known, _)| known == site) {
+    pub async fn lines(&self, site: &str) -> Option<Vec<JournalBalance>> {
+        if !self.inner.replicas.all().iter().any(|(known, _)| known == site) {
             return None;
         }
         let (reply, answer) = oneshot::channel();
@@ -270,10 +270,10 @@ impl Cloud {
 
     /// Stops everything that is running. Acknowledged records are on disk.
     pub async fn stop(&self) {
-        if let Some(archive) = &self.0.archive {
+        if let Some(archive) = &self.inner.archive {
             archive.stop();
         }
-        self.0.control.stop();
+        self.inner.control.stop();
         let _ = self.root.stop_and_wait(None, None).await;
     }
 }

@@ -3,7 +3,7 @@
 use millpond_env::catalog::Register;
 use prometheus::{IntCounterVec, IntGaugeVec};
 
-use crate::JournalLine;
+use crate::JournalBalance;
 
 /// The metrics, each with a label for the site.
 #[derive(Clone, Debug)]
@@ -62,8 +62,8 @@ impl Metrics {
     }
 
     /// Updates the gauges of a site from its ledger.
-    pub fn show(&self, site: &str, lines: &[JournalLine]) {
-        let sum = |part: fn(&JournalLine) -> u64| lines.iter().map(part).sum::<u64>() as i64;
+    pub fn show(&self, site: &str, lines: &[JournalBalance]) {
+        let sum = |part: fn(&JournalBalance) -> u64| lines.iter().map(part).sum::<u64>() as i64;
         let site = [site];
         self.at_site.with_label_values(&site).set(sum(|line| line.line.at_site));
         self.missing.with_label_values(&site).set(sum(|line| line.line.missing));

@@ -8,7 +8,8 @@ use millpond_core::{
 };
 use millpond_lake::{Lake, LakeError, Manifest, Partial, Series};
 use millpond_query::{
-    self as query, ApiError, DEFAULT_TENANT, Found, Journal, NEWEST_VALUES, Query, Step, WHOLE_EVENTS, budget::Meter,
+    self as query, ApiError, DEFAULT_TENANT, Journal, NEWEST_VALUES, PartialResult, Query, Step, WHOLE_EVENTS,
+    budget::Meter,
 };
 
 use crate::{Cloud, archive::source_of};
@@ -30,7 +31,7 @@ impl Cloud {
     /// # Errors
     /// When the query is contradictory or something cannot be read. As long as the manifest could not be read, every
     /// query fails.
-    pub async fn find(&self, asked: &Query) -> Result<Found, ApiError> {
+    pub async fn find(&self, asked: &Query) -> Result<PartialResult, ApiError> {
         if [WHOLE_EVENTS, NEWEST_VALUES].contains(&asked.metric.as_str()) {
             return Err(ApiError::Invalid("only nodes of the device's site support `metric=*`".into()));
         }
@@ -90,7 +91,7 @@ impl Cloud {
 #[derive(Default)]
 pub(super) struct Cache {
     manifest: u64,
-    answers: Vec<(Query, Found)>,
+    answers: Vec<(Query, PartialResult)>,
 }
 
 /// Maximum number of cached results. The oldest are removed first.
@@ -107,7 +108,7 @@ impl Cloud {
         manifest: &Manifest,
         asked: &Query,
         tenant: String,
-    ) -> Result<Found, ApiError> {
+    ) -> Result<PartialResult, ApiError> {
         let cache = || self.inner.cache.lock();
         {
             let mut cache = cache();
@@ -120,7 +121,7 @@ impl Cloud {
         }
         let found = archived(lake, manifest, asked, tenant).await;
         let found = found.map_err(|error| ApiError::Failed(format!("the archive cannot be read: {error}")))?;
-        if matches!(&found, Found::Steps(steps) if steps.len() <= STEPS_MAX) {
+        if matches!(&found, PartialResult::Steps(steps) if steps.len() <= STEPS_MAX) {
             let mut cache = cache();
             if cache.manifest == manifest.number {
                 cache.answers.push((Query { meter: Meter::default(), ..asked.clone() }, found.clone()));
@@ -134,14 +135,14 @@ impl Cloud {
     }
 }
 
-async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: String) -> Result<Found, LakeError> {
+async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: String) -> Result<PartialResult, LakeError> {
     let (device, metric) = (asked.device_id.clone(), asked.metric.clone());
     let series = Series { tenant: Some(tenant), device, metric, start: asked.start, end: asked.end };
     if asked.aggregate.is_none() {
         let bytes_max = asked.page_bytes.unwrap_or(usize::MAX);
         let page = lake.page(manifest, &series, asked.limit.saturating_add(1), bytes_max).await?;
         let points = page.points.iter().map(|(time, cell)| (time.0, query::json_of(cell.as_value()))).collect();
-        return Ok(Found::of_points(vec![points], page.next.map(|next| next.0)));
+        return Ok(PartialResult::of_points(vec![points], page.next.map(|next| next.0)));
     }
     let length = query::step_length(asked);
     let mut steps: BTreeMap<i64, Step> = BTreeMap::new();
@@ -154,7 +155,7 @@ async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: Strin
     if asked.step.is_none() {
         let found = lake.aggregate(manifest, &series, None, 1).await?;
         found.steps.iter().for_each(|(_, partial)| take(number, partial));
-        return Ok(Found::Steps(steps));
+        return Ok(PartialResult::Steps(steps));
     }
     // Steps are aligned to the epoch. A partial first step is queried separately.
     let aligned = if asked.start.0.rem_euclid(length) == 0 {
@@ -174,7 +175,7 @@ async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: Strin
             lake.aggregate(manifest, &rest, Some(Span(length)), query::steps_max(asked).saturating_add(1)).await?;
         found.steps.iter().for_each(|(start, partial)| take(start.0.div_euclid(length), partial));
     }
-    Ok(Found::Steps(steps))
+    Ok(PartialResult::Steps(steps))
 }
 
 fn step_of(partial: &Partial) -> Option<Step> {

@@ -28,7 +28,7 @@ use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, Retention, Ta
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
-use crate::{Inner, JournalLine, archive::Archivable, causal_order, summaries};
+use crate::{Inner, JournalBalance, archive::Archivable, causal_order, summaries};
 
 /// The row of the account in the replica's [`Table::Meta`].
 pub const ACCOUNT: &[u8] = b"cloud/account";
@@ -46,7 +46,7 @@ pub(super) enum SiteMsg {
     /// The journals with results that can be applied.
     ToApply(oneshot::Sender<causal_order::Due>),
     Applied(JournalId, Applied),
-    Lines(oneshot::Sender<Vec<JournalLine>>),
+    Lines(oneshot::Sender<Vec<JournalBalance>>),
     ToArchive(oneshot::Sender<Vec<Archivable>>),
     /// The archive has all events of a journal up to this record.
     Archived(JournalId, Seq),
@@ -425,7 +425,7 @@ impl State {
         }
     }
 
-    fn lines(&self) -> Vec<JournalLine> {
+    fn lines(&self) -> Vec<JournalBalance> {
         let line = |(journal_id, entry): (&JournalId, &Entry)| {
             let class = |class: &millpond_store::ClassUsage| {
                 class.records + class.dropped.iter().map(|dropped| dropped.records).sum::<u64>()
@@ -433,7 +433,7 @@ impl State {
             let delivered = entry.usage.classes.iter().map(class).sum();
             let (account, by) = (entry.intake.account().clone(), entry.intake.delivered_by());
             let (line, applied) = (account.line(entry.intake.covered(), delivered), account.applied.0);
-            JournalLine { journal_id: *journal_id, account, line, by, applied }
+            JournalBalance { journal_id: *journal_id, account, line, by, applied }
         };
         self.journals.iter().map(line).collect()
     }

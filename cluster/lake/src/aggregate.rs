@@ -17,7 +17,7 @@ use crate::{
     manifest::{File, Manifest},
     partial::Partial,
     points::{read_ahead, read_days},
-    series::{Found, Series, groups_of, times_of},
+    series::{DeviceRows, Series, groups_of, times_of},
     shape::{METRICS, QUALITY, quality_text},
 };
 
@@ -231,7 +231,13 @@ fn known_hours(
     needed
 }
 
-fn count(mut found: Found, bad: &[bool], grid: Grid, limit: usize, steps: &mut BTreeMap<u64, Partial>) -> Result<()> {
+fn count(
+    mut found: DeviceRows,
+    bad: &[bool],
+    grid: Grid,
+    limit: usize,
+    steps: &mut BTreeMap<u64, Partial>,
+) -> Result<()> {
     let path = found.values.path().to_owned();
     found.values.skip(found.inside.start)?;
     let (cells, levels) = found.values.read(found.inside.len())?;

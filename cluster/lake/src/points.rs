@@ -12,7 +12,7 @@ use crate::{
     error::{LakeError, Result},
     lake::Lake,
     manifest::{File, Manifest},
-    series::{Found, Series, groups_of, times_of},
+    series::{DeviceRows, Series, groups_of, times_of},
     shape::METRICS,
 };
 
@@ -191,7 +191,7 @@ fn bytes_of(cell: &Cell) -> usize {
 }
 
 /// Adds the first values of a column, which are in order of time, to none.
-fn gather(mut found: Found, value_type: ValueType, mut first: Earliest) -> Result<Earliest> {
+fn gather(mut found: DeviceRows, value_type: ValueType, mut first: Earliest) -> Result<Earliest> {
     let path: Arc<str> = found.values.path().into();
     found.values.skip(found.inside.start)?;
     let mut bytes = 0;

@@ -49,7 +49,7 @@ impl Series {
 }
 
 /// Consecutive rows of the device in a row group, with their times and one column of values.
-pub(crate) struct Found {
+pub(crate) struct DeviceRows {
     pub times: Vec<i64>,
     pub seqs: Vec<Option<u64>>,
     pub column: usize,
@@ -84,7 +84,7 @@ impl Lake {
         rows: Range<usize>,
         series: &Series,
         wants_seqs: bool,
-    ) -> Result<Vec<Found>> {
+    ) -> Result<Vec<DeviceRows>> {
         let columns = footer.columns_of(&series.metric);
         let mut found = Vec::new();
         if columns.is_empty() || rows.is_empty() {
@@ -108,7 +108,7 @@ impl Lake {
             times.partition_point(|time| *time < series.start.0)..times.partition_point(|time| *time < series.end.0);
         for (column, values) in columns.iter().zip(chunks) {
             let (times, seqs) = (times.clone(), seqs.clone());
-            found.push(Found { times, seqs, column: *column, values, inside: inside.clone() });
+            found.push(DeviceRows { times, seqs, column: *column, values, inside: inside.clone() });
         }
         Ok(found)
     }

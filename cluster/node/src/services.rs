@@ -13,14 +13,14 @@ use async_trait::async_trait;
 use millpond_actors::{DataPlaneHandle, audit::Trail};
 use millpond_api::overview::{Activity, Health, StatusApi};
 use millpond_cloud::Cloud;
-use millpond_cluster::mesh::DataPlanePort;
+use millpond_cluster::mesh::MeshApi;
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
 use crate::backup::Backups;
 
 pub struct Combined {
     pub plane: DataPlaneHandle,
-    pub site: Option<Arc<DataPlanePort>>,
+    pub site: Option<Arc<MeshApi>>,
     pub cloud: Option<Cloud>,
 }
 

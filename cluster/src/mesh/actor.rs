@@ -25,9 +25,9 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{
     MeshError,
     alerts::Alerts,
+    api::Arriving,
     commands::PendingCommands,
     credentials::Credentials,
-    data_plane_port::Arriving,
     documents::PendingEdits,
     journal_writer::{JournalQueues, Then},
     links::Connections,

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::{
     MeshMsg,
     actor::Mesh,
-    data_plane_port::DataPlanePort,
+    api::MeshApi,
     journal_writer::{Job, Reply, Then},
     peer_requests::ask_json,
 };
@@ -36,7 +36,7 @@ impl PendingCommands {
 }
 
 #[async_trait]
-impl CommandApi for DataPlanePort {
+impl CommandApi for MeshApi {
     async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| mesh.send_command(&device, command, reply)).await

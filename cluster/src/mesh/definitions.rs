@@ -13,10 +13,10 @@ use millpond_proto::{
 };
 use millpond_query::ApiError;
 
-use super::{MeshMsg, actor::Mesh, data_plane_port::DataPlanePort, journal_writer::Reply};
+use super::{MeshMsg, actor::Mesh, api::MeshApi, journal_writer::Reply};
 
 #[async_trait]
-impl api::ConflictApi for DataPlanePort {
+impl api::ConflictApi for MeshApi {
     async fn conflicts(&self) -> Result<api::Conflicts, ApiError> {
         let all = |mesh: &Mesh| mesh.core.conflicts().iter().map(|conflict| mesh.conflict(conflict)).collect();
         self.call(move |mesh, reply| drop(reply.send(Ok(api::Conflicts { conflicts: all(mesh) })))).await
@@ -28,7 +28,7 @@ impl api::ConflictApi for DataPlanePort {
 }
 
 #[async_trait]
-impl api::DefinitionApi for DataPlanePort {
+impl api::DefinitionApi for MeshApi {
     async fn definitions(&self, kind: &str) -> Result<api::Definitions, ApiError> {
         let kind = kind.to_owned();
         self.call(move |mesh, reply| drop(reply.send(mesh.definitions(&kind)))).await

@@ -15,13 +15,13 @@ use serde_json::json;
 use super::{
     MeshMsg,
     actor::Mesh,
-    data_plane_port::DataPlanePort,
+    api::MeshApi,
     journal_writer::Reply,
     peer_requests::{ask_all, ask_json},
     survey::warning,
 };
 
-impl DataPlanePort {
+impl MeshApi {
     /// Deletes a device from the registry.
     pub async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
         let device = device.to_owned();
@@ -30,7 +30,7 @@ impl DataPlanePort {
 }
 
 #[async_trait]
-impl RegistryApi for DataPlanePort {
+impl RegistryApi for MeshApi {
     async fn register_device(&self, device: &str, mut fields: Fields) -> Result<Device, ApiError> {
         let device = device.to_owned();
         fields.remove(LOGIN);

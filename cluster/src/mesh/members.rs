@@ -10,11 +10,11 @@ use millpond_proto::{
 };
 use millpond_query::ApiError;
 
-use super::{actor::Mesh, data_plane_port::DataPlanePort};
+use super::{actor::Mesh, api::MeshApi};
 use crate::transport::Link;
 
 #[async_trait]
-impl MemberApi for DataPlanePort {
+impl MemberApi for MeshApi {
     async fn members(&self) -> Result<Members, ApiError> {
         self.call(|mesh, reply| drop(reply.send(Ok(mesh.members())))).await
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use millpond_core::time::{Span, Timestamp};
-use millpond_query::{ApiError, Found, Json, NEWEST_VALUES, Query, WHOLE_EVENTS};
+use millpond_query::{ApiError, Json, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS};
 use serde_json::json;
 
 /// The range in which the newest values are looked for.
@@ -14,9 +14,9 @@ const PAGE_EVENTS: usize = 4096;
 const PAGE_POINTS: usize = 32_768;
 
 /// The result that a newer peer would send. `ask` sends one request.
-pub(super) async fn search<F>(query: Query, now: Timestamp, ask: impl Fn(Query) -> F) -> Result<Found, ApiError>
+pub(super) async fn search<F>(query: Query, now: Timestamp, ask: impl Fn(Query) -> F) -> Result<PartialResult, ApiError>
 where
-    F: Future<Output = Result<Found, ApiError>>,
+    F: Future<Output = Result<PartialResult, ApiError>>,
 {
     if query.metric != NEWEST_VALUES {
         let is_paged = query.page_bytes.is_some() && query.aggregate.is_none();
@@ -39,12 +39,12 @@ where
     let event = |(metric, (time, value)): (String, (i64, Json))| {
         (time, json!({ "time_ns": time, "metrics": { metric: value } }))
     };
-    Ok(Found::Points(vec![newest.into_iter().map(event).collect()]))
+    Ok(PartialResult::Points(vec![newest.into_iter().map(event).collect()]))
 }
 
-async fn page<F>(query: Query, ask: &impl Fn(Query) -> F) -> Result<Found, ApiError>
+async fn page<F>(query: Query, ask: &impl Fn(Query) -> F) -> Result<PartialResult, ApiError>
 where
-    F: Future<Output = Result<Found, ApiError>>,
+    F: Future<Output = Result<PartialResult, ApiError>>,
 {
     let limit = if query.metric == WHOLE_EVENTS { PAGE_EVENTS } else { PAGE_POINTS };
     if query.limit <= limit {
@@ -58,5 +58,5 @@ where
     if next.is_some_and(|next| journals.iter().flatten().all(|(time, _)| *time >= next)) {
         return ask(query).await;
     }
-    Ok(Found::of_points(journals, next).with(coarse))
+    Ok(PartialResult::of_points(journals, next).with(coarse))
 }

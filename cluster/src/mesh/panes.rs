@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     actor::Mesh,
-    data_plane_port::DataPlanePort,
+    api::MeshApi,
     peer_requests::{ask_packed, respond_packed},
     query_plan::{CATCH_UP, TIMEOUT},
     survey::noun,
@@ -48,7 +48,7 @@ struct Compared {
     peers: Vec<Link>,
 }
 
-impl DataPlanePort {
+impl MeshApi {
     pub async fn list_panes(&self, spec: WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         let start = asked.start.unwrap_or(Timestamp::MIN);
         let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, start).await?;

@@ -18,7 +18,7 @@ use millpond_query::{ApiError, Json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::oneshot;
 
-use super::{actor::Mesh, data_plane_port, journal_writer, panes, query_plan, survey};
+use super::{actor::Mesh, api as data_plane_port, journal_writer, panes, query_plan, survey};
 use crate::{
     lineage,
     transport::{Link, Replies},

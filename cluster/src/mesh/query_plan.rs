@@ -19,7 +19,7 @@ use millpond_proto::{
     wire::Reply,
 };
 use millpond_query::{
-    self as query, ApiError, Found, Journal, MetricUnits, Query,
+    self as query, ApiError, Journal, MetricUnits, PartialResult, Query,
     budget::UNKNOWN,
     warnings::{Missing, Warnings},
 };
@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     actor::Mesh,
-    data_plane_port::DataPlanePort,
+    api::MeshApi,
     outdated,
     peer_requests::{ask_packed, concurrently, respond_packed},
 };
@@ -62,12 +62,12 @@ enum Place {
     Nowhere,
 }
 
-impl DataPlanePort {
+impl MeshApi {
     /// Searches until each read of a plan has succeeded. A read that fails is replaced by other copies.
-    pub async fn search_site(&self, query: &Query) -> Result<(Found, Warnings), ApiError> {
+    pub async fn search_site(&self, query: &Query) -> Result<(PartialResult, Warnings), ApiError> {
         let mut all = query::find(&[], query)?;
         let (mut failed, mut silent) = (BTreeSet::new(), BTreeSet::new());
-        let (mut found, mut own_error) = (BTreeMap::<Read, Found>::new(), None);
+        let (mut found, mut own_error) = (BTreeMap::<Read, PartialResult>::new(), None);
         let (mut first_seen, mut waited) = (BTreeMap::new(), Span::ZERO);
         loop {
             let mut survey = self.survey(&failed, &mut silent).await?;
@@ -108,7 +108,7 @@ impl DataPlanePort {
             });
             for (read, result) in results.await {
                 match result {
-                    Ok(more) if query.many.is_some() && !matches!(more, Found::Rows(_)) => {
+                    Ok(more) if query.many.is_some() && !matches!(more, PartialResult::Rows(_)) => {
                         let error = "a node of the site has an older version, which only answers for single devices";
                         return Err(ApiError::Failed(error.into()));
                     }
@@ -141,7 +141,13 @@ fn parts_of(read: &Read) -> Vec<(Origin, Stores)> {
     vec![(read.store.origin, Stores::Only(read.store.founding))]
 }
 
-async fn carry_out(env: &Env, read: Read, place: Place, query: Query, is_outdated: bool) -> Result<Found, ApiError> {
+async fn carry_out(
+    env: &Env,
+    read: Read,
+    place: Place,
+    query: Query,
+    is_outdated: bool,
+) -> Result<PartialResult, ApiError> {
     match place {
         Place::Here(journals) => search(env, journals, &query).await,
         Place::Peer(link) if is_outdated => {
@@ -152,10 +158,10 @@ async fn carry_out(env: &Env, read: Read, place: Place, query: Query, is_outdate
     }
 }
 
-async fn ask(env: &Env, link: &Link, read: &Read, query: Query) -> Result<Found, ApiError> {
+async fn ask(env: &Env, link: &Link, read: &Read, query: Query) -> Result<PartialResult, ApiError> {
     let (meter, records) = (query.meter.clone(), read.records.clone());
     let body = record::encode(&Elsewhere { parts: parts_of(read), records, query, login: Some(meter.login()) });
-    let found: Found = ask_packed(env, link, TIMEOUT, QUERY, body.into()).await?;
+    let found: PartialResult = ask_packed(env, link, TIMEOUT, QUERY, body.into()).await?;
     meter.add(found.bytes())?;
     Ok(found)
 }

@@ -22,7 +22,7 @@ use millpond_store::{ReadError, Reader, RecordRef};
 
 use super::{
     actor::Mesh,
-    data_plane_port::DataPlanePort,
+    api::MeshApi,
     peer_requests::{ask, concurrently, respond},
 };
 use crate::transport::{Link, Replies};
@@ -34,7 +34,7 @@ const TIMEOUT: Span = Span::from_secs(4);
 /// How many records after a range of events are read, in steps, to see whether they are all results.
 const LOOKAHEAD: [u64; 3] = [8, 256, 8192];
 
-impl DataPlanePort {
+impl MeshApi {
     /// Asks all linked peers what they have, except for those in `silent`. Adds those that do not respond to it.
     pub(super) async fn survey(
         &self,

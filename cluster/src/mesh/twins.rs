@@ -23,7 +23,7 @@ use serde_json::json;
 
 use super::{
     actor::Mesh,
-    data_plane_port::DataPlanePort,
+    api::MeshApi,
     journal_writer::{Job, Reply, Then},
 };
 
@@ -42,7 +42,7 @@ pub(super) enum Part {
 pub(super) type TwinCharges = BTreeMap<(Part, String), Charge>;
 
 #[async_trait]
-impl api::TwinApi for DataPlanePort {
+impl api::TwinApi for MeshApi {
     async fn twin(&self, device: &str) -> Result<api::Twin, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| drop(reply.send(mesh.twin(&device)))).await

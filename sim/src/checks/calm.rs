@@ -12,11 +12,11 @@ pub const RECOVERY_NS: u64 = 60_000_000_000;
 
 /// Periods in which failures are excused: sorted and disjoint.
 #[derive(Debug)]
-pub struct Troubled(Vec<(u64, u64)>);
+pub struct FaultPeriods(Vec<(u64, u64)>);
 
-impl Troubled {
+impl FaultPeriods {
     /// The periods around faults, starts and, if `refusals` is set, refusals.
-    pub fn of(node: &NodeEvidence, evidence: &Evidence, refusals: bool) -> Troubled {
+    pub fn of(node: &NodeEvidence, evidence: &Evidence, refusals: bool) -> FaultPeriods {
         let restart = evidence.scenario.nodes.iter().find(|spec| spec.name == node.name);
         let restart = restart.map_or(0, |spec| spec.restart.0.max(0) as u64);
         // A fault of one node affects its whole site: peers wait for its replicas and take over its devices.
@@ -46,7 +46,7 @@ impl Troubled {
                 None => apart.push((from, to)),
             }
         }
-        Troubled(apart)
+        FaultPeriods(apart)
     }
 
     /// The period that contains `at`.

@@ -26,7 +26,7 @@ use millpond_store::Held;
 
 use self::lake::Archived;
 use super::{
-    Found,
+    JournalCounts,
     site::{Reading, Replica, Site, short},
     tally::{Findings, true_time},
 };
@@ -56,7 +56,7 @@ struct Delivered<'a> {
 }
 
 /// Checks the promises of cloud nodes about the sites that deliver to them.
-pub fn check(evidence: &Evidence, found: &mut Found) -> Vec<Broken> {
+pub fn check(evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
     let mut broken = Vec::new();
     for spec in evidence.scenario.nodes.iter().filter(|spec| spec.cloud) {
         let (Some(cloud), Some(own)) = (evidence.node(&spec.name), &spec.site) else { continue };
@@ -143,7 +143,7 @@ impl<'a> Delivered<'a> {
         Ok(Some(Delivered { cloud, name, site, copies, lake: lake.clone(), delivers, until }))
     }
 
-    fn check(&self, found: &mut Found) -> Vec<Broken> {
+    fn check(&self, found: &mut JournalCounts) -> Vec<Broken> {
         let mut broken = Vec::new();
         for promise in &self.site.evidence.scenario.promises {
             let mut said = Findings::new(*promise, &self.cloud.name);

@@ -1,7 +1,7 @@
 //! Sources poll whenever they can, and webhook sinks get every reading.
 
 use super::{
-    calm::{RECOVERY_NS, Troubled},
+    calm::{RECOVERY_NS, FaultPeriods},
     journal::{Journal, is_excused},
     tally::{Findings, Tally, at},
 };
@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub fn polls_continue(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) {
-    let (troubled, mut gaps) = (Troubled::of(node, evidence, true), Tally::default());
+    let (troubled, mut gaps) = (FaultPeriods::of(node, evidence, true), Tally::default());
     let is_failing = |time: Instant| {
         evidence.injections.iter().any(|injection| match &injection.fault {
             Fault::FailingReceiver { lasts, .. } => {

@@ -1,12 +1,12 @@
 //! Checks that enough happened for the run to be meaningful.
 
-use super::Found;
+use super::JournalCounts;
 use crate::{
     evidence::{Evidence, NodeEvidence},
     promise::Broken,
 };
 
-pub fn check(evidence: &Evidence, found: &Found) -> Vec<Broken> {
+pub fn check(evidence: &Evidence, found: &JournalCounts) -> Vec<Broken> {
     let expect = &evidence.scenario.expect;
     let disks = || evidence.nodes.iter().map(|node| &node.disk);
     let complete = evidence.witness.queries.iter().filter(|query| query.claims_all());

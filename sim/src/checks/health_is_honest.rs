@@ -4,7 +4,7 @@
 //! readings from such a period.
 
 use super::{
-    calm::{RECOVERY_NS, Troubled},
+    calm::{FaultPeriods, RECOVERY_NS},
     stays_bounded::metric,
     tally::{Findings, Tally, at, stamp},
 };
@@ -24,7 +24,7 @@ pub fn check(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
 }
 
 fn answers(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
-    let troubled = Troubled::of(node, evidence, false);
+    let troubled = FaultPeriods::of(node, evidence, false);
     let (mut silent, mut not_ready, mut ready) = (Tally::default(), Tally::default(), Tally::default());
     for probe in evidence.witness.probes.iter().filter(|probe| probe.node == node.name && probe.at <= evidence.ended.1)
     {
@@ -75,7 +75,7 @@ fn takes_nothing(evidence: &Evidence, node: &NodeEvidence, from: Instant, to: In
 }
 
 fn acknowledgements(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
-    let troubled = Troubled::of(node, evidence, true);
+    let troubled = FaultPeriods::of(node, evidence, true);
     let mut slow = Tally::default();
     for fleet in evidence.scenario.fleets.iter().filter(|fleet| fleet.node == node.name && is_punctual(fleet, evidence))
     {
@@ -122,7 +122,7 @@ fn devices_of<'a>(fleet: &FleetSpec, evidence: &'a Evidence) -> impl Iterator<It
 }
 
 /// For each fault period: when the last reading measured until its end was acknowledged.
-fn free_after(devices: &[&Device], troubled: &Troubled) -> Vec<Instant> {
+fn free_after(devices: &[&Device], troubled: &FaultPeriods) -> Vec<Instant> {
     let mut free = vec![Instant(0); troubled.len()];
     for sent in devices.iter().flat_map(|device| &device.readings) {
         if let Some(stretch) = troubled.at(sent.measured) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use millpond_core::window::{GroupBy, WindowKind, WindowSpec};
 
-use super::panes::Told;
+use super::panes::PaneAggregates;
 
 /// The geometry and rules of a window definition, in ns.
 #[derive(Clone, Copy, Debug)]
@@ -115,7 +115,7 @@ impl Acc {
     }
 
     /// Describes how a pane differs from the model.
-    pub fn differs(&self, told: &Told) -> Option<String> {
+    pub fn differs(&self, told: &PaneAggregates) -> Option<String> {
         if (told.count, told.skipped) != (self.count, self.skipped) {
             return Some(format!(
                 "it counts {} (+{}), not {} (+{})",

@@ -48,13 +48,13 @@ pub struct Row {
     pub open: bool,
     /// When the pane was published, by the node's clock. The node may then close windows of idle devices.
     pub said: Timestamp,
-    pub metrics: Box<[Told]>,
+    pub metrics: Box<[PaneAggregates]>,
     digest: u64,
 }
 
 /// A pane's aggregates for one metric.
 #[derive(Debug)]
-pub struct Told {
+pub struct PaneAggregates {
     pub name: u32,
     pub count: u64,
     pub skipped: u64,
@@ -144,9 +144,9 @@ impl Panes {
     }
 }
 
-pub(super) fn told(name: u32, metric: &PaneMetric) -> Told {
+pub(super) fn told(name: u32, metric: &PaneMetric) -> PaneAggregates {
     let PaneMetric { count, skipped, sum, min, max, mean, first, last, .. } = *metric;
-    Told { name, count, skipped, sum, min, max, mean, first, last }
+    PaneAggregates { name, count, skipped, sum, min, max, mean, first, last }
 }
 
 fn describe(pane: &Pane) -> String {

@@ -21,7 +21,7 @@ use millpond_core::{
 use super::{
     journal::Journal,
     model::{self, Key, Rules},
-    panes::{Late, Names, PaneId, Panes, Told, describe_id},
+    panes::{Late, Names, PaneAggregates, PaneId, Panes, describe_id},
     plan::{Plan, Seen, Types},
     tally::{Findings, Tally, stamp},
 };
@@ -428,7 +428,7 @@ fn add_to_group(
 }
 
 /// Describes how a pane differs from the model, with the metric's number. An open pane may lack events.
-pub(super) fn differs(model: &model::Window, said: &[Told], open: bool) -> Option<(u32, String)> {
+pub(super) fn differs(model: &model::Window, said: &[PaneAggregates], open: bool) -> Option<(u32, String)> {
     let own = |name: u32| model.metrics.iter().find(|(known, _)| *known == name).map(|(_, acc)| acc);
     for told in said {
         let Some(acc) = own(told.name) else { return Some((told.name, "no event has it".to_owned())) };

@@ -26,12 +26,12 @@ use millpond_core::{
 use millpond_store::{Held, Reader, ReplicaStore};
 
 pub(super) use self::{
-    book::{Book, Reading, Row, sequence_of},
+    book::{JournalIndex, Reading, Row, sequence_of},
     converges::is_settled,
     panes::{Name, describe, told_by, uncertain},
     twice::cut_off,
 };
-use super::{Found, tally::Findings};
+use super::{JournalCounts, tally::Findings};
 use crate::{
     evidence::{Destroyed, Evidence, JournalId, NodeEvidence},
     promise::{Broken, Promise},
@@ -43,9 +43,9 @@ pub(super) struct Site<'a> {
     pub members: Vec<Member<'a>>,
     pub destroyed: Vec<Destroyed<'a>>,
     /// Existing journals, with the index of the member that has each.
-    pub journals: BTreeMap<JournalId, (usize, Book)>,
+    pub journals: BTreeMap<JournalId, (usize, JournalIndex)>,
     /// Lost journals, as far as their replicas together cover them.
-    pub lost: BTreeMap<JournalId, Book>,
+    pub lost: BTreeMap<JournalId, JournalIndex>,
 }
 
 pub(super) struct Member<'a> {
@@ -59,11 +59,11 @@ pub(super) struct Member<'a> {
 pub(super) struct Replica {
     pub reader: Reader,
     pub held: Held,
-    pub book: Book,
+    pub book: JournalIndex,
 }
 
 /// Checks the joint promises of a site's nodes. Skips a site with an unreadable journal, which is already reported.
-pub fn check(name: &str, evidence: &Evidence, found: &mut Found) -> Vec<Broken> {
+pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
     let nodes: Vec<&NodeEvidence> = evidence.nodes.iter().filter(|node| evidence.site_of(node) == Some(name)).collect();
     let site = match Site::read(nodes, evidence) {
         Ok(Some(site)) => site,
@@ -99,6 +99,9 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut Found) -> Vec<Broken> 
             | Promise::CanaryFirst
             | Promise::MessagesArrive
             | Promise::CriticalInTime
+            | Promise::PollsContinue
+            | Promise::SinksGetAll
+            | Promise::FirmwareInWaves
             | Promise::ThinnedNotLost => {}
         }
         broken.extend(said.finish());
@@ -115,10 +118,10 @@ impl<'a> Site<'a> {
             Site { evidence, destroyed, members: Vec::new(), journals: BTreeMap::new(), lost: BTreeMap::new() };
         for (number, node) in nodes.into_iter().enumerate() {
             let Ok(reader) = node.reader() else { return Ok(None) };
-            for (incarnation, book) in Book::read(&reader, &evidence.witness)? {
+            for (incarnation, book) in JournalIndex::read(&reader, &evidence.witness)? {
                 site.journals.insert((node.journal_id.0, incarnation), (number, book));
             }
-            site.journals.entry(node.journal_id).or_insert_with(|| (number, Book::default()));
+            site.journals.entry(node.journal_id).or_insert_with(|| (number, JournalIndex::default()));
             let mut member = Member { node, reader, copies: BTreeMap::new(), unreadable: Vec::new() };
             for copy in &node.copies {
                 match &copy.replica {
@@ -154,7 +157,7 @@ impl<'a> Site<'a> {
     }
 
     /// Each journal once.
-    pub fn books(&self) -> impl Iterator<Item = (JournalId, &Book)> {
+    pub fn books(&self) -> impl Iterator<Item = (JournalId, &JournalIndex)> {
         let lost = self.lost.iter().map(|(journal_id, book)| (*journal_id, book));
         self.journals.iter().map(|(journal_id, (_, book))| (*journal_id, book)).chain(lost)
     }
@@ -199,7 +202,7 @@ impl<'a> Site<'a> {
 impl Replica {
     pub fn read(replica: &ReplicaStore, evidence: &Evidence) -> Result<Replica, String> {
         let (reader, held) = (replica.reader(), replica.held().clone());
-        let book = Book::of_copy(&reader, &evidence.witness)?;
+        let book = JournalIndex::of_copy(&reader, &evidence.witness)?;
         Ok(Replica { reader, held, book })
     }
 

@@ -39,7 +39,7 @@ pub enum Delivery {
 
 /// Applies `Mischief` to readings. None is lost: after all delays, each has been delivered at least once.
 #[derive(Debug)]
-pub struct Troublemaker {
+pub struct DeliveryFaults {
     knobs: Mischief,
     noise: Noise,
     /// Ends of the silences by device.
@@ -50,9 +50,9 @@ pub struct Troublemaker {
     taken: u64,
 }
 
-impl Troublemaker {
-    pub fn new(seed: u64, knobs: Mischief) -> Troublemaker {
-        Troublemaker {
+impl DeliveryFaults {
+    pub fn new(seed: u64, knobs: Mischief) -> DeliveryFaults {
+        DeliveryFaults {
             knobs,
             noise: Noise::new(seed, 2, 0),
             silent_until: BTreeMap::new(),

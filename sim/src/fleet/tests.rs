@@ -84,7 +84,7 @@ proptest! {
             malformed: 0.1,
         };
         let mut out = Vec::new();
-        Troublemaker::new(seed, knobs).pass(Timestamp::MAX, &mut sent, &mut out);
+        DeliveryFaults::new(seed, knobs).pass(Timestamp::MAX, &mut sent, &mut out);
         let mut seen: Vec<Reading> = out
             .into_iter()
             .filter_map(|delivery| match delivery {

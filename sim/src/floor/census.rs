@@ -7,7 +7,7 @@ use millpond_client::{
 use millpond_core::time::Span;
 use millpond_env::Env;
 
-use super::{Doors, Floor, true_time};
+use super::{Floor, NodeAddresses, true_time};
 use crate::{witness::Counted, world::core::Instant};
 
 /// Timestamps of devices lie within this many days of the run.
@@ -21,12 +21,12 @@ const METRICS: [&str; 2] = ["vibration", "power"];
 pub(super) async fn count(
     env: Env,
     floor: Floor,
-    (node, doors): (String, Doors),
+    (node, addresses): (String, NodeAddresses),
     at: Instant,
     tenant_of: impl Fn(&str, &str) -> Option<String> + Send,
 ) {
-    let url = format!("http://{}:{}", doors.host, doors.http);
-    let Ok(client) = HttpClient::new(env.clone(), &url, Some(&doors.token)) else { return };
+    let url = format!("http://{}:{}", addresses.host, addresses.http);
+    let Ok(client) = HttpClient::new(env.clone(), &url, Some(&addresses.token)) else { return };
     let start = env.wall().saturating_sub(AROUND).as_millis();
     env.sleep(Span(at.0.saturating_sub(true_time(&env).0) as i64)).await;
     let devices = floor.with_witness(|witness| {

@@ -9,7 +9,7 @@ use millpond_env::Env;
 use rand::RngExt;
 use serde_json::json;
 
-use super::{Doors, Floor, Queue};
+use super::{Floor, NodeAddresses, Queue};
 use crate::{scenario::Range, witness::Command};
 
 /// A request without a response in this time is not repeated.
@@ -21,14 +21,14 @@ pub(super) async fn command(
     floor: Floor,
     (fleet, every): (String, Range),
     line: Arc<Queue>,
-    doors: Vec<Doors>,
+    addresses: Vec<NodeAddresses>,
 ) {
     let mut rng = env.rng(&format!("commander/{fleet}"));
     loop {
         env.sleep(every.draw(&mut rng)).await;
-        let Some(costume) = line.costume.get().filter(|_| !floor.is_quiet()) else { return };
-        let device = costume.names[rng.random_range(0..costume.names.len())].to_string();
-        let Doors { host, http, token, .. } = &doors[rng.random_range(0..doors.len())];
+        let Some(profile) = line.profile.get().filter(|_| !floor.is_quiet()) else { return };
+        let device = profile.names[rng.random_range(0..profile.names.len())].to_string();
+        let NodeAddresses { host, http, token, .. } = &addresses[rng.random_range(0..addresses.len())];
         let Ok(client) = HttpClient::new(env.clone(), &format!("http://{host}:{http}"), Some(token)) else { return };
         let path = format!("/v1/devices/{device}/commands");
         let id = floor.with_witness(|witness| {

@@ -15,19 +15,19 @@ use millpond_core::{backoff::Backoff, time::Span};
 use millpond_env::{Env, StdRng};
 use rand::RngExt;
 
-use super::{Doors, Floor, Item, Queue, true_time};
+use super::{Floor, Item, NodeAddresses, Queue, true_time};
 use crate::scenario::{FleetSpec, Via};
 
 const RETRY: Backoff = Backoff { first: Span::from_millis(500), max: Span::from_secs(10) };
 /// Readings of one publish or request.
 const READINGS_MAX: usize = 500;
 
-pub(super) struct Line {
+pub(super) struct DeviceConnection {
     pub env: Env,
     pub floor: Floor,
     pub spec: FleetSpec,
     /// The first node to connect to, followed by the fallbacks. Never empty.
-    pub doors: Vec<Doors>,
+    pub addresses: Vec<NodeAddresses>,
     pub number: usize,
     pub queue: Arc<Queue>,
 }
@@ -35,7 +35,7 @@ pub(super) struct Line {
 /// Readings of one publish: numbers of devices, and their sequence numbers.
 type Content = Vec<(u32, u64)>;
 
-impl Line {
+impl DeviceConnection {
     pub async fn run(self) {
         match self.spec.via {
             Via::Mqtt => self.run_mqtt().await,
@@ -46,11 +46,11 @@ impl Line {
     async fn run_mqtt(self) {
         let mut rng = self.env.rng(&format!("line/{}/{}", self.spec.name, self.number));
         let options = Options {
-            host: self.doors[0].host.clone(),
-            port: self.doors[0].mqtt,
+            host: self.addresses[0].host.clone(),
+            port: self.addresses[0].mqtt,
             client_id: format!("{}-{}", self.spec.name, self.number),
             user: Some(crate::site::USER.to_owned()),
-            password: Some(self.doors[0].token.clone()),
+            password: Some(self.addresses[0].token.clone()),
             in_flight: self.spec.in_flight,
             ..Default::default()
         };
@@ -61,9 +61,9 @@ impl Line {
                 Err(_) => self.back_off(&mut failures, &mut rng).await,
             }
         };
-        if let Some(costume) = self.queue.costume.get().filter(|_| self.spec.commands_every.is_some()) {
+        if let Some(profile) = self.queue.profile.get().filter(|_| self.spec.commands_every.is_some()) {
             connection.session().subscribe(
-                &["twin/delta", "commands/+"].map(|topic| format!("devices/{}/{topic}", costume.names[self.number])),
+                &["twin/delta", "commands/+"].map(|topic| format!("devices/{}/{topic}", profile.names[self.number])),
             );
         }
         let mut flying: BTreeMap<u64, Content> = BTreeMap::new();
@@ -74,18 +74,18 @@ impl Line {
                 witness.reconnects += 1;
                 witness.refusals += u64::from(error.is_some() && !flying.is_empty());
                 // With only one node, it does not matter where they were sent.
-                for reading in flying.values().flatten().filter(|_| self.doors.len() > 1) {
-                    witness.stranded.entry(*reading).or_default().insert(self.doors[at].host.clone());
+                for reading in flying.values().flatten().filter(|_| self.addresses.len() > 1) {
+                    witness.stranded.entry(*reading).or_default().insert(self.addresses[at].host.clone());
                 }
             });
             let mut failures = 0;
             if self.spec.roams {
-                at = (at + 1) % self.doors.len();
-                connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
+                at = (at + 1) % self.addresses.len();
+                connection.turn_to(&self.addresses[at].host, self.addresses[at].mqtt);
             }
             while connection.reopen().await.is_err() {
-                at = (at + 1) % self.doors.len();
-                connection.turn_to(&self.doors[at].host, self.doors[at].mqtt);
+                at = (at + 1) % self.addresses.len();
+                connection.turn_to(&self.addresses[at].host, self.addresses[at].mqtt);
                 // After trying all nodes, wait before the next round.
                 if at == 0 {
                     self.back_off(&mut failures, &mut rng).await;
@@ -168,20 +168,20 @@ impl Line {
             Item::Malformed { topic, payload } => return Some((topic, payload.into(), Content::new())),
             Item::Reading { device, reading } => (device, reading),
         };
-        let costume = self.queue.costume.get()?;
+        let profile = self.queue.profile.get()?;
         let (mut text, mut content) = (String::with_capacity(256), vec![(device, first.seq)]);
         if self.spec.connections == 0 {
-            costume.write_json(false, &first, &mut text);
-            let name = &costume.names[first.machine as usize];
+            profile.write_json(false, &first, &mut text);
+            let name = &profile.names[first.machine as usize];
             return Some((format!("devices/{name}/telemetry"), text.into(), content));
         }
         text.push('[');
-        costume.write_json(true, &first, &mut text);
+        profile.write_json(true, &first, &mut text);
         while content.len() < READINGS_MAX
             && let Some(Item::Reading { device, reading }) = pop_if(&mut waiting, Item::is_reading)
         {
             text.push(',');
-            costume.write_json(true, &reading, &mut text);
+            profile.write_json(true, &reading, &mut text);
             content.push((device, reading.seq));
         }
         text.push(']');
@@ -190,8 +190,8 @@ impl Line {
 
     async fn run_http(self) {
         let mut rng = self.env.rng(&format!("line/{}/{}", self.spec.name, self.number));
-        let url = format!("http://{}:{}", self.doors[0].host, self.doors[0].http);
-        let Ok(client) = HttpClient::new(self.env.clone(), &url, Some(&self.doors[0].token)) else { return };
+        let url = format!("http://{}:{}", self.addresses[0].host, self.addresses[0].http);
+        let Ok(client) = HttpClient::new(self.env.clone(), &url, Some(&self.addresses[0].token)) else { return };
         loop {
             self.queue.more.notified().await;
             if self.spec.gather.0 > 0 {
@@ -246,7 +246,7 @@ impl Line {
 
     /// JSON lines. A malformed payload is sent separately.
     fn next_body(&self) -> Option<(Bytes, Content)> {
-        let costume = self.queue.costume.get()?;
+        let profile = self.queue.profile.get()?;
         let mut waiting = self.queue.lock();
         let (mut text, mut content) = (String::new(), Content::new());
         while content.len() < READINGS_MAX
@@ -255,7 +255,7 @@ impl Line {
             match item {
                 Item::Malformed { payload, .. } => return Some((payload.into(), content)),
                 Item::Reading { device, reading } => {
-                    costume.write_json(true, &reading, &mut text);
+                    profile.write_json(true, &reading, &mut text);
                     text.push('\n');
                     content.push((device, reading.seq));
                 }

@@ -7,7 +7,7 @@ use millpond_env::{Env, StdRng};
 use rand::RngExt;
 use serde_json::json;
 
-use super::{Doors, Floor, true_time};
+use super::{Floor, NodeAddresses, true_time};
 use crate::{
     scenario::{OperatorSpec, What},
     witness::{Change, Sent},
@@ -16,12 +16,14 @@ use crate::{
 /// After this timeout, the operator continues with the next change.
 const TIMEOUT: Span = Span::from_secs(5);
 
-pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, doors: Vec<Doors>) {
+pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, addresses: Vec<NodeAddresses>) {
     let mut rng = env.rng(&format!("operator/{}", spec.name));
-    let client = |doors: &Doors| {
-        HttpClient::new(env.clone(), &format!("http://{}:{}", doors.host, doors.http), Some(&doors.token)).ok()
+    let client = |addresses: &NodeAddresses| {
+        HttpClient::new(env.clone(), &format!("http://{}:{}", addresses.host, addresses.http), Some(&addresses.token))
+            .ok()
     };
-    let clients: Vec<_> = doors.iter().filter_map(|doors| Some((doors.host.clone(), client(doors)?))).collect();
+    let clients: Vec<_> =
+        addresses.iter().filter_map(|addresses| Some((addresses.host.clone(), client(addresses)?))).collect();
     while !clients.is_empty() {
         env.sleep(spec.every.draw(&mut rng)).await;
         if floor.is_quiet() {

@@ -4,11 +4,12 @@ use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_core::time::Span;
 use millpond_env::Env;
 
-use super::{Doors, Floor, true_time};
+use super::{Floor, NodeAddresses, true_time};
 use crate::witness::{Answer, Probe};
 
-pub(super) async fn ask(env: Env, floor: Floor, node: String, doors: Doors, every: Span) {
-    let Ok(client) = HttpClient::new(env.clone(), &format!("http://{}:{}", doors.host, doors.http), None) else {
+pub(super) async fn ask(env: Env, floor: Floor, node: String, addresses: NodeAddresses, every: Span) {
+    let Ok(client) = HttpClient::new(env.clone(), &format!("http://{}:{}", addresses.host, addresses.http), None)
+    else {
         return;
     };
     loop {

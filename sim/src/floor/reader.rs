@@ -7,17 +7,24 @@ use millpond_env::Env;
 use millpond_query::warnings::Warnings;
 use rand::RngExt;
 
-use super::{Doors, Floor, true_time};
+use super::{Floor, NodeAddresses, true_time};
 use crate::{scenario::Range, witness::Queried};
 
 /// From before the first reading until long after the last one.
 const ALL: &str = "start=2000-01-01T00:00:00Z&end=2200-01-01T00:00:00Z&limit=500000";
 
 /// `site` has the names of the nodes whose devices are queried.
-pub(super) async fn read(env: Env, floor: Floor, name: String, doors: Doors, site: BTreeSet<String>, every: Range) {
+pub(super) async fn read(
+    env: Env,
+    floor: Floor,
+    name: String,
+    addresses: NodeAddresses,
+    site: BTreeSet<String>,
+    every: Range,
+) {
     let mut rng = env.rng(&name);
-    let url = format!("http://{}:{}", doors.host, doors.http);
-    let Ok(client) = HttpClient::new(env.clone(), &url, Some(&doors.token)) else { return };
+    let url = format!("http://{}:{}", addresses.host, addresses.http);
+    let Ok(client) = HttpClient::new(env.clone(), &url, Some(&addresses.token)) else { return };
     loop {
         env.sleep(every.draw(&mut rng)).await;
         let chosen = floor.with_witness(|witness| {
@@ -31,7 +38,7 @@ pub(super) async fn read(env: Env, floor: Floor, name: String, doors: Doors, sit
         if floor.is_closed() {
             return;
         }
-        let (node, answered) = (doors.host.clone(), true_time(&env));
+        let (node, answered) = (addresses.host.clone(), true_time(&env));
         let mut query = Queried { node, device, asked, answered, readings: None, warnings: Vec::new() };
         if let Ok(response) = response {
             let events = response["points"].as_array().into_iter().flatten();

@@ -6,21 +6,21 @@ use millpond_core::time::Span;
 use millpond_env::Env;
 use serde_json::{Value as Json, json};
 
-use super::{Doors, Floor, true_time};
+use super::{Floor, NodeAddresses, true_time};
 use crate::{scenario::RolloutSpec, world::core::Instant};
 
 const TIMEOUT: Span = Span::from_secs(20);
 /// The pause before a retry, because the cloud may be unreachable.
 const AGAIN: Span = Span::from_secs(2);
 
-pub(super) fn client(env: &Env, doors: &Doors) -> Option<HttpClient> {
-    HttpClient::new(env.clone(), &format!("http://{}:{}", doors.host, doors.http), Some(&doors.token)).ok()
+pub(super) fn client(env: &Env, addresses: &NodeAddresses) -> Option<HttpClient> {
+    HttpClient::new(env.clone(), &format!("http://{}:{}", addresses.host, addresses.http), Some(&addresses.token)).ok()
 }
 
 /// `number` is that of the rollout in the scenario.
-pub(super) async fn roll_out(env: Env, floor: Floor, number: usize, spec: RolloutSpec, doors: Doors) {
+pub(super) async fn roll_out(env: Env, floor: Floor, number: usize, spec: RolloutSpec, addresses: NodeAddresses) {
     let at = spec.at.draw(&mut env.rng(&format!("rollout/{number}")));
-    let Some(client) = client(&env, &doors) else { return };
+    let Some(client) = client(&env, &addresses) else { return };
     env.sleep(at).await;
     let texts: Vec<Json> =
         spec.rules.iter().map(|(name, text)| json!({ "kind": "rules", "name": name, "text": text })).collect();
@@ -46,8 +46,14 @@ pub(super) async fn roll_out(env: Env, floor: Floor, number: usize, spec: Rollou
 }
 
 /// Queries a node once, shortly before the end: a cloud node for its rollouts, any other for its rules.
-pub(super) async fn look(env: Env, floor: Floor, (node, doors): (String, Doors), is_cloud: bool, at: Instant) {
-    let Some(client) = client(&env, &doors) else { return };
+pub(super) async fn look(
+    env: Env,
+    floor: Floor,
+    (node, addresses): (String, NodeAddresses),
+    is_cloud: bool,
+    at: Instant,
+) {
+    let Some(client) = client(&env, &addresses) else { return };
     env.sleep(Span(at.0.saturating_sub(true_time(&env).0) as i64)).await;
     let path = if is_cloud { "/v1/cloud/rollouts" } else { "/v1/site/texts/rules" };
     let answer = match env.timeout(TIMEOUT, client.get(path)).await {

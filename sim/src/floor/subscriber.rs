@@ -7,7 +7,7 @@ use millpond_core::time::Span;
 use millpond_env::Env;
 use rand::RngExt;
 
-use super::{Doors, Floor, true_time};
+use super::{Floor, NodeAddresses, true_time};
 use crate::{
     scenario::SubscriberSpec,
     site::USER,
@@ -24,10 +24,10 @@ struct Chatting {
     floor: Floor,
     number: usize,
     spec: SubscriberSpec,
-    doors: Doors,
+    addresses: NodeAddresses,
 }
 
-pub(super) fn start(env: &Env, floor: &Floor, spec: &SubscriberSpec, doors: &Doors) {
+pub(super) fn start(env: &Env, floor: &Floor, spec: &SubscriberSpec, addresses: &NodeAddresses) {
     let subscriber = Subscriber { since: Sent::NEVER, received: BTreeSet::new() };
     let subscribers = vec![subscriber; spec.count as usize];
     let number = floor.with_witness(|witness| {
@@ -35,7 +35,7 @@ pub(super) fn start(env: &Env, floor: &Floor, spec: &SubscriberSpec, doors: &Doo
         witness.chats.len() - 1
     });
     let chatting =
-        Chatting { env: env.clone(), floor: floor.clone(), number, spec: spec.clone(), doors: doors.clone() };
+        Chatting { env: env.clone(), floor: floor.clone(), number, spec: spec.clone(), addresses: addresses.clone() };
     env.spawn(chatting.clone().publish());
     (0..spec.count as usize).for_each(|at| env.spawn(chatting.clone().subscribe(at)));
 }
@@ -43,11 +43,11 @@ pub(super) fn start(env: &Env, floor: &Floor, spec: &SubscriberSpec, doors: &Doo
 impl Chatting {
     fn options(&self, name: &str, keep_session: bool) -> Options {
         Options {
-            host: self.doors.host.clone(),
-            port: self.doors.mqtt,
+            host: self.addresses.host.clone(),
+            port: self.addresses.mqtt,
             client_id: format!("{name}-of-{}", self.number),
             user: Some(USER.to_owned()),
-            password: Some(self.doors.token.clone()),
+            password: Some(self.addresses.token.clone()),
             in_flight: 64,
             keep_session,
             ..Default::default()

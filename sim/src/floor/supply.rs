@@ -7,9 +7,9 @@ use millpond_env::Env;
 use millpond_node::config::Config;
 use rand::RngExt;
 
-use super::{Controls, Floor, Item, Queue, costume::Costume};
+use super::{Controls, Floor, Item, Queue, profile::DeviceProfile};
 use crate::{
-    fleet::{Clocks, Delivery, FaultKind, Fleet, FleetSpec as Machines, Mischief, PlannedFault, Troublemaker},
+    fleet::{Clocks, Delivery, DeliveryFaults, FaultKind, Fleet, FleetSpec as Machines, Mischief, PlannedFault},
     scenario::FleetSpec,
     witness::Sent,
     world::{clock::EPOCH, core::Instant},
@@ -30,20 +30,20 @@ pub(super) async fn supply(
     let seed = seed ^ millpond_core::ids::device_hash(&spec.name);
     let start = env.wall();
     let mut fleet = Fleet::new(seed, machines(&spec, start));
-    let costume = Costume::new(&spec, &config, fleet.machines().map(|(name, _, _)| name.into()).collect());
-    let costume = Arc::new(costume);
+    let profile = DeviceProfile::new(&spec, &config, fleet.machines().map(|(name, _, _)| name.into()).collect());
+    let profile = Arc::new(profile);
     for queue in queues {
-        let _ = queue.costume.set(costume.clone());
+        let _ = queue.profile.set(profile.clone());
     }
     let add = |name: &Arc<str>| floor.with_witness(|witness| witness.add(name, &spec.node, &spec.name));
-    let devices: Vec<u32> = costume.names.iter().map(add).collect();
-    let mut trouble = Troublemaker::new(seed, mischief(&spec));
+    let devices: Vec<u32> = profile.names.iter().map(add).collect();
+    let mut trouble = DeliveryFaults::new(seed, mischief(&spec));
     let mut rng = env.rng(&format!("future/{}", spec.name));
     // A gateway that collects readings need not wake up for each one.
     let pause_min = Span((spec.gather.0 / 8).max(1));
     let (mut readings, mut deliveries, mut held) = (Vec::new(), Vec::new(), Vec::new());
     loop {
-        let super::Mood { silenced: share, stopped: stop } = controls.mood();
+        let super::FleetState { silenced: share, stopped: stop } = controls.state();
         let now = env.wall();
         let full = queues.iter().any(|queue| queue.lock().len() >= spec.keep as usize);
         if !stop && !full {
@@ -57,7 +57,7 @@ pub(super) async fn supply(
                 stamp: reading.ts,
                 measured: Instant(reading.at.since(EPOCH).0.max(0) as u64),
                 acked: Sent::NEVER,
-                digest: costume.digest(reading),
+                digest: profile.digest(reading),
             };
             floor.with_witness(|witness| witness.measured(devices[reading.machine as usize], reading.seq, sent));
         }
@@ -70,7 +70,7 @@ pub(super) async fn supply(
             if silent(&delivery) {
                 held.push(delivery);
             } else {
-                hand_over(delivery, &fleet, &costume, &devices, queues);
+                hand_over(delivery, &fleet, &profile, &devices, queues);
             }
         }
         let next =
@@ -96,7 +96,7 @@ fn machine_of(delivery: &Delivery) -> Option<u32> {
     }
 }
 
-fn hand_over(delivery: Delivery, fleet: &Fleet, costume: &Costume, devices: &[u32], queues: &[Arc<Queue>]) {
+fn hand_over(delivery: Delivery, fleet: &Fleet, profile: &DeviceProfile, devices: &[u32], queues: &[Arc<Queue>]) {
     let (machine, item) = match delivery {
         Delivery::Reading(reading) => {
             let at = reading.machine as usize;
@@ -104,7 +104,7 @@ fn hand_over(delivery: Delivery, fleet: &Fleet, costume: &Costume, devices: &[u3
         }
         Delivery::Malformed { device, payload } => {
             let at = fleet.machines().position(|(name, _, _)| *name == *device).unwrap_or(0);
-            (at, Item::Malformed { topic: format!("devices/{}/telemetry", costume.names[at]), payload })
+            (at, Item::Malformed { topic: format!("devices/{}/telemetry", profile.names[at]), payload })
         }
     };
     let queue = &queues[machine % queues.len()];

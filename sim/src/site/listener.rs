@@ -8,11 +8,11 @@ use millpond_core::{record::RecordKind, window::decode_panes};
 use millpond_proto::{replication::JournalId, wire::Record};
 use parking_lot::Mutex;
 
-use crate::evidence::{Given, GivenRecord};
+use crate::evidence::{PublishedRecord, PublishedResults};
 
 /// The published results, across restarts.
 #[derive(Clone, Default)]
-pub struct Listener(Arc<Mutex<Vec<Given>>>);
+pub struct Listener(Arc<Mutex<Vec<PublishedResults>>>);
 
 impl Listener {
     /// A consumer for one process. `boot` counts the node's boots and lost disks.
@@ -20,22 +20,23 @@ impl Listener {
         Arc::new(OfBoot { boot, given: self.0.clone() })
     }
 
-    pub fn take(&self) -> Vec<Given> {
+    pub fn take(&self) -> Vec<PublishedResults> {
         std::mem::take(&mut self.0.lock())
     }
 }
 
 struct OfBoot {
     boot: (u32, u32),
-    given: Arc<Mutex<Vec<Given>>>,
+    given: Arc<Mutex<Vec<PublishedResults>>>,
 }
 
 #[async_trait]
 impl Consumer for OfBoot {
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
-        let records = records.iter().map(|record| GivenRecord { seq: record.seq.0, of: lives_of(record) }).collect();
+        let records =
+            records.iter().map(|record| PublishedRecord { seq: record.seq.0, of: lives_of(record) }).collect();
         let journal_id = (journal_id.origin, journal_id.incarnation);
-        let given = Given { boot: self.boot, site: site.to_owned(), journal_id, records };
+        let given = PublishedResults { boot: self.boot, site: site.to_owned(), journal_id, records };
         self.given.lock().push(given);
     }
 }

@@ -146,7 +146,7 @@ when = { type = "threshold", metric = "temperature", op = ">", value = 80 }
 "#;
 
 /// A mill of two nodes and a bakery of one. North and the bakery's oven share and fetch all records of the presses.
-struct Country {
+struct TwoSites {
     world: World,
     nodes: Vec<Node>,
     outside: HostId,
@@ -158,8 +158,8 @@ fn host(name: &str, number: u8, disk: Option<DiskSpec>) -> HostSpec {
     HostSpec { name: name.to_owned(), address, clock_offset: Span::ZERO, clock_ppm: 0.0, disk }
 }
 
-impl Country {
-    fn new() -> Country {
+impl TwoSites {
+    fn new() -> TwoSites {
         let mut world = World::new(1, 0.0);
         world.network().set_default(LinkSpec { latency: (Span(150_000), Span(900_000)), ..LinkSpec::default() });
         let outside = world.add(host("outside", 1, None));
@@ -177,7 +177,7 @@ impl Country {
             config.site.seeds =
                 if name == "oven" { Vec::new() } else { vec!["north:7800".into(), "south:7800".into()] };
             let mut node = Node::new(name.to_owned(), id, config, 2, Span::from_secs(1), TOKEN);
-            node.papers = Some(if name == "oven" { bakery.papers(name) } else { mill.papers(name) });
+            node.credentials = Some(if name == "oven" { bakery.credentials(name) } else { mill.credentials(name) });
             match name {
                 "north" => node.trusts = vec![bakery.trusted(terms(), vec!["oven:7800".to_owned()])],
                 "oven" => node.trusts = vec![mill.trusted(terms(), vec!["north:7800".to_owned()])],
@@ -187,7 +187,7 @@ impl Country {
         }
         let env = world.boot(outside);
         nodes.iter_mut().for_each(|node| node.start(&mut world));
-        let mut country = Country { world, nodes, outside, env };
+        let mut country = TwoSites { world, nodes, outside, env };
         country.run(Span::from_secs(10));
         assert!(country.nodes.iter().all(|node| node.phase() == Phase::Up));
         country
@@ -247,7 +247,7 @@ fn list<'a>(answer: &'a Value, key: &str) -> Vec<&'a Value> {
 
 #[test]
 fn devices_of_two_sites_with_one_name_are_told_apart() {
-    let mut country = Country::new();
+    let mut country = TwoSites::new();
     country.publish("north", "press-1", 100.0);
     country.publish("south", "press-2", 70.0);
     country.publish("north", "saw-1", 200.0);

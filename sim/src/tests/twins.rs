@@ -30,7 +30,7 @@ const TOKEN: &str = "token";
 const BOXES: [&str; 3] = ["north", "south", "west"];
 
 /// Three nodes, and a client host for an operator and a device.
-struct Town {
+struct TestSite {
     world: World,
     nodes: Vec<Node>,
     outside: HostId,
@@ -42,8 +42,8 @@ fn host(name: &str, number: u8, disk: Option<DiskSpec>) -> HostSpec {
     HostSpec { name: name.to_owned(), address, clock_offset: Span::ZERO, clock_ppm: 0.0, disk }
 }
 
-impl Town {
-    fn new(seed: u64) -> Town {
+impl TestSite {
+    fn new(seed: u64) -> TestSite {
         let mut world = World::new(seed, 0.0);
         world.network().set_default(LinkSpec { latency: (Span(150_000), Span(900_000)), ..LinkSpec::default() });
         let outside = world.add(host("outside", 1, None));
@@ -55,12 +55,12 @@ impl Town {
             config.node.name = (*name).to_owned();
             config.site.seeds = BOXES.iter().filter(|mate| *mate != name).map(|mate| format!("{mate}:7800")).collect();
             let mut node = Node::new((*name).to_owned(), id, config, 2, Span::from_secs(1), TOKEN);
-            node.papers = Some(authority.papers(name));
+            node.credentials = Some(authority.credentials(name));
             nodes.push(node);
         }
         let env = world.boot(outside);
         nodes.iter_mut().for_each(|node| node.start(&mut world));
-        let mut town = Town { world, nodes, outside, env };
+        let mut town = TestSite { world, nodes, outside, env };
         town.run(Span::from_secs(10));
         assert!(town.nodes.iter().all(|node| node.phase() == Phase::Up));
         town
@@ -152,7 +152,7 @@ async fn device(env: Env, node: &str, name: &str, heard: Arc<Mutex<Vec<(String, 
 
 #[test]
 fn three_boxes_share_a_twin() {
-    let mut town = Town::new(1);
+    let mut town = TestSite::new(1);
     let heard = Arc::new(Mutex::new(Vec::new()));
     let (env, seen) = (town.env.clone(), heard.clone());
     town.world.enter(town.outside, || env.clone().spawn(async move { device(env, "north", "press", seen).await }));
@@ -207,7 +207,7 @@ fn three_boxes_share_a_twin() {
 
 #[test]
 fn a_change_is_made_a_quarter_of_a_second_after_its_edit_whenever_that_is() {
-    let mut town = Town::new(4);
+    let mut town = TestSite::new(4);
     for speed in 0..10 {
         let asked = town.world.now();
         let edit = json!({ "speed": speed });
@@ -221,9 +221,9 @@ fn a_change_is_made_a_quarter_of_a_second_after_its_edit_whenever_that_is() {
 
 #[test]
 fn a_command_waits_for_its_device_and_follows_it() {
-    let mut town = Town::new(3);
+    let mut town = TestSite::new(3);
     town.ask("north", "PUT", "/v1/devices/press", Some(json!({"type": "press"}))).expect("registered");
-    let give = |town: &mut Town, id: &str, deadline_s: f64| {
+    let give = |town: &mut TestSite, id: &str, deadline_s: f64| {
         let command = json!({"id": id, "name": "stop", "deadline_s": deadline_s});
         town.ask("north", "POST", "/v1/devices/press/commands", Some(command)).expect("accepted")
     };
@@ -250,7 +250,7 @@ fn a_command_waits_for_its_device_and_follows_it() {
 /// One node is cut off. A device is deleted at another node, and much later changed at the isolated one. Returns
 /// whether the device stays deleted everywhere.
 fn absence(seed: u64) -> bool {
-    let mut town = Town::new(seed);
+    let mut town = TestSite::new(seed);
     town.ask("north", "PUT", "/v1/devices/press", Some(json!({"type": "press"}))).expect("registered");
     town.agree("/v1/devices/press", |answer| answer.as_ref().is_ok_and(|device| device["type"] == "press"));
     let south = town.host("south");
@@ -287,7 +287,7 @@ fn a_deleted_device_stays_deleted_for_one_who_was_away() {
 
 #[test]
 fn what_two_people_write_apart_is_shown_until_somebody_decides() {
-    let mut town = Town::new(2);
+    let mut town = TestSite::new(2);
     let desired = "/v1/devices/press/twin/desired";
     town.ask("north", "PATCH", desired, Some(json!({"speed": 1}))).expect("accepted");
     town.agree("/v1/devices/press/twin", |answer| answer.as_ref().is_ok_and(|twin| twin["desired"]["speed"] == 1));

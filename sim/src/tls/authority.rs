@@ -57,20 +57,20 @@ impl Authority {
     }
 
     /// The same, as files for the node's disk.
-    pub fn papers(&self, name: &str) -> Arc<Papers> {
+    pub fn credentials(&self, name: &str) -> Arc<Credentials> {
         let key = Key::new(seed_of(self.seed, &format!("certificate/{name}")));
-        Arc::new(Papers { key, identity: self.node(name), founds: None })
+        Arc::new(Credentials { key, identity: self.node(name), founds: None })
     }
 
     /// The files of the node that founded the site of these nodes. It issues their certificates from now on.
-    pub fn founding_papers<'a>(&self, name: &str, members: impl Iterator<Item = &'a str>) -> Arc<Papers> {
+    pub fn founding_papers<'a>(&self, name: &str, members: impl Iterator<Item = &'a str>) -> Arc<Credentials> {
         let key = |name: &str| Key::new(seed_of(self.seed, name));
         let member = |name: &str| {
             let public_key = key(&format!("certificate/{name}")).public();
             (self.origin(name), Member { public_key, node: name.to_owned() })
         };
         let founds = Some((key("certificate/authority"), members.map(member).collect()));
-        Arc::new(Papers { key: key(&format!("certificate/{name}")), identity: self.node(name), founds })
+        Arc::new(Credentials { key: key(&format!("certificate/{name}")), identity: self.node(name), founds })
     }
 
     /// The origin that `name` gets.
@@ -96,14 +96,14 @@ impl Authority {
 
 /// The credentials of a site's node: a key, its certificate, and the authority's certificate.
 #[derive(Debug)]
-pub struct Papers {
+pub struct Credentials {
     key: Key,
     identity: Arc<NodeIdentity>,
     /// Only on the founder: the authority's key, and the nodes that it has certified.
     founds: Option<(Key, BTreeMap<Origin, Member>)>,
 }
 
-impl Papers {
+impl Credentials {
     /// Enrolls a node without credentials. One that has lost its disk returns as the same node with a new store.
     ///
     /// # Errors

@@ -22,34 +22,39 @@ pub const EPOCH: Timestamp = Timestamp(1_795_162_500_000_000_000);
 /// The error of a host's clock. It persists across boots, as in a clock chip.
 #[derive(Debug)]
 pub struct Drifting {
-    line: Mutex<Line>,
+    line: Mutex<LinearTime>,
 }
 
 /// Local time as a linear function since the last change.
 #[derive(Clone, Copy, Debug)]
-struct Line {
+struct LinearTime {
     since: Instant,
     mono: u64,
     wall: i64,
     ppm: f64,
 }
 
-impl Line {
+impl LinearTime {
     fn elapsed(&self, now: Instant) -> u64 {
         let true_ns = now.0.saturating_sub(self.since.0);
         (true_ns as i64 + (true_ns as f64 * self.ppm / 1e6) as i64).max(0) as u64
     }
 
-    fn at(&self, now: Instant) -> Line {
+    fn at(&self, now: Instant) -> LinearTime {
         let elapsed = self.elapsed(now);
-        Line { since: now, mono: self.mono + elapsed, wall: self.wall.saturating_add(elapsed as i64), ppm: self.ppm }
+        LinearTime {
+            since: now,
+            mono: self.mono + elapsed,
+            wall: self.wall.saturating_add(elapsed as i64),
+            ppm: self.ppm,
+        }
     }
 }
 
 impl Drifting {
     pub fn new(offset: Span, ppm: f64) -> Arc<Drifting> {
         let wall = EPOCH.0.saturating_add(offset.0);
-        Arc::new(Drifting { line: Mutex::new(Line { since: Instant(0), mono: 0, wall, ppm }) })
+        Arc::new(Drifting { line: Mutex::new(LinearTime { since: Instant(0), mono: 0, wall, ppm }) })
     }
 
     /// The wall clock is set forward or back.
@@ -89,7 +94,7 @@ impl Drifting {
         Instant(line.since.0.saturating_add((local as f64 / (1.0 + line.ppm / 1e6)).ceil() as u64))
     }
 
-    fn line(&self) -> MutexGuard<'_, Line> {
+    fn line(&self) -> MutexGuard<'_, LinearTime> {
         self.line.lock()
     }
 }

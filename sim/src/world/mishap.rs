@@ -23,7 +23,7 @@ pub const INJECTED: &str = "injected panic";
 
 /// The panics that are scheduled for one host.
 #[derive(Debug, Default)]
-pub struct Mishaps {
+pub struct InjectedPanics {
     /// Handlers that may still pass before one panics; 0: none will.
     countdown: AtomicU64,
     /// The branch of the supervision tree whose next actor panics.
@@ -32,7 +32,7 @@ pub struct Mishaps {
     trips: Mutex<BTreeMap<&'static str, String>>,
 }
 
-impl Mishaps {
+impl InjectedPanics {
     /// The `handlers`-th handler of an actor from now on panics (from 1), or with `branch` the next actor of that.
     pub fn panic_in(&self, handlers: u64, branch: Option<String>) {
         self.countdown.store(if branch.is_some() { 0 } else { handlers }, Ordering::Relaxed);

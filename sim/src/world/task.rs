@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use super::{
     core::{Core, Place, seed_of},
     disk::Disk,
-    mishap::Mishaps,
+    mishap::InjectedPanics,
 };
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -48,7 +48,7 @@ impl Entropy for SeededEntropy {
 pub struct HostTrace {
     pub core: Arc<Core>,
     pub place: Place,
-    pub mishaps: Arc<Mishaps>,
+    pub mishaps: Arc<InjectedPanics>,
 }
 
 impl Trace for HostTrace {
@@ -125,7 +125,7 @@ impl fmt::Debug for HostBlocking {
 
 impl Blocking for HostBlocking {
     fn worker(&self, _name: &str) -> Box<dyn Worker> {
-        Box::new(HostWorker { shared: self.shared.clone(), line: Arc::new(Mutex::new(Line::default())) })
+        Box::new(HostWorker { shared: self.shared.clone(), line: Arc::new(Mutex::new(JobQueue::default())) })
     }
 
     fn run(&self, job: Job) {
@@ -138,12 +138,12 @@ impl Blocking for HostBlocking {
 
 struct HostWorker {
     shared: Arc<Shared>,
-    line: Arc<Mutex<Line>>,
+    line: Arc<Mutex<JobQueue>>,
 }
 
 /// Jobs of one worker.
 #[derive(Default)]
-struct Line {
+struct JobQueue {
     waiting: VecDeque<Job>,
     busy: bool,
 }
@@ -178,7 +178,7 @@ impl Drop for HostWorker {
 }
 
 /// Runs the first job of the queue at the end of its duration, and then the next.
-fn next(shared: Arc<Shared>, line: Arc<Mutex<Line>>, debt: u64) {
+fn next(shared: Arc<Shared>, line: Arc<Mutex<JobQueue>>, debt: u64) {
     let foreseen = shared.foresee();
     let (at, place) = (shared.core.now().after(debt + foreseen), shared.place);
     shared.clone().core.schedule(at, Some(place), "job", move || {
@@ -198,6 +198,6 @@ fn next(shared: Arc<Shared>, line: Arc<Mutex<Line>>, debt: u64) {
     });
 }
 
-fn lock(line: &Mutex<Line>) -> MutexGuard<'_, Line> {
+fn lock(line: &Mutex<JobQueue>) -> MutexGuard<'_, JobQueue> {
     line.lock()
 }

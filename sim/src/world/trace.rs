@@ -55,12 +55,12 @@ struct Compare {
 #[derive(Debug)]
 struct Tail {
     keep: usize,
-    lines: VecDeque<Line>,
+    lines: VecDeque<TraceEvent>,
 }
 
 /// An event in readable form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct TraceEvent {
     pub index: u64,
     pub at: Instant,
     pub host: HostId,
@@ -99,7 +99,7 @@ impl Tracer {
             if tail.lines.len() == tail.keep {
                 tail.lines.pop_front();
             }
-            tail.lines.push_back(Line { index, at, host, kind, detail: readable(detail) });
+            tail.lines.push_back(TraceEvent { index, at, host, kind, detail: readable(detail) });
         }
     }
 
@@ -134,7 +134,7 @@ impl Tracer {
         self.tail = Some(Tail { keep: events.max(1), lines: VecDeque::new() });
     }
 
-    pub fn tail(&self) -> impl DoubleEndedIterator<Item = &Line> {
+    pub fn tail(&self) -> impl DoubleEndedIterator<Item = &TraceEvent> {
         self.tail.iter().flat_map(|tail| &tail.lines)
     }
 }

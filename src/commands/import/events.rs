@@ -113,7 +113,7 @@ pub struct Rows {
 
 /// The kind of a cell's content, before the metric has a type.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Found {
+enum CellKind {
     Nothing,
     Value,
     /// It can only be used if the metric is text.
@@ -209,9 +209,9 @@ impl Survey {
             }
             if let Some(tally) = tallies.get_mut(&*name) {
                 match tally.add(cell, row.line, &mut reading.numbers) {
-                    Found::Nothing => {}
-                    Found::Value => has_value = true,
-                    Found::Word => words.push(name.into_owned()),
+                    CellKind::Nothing => {}
+                    CellKind::Value => has_value = true,
+                    CellKind::Word => words.push(name.into_owned()),
                 }
             }
         }
@@ -293,13 +293,13 @@ fn skip(table: &mut Table, rows: usize) -> Result<(), Problem> {
 }
 
 impl Tally {
-    fn add(&mut self, cell: &Cell, line: u64, numbers: &mut Numbers) -> Found {
+    fn add(&mut self, cell: &Cell, line: u64, numbers: &mut Numbers) -> CellKind {
         if boolean(cell).is_some() {
             self.bools += 1;
-            return Found::Value;
+            return CellKind::Value;
         }
         match numbers.read(cell) {
-            Ok(None) => return Found::Nothing,
+            Ok(None) => return CellKind::Nothing,
             Ok(Some(Number::Integer(n))) => {
                 self.integers += 1;
                 self.large += u64::from(n.unsigned_abs() > 1 << 53);
@@ -313,10 +313,10 @@ impl Tally {
             Err(problem) => {
                 self.texts += 1;
                 self.first_text.get_or_insert_with(|| problem.at(line));
-                return Found::Word;
+                return CellKind::Word;
             }
         }
-        Found::Value
+        CellKind::Value
     }
 
     fn value_type(&self) -> ValueType {

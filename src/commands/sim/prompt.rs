@@ -7,7 +7,7 @@ use millpond_sim::{
     rehearsal::{Options, Plan, Rehearsal},
     report::Report,
     scenario::Injection,
-    world::trace::Line,
+    world::trace::TraceEvent,
 };
 
 use super::{state::State, summary, words};
@@ -132,7 +132,7 @@ impl Stepper {
             Command::Next(many) => {
                 let first = self.noted();
                 let over = self.go(|stepper| stepper.noted() >= first + many);
-                let lines: Vec<Line> = self.kept().into_iter().filter(|line| line.index >= first).collect();
+                let lines: Vec<TraceEvent> = self.kept().into_iter().filter(|line| line.index >= first).collect();
                 // A step may produce hundreds of events, such as all writes of a new journal.
                 let shown = lines.len().min((many as usize).max(SHOWN_MAX));
                 self.write_events(&lines[..shown], out)?;
@@ -227,7 +227,7 @@ impl Stepper {
         self.rehearsal.world().core().tracer().noted()
     }
 
-    fn kept(&self) -> Vec<Line> {
+    fn kept(&self) -> Vec<TraceEvent> {
         self.rehearsal.world().core().tracer().tail().cloned().collect()
     }
 
@@ -238,7 +238,7 @@ impl Stepper {
         format!("at {time}, event {}, {past} of {}", self.noted(), words::plural(faults.len() as u64, "fault"))
     }
 
-    fn write_events(&self, lines: &[Line], out: &mut impl Write) -> std::io::Result<()> {
+    fn write_events(&self, lines: &[TraceEvent], out: &mut impl Write) -> std::io::Result<()> {
         for line in lines {
             let host = self.rehearsal.world().name(line.host);
             writeln!(out, "{:>8} {} {host:<10} {} {}", line.index, words::moment(line.at.0), line.kind, line.detail)?;

@@ -42,7 +42,7 @@ fn replay(case: &Case) -> Vec<String> {
     let mut replay =
         Replay::new(ms(case.size_ms), case.slide_ms.map(ms), ms(case.bound_ms), ms(case.lateness_ms)).unwrap();
     let mut lines = Vec::new();
-    let mut emit = |line: Line| lines.push(line.to_string());
+    let mut emit = |line: ReplayOutput| lines.push(line.to_string());
     for line in case.input.lines() {
         let fields: Vec<&str> = line.split(',').collect();
         let time = Timestamp::from_millis(fields[1].parse().unwrap());

@@ -19,7 +19,7 @@ use super::{
 const RETURN_WAIT: Span = Span::from_secs(60);
 
 /// A session whose rows are being read.
-struct Found {
+struct RestoredSession {
     key: SessionKey,
     head: Option<Head>,
     session: Session,
@@ -40,7 +40,7 @@ impl Broker {
             }
         };
         each(BrokerTable::Retained, Box::new(|key, value| self.restore_retained(&storage, key, value))).await;
-        let mut found: Option<Found> = None;
+        let mut found: Option<RestoredSession> = None;
         each(
             BrokerTable::Sessions,
             Box::new(|key, value| {
@@ -48,7 +48,7 @@ impl Broker {
                 if found.as_ref().is_none_or(|found| found.key != number) {
                     found.take().into_iter().for_each(|found| self.restore(&storage, found));
                 }
-                let found = found.get_or_insert_with(|| Found {
+                let found = found.get_or_insert_with(|| RestoredSession {
                     key: number,
                     head: None,
                     session: Session::new(number, Arc::from(""), Arc::from("")),
@@ -73,7 +73,7 @@ impl Broker {
         self.counts.not_retained.inc_by(u64::from(!is_kept));
     }
 
-    fn restore(&self, storage: &Storage, Found { key, head, session }: Found) {
+    fn restore(&self, storage: &Storage, RestoredSession { key, head, session }: RestoredSession) {
         let mut sessions = self.sessions.lock();
         sessions.began = sessions.began.max(key.0);
         // Only the rows of a session that has ended have no head.

@@ -273,10 +273,10 @@ async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
     };
     let found = evaluate(asking, plan, Range { first: at, step: Span::ZERO, count: 1 }).await?;
     let mut lines = match found {
-        Found::Scalar(values) => {
+        Evaluated::Scalar(values) => {
             return Ok(json!({ "resultType": "scalar", "result": values.first().map(|value| point(at, *value)) }));
         }
-        Found::Series(lines) => lines,
+        Evaluated::Series(lines) => lines,
     };
     let value = |points: &[(Timestamp, f64)]| points.first().map_or(f64::NAN, |(_, value)| *value);
     match order {
@@ -305,22 +305,22 @@ async fn range(asking: &Asking<'_>, request: Request<Body>) -> Result<Matrix, Re
     let range = Range { first: start, step, count: steps as usize + 1 };
     let plan = asking.plan(&asked).await?;
     Ok(match evaluate(asking, plan, range).await? {
-        Found::Scalar(values) => {
+        Evaluated::Scalar(values) => {
             let points = values.into_iter().enumerate().map(|(number, value)| (range.at(number), value)).collect();
             vec![(LabelSet::new(), points)]
         }
-        Found::Series(lines) => lines,
+        Evaluated::Series(lines) => lines,
     })
 }
 
 /// The result of an expression.
-enum Found {
+enum Evaluated {
     /// A number for each time.
     Scalar(Vec<f64>),
     Series(Matrix),
 }
 
-async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<Found, Refused> {
+async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<Evaluated, Refused> {
     let devices = Arc::new(Devices::of(asking, &plan).await?);
     let mut chosen = Vec::new();
     for leaf in &plan.leaves {
@@ -374,7 +374,7 @@ async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<F
     }
     series.retain(|(_, points)| !points.is_empty());
     let is_scalar = series.is_empty() && !scalar.is_empty();
-    Ok(if is_scalar { Found::Scalar(scalar) } else { Found::Series(series) })
+    Ok(if is_scalar { Evaluated::Scalar(scalar) } else { Evaluated::Series(series) })
 }
 
 async fn all_series(asking: &Asking<'_>, request: Request<Body>) -> Answer {

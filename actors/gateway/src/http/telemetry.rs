@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use hyper::{HeaderMap, header};
-use millpond_api::ingest::{Line, Receipt, Refusal, Source, Submission};
+use millpond_api::ingest::{ConnectionGuard, Receipt, Refusal, Source, Submission};
 use millpond_core::{
     admission::Sender,
     dead_letter::{DeadLetter, PayloadFormat},
@@ -179,7 +179,7 @@ async fn submit(
 ) -> Result<Receipt, Problem> {
     let (receipt, told) = oneshot::channel();
     // Dropped with the request when the client disconnects.
-    let line = Line::default();
+    let line = ConnectionGuard::default();
     server.node.ingest.submit(Submission {
         batches,
         dead_letters,

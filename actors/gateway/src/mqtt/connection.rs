@@ -19,7 +19,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use millpond_api::ingest::{Claimant, Keeper, Line, Receipt, Refusal, Source};
+use millpond_api::ingest::{Claimant, ConnectionGuard, Keeper, Receipt, Refusal, Source};
 use millpond_client::mqtt::codec::{Ack, Disconnect, Packet, Properties, Reason, Text, Version, acknowledge, encode};
 use millpond_core::{
     admission::Sender,
@@ -137,7 +137,7 @@ pub(super) struct Connection {
     stopped: Timer,
     draining: Option<Ended>,
     /// Exists as long as the client can receive acknowledgements, or after it has sent DISCONNECT.
-    line: Option<Line>,
+    line: Option<ConnectionGuard>,
     keeper: Keeper,
 
     /// Publishes after a refused one are no longer acknowledged.
@@ -170,7 +170,7 @@ impl Connection {
         let Admitted { version, client_id, login, lease, presence, keep_alive, expiry_s, is_bridge, .. } = admitted;
         // The protocol allows 1.5 times the client's interval; 0 disables the check.
         let keep_alive = (keep_alive > 0).then(|| Span::from_millis(i64::from(keep_alive) * 1500));
-        let (now, line) = (server.env.now(), Line::default());
+        let (now, line) = (server.env.now(), ConnectionGuard::default());
         Connection {
             stream,
             version,

@@ -14,7 +14,7 @@ pub type LabelSet = BTreeMap<&'static str, String>;
 
 /// One series: a value for each time, or [`ABSENT`].
 #[derive(Clone, Debug, Default)]
-pub struct Line {
+pub struct TimeSeries {
     pub labels: LabelSet,
     /// The result only shows the metric and the device. Expressions can still use type and site.
     pub is_plain: bool,
@@ -25,10 +25,10 @@ pub struct Line {
 pub enum Value {
     /// A number for each time.
     Scalar(Vec<f64>),
-    Vector(Vec<Line>),
+    Vector(Vec<TimeSeries>),
 }
 
-impl Line {
+impl TimeSeries {
     /// The labels as the result shows them.
     pub fn shown(&self) -> LabelSet {
         let mut labels = self.labels.clone();
@@ -38,12 +38,12 @@ impl Line {
         labels
     }
 
-    fn without_name(mut self) -> Line {
+    fn without_name(mut self) -> TimeSeries {
         self.labels.remove(NAME);
         self
     }
 
-    fn map(mut self, f: impl Fn(f64) -> f64) -> Line {
+    fn map(mut self, f: impl Fn(f64) -> f64) -> TimeSeries {
         self.values.iter_mut().filter(|value| !is_absent(**value)).for_each(|value| *value = f(*value));
         self.without_name()
     }
@@ -51,7 +51,7 @@ impl Line {
 
 /// The series of each leaf of the plan, and the times.
 pub struct Evaluation {
-    pub leaves: Vec<Vec<Line>>,
+    pub leaves: Vec<Vec<TimeSeries>>,
     /// In seconds.
     pub times: Vec<f64>,
 }
@@ -69,7 +69,7 @@ impl Evaluation {
             Node::Negate(inner) => self.value(inner)?.map(|value| -value),
             Node::Math(math, inner) => self.value(inner)?.map(|value| math.of(value)),
             Node::Vector(inner) => match self.value(inner)? {
-                Value::Scalar(values) => Value::Vector(vec![Line { values, ..Line::default() }]),
+                Value::Scalar(values) => Value::Vector(vec![TimeSeries { values, ..TimeSeries::default() }]),
                 vector @ Value::Vector(_) => vector,
             },
             Node::Binary(binary) => {
@@ -153,7 +153,7 @@ impl Binary {
     }
 
     /// Combines a series, which is on this `side`, with the numbers of the other side.
-    fn line(&self, mut line: Line, others: &[f64], side: Side) -> Line {
+    fn line(&self, mut line: TimeSeries, others: &[f64], side: Side) -> TimeSeries {
         let filters = self.operator.is_comparison() && !self.returns_bool;
         for (value, other) in line.values.iter_mut().zip(others) {
             if is_absent(*value) || is_absent(*other) {
@@ -172,12 +172,12 @@ impl Binary {
     }
 
     /// Combines the series of both sides that have the same labels.
-    fn matched(&self, left: Vec<Line>, right: Vec<Line>) -> Result<Vec<Line>, String> {
+    fn matched(&self, left: Vec<TimeSeries>, right: Vec<TimeSeries>) -> Result<Vec<TimeSeries>, String> {
         let (many, one, side) = match self.many {
             Some(Side::Right) => (right, left, Side::Right),
             _ => (left, right, Side::Left),
         };
-        let key = |line: &Line| -> LabelSet {
+        let key = |line: &TimeSeries| -> LabelSet {
             let labels = line.labels.iter().filter(|(name, _)| self.on.has(name));
             labels.map(|(name, value)| (*name, value.clone())).collect()
         };
@@ -188,7 +188,7 @@ impl Binary {
                 labels.join(",")
             )
         };
-        let mut others: FixedMap<LabelSet, (&Line, bool)> = FixedMap::default();
+        let mut others: FixedMap<LabelSet, (&TimeSeries, bool)> = FixedMap::default();
         for line in &one {
             let key = key(line);
             if others.contains_key(&key) {
@@ -235,9 +235,9 @@ impl Total {
 }
 
 impl Aggregate {
-    fn of(&self, lines: Vec<Line>, times: usize) -> Vec<Line> {
+    fn of(&self, lines: Vec<TimeSeries>, times: usize) -> Vec<TimeSeries> {
         let mut numbers: FixedMap<LabelSet, usize> = FixedMap::default();
-        let mut groups: Vec<(LabelSet, Vec<Line>)> = Vec::new();
+        let mut groups: Vec<(LabelSet, Vec<TimeSeries>)> = Vec::new();
         for line in lines {
             let labels = LABELS.into_iter().filter(|name| self.by.has(name));
             let labels: LabelSet = labels.filter_map(|name| Some((name, line.labels.get(name)?.clone()))).collect();
@@ -251,17 +251,17 @@ impl Aggregate {
             };
             groups[number].1.push(line);
         }
-        let combined = |(labels, lines): (LabelSet, Vec<Line>)| match self.across {
+        let combined = |(labels, lines): (LabelSet, Vec<TimeSeries>)| match self.across {
             Across::Top(count) => selected(lines, times, count, |a, b| b.total_cmp(&a)),
             Across::Bottom(count) => selected(lines, times, count, |a, b| a.total_cmp(&b)),
-            _ => vec![Line { labels, is_plain: false, values: self.across.of(&lines, times) }],
+            _ => vec![TimeSeries { labels, is_plain: false, values: self.across.of(&lines, times) }],
         };
         groups.into_iter().flat_map(combined).collect()
     }
 }
 
 impl Across {
-    fn of(self, lines: &[Line], times: usize) -> Vec<f64> {
+    fn of(self, lines: &[TimeSeries], times: usize) -> Vec<f64> {
         match self {
             Across::Min => fold(lines, times, |held, value| if held <= value { held } else { value }),
             Across::Max => fold(lines, times, |held, value| if held >= value { held } else { value }),
@@ -285,7 +285,7 @@ impl Across {
     }
 
     /// For those that need all values at the same time.
-    fn of_all(self, lines: &[Line], at: usize) -> f64 {
+    fn of_all(self, lines: &[TimeSeries], at: usize) -> f64 {
         let mut values: Vec<f64> =
             lines.iter().map(|line| line.values[at]).filter(|value| !is_absent(*value)).collect();
         match self {
@@ -297,7 +297,7 @@ impl Across {
     }
 }
 
-fn fold(lines: &[Line], times: usize, f: impl Fn(f64, f64) -> f64) -> Vec<f64> {
+fn fold(lines: &[TimeSeries], times: usize, f: impl Fn(f64, f64) -> f64) -> Vec<f64> {
     let mut all = vec![ABSENT; times];
     for line in lines {
         for (held, value) in all.iter_mut().zip(&line.values) {
@@ -312,11 +312,11 @@ fn fold(lines: &[Line], times: usize, f: impl Fn(f64, f64) -> f64) -> Vec<f64> {
 
 /// Keeps the first `count` values of each time, in this order; NaN is last.
 fn selected(
-    mut lines: Vec<Line>,
+    mut lines: Vec<TimeSeries>,
     times: usize,
     count: usize,
     order: impl Fn(f64, f64) -> std::cmp::Ordering,
-) -> Vec<Line> {
+) -> Vec<TimeSeries> {
     let mut places: Vec<usize> = Vec::with_capacity(lines.len());
     for at in 0..times {
         places.clear();
@@ -342,7 +342,7 @@ mod tests {
         let line = |device: &str, of: Option<&str>, values: [f64; 2]| {
             let mut labels = LabelSet::from([(NAME, "t".to_owned()), (DEVICE, device.to_owned())]);
             of.map(|of| labels.insert(TYPE, of.to_owned()));
-            Line { labels, is_plain: true, values: values.to_vec() }
+            TimeSeries { labels, is_plain: true, values: values.to_vec() }
         };
         let lines = vec![
             line("a", Some("oven"), [1.0, 10.0]),
@@ -358,7 +358,7 @@ mod tests {
     fn check(text: &str, expected: &[(&str, [f64; 2])]) {
         let lines = match value(text) {
             Ok(Value::Vector(lines)) => lines,
-            Ok(Value::Scalar(values)) => vec![Line { values, ..Line::default() }],
+            Ok(Value::Scalar(values)) => vec![TimeSeries { values, ..TimeSeries::default() }],
             Err(why) => panic!("{text}: {why}"),
         };
         let found: Vec<(String, Vec<u64>)> = lines

@@ -85,19 +85,19 @@ impl View {
     }
 
     /// (key, start, end, open, metrics) of a window. Keys of windows by node are reduced to a common form.
-    fn of(&self, window: &str) -> Vec<Line> {
+    fn of(&self, window: &str) -> Vec<PaneSummary> {
         sorted(self.0.values().filter(|pane| pane.window == window).cloned().collect())
     }
 }
 
-type Line = (String, Timestamp, Timestamp, bool, String);
+type PaneSummary = (String, Timestamp, Timestamp, bool, String);
 
-fn sorted(panes: Vec<Pane>) -> Vec<Line> {
+fn sorted(panes: Vec<Pane>) -> Vec<PaneSummary> {
     let line = |pane: Pane| {
         let key = if pane.window == "alone" { "node".into() } else { pane.key };
         (key, pane.start, pane.end, pane.open, format!("{:?}", pane.metrics))
     };
-    let mut lines: Vec<Line> = panes.into_iter().filter(|pane| !pane.is_retraction()).map(line).collect();
+    let mut lines: Vec<PaneSummary> = panes.into_iter().filter(|pane| !pane.is_retraction()).map(line).collect();
     lines.sort();
     lines
 }
@@ -220,7 +220,7 @@ proptest! {
             }
             let journals: Vec<Vec<Append>> = nodes.into_iter().map(|node| node.journal).collect();
             let mut merged = Merged::new(std::slice::from_ref(&spec), &[], KEEP);
-            let early = |lines: Vec<Line>| lines.into_iter().filter(|line| line.2 < Timestamp(90_000 * S)).collect::<Vec<_>>();
+            let early = |lines: Vec<PaneSummary>| lines.into_iter().filter(|line| line.2 < Timestamp(90_000 * S)).collect::<Vec<_>>();
             let found = early(read(&mut merged, &journals, &picks).of(&spec.name));
             let (whole, _store) = journal(0, &one.journal);
             let expected = early(sorted(of_site(&spec, &[(&whole, journal_id(0))]).expect("readable")));

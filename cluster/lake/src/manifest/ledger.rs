@@ -59,7 +59,7 @@ impl Ledger {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Line {
+struct LedgerEntry {
     #[serde(flatten)]
     source: Source,
     taken: Vec<(u64, u64)>,
@@ -68,14 +68,14 @@ struct Line {
 impl Serialize for Ledger {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(
-            self.iter().map(|(source, taken)| Line { source: source.clone(), taken: taken.iter().collect() }),
+            self.iter().map(|(source, taken)| LedgerEntry { source: source.clone(), taken: taken.iter().collect() }),
         )
     }
 }
 
 impl<'de> Deserialize<'de> for Ledger {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Ledger, D::Error> {
-        let lines = Vec::<Line>::deserialize(deserializer)?;
+        let lines = Vec::<LedgerEntry>::deserialize(deserializer)?;
         Ok(Ledger(lines.into_iter().map(|line| (line.source, line.taken.into_iter().collect())).collect()))
     }
 }

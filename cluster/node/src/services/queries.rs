@@ -12,7 +12,7 @@ use millpond_api::{
 use millpond_cloud::Cloud;
 use millpond_core::{limits::LIST_LINES_MAX, time::Timestamp};
 use millpond_query::{
-    self as query, ApiError, DEFAULT_TENANT, Found, Journal, MetricUnits, Query, QueryAnswer,
+    self as query, ApiError, DEFAULT_TENANT, Journal, MetricUnits, PartialResult, Query, QueryAnswer,
     series::{Rows, Series, SeriesQuery, Sought, TypePatterns},
     totals::{Totals, TotalsQuery},
     warnings::{Listed, Warnings},
@@ -38,7 +38,7 @@ impl QueryApi for Combined {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let question = query::series::question(&asked, self.device_types());
         let sought = query::series::sought(&question).ok_or(ApiError::Unavailable)?;
-        let (Found::Rows(mut rows), mut warnings) = self.search(&question).await? else {
+        let (PartialResult::Rows(mut rows), mut warnings) = self.search(&question).await? else {
             return Err(ApiError::Unavailable);
         };
         if let Some(cloud) = &self.cloud {
@@ -104,7 +104,7 @@ impl QueryApi for Combined {
 
 impl Combined {
     /// Searches the events of this node and its site. They belong to the default tenant only.
-    async fn search(&self, question: &Query) -> Result<(Found, Warnings), ApiError> {
+    async fn search(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
         let found = match &self.site {
             _ if is_of_another(question.tenant.as_deref()) => query::find(&[], question)?,
             Some(site) => return site.search_site(question).await,
@@ -156,7 +156,7 @@ impl Combined {
                 });
                 for (series, found) in found.collect::<Vec<_>>() {
                     let found = found.await.unwrap_or(Err(ApiError::Unavailable));
-                    if let (Found::Steps(steps), _) = found?.split() {
+                    if let (PartialResult::Steps(steps), _) = found?.split() {
                         rows.add_steps(series, &steps);
                     }
                 }

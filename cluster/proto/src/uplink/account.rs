@@ -47,7 +47,7 @@ pub struct Account {
 
 /// A line of the ledger. The parts add up to `records`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Line {
+pub struct Balance {
     /// All known records of the journal.
     pub records: u64,
     pub delivered: u64,
@@ -63,7 +63,7 @@ pub struct Line {
     pub at_site: u64,
 }
 
-impl Line {
+impl Balance {
     pub fn sum(&self) -> u64 {
         self.delivered + self.aggregated + self.expired.values().sum::<u64>() + self.missing + self.at_site
     }
@@ -103,7 +103,7 @@ impl Account {
     }
 
     /// The ledger line, from the covered numbers by track and the number of delivered records.
-    pub fn line(&self, covered: [&RangeSet; 2], delivered: u64) -> Line {
+    pub fn line(&self, covered: [&RangeSet; 2], delivered: u64) -> Balance {
         let head = self.head.head.0.max(covered[0].last()).max(covered[1].last());
         let both = covered[0].intersection(covered[1]).count();
         let open = head - both;
@@ -122,7 +122,7 @@ impl Account {
                 expired.insert(reason.clone(), part);
             }
         }
-        Line {
+        Balance {
             records: head,
             delivered,
             aggregated,

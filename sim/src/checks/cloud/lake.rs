@@ -17,7 +17,7 @@ use millpond_proto::RangeSet;
 use super::Delivered;
 use crate::{
     checks::{
-        site::{Book, Reading, short},
+        site::{JournalIndex, Reading, short},
         tally::{Findings, Tally, at},
     },
     evidence::{Evidence, JournalId, NodeEvidence},
@@ -157,7 +157,7 @@ fn contents(
     (delivered, lake): (&Delivered<'_>, &Archived),
     journal_id: JournalId,
     ledger: &RangeSet,
-    book: &Book,
+    book: &JournalIndex,
     is_asked: impl Fn(&Reading) -> bool,
     tallies: &mut Tallies,
 ) {
@@ -175,7 +175,7 @@ fn contents(
 }
 
 /// Whether the node excluded events so late that the archive may not know of it.
-fn says_late(delivered: &Delivered<'_>, journal_id: JournalId, book: &Book) -> bool {
+fn says_late(delivered: &Delivered<'_>, journal_id: JournalId, book: &JournalIndex) -> bool {
     book.records.values().any(|row| row.leaves_out && delivered.is_on_its_way(journal_id, row.said_ms))
 }
 

@@ -6,7 +6,7 @@ use millpond_core::record::{Class, Track};
 use super::{Delivered, short};
 use crate::{
     checks::{
-        site::{Book, Replica},
+        site::{JournalIndex, Replica},
         tally::{Findings, Tally},
     },
     evidence::JournalId,
@@ -49,7 +49,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
 }
 
 /// Each record that can be delivered is in the cloud.
-fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &Book, tallies: &mut Tallies) -> u64 {
+fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &JournalIndex, tallies: &mut Tallies) -> u64 {
     let (offer, copy) = (delivered.on_offer(journal_id), delivered.copies.get(&journal_id));
     let mut compared = 0;
     for (seq, row) in &book.records {
@@ -153,7 +153,7 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tal
 }
 
 /// The records reported as expired are those in the journal's drop ranges that the cloud lacks.
-fn expired(told: &u64, (copy, gone): (&Replica, u64), journal: &Book, wrong: &mut impl FnMut(String)) {
+fn expired(told: &u64, (copy, gone): (&Replica, u64), journal: &JournalIndex, wrong: &mut impl FnMut(String)) {
     let both = copy.held.track(Track::Results).intersection(copy.held.track(Track::Raw));
     let closed = both.iter().flat_map(|(first, last)| first..=last);
     let empty = closed.filter(|seq| !copy.book.records.contains_key(seq)).count() as u64;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::Delivered;
 use crate::{
     checks::{
-        site::{Book, Reading},
+        site::{JournalIndex, Reading},
         tally::{Findings, Tally},
     },
     evidence::JournalId,
@@ -64,7 +64,7 @@ fn at_site(delivered: &Delivered<'_>) -> BTreeMap<Reading, Counts> {
 }
 
 /// Whether the node excluded events so late that the cloud may not know of it.
-fn says_late(delivered: &Delivered<'_>, journal_id: JournalId, book: &Book) -> bool {
+fn says_late(delivered: &Delivered<'_>, journal_id: JournalId, book: &JournalIndex) -> bool {
     let late = book.records.values().filter(|row| row.leaves_out);
     late.into_iter().any(|row| delivered.is_on_its_way(journal_id, row.said_ms))
 }

@@ -14,17 +14,17 @@ use crate::{
         site::{sequence_of, short},
         tally::{Findings, Tally},
     },
-    evidence::{Given, JournalId, NodeEvidence},
+    evidence::{JournalId, NodeEvidence, PublishedResults},
 };
 
 type Name<'a> = (&'a str, JournalId);
 
 /// The sequence numbers of the results that the cloud has, by journal.
-struct Shelf<'a>(BTreeMap<Name<'a>, Vec<u64>>);
+struct StoredResults<'a>(BTreeMap<Name<'a>, Vec<u64>>);
 
 /// Returns how many results were published for the first time.
 pub fn check(cloud: &NodeEvidence, said: &mut Findings) -> u64 {
-    let shelf = match Shelf::read(cloud) {
+    let shelf = match StoredResults::read(cloud) {
         Ok(shelf) => shelf,
         Err(why) => {
             said.say(why);
@@ -89,19 +89,19 @@ struct Tallies {
     untold: Tally,
 }
 
-fn words(given: &Given, seq: u64) -> String {
+fn words(given: &PublishedResults, seq: u64) -> String {
     format!("record {seq} of {} of {}, boot {}", short(given.journal_id), given.site, given.boot.0)
 }
 
-impl<'a> Shelf<'a> {
-    fn read(cloud: &'a NodeEvidence) -> Result<Shelf<'a>, String> {
+impl<'a> StoredResults<'a> {
+    fn read(cloud: &'a NodeEvidence) -> Result<StoredResults<'a>, String> {
         let mut all = BTreeMap::new();
         for copy in &cloud.others {
             let replica =
                 copy.replica.as_ref().map_err(|why| format!("the copy of {}: {why}", short(copy.journal_id)))?;
             all.insert((&*copy.site, copy.journal_id), results(replica)?);
         }
-        Ok(Shelf(all))
+        Ok(StoredResults(all))
     }
 
     fn of<'s>(&'s self, name: Name<'s>) -> &'s [u64] {

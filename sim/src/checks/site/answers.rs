@@ -7,7 +7,7 @@ use millpond_actors::settings::Ack;
 
 use super::Site;
 use crate::checks::{
-    calm::Troubled,
+    calm::FaultPeriods,
     tally::{Findings, Tally},
 };
 
@@ -17,7 +17,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
     // A lost disk may hold records that were not replicated yet, and responses continue to name them as missing.
     let may_have_lost = !site.lost.is_empty() && site.members.iter().any(|of| of.node.config.site.ack == Ack::Local);
     for member in &site.members {
-        let (node, troubled) = (&member.node.name, Troubled::of(member.node, site.evidence, true));
+        let (node, troubled) = (&member.node.name, FaultPeriods::of(member.node, site.evidence, true));
         for query in witness.queries.iter().filter(|query| query.node == *node) {
             let (device, at) = (&witness.devices[query.device as usize], query.asked.0 as f64 / 1e9);
             let Some(readings) = query.readings.as_ref().filter(|_| query.claims_all()) else {

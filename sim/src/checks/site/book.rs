@@ -22,7 +22,7 @@ use crate::witness::Witness;
 pub type Reading = (u32, u64);
 
 #[derive(Debug, Default)]
-pub struct Book {
+pub struct JournalIndex {
     /// By sequence number.
     pub records: BTreeMap<u64, Row>,
     /// The record that contains each reading.
@@ -53,10 +53,10 @@ pub struct Row {
     pub leaves_out: bool,
 }
 
-impl Book {
+impl JournalIndex {
     /// The books in a node's own journal. Each repair starts a new one.
-    pub fn read(reader: &Reader, witness: &Witness) -> Result<BTreeMap<Incarnation, Book>, String> {
-        let mut books: BTreeMap<Incarnation, Book> = BTreeMap::new();
+    pub fn read(reader: &Reader, witness: &Witness) -> Result<BTreeMap<Incarnation, JournalIndex>, String> {
+        let mut books: BTreeMap<Incarnation, JournalIndex> = BTreeMap::new();
         each(reader, |row| books.entry(row.incarnation).or_default().take(row, witness))?;
         if let Some((_, newest)) = books.iter_mut().next_back() {
             newest.next_seq = reader.stats().map_err(|error| error.to_string())?.next_seq.0;
@@ -67,14 +67,14 @@ impl Book {
         Ok(books)
     }
 
-    pub fn of_copy(reader: &Reader, witness: &Witness) -> Result<Book, String> {
-        let mut book = Book::default();
+    pub fn of_copy(reader: &Reader, witness: &Witness) -> Result<JournalIndex, String> {
+        let mut book = JournalIndex::default();
         each(reader, |row| book.take(row, witness))?;
         Ok(book)
     }
 
     /// Merges another replica of the same journal.
-    pub fn absorb(&mut self, other: &Book) {
+    pub fn absorb(&mut self, other: &JournalIndex) {
         for (seq, row) in &other.records {
             let known = *self.records.entry(*seq).or_insert(*row);
             if (known.class, known.digest) != (row.class, row.digest) {

@@ -2,7 +2,7 @@
 
 use millpond_core::record::{Class, Track};
 
-use super::{Replica, Site, book::Book, short};
+use super::{Replica, Site, book::JournalIndex, short};
 use crate::{
     checks::tally::{Findings, Tally},
     evidence::JournalId,
@@ -34,7 +34,7 @@ pub fn closes(site: &Site<'_>, said: &mut Findings) {
     said.tell(&hollow, "records are not in copies that cover their numbers");
 }
 
-fn missing(journal_id: JournalId, copy: &Replica, journal: &Book, mut each: impl FnMut(String)) {
+fn missing(journal_id: JournalId, copy: &Replica, journal: &JournalIndex, mut each: impl FnMut(String)) {
     for (seq, row) in &journal.records {
         if copy.held.track(row.class.track()).contains(*seq) && !copy.accounts_for(row.class, *seq) {
             each(format!("record {seq} ({}) of {}", row.class.name(), short(journal_id)));
@@ -72,6 +72,6 @@ pub fn nobody_impersonates(site: &Site<'_>, said: &mut Findings) {
     }
 }
 
-fn gave_up(journal: &Book, class: Class, seq: u64) -> bool {
+fn gave_up(journal: &JournalIndex, class: Class, seq: u64) -> bool {
     journal.gave_up(class, seq)
 }

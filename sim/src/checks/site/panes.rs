@@ -18,7 +18,7 @@ use super::{Member, Site};
 use crate::{
     checks::{
         model,
-        panes::{Names, Told, told},
+        panes::{Names, PaneAggregates, told},
         panes_agree::differs,
         plan::{Plan, Seen, Types},
         tally::{Findings, Tally, stamp, true_time},
@@ -97,7 +97,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
                 continue;
             };
             compared += 1;
-            let metrics: Vec<Told> =
+            let metrics: Vec<PaneAggregates> =
                 pane.metrics.iter().map(|metric| self::told(names.enter(&metric.name), metric)).collect();
             if let Some((metric, what)) = differs(window, &metrics, false) {
                 let open = if pane.open { ", open" } else { "" };

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     checks,
-    evidence::{Given, GivenRecord, LakeEvidence, NodeEvidence, OtherCopy},
+    evidence::{LakeEvidence, NodeEvidence, OtherSiteReplica, PublishedRecord, PublishedResults},
     promise::Promise,
     scenario::Scenario,
     witness::Counted,
@@ -53,14 +53,14 @@ const ALL: Edit = |_, append| Some(append);
 const ABOVE: usize = 1;
 
 /// The cloud's state besides the records.
-struct Told {
+struct CloudState {
     edit: Edit,
     /// The last number that is covered, when it is not that of the journal.
     last: Option<u64>,
     account: fn(&mut Account),
 }
 
-const HONEST: Told = Told { edit: ALL, last: None, account: |_| {} };
+const HONEST: CloudState = CloudState { edit: ALL, last: None, account: |_| {} };
 
 /// A journal with the panes of both devices.
 fn edge() -> Stage {
@@ -76,12 +76,12 @@ fn edge() -> Stage {
     edge
 }
 
-fn with_cloud(mut edge: Stage, told: &Told) -> Stage {
+fn with_cloud(mut edge: Stage, told: &CloudState) -> Stage {
     let (journal_id, all, last) = records(&mut edge, told.edit);
     let last = told.last.map_or(last, Seq);
     let kept: Vec<(Seq, Append)> = all.into_iter().filter(|(seq, _)| *seq <= last).collect();
     let results = kept.iter().filter(|(_, record)| record.kind.class() != Class::Raw);
-    let records = results.map(|(seq, _)| GivenRecord { seq: seq.0, of: Vec::new() }).collect();
+    let records = results.map(|(seq, _)| PublishedRecord { seq: seq.0, of: Vec::new() }).collect();
     let mut account = Account { name: "edge".to_owned(), ..Account::default() };
     account.head = Head { head: last, settled: last, wall_ms: 0 };
     (told.account)(&mut account);
@@ -89,8 +89,8 @@ fn with_cloud(mut edge: Stage, told: &Told) -> Stage {
     above.name = "above".to_owned();
     above.config.windows.clear();
     let replica = Ok(accounted(replica(journal_id, kept, last), &account));
-    above.others = vec![OtherCopy { site: "mill".to_owned(), journal_id, replica }];
-    above.given = vec![Given { boot: (1, 0), site: "mill".to_owned(), journal_id, records }];
+    above.others = vec![OtherSiteReplica { site: "mill".to_owned(), journal_id, replica }];
+    above.given = vec![PublishedResults { boot: (1, 0), site: "mill".to_owned(), journal_id, records }];
     edge.evidence.nodes.push(above);
     edge.evidence.scenario = Scenario::parse(SCENARIO).unwrap();
     edge
@@ -118,7 +118,7 @@ fn above(stage: &mut Stage) -> &mut NodeEvidence {
     &mut stage.evidence.nodes[ABOVE]
 }
 
-fn given(stage: &mut Stage) -> &mut Vec<Given> {
+fn given(stage: &mut Stage) -> &mut Vec<PublishedResults> {
     &mut above(stage).given
 }
 
@@ -136,10 +136,10 @@ fn an_honest_cloud_keeps_its_promises() {
 
 #[test]
 fn a_record_that_did_not_come_is_missed() {
-    let mut stage = with_cloud(edge(), &Told { last: Some(80), ..HONEST });
+    let mut stage = with_cloud(edge(), &CloudState { last: Some(80), ..HONEST });
     check(&said(&mut stage, Promise::LedgerCloses)[..1], "records of mill are on a disk there and not in the cloud");
     let without: Edit = |seq, append| (seq != 7).then_some(append);
-    let told = said(&mut with_cloud(edge(), &Told { edit: without, ..HONEST }), Promise::LedgerCloses);
+    let told = said(&mut with_cloud(edge(), &CloudState { edit: without, ..HONEST }), Promise::LedgerCloses);
     assert!(told[0].contains("1 records of mill are not in copies that cover their numbers: record 7"), "{told:?}");
     assert!(told.iter().any(|what| what.contains("1 of 84 records are missing")), "{told:?}");
     assert!(told.iter().any(|what| what.contains("readings that mill has acknowledged do not count")), "{told:?}");
@@ -149,24 +149,24 @@ fn a_record_that_did_not_come_is_missed() {
 fn what_was_written_in_the_last_moments_may_be_on_its_way() {
     let mut late = edge();
     late.append(RecordKind::Homes, 0, record::encode(&Vec::<Home>::new()), 290);
-    assert_eq!(said(&mut with_cloud(late, &Told { last: Some(84), ..HONEST }), Promise::LedgerCloses), [""; 0]);
+    assert_eq!(said(&mut with_cloud(late, &CloudState { last: Some(84), ..HONEST }), Promise::LedgerCloses), [""; 0]);
 }
 
 #[test]
 fn a_record_in_the_cloud_is_the_one_that_its_origin_wrote() {
     let altered: Edit = |seq, append| Some(if seq == 1 { Append { hlc: record::Hlc(7), ..append } } else { append });
-    let told = said(&mut with_cloud(edge(), &Told { edit: altered, ..HONEST }), Promise::LedgerCloses);
+    let told = said(&mut with_cloud(edge(), &CloudState { edit: altered, ..HONEST }), Promise::LedgerCloses);
     check(&told, "1 records of mill are not what their origins wrote: record 1 (state)");
 }
 
 #[test]
 fn an_account_says_what_is_there() {
     let wrong = |account: fn(&mut Account)| {
-        said(&mut with_cloud(edge(), &Told { account, ..HONEST }), Promise::LedgerCloses).join("; ")
+        said(&mut with_cloud(edge(), &CloudState { account, ..HONEST }), Promise::LedgerCloses).join("; ")
     };
     let ahead = wrong(|account| account.head.head = Seq(90));
     assert!(ahead.is_empty(), "nobody has what it speaks of: {ahead}");
-    let mut stage = with_cloud(edge(), &Told { last: Some(80), account: |a| a.head.head = Seq(84), ..HONEST });
+    let mut stage = with_cloud(edge(), &CloudState { last: Some(80), account: |a| a.head.head = Seq(84), ..HONEST });
     let told = said(&mut stage, Promise::LedgerCloses).join("; ");
     assert!(told.contains("4 of 84 records are said to be at the site, at most 0 are"), "{told}");
 }
@@ -177,7 +177,7 @@ fn with_receipt(account: fn(&mut Account)) -> Vec<String> {
     let range = DropRange { class: Class::Raw, first: 2, last: 3, records: 2, events: 10, reason: DropReason::Quota };
     edge.append(RecordKind::DropRange, 0, range.encode(), 150);
     let without: Edit = |seq, append| (seq != 2 && seq != 3).then_some(append);
-    let mut stage = with_cloud(edge, &Told { edit: without, account, ..HONEST });
+    let mut stage = with_cloud(edge, &CloudState { edit: without, account, ..HONEST });
     // The journal still has them, but that does not concern the account.
     said(&mut stage, Promise::LedgerCloses).into_iter().filter(|what| what.contains("accounts")).collect()
 }
@@ -193,7 +193,7 @@ fn what_was_given_up_has_a_receipt() {
 
 #[test]
 fn results_are_told_in_their_order_and_none_is_left_out() {
-    let told = |edit: fn(&mut Vec<Given>)| {
+    let told = |edit: fn(&mut Vec<PublishedResults>)| {
         let mut stage = with_cloud(edge(), &HONEST);
         edit(given(&mut stage));
         said(&mut stage, Promise::CausalOrder)
@@ -232,13 +232,13 @@ fn what_was_said_in_the_place_of_another_life_comes_after_it() {
         let mut mate = Stage::empty_of(Origin([2; 16]));
         mate.panes(&[pane("d1", 0, 1..=9)]);
         let (journal_id, all, last) = records(&mut mate, ALL);
-        let other = Given {
+        let other = PublishedResults {
             boot: (1, 0),
             site: "mill".to_owned(),
             journal_id,
-            records: vec![GivenRecord { seq: 1, of: Vec::new() }],
+            records: vec![PublishedRecord { seq: 1, of: Vec::new() }],
         };
-        above(&mut stage).others.push(OtherCopy {
+        above(&mut stage).others.push(OtherSiteReplica {
             site: "mill".to_owned(),
             journal_id,
             replica: Ok(replica(journal_id, all, last)),
@@ -258,8 +258,10 @@ fn the_cloud_tells_the_panes_that_the_site_tells() {
     let mut edge = edge();
     edge.panes(&[Pane { revision: 1, ..pane("d1", 20, 20..=28) }]);
     // The revision did not arrive.
-    let told =
-        said(&mut with_cloud(edge, &Told { edit: older, last: Some(84), account: |_| {} }), Promise::EdgeAndCloudAgree);
+    let told = said(
+        &mut with_cloud(edge, &CloudState { edit: older, last: Some(84), account: |_| {} }),
+        Promise::EdgeAndCloudAgree,
+    );
     check(&told, "1 panes of mill are told differently by the cloud: ten of d1");
 }
 

@@ -16,7 +16,7 @@ use millpond_store::{Append, Options, ReplicaCommit, ReplicaRun, ReplicaStore};
 use super::stage::{Memory, Stage, batch, pane, second};
 use crate::{
     checks,
-    evidence::{CopyEvidence, JournalId},
+    evidence::{JournalId, ReplicaEvidence},
     promise::Promise,
     scenario::{Fault, Injection, Range, Scenario},
     witness::Sent,
@@ -100,9 +100,9 @@ fn home(stage: &mut Stage, device: &str, moves: u64, at: i64) {
     stage.append(RecordKind::Homes, 0, record::encode(&vec![Home { device: device.to_owned(), moves }]), at);
 }
 
-fn copy(stage: &mut Stage, edit: Edit) -> CopyEvidence {
+fn copy(stage: &mut Stage, edit: Edit) -> ReplicaEvidence {
     let (journal_id, records, last) = records(stage, edit);
-    CopyEvidence { journal_id, replica: Ok(replica(journal_id, records, last)) }
+    ReplicaEvidence { journal_id, replica: Ok(replica(journal_id, records, last)) }
 }
 
 /// The records of a journal, and its last sequence number.

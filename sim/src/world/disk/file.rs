@@ -8,7 +8,7 @@ use rand::{RngExt, rngs::StdRng};
 use super::{
     image::{Image, PAGE, Page, SECTOR, SECTORS_PER_PAGE, Spare},
     log::{Log, What},
-    tear::{Mood, Tally, tear},
+    tear::{LossPattern, Tally, tear},
 };
 
 #[derive(Debug, Default)]
@@ -118,9 +118,9 @@ impl File {
 
     /// Fails some of the pending writes. Changes of length are in the file system's journal, and take effect.
     pub fn fail_sync(&mut self, rng: &mut StdRng) {
-        let mood = if rng.random() { Mood::Lose } else { Mood::Mix };
+        let state = if rng.random() { LossPattern::Lose } else { LossPattern::Mix };
         let mut failed = BTreeMap::new();
-        let settled = tear(&mut self.log, mood, usize::MAX, rng, &mut Tally::default(), |page, old, mask| {
+        let settled = tear(&mut self.log, state, usize::MAX, rng, &mut Tally::default(), |page, old, mask| {
             for bit in (0..SECTORS_PER_PAGE).filter(|bit| mask & 1 << bit != 0) {
                 failed.insert(page * SECTORS_PER_PAGE + bit, old.clone());
             }
@@ -138,17 +138,17 @@ impl File {
         if self.log.ops().is_empty() && self.doomed.is_empty() {
             return;
         }
-        let mood = Mood::draw(rng);
+        let state = LossPattern::draw(rng);
         let lengths: Vec<u64> = self.log.ops().iter().filter(|op| op.changes_len()).map(|op| op.len_before).collect();
-        let lengths_kept = match mood {
-            Mood::Keep => lengths.len(),
-            Mood::Lose => 0,
-            Mood::Mix => rng.random_range(0..=lengths.len()),
+        let lengths_kept = match state {
+            LossPattern::Keep => lengths.len(),
+            LossPattern::Lose => 0,
+            LossPattern::Mix => rng.random_range(0..=lengths.len()),
         };
         let len = lengths.get(lengths_kept).copied().unwrap_or(self.image.len());
         let image = &mut self.image;
         let settled =
-            tear(&mut self.log, mood, lengths_kept, rng, tally, |page, old, mask| image.put_back(page, old, mask));
+            tear(&mut self.log, state, lengths_kept, rng, tally, |page, old, mask| image.put_back(page, old, mask));
         for (sector, content) in std::mem::take(&mut self.doomed) {
             if !settled.contains(sector) {
                 image.put_back(sector / SECTORS_PER_PAGE, content, 1 << (sector % SECTORS_PER_PAGE));

@@ -11,18 +11,18 @@ use super::{
 /// How an interruption treats all unsynced writes. With an independent draw for each operation, they would hardly ever
 /// all be kept or all be lost, although these are the most common cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mood {
+pub enum LossPattern {
     Keep,
     Lose,
     Mix,
 }
 
-impl Mood {
-    pub fn draw(rng: &mut StdRng) -> Mood {
+impl LossPattern {
+    pub fn draw(rng: &mut StdRng) -> LossPattern {
         match rng.random_range(0..8_u32) {
-            0 => Mood::Keep,
-            1 => Mood::Lose,
-            _ => Mood::Mix,
+            0 => LossPattern::Keep,
+            1 => LossPattern::Lose,
+            _ => LossPattern::Mix,
         }
     }
 }
@@ -65,7 +65,7 @@ enum Fate {
 /// were lost) or newer content that was kept. So it is enough to know which sectors are in `Settled`.
 pub fn tear(
     log: &mut Log,
-    mood: Mood,
+    state: LossPattern,
     lengths_kept: usize,
     rng: &mut StdRng,
     tally: &mut Tally,
@@ -78,7 +78,7 @@ pub fn tear(
         length -= usize::from(op.changes_len());
         match op.what {
             What::Write { .. } => {
-                let (fate, before) = (draw_fate(mood, rng), *tally);
+                let (fate, before) = (draw_fate(state, rng), *tally);
                 for old in olds {
                     let mask = lost_sectors(&op, fate, old.page, &mut settled, rng, tally);
                     undo(old.page, old.content, mask);
@@ -102,11 +102,11 @@ pub fn tear(
     settled
 }
 
-fn draw_fate(mood: Mood, rng: &mut StdRng) -> Fate {
-    match mood {
-        Mood::Keep => Fate::Kept,
-        Mood::Lose => Fate::Lost,
-        Mood::Mix => [Fate::Kept, Fate::Lost, Fate::Torn][rng.random_range(0..3_usize)],
+fn draw_fate(state: LossPattern, rng: &mut StdRng) -> Fate {
+    match state {
+        LossPattern::Keep => Fate::Kept,
+        LossPattern::Lose => Fate::Lost,
+        LossPattern::Mix => [Fate::Kept, Fate::Lost, Fate::Torn][rng.random_range(0..3_usize)],
     }
 }
 

@@ -71,8 +71,12 @@ impl Datagrams for HostSocket {
             return Poll::Ready(Ok(()));
         };
         let source = if to.ip().is_loopback() { to.ip() } else { own };
-        let parcel =
-            Parcel { from, to: Place { host, boot }, source: (source, self.addr.port()).into(), port: to.port() };
+        let parcel = DatagramRoute {
+            from,
+            to: Place { host, boot },
+            source: (source, self.addr.port()).into(),
+            port: to.port(),
+        };
         if let Some(again) = again {
             state.stats.duplicated += 1;
             self.shared.post(again, parcel, datagram.to_vec());
@@ -119,7 +123,7 @@ impl Drop for HostSocket {
 
 /// Where a datagram goes.
 #[derive(Clone, Copy)]
-struct Parcel {
+struct DatagramRoute {
     from: HostId,
     to: Place,
     source: SocketAddr,
@@ -127,12 +131,12 @@ struct Parcel {
 }
 
 impl Shared {
-    fn post(self: &Arc<Self>, at: Instant, parcel: Parcel, datagram: Vec<u8>) {
+    fn post(self: &Arc<Self>, at: Instant, parcel: DatagramRoute, datagram: Vec<u8>) {
         let shared = self.clone();
         self.core.schedule(at, Some(parcel.to), "datagram", move || shared.deliver(parcel, datagram));
     }
 
-    fn deliver(&self, parcel: Parcel, datagram: Vec<u8>) {
+    fn deliver(&self, parcel: DatagramRoute, datagram: Vec<u8>) {
         let mut state = self.state();
         let host = parcel.to.host;
         let passes = state.links.is_open(parcel.from, host);

@@ -150,7 +150,7 @@ impl Shared {
         let mut state = self.state();
         let wakers = state.connections.contains_key(&id).then(|| {
             let wakers = self.let_go(&mut state, id, end);
-            state.bury(id);
+            state.remove_if_finished(id);
             wakers
         });
         drop(state);
@@ -195,17 +195,17 @@ impl Shared {
                 wakers.extend(if says_goodbye {
                     self.let_go(&mut state, id, end)
                 } else {
-                    self.darken(&mut state, id, end)
+                    self.power_off_end(&mut state, id, end)
                 });
             }
-            state.bury(id);
+            state.remove_if_finished(id);
         }
         drop(state);
         drop((bound, wakers));
     }
 
     /// One end loses power. The other end notices nothing until it sends.
-    fn darken(self: &Arc<Self>, state: &mut State, id: u64, end: usize) -> Vec<Waker> {
+    fn power_off_end(self: &Arc<Self>, state: &mut State, id: u64, end: usize) -> Vec<Waker> {
         let Some(mut flow) = self.flow(state, id, 1 - end) else { return Vec::new() };
         let Connection { ends, pipes } = &mut *flow.connection;
         let me = &mut ends[end];
@@ -241,7 +241,7 @@ impl Shared {
         if let Some(mut flow) = self.flow(&mut state, id, pipe) {
             flow.retry(is_up);
         }
-        state.bury(id);
+        state.remove_if_finished(id);
     }
 
     fn flow<'a>(self: &'a Arc<Self>, state: &'a mut State, id: u64, pipe: usize) -> Option<Flow<'a>> {
@@ -253,7 +253,7 @@ impl Shared {
 
 impl State {
     /// Removes a finished connection.
-    fn bury(&mut self, id: u64) {
+    fn remove_if_finished(&mut self, id: u64) {
         if self.connections.get(&id).is_some_and(Connection::is_over)
             && let Some(connection) = self.connections.remove(&id)
         {

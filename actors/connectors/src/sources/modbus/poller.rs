@@ -41,7 +41,7 @@ struct Group {
 }
 
 impl Modbus {
-    pub fn new(node: &Arc<Node>, settings: &Settings, bus: SharedBus) -> Modbus {
+    pub(crate) fn new(node: &Arc<Node>, settings: &Settings, bus: SharedBus) -> Modbus {
         Modbus { node: node.clone(), device: Device { env: node.env.clone(), settings: settings.clone(), bus } }
     }
 

@@ -30,7 +30,7 @@ pub struct Variable {
 }
 
 /// A variable or method below a folder.
-pub struct Found {
+pub struct BrowsedNode {
     pub path: Vec<String>,
     pub id: NodeId,
     pub is_method: bool,
@@ -98,7 +98,7 @@ async fn unit(session: &Session, children: &[ReferenceDescription]) -> Result<St
 }
 
 /// Everything below a place, without properties and the server's diagnostics.
-pub async fn below(session: &Session, place: &str) -> Result<Vec<Found>> {
+pub async fn below(session: &Session, place: &str) -> Result<Vec<BrowsedNode>> {
     let mut open = VecDeque::from([(Vec::new(), resolve(session, place).await?, NodeClass::Object)]);
     let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
     while let Some((path, id, class)) = open.pop_front() {
@@ -111,7 +111,7 @@ pub async fn below(session: &Session, place: &str) -> Result<Vec<Found>> {
         }
         ensure!(seen.len() <= NODES_MAX, "`{place}` has more than {NODES_MAX} nodes; choose a folder in it");
         if matches!(class, NodeClass::Variable | NodeClass::Method) {
-            found.push(Found {
+            found.push(BrowsedNode {
                 path,
                 id,
                 is_method: class == NodeClass::Method,
@@ -131,7 +131,7 @@ pub async fn variables(session: &Session, settings: &Settings) -> Result<Vec<Var
     }
     for folder in &settings.folders {
         let found = below(session, folder).await?.into_iter().filter(|found| !found.is_method);
-        variables.extend(found.map(|Found { path, id, unit, .. }| Variable {
+        variables.extend(found.map(|BrowsedNode { path, id, unit, .. }| Variable {
             name: path.join("."),
             id,
             unit,

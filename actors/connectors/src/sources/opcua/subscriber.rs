@@ -37,7 +37,7 @@ const WAITING_MAX: usize = 200_000;
 const QUEUE: u32 = 1000;
 const SAVE_EVERY: Span = Span::from_secs(60);
 
-pub struct Opcua(pub Arc<Node>, pub Settings);
+pub(crate) struct Opcua(pub Arc<Node>, pub Settings);
 
 #[async_trait]
 impl Connector for Opcua {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millpond_api::devices::DeviceQuery;
 use millpond_query::{
     promql::{
-        eval::{LabelSet, Line},
+        eval::{LabelSet, TimeSeries},
         plan::{DEVICE, NAME, Plan, SITE, Selector, TYPE},
     },
     series::DeviceTypes,
@@ -32,7 +32,7 @@ pub enum Chosen {
     Many(Vec<String>),
     All,
     /// Their values were combined for all times.
-    Combined(Vec<Line>),
+    Combined(Vec<TimeSeries>),
 }
 
 impl Devices {

@@ -11,7 +11,7 @@ use millpond_query::{
     ApiError, Query, QueryAggregate,
     budget::Meter,
     promql::{
-        eval::{LabelSet, Line},
+        eval::{LabelSet, TimeSeries},
         plan::{ALERT_NAME, ALERT_STATE, ALERTS, Across, Labels, Leaf, NAME, Node, Plan, SEVERITY, Selector, TYPE},
         window::{ABSENT, Function},
     },
@@ -70,7 +70,7 @@ pub struct Values {
     /// One list of points for each aggregate that the function needs.
     devices: Vec<(String, Vec<Vec<(i64, f64)>>)>,
     alerts: Vec<Alert>,
-    combined: Vec<Line>,
+    combined: Vec<TimeSeries>,
     /// The first time of the range before each point, and the length of this range.
     first: i64,
     range: Span,
@@ -94,7 +94,7 @@ impl Values {
     }
 
     /// Applies the function of the leaf.
-    pub fn lines(self, leaf: &Leaf, devices: &Devices) -> Vec<Line> {
+    pub fn lines(self, leaf: &Leaf, devices: &Devices) -> Vec<TimeSeries> {
         let function = leaf.over.map_or(Function::Last, |(function, _)| function);
         let line = |(device, parts): (String, Vec<Vec<(i64, f64)>>)| {
             let values = function.over(&parts, self.range, self.first, self.part.step, self.part.count);
@@ -103,7 +103,7 @@ impl Values {
             if function != Function::Last {
                 labels.remove(NAME);
             }
-            Line { labels, is_plain: true, values }
+            TimeSeries { labels, is_plain: true, values }
         };
         let alerts = alert_lines(&self.alerts, &leaf.selector, devices, self.first, self.part);
         self.devices.into_iter().map(line).chain(alerts).chain(self.combined).collect()
@@ -111,7 +111,7 @@ impl Values {
 }
 
 /// One series for each rule, device and state, which is 1 while there is such an alert.
-fn alert_lines(alerts: &[Alert], selector: &Selector, devices: &Devices, first: i64, part: Range) -> Vec<Line> {
+fn alert_lines(alerts: &[Alert], selector: &Selector, devices: &Devices, first: i64, part: Range) -> Vec<TimeSeries> {
     let mut lines: BTreeMap<LabelSet, Vec<f64>> = BTreeMap::new();
     for alert in alerts {
         let end = alert.resolved.unwrap_or(i64::MAX);
@@ -135,7 +135,7 @@ fn alert_lines(alerts: &[Alert], selector: &Selector, devices: &Devices, first: 
         }
     }
     let lines = lines.into_iter().filter(|(_, values)| values.contains(&1.0));
-    lines.map(|(labels, values)| Line { labels, is_plain: false, values }).collect()
+    lines.map(|(labels, values)| TimeSeries { labels, is_plain: false, values }).collect()
 }
 
 /// Lets the node combine the devices of simple aggregations, which needs less time and memory than reading their series.
@@ -190,7 +190,7 @@ pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen]
             if !totals.name.is_empty() {
                 labels.insert(TYPE, totals.name);
             }
-            Line { labels, is_plain: false, values: totals.at.iter().map(value).collect() }
+            TimeSeries { labels, is_plain: false, values: totals.at.iter().map(value).collect() }
         };
         *of = Chosen::Combined(totals.into_iter().map(line).collect());
         *node = Node::Leaf(number);
@@ -224,7 +224,7 @@ async fn values(asking: &Asking<'_>, leaf: &Leaf, chosen: &Chosen, all: Range, p
     if let Chosen::Combined(lines) = chosen {
         let before = part.first.since(all.first).0 / all.step.0.max(1);
         let within = before as usize..before as usize + part.count;
-        let line = |line: &Line| Line { values: line.values[within.clone()].to_vec(), ..line.clone() };
+        let line = |line: &TimeSeries| TimeSeries { values: line.values[within.clone()].to_vec(), ..line.clone() };
         let combined = lines.iter().map(line).collect();
         return Ok(Values { devices: Vec::new(), alerts: Vec::new(), combined, first, range, part });
     }
@@ -460,7 +460,8 @@ mod tests {
         let shown = |text: &str| {
             let selector = plan::selector(text).expect("a selector");
             let lines = alert_lines(&alerts, &selector, &known, 0, part);
-            let active = |line: &Line| line.values.iter().map(|value| if *value == 1.0 { '1' } else { '-' }).collect();
+            let active =
+                |line: &TimeSeries| line.values.iter().map(|value| if *value == 1.0 { '1' } else { '-' }).collect();
             lines.iter().map(|line| (line.labels[DEVICE].clone(), active(line))).collect::<Vec<(String, String)>>()
         };
         let expected = |lines: &[(&str, &str)]| {

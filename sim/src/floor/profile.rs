@@ -16,7 +16,7 @@ use crate::{fleet::Reading, scenario::FleetSpec, witness::Digest};
 
 /// The names and metrics of one fleet's machines.
 #[derive(Clone, Debug)]
-pub(super) struct Costume {
+pub(super) struct DeviceProfile {
     /// By the machine's position in its fleet.
     pub names: Vec<Arc<str>>,
     /// `None`: the machines' own metrics.
@@ -24,13 +24,13 @@ pub(super) struct Costume {
     unnumbered: bool,
 }
 
-impl Costume {
+impl DeviceProfile {
     /// `own` are the machines' own names.
-    pub fn new(spec: &FleetSpec, config: &Config, own: Vec<Arc<str>>) -> Costume {
+    pub fn new(spec: &FleetSpec, config: &Config, own: Vec<Arc<str>>) -> DeviceProfile {
         let device_type = spec.device_type.as_ref();
         let Some(device_type) = device_type.and_then(|name| config.device_types.iter().find(|spec| spec.name == *name))
         else {
-            return Costume { names: own, metrics: None, unnumbered: spec.unnumbered };
+            return DeviceProfile { names: own, metrics: None, unnumbered: spec.unnumbered };
         };
         let pattern = device_type.devices.first().map_or("device-*", String::as_str);
         let name = |number: usize| -> Arc<str> {
@@ -43,7 +43,7 @@ impl Costume {
         };
         let schema = config.schemas.iter().rev().find(|schema| Some(&schema.name) == device_type.schema.as_ref());
         let metrics = schema.map(|schema| schema.metrics.clone().into_iter().collect());
-        Costume { names: (0..own.len()).map(name).collect(), metrics, unnumbered: spec.unnumbered }
+        DeviceProfile { names: (0..own.len()).map(name).collect(), metrics, unnumbered: spec.unnumbered }
     }
 
     /// Calls `each` with the names and values of a reading as this fleet sends it.
@@ -52,7 +52,7 @@ impl Costume {
             None => reading.metrics().for_each(|(name, value)| each(name, value)),
             Some(metrics) => {
                 for (at, (name, spec)) in metrics.iter().enumerate() {
-                    if let Some(value) = dress(reading, at, name, spec) {
+                    if let Some(value) = schema_value(reading, at, name, spec) {
                         each(name, value);
                     }
                 }
@@ -95,7 +95,7 @@ impl Costume {
 }
 
 /// The value of the metric at position `at` of a schema.
-fn dress<'a>(reading: &'a Reading, at: usize, name: &str, spec: &MetricSpec) -> Option<Value<'a>> {
+fn schema_value<'a>(reading: &'a Reading, at: usize, name: &str, spec: &MetricSpec) -> Option<Value<'a>> {
     let (min, max) = (spec.min.unwrap_or(f64::MIN), spec.max.unwrap_or(f64::MAX));
     let number = match reading.value(name).and_then(|value| value.as_f64()) {
         Some(own) => own.clamp(min, max),

@@ -69,16 +69,16 @@ impl Mesh {
     }
 }
 
-pub struct DataPlanePort {
+pub struct MeshApi {
     pub(super) env: Env,
     actor: ActorRef<MeshMsg>,
     copies: SharedReplicas,
     pub(super) sites: Sites,
 }
 
-impl DataPlanePort {
-    pub(super) fn new(env: Env, actor: ActorRef<MeshMsg>, copies: SharedReplicas, sites: Sites) -> DataPlanePort {
-        DataPlanePort { env, actor, copies, sites }
+impl MeshApi {
+    pub(super) fn new(env: Env, actor: ActorRef<MeshMsg>, copies: SharedReplicas, sites: Sites) -> MeshApi {
+        MeshApi { env, actor, copies, sites }
     }
 
     /// Queries all links concurrently for what they know of devices. Returns the devices for which too few responded,
@@ -129,7 +129,7 @@ impl DataPlanePort {
 }
 
 #[async_trait]
-impl OtherSiteApi for DataPlanePort {
+impl OtherSiteApi for MeshApi {
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Ok(self.sites.uplinks())
     }
@@ -166,7 +166,7 @@ impl OtherSiteApi for DataPlanePort {
     }
 }
 
-impl DataPlanePort {
+impl MeshApi {
     /// The replicas on this node.
     pub fn copies(&self) -> Vec<Replica> {
         self.copies.lock().clone()
@@ -199,10 +199,10 @@ impl DataPlanePort {
     }
 }
 
-impl SiteApi for DataPlanePort {}
+impl SiteApi for MeshApi {}
 
 #[async_trait]
-impl Homes for DataPlanePort {
+impl Homes for MeshApi {
     async fn arrive(&self, devices: &[String], patience: Span) -> Arrived {
         let begun = self.env.now();
         let (mut arrived, mut wanted, mut homes) = (Arrived::default(), devices.to_vec(), None);
