@@ -3,8 +3,22 @@
 use serde::{Deserialize, Serialize};
 
 /// [`Promise::meaning`] says when each of them holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Promise {
     NothingLost,
     NothingTwice,
@@ -34,66 +48,14 @@ pub enum Promise {
 }
 
 impl Promise {
-    pub const ALL: [Promise; 25] = [
-        Promise::NothingLost,
-        Promise::NothingTwice,
-        Promise::PanesAgree,
-        Promise::StaysBounded,
-        Promise::AlertsOnce,
-        Promise::HealthIsHonest,
-        Promise::Converges,
-        Promise::SurvivorsContinue,
-        Promise::LedgerCloses,
-        Promise::NobodyImpersonates,
-        Promise::TwinNeverLost,
-        Promise::KeepsToTerms,
-        Promise::CausalOrder,
-        Promise::EdgeAndCloudAgree,
-        Promise::LiveFirst,
-        Promise::BudgetIsTrue,
-        Promise::OnceInTheLake,
-        Promise::CanaryFirst,
-        Promise::MessagesArrive,
-        Promise::ThinnedNotLost,
-        Promise::CriticalInTime,
-        Promise::NoSilentGaps,
-        Promise::PollsContinue,
-        Promise::SinksGetAll,
-        Promise::FirmwareInWaves,
-    ];
+    pub const ALL: &[Promise] = <Promise as strum::VariantArray>::VARIANTS;
 
     pub fn all() -> Vec<Promise> {
         Promise::ALL.to_vec()
     }
 
     pub fn name(self) -> &'static str {
-        match self {
-            Promise::NothingLost => "nothing_lost",
-            Promise::NothingTwice => "nothing_twice",
-            Promise::PanesAgree => "panes_agree",
-            Promise::StaysBounded => "stays_bounded",
-            Promise::AlertsOnce => "alerts_once",
-            Promise::HealthIsHonest => "health_is_honest",
-            Promise::Converges => "converges",
-            Promise::SurvivorsContinue => "survivors_continue",
-            Promise::LedgerCloses => "ledger_closes",
-            Promise::NobodyImpersonates => "nobody_impersonates",
-            Promise::TwinNeverLost => "twin_never_lost",
-            Promise::KeepsToTerms => "keeps_to_terms",
-            Promise::CausalOrder => "causal_order",
-            Promise::EdgeAndCloudAgree => "edge_and_cloud_agree",
-            Promise::LiveFirst => "live_first",
-            Promise::BudgetIsTrue => "budget_is_true",
-            Promise::OnceInTheLake => "once_in_the_lake",
-            Promise::CanaryFirst => "canary_first",
-            Promise::MessagesArrive => "messages_arrive",
-            Promise::ThinnedNotLost => "thinned_not_lost",
-            Promise::CriticalInTime => "critical_in_time",
-            Promise::NoSilentGaps => "no_silent_gaps",
-            Promise::PollsContinue => "polls_continue",
-            Promise::SinksGetAll => "sinks_get_all",
-            Promise::FirmwareInWaves => "firmware_in_waves",
-        }
+        self.into()
     }
 
     /// When the promise holds, in Markdown.
@@ -209,7 +171,7 @@ impl Promise {
     /// The table of promises in `docs/reference/sim.md`.
     pub fn table() -> String {
         let row = |promise: Promise| format!("| `{}` | {} |\n", promise.name(), promise.meaning().replace('|', "\\|"));
-        "| name | holds when |\n|---|---|\n".to_owned() + &Promise::ALL.map(row).concat()
+        "| name | holds when |\n|---|---|\n".to_owned() + &Promise::ALL.iter().copied().map(row).collect::<String>()
     }
 }
 

@@ -4,7 +4,8 @@ use clap::ValueEnum;
 use millpond_client::tls::Trust;
 use millpond_core::time::Span;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Format {
     /// Blocks of many devices to `telemetry`
     Block,
@@ -16,11 +17,7 @@ pub enum Format {
 
 impl Format {
     pub fn name(self) -> &'static str {
-        match self {
-            Format::Block => "block",
-            Format::Msgpack => "msgpack",
-            Format::Json => "json",
-        }
+        self.into()
     }
 
     /// A rate above what this machine can reach. It sets how much is prepared, and how fast event time runs.

@@ -58,7 +58,7 @@ fuzz_target!(
         let devices: Vec<_> = me.devices().iter().map(|device| me.device(device)).collect();
         let desired: Vec<_> = me.with_desired().iter().map(|device| me.desired(device).to_string()).collect();
         let _ = (devices, desired, format!("{:?}", me.conflicts()));
-        Kind::ALL.into_iter().for_each(|kind| drop((me.head(kind), me.texts(kind))));
+        Kind::ALL.iter().copied().for_each(|kind| drop((me.head(kind), me.texts(kind))));
         if choice & 16 != 0 {
             // Users continue to write on top of the peer's data.
             me.set_device(Mono(9_000_000_000), 9_000, "press-1", &serde_json::json!({ "a": 1 })).expect("it is a device");

@@ -6,8 +6,23 @@ use serde::{Deserialize, Serialize};
 use crate::time::Timestamp;
 
 /// Why input was rejected. The codes have pages in `docs/errors/`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Reason {
     /// The payload has none of the formats that its listener accepts.
     Malformed,
@@ -38,21 +53,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    pub const ALL: [Reason; 13] = [
-        Reason::Malformed,
-        Reason::BadDevice,
-        Reason::UnknownDevice,
-        Reason::Quarantined,
-        Reason::WrongType,
-        Reason::OutOfRange,
-        Reason::MissingMetric,
-        Reason::UnknownMetric,
-        Reason::WrongUnit,
-        Reason::FutureTime,
-        Reason::AncientTime,
-        Reason::TooLarge,
-        Reason::Poison,
-    ];
+    pub const ALL: &[Reason] = <Reason as strum::VariantArray>::VARIANTS;
 
     /// The code of the error page: `MP0101` …
     pub fn code(self) -> &'static str {
@@ -67,29 +68,18 @@ impl Reason {
     /// # Errors
     /// A description that names all reasons.
     pub fn named(text: &str) -> Result<Reason, String> {
-        let known = Reason::ALL.into_iter().find(|reason| reason.name() == text || reason.code() == text);
+        let known = Reason::ALL.iter().copied().find(|reason| reason.name() == text || reason.code() == text);
         known.ok_or_else(|| {
-            format!("there is no reason `{text}`; the reasons are {}", Reason::ALL.map(Reason::name).join(", "))
+            format!(
+                "there is no reason `{text}`; the reasons are {}",
+                Vec::from_iter(Reason::ALL.iter().map(|reason| reason.name())).join(", ")
+            )
         })
     }
 
     /// The name in JSON and in metric labels.
     pub fn name(self) -> &'static str {
-        [
-            "malformed",
-            "bad_device",
-            "unknown_device",
-            "quarantined",
-            "wrong_type",
-            "out_of_range",
-            "missing_metric",
-            "unknown_metric",
-            "wrong_unit",
-            "future_time",
-            "ancient_time",
-            "too_large",
-            "poison",
-        ][self as usize]
+        self.into()
     }
 }
 

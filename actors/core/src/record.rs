@@ -11,7 +11,7 @@ use serde::{
 use crate::time::Timestamp;
 
 /// The content of a record's payload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::VariantArray)]
 #[serde(rename_all = "snake_case")]
 #[repr(u8)]
 pub enum RecordKind {
@@ -34,16 +34,7 @@ pub enum RecordKind {
 }
 
 impl RecordKind {
-    pub const ALL: [RecordKind; 8] = [
-        RecordKind::Events,
-        RecordKind::Panes,
-        RecordKind::Alerts,
-        RecordKind::Late,
-        RecordKind::DropRange,
-        RecordKind::Homes,
-        RecordKind::Twin,
-        RecordKind::LeftOut,
-    ];
+    pub const ALL: &[RecordKind] = <RecordKind as strum::VariantArray>::VARIANTS;
 
     pub fn from_u8(code: u8) -> Option<RecordKind> {
         Self::ALL.into_iter().find(|kind| *kind as u8 == code)

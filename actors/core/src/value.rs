@@ -4,9 +4,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The type of a metric.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
 #[repr(u8)]
+#[strum(serialize_all = "lowercase")]
 pub enum ValueType {
     F64 = 0,
     I64 = 1,
@@ -24,13 +27,7 @@ impl ValueType {
     }
 
     pub fn name(self) -> &'static str {
-        match self {
-            ValueType::F64 => "f64",
-            ValueType::I64 => "i64",
-            ValueType::Bool => "bool",
-            ValueType::Text => "text",
-            ValueType::Bytes => "bytes",
-        }
+        self.into()
     }
 }
 

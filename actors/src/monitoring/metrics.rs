@@ -241,7 +241,7 @@ impl Metrics {
             self.journal.dropped_records.with_label_values(&[class.name()]);
             self.journal.dropped_events.with_label_values(&[class.name()]);
         }
-        for reason in Reason::ALL {
+        for &reason in Reason::ALL {
             self.shards.rejected.with_label_values(&[reason.name()]);
         }
         for state in [AlertState::Pending, AlertState::Firing, AlertState::Resolved] {

@@ -154,7 +154,7 @@ impl Cut {
             return Ok(());
         }
         let pieces = self.txn.open_table(PIECES).map_err(Fault::from)?;
-        for table in Table::ALL {
+        for &table in Table::ALL {
             let Some(rows) = verify::state_table(&self.txn, table)? else { continue };
             for entry in rows.range::<&[u8]>(..).map_err(Fault::from)? {
                 let (key, row) = entry.map_err(Fault::from)?;
@@ -314,7 +314,7 @@ impl Rebuild {
         in_transaction(&self.db, |txn| {
             for entry in entries_of(piece) {
                 let (table, key, value) = entry?;
-                let table = Table::ALL.into_iter().find(|known| *known as u8 == table);
+                let table = Table::ALL.iter().copied().find(|known| *known as u8 == table);
                 let table = table.ok_or_else(|| Fault::corrupt("a piece of the state has an unknown table"))?;
                 if keeps(table) {
                     entries::replace(txn, table, key, Some(value))?;

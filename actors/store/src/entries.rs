@@ -80,7 +80,7 @@ pub(crate) fn read_value(
 
 /// Applies the puts in order.
 pub(crate) fn apply(txn: &WriteTransaction, puts: &[Put]) -> Result<(), Fault> {
-    for table in Table::ALL {
+    for &table in Table::ALL {
         if puts.iter().any(|put| put.table == table) {
             for put in puts.iter().filter(|put| put.table == table) {
                 replace(txn, table, &put.key, put.value.as_deref())?;

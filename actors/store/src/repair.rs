@@ -429,7 +429,7 @@ fn read_tree(
 fn copy_entries(txn: &WriteTransaction, survey: &mut Survey, usage: &mut Usage) -> Result<u64, Fault> {
     let Some(db) = &survey.db else { return Ok(0) };
     let mut copied = 0;
-    for table in Table::ALL {
+    for &table in Table::ALL {
         let mut readable = Vec::new();
         let report = &mut survey.report;
         let walked = guarded(|| {

@@ -64,7 +64,7 @@ pub fn succeed(
     let (reader, usage) = (old.reader(), old.usage());
     let options = Options { fresh_incarnation: incarnation, ..Options::default() };
     let (mut new, _) = Store::open(to, options, opened.origin)?;
-    for table in Table::ALL {
+    for &table in Table::ALL {
         let mut puts: Vec<Put> = Vec::new();
         let mut dead_letters: Vec<Bytes> = Vec::new();
         reader.range(table, b"", |key, value| {

@@ -12,8 +12,9 @@ pub const SCHEMA_VERSION: u32 = 2;
 pub(crate) const WITHOUT_LOG: u32 = 1;
 
 /// State besides the journal: entries by key. Each entry is replaced or deleted as a whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr, strum::VariantArray)]
 #[repr(u8)]
+#[strum(serialize_all = "snake_case")]
 pub enum Table {
     /// Small state of various parts of the node that must survive a restart.
     Meta = 1,
@@ -46,42 +47,10 @@ pub enum Table {
 }
 
 impl Table {
-    pub const ALL: [Table; 15] = [
-        Table::Meta,
-        Table::Cursors,
-        Table::Checkpoints,
-        Table::DeadLetters,
-        Table::Outbox,
-        Table::Alerts,
-        Table::Devices,
-        Table::Retained,
-        Table::Documents,
-        Table::Twins,
-        Table::Commands,
-        Table::Sessions,
-        Table::Firmware,
-        Table::Summaries,
-        Table::Audit,
-    ];
+    pub const ALL: &[Table] = <Table as strum::VariantArray>::VARIANTS;
 
     pub fn name(self) -> &'static str {
-        match self {
-            Table::Meta => "meta",
-            Table::Cursors => "cursors",
-            Table::Checkpoints => "checkpoints",
-            Table::DeadLetters => "dead_letters",
-            Table::Outbox => "outbox",
-            Table::Alerts => "alerts",
-            Table::Devices => "devices",
-            Table::Retained => "retained",
-            Table::Documents => "documents",
-            Table::Twins => "twins",
-            Table::Commands => "commands",
-            Table::Sessions => "sessions",
-            Table::Firmware => "firmware",
-            Table::Summaries => "summaries",
-            Table::Audit => "audit",
-        }
+        self.into()
     }
 
     pub(crate) fn definition(self) -> TableDefinition<'static, &'static [u8], &'static [u8]> {

@@ -75,7 +75,7 @@ pub(crate) fn found(txn: &WriteTransaction, identity: Identity, state: &State) -
 
 /// Creates missing state tables: all of them in a new file, and those of later versions in an older one.
 pub(crate) fn state_tables(txn: &WriteTransaction) -> Result<(), Fault> {
-    for table in Table::ALL {
+    for &table in Table::ALL {
         txn.open_table(table.definition())?;
     }
     Ok(())

@@ -112,7 +112,7 @@ pub fn inspect(open: &OpenDevice) -> Result<Inspection, file::OpenError> {
         let found = found.ok_or_else(|| Fault::corrupt("the file was never initialized"))?;
         let txn = db.begin_read()?;
         let mut entries = Vec::new();
-        for table in Table::ALL.into_iter().filter(|_| found.schema <= SCHEMA_VERSION) {
+        for table in Table::ALL.iter().copied().filter(|_| found.schema <= SCHEMA_VERSION) {
             entries.push((table, state_table(&txn, table)?.map_or(Ok(0), |rows| rows.len())?));
         }
         Ok((found, entries))
@@ -211,7 +211,7 @@ fn walk(db: &Database, found: &FileState, report: &mut Report) {
             report.note(format!("journal.{}", class.name()), fault.detail());
         }
     }
-    for table in Table::ALL {
+    for &table in Table::ALL {
         if let Err(fault) = guarded(|| walk_entries(&txn, table, report)) {
             report.note(table.name(), fault.detail());
         }

@@ -46,12 +46,12 @@ pub enum Rejected {
 /// # Errors
 /// When there are no definitions of this kind.
 pub fn kind_of(name: &str) -> Result<Kind, Rejected> {
-    let kind = Kind::ALL.into_iter().find(|kind| kind.is_text() && kind.name() == name);
+    let kind = Kind::ALL.iter().copied().find(|kind| kind.is_text() && kind.name() == name);
     kind.ok_or_else(|| Rejected::NoSuchKind(name.to_owned()))
 }
 
 fn text_kinds() -> String {
-    let kinds: Vec<&str> = Kind::ALL.into_iter().filter(|kind| kind.is_text()).map(Kind::name).collect();
+    let kinds: Vec<&str> = Kind::ALL.iter().copied().filter(|kind| kind.is_text()).map(Kind::name).collect();
     kinds.join(", ")
 }
 

@@ -15,7 +15,8 @@ use millpond_core::{
 /// Records need copies only when they are this old. Newer ones are on their way.
 const COPIED_WITHIN: Span = Span::from_secs(5);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum Kind {
     /// Acknowledgements wait for more peers than are connected.
     TooFewPeers,
@@ -32,28 +33,10 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Kind; 8] = [
-        Kind::TooFewPeers,
-        Kind::StalledPeers,
-        Kind::NodeDown,
-        Kind::NoLink,
-        Kind::TooFewCopies,
-        Kind::HeldBack,
-        Kind::Certificate,
-        Kind::Damage,
-    ];
+    pub const ALL: &[Kind] = <Kind as strum::VariantArray>::VARIANTS;
 
     pub fn name(self) -> &'static str {
-        match self {
-            Kind::TooFewPeers => "too_few_peers",
-            Kind::StalledPeers => "stalled_peers",
-            Kind::NodeDown => "node_down",
-            Kind::NoLink => "no_link",
-            Kind::TooFewCopies => "too_few_copies",
-            Kind::HeldBack => "held_back",
-            Kind::Certificate => "certificate",
-            Kind::Damage => "damage",
-        }
+        self.into()
     }
 
     /// The rule of its alert, and how long it must last for one. A restart of a node raises none.

@@ -132,7 +132,8 @@ impl Mesh {
     /// site's own definitions that were replaced.
     pub(crate) fn apply_cloud_definitions(&mut self, cloud: &str, order: &Order, reply: Reply<Vec<String>>) {
         let texts = |kind| self.core.documents().texts(kind).into_iter().map(move |(name, text)| ((kind, name), text));
-        let mut before: BTreeMap<_, _> = Kind::ALL.into_iter().filter(|kind| kind.is_text()).flat_map(texts).collect();
+        let mut before: BTreeMap<_, _> =
+            Kind::ALL.iter().copied().filter(|kind| kind.is_text()).flat_map(texts).collect();
         match self.edit(|core, time, effects| core.apply_cloud_definitions(time, cloud, order, effects)) {
             Ok(edit) => {
                 let (head, texts) = (&order.head, edit.edited.len());

@@ -120,7 +120,7 @@ impl MeshMetrics {
     }
 
     pub fn show(&self, condition: &Condition) {
-        for kind in Kind::ALL {
+        for &kind in Kind::ALL {
             let shown =
                 condition.troubles.iter().filter(|trouble| trouble.kind == kind && trouble.level >= Level::Health);
             self.troubles.with_label_values(&[kind.name()]).set(shown.count() as i64);

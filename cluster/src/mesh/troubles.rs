@@ -84,7 +84,7 @@ fn over(troubles: &[Trouble], raised: &Raised) -> Raised {
 async fn update(node: &dyn AlertApi, troubles: &[Trouble], before: Option<Raised>) -> Result<Raised, ApiError> {
     let mut raised = before.clone().unwrap_or_default();
     if before.is_none() {
-        for (rule, _) in Kind::ALL.map(Kind::alert).into_iter().flatten() {
+        for (rule, _) in Kind::ALL.iter().filter_map(|kind| kind.alert()) {
             raised.extend(built_in_alerts::firing(node, rule).await?.into_iter().map(|alert| (rule, alert.key)));
         }
     }

@@ -1,7 +1,7 @@
 //! Sources poll whenever they can, and webhook sinks get every reading.
 
 use super::{
-    calm::{RECOVERY_NS, FaultPeriods},
+    calm::{FaultPeriods, RECOVERY_NS},
     journal::{Journal, is_excused},
     tally::{Findings, Tally, at},
 };

@@ -8,7 +8,8 @@ use millpond_core::{
 };
 
 /// The type of a machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum MachineKind {
     Press,
     Oven,
@@ -92,12 +93,7 @@ impl MachineKind {
 
     /// The first part of its machines' names.
     pub fn name(self) -> &'static str {
-        match self {
-            MachineKind::Press => "press",
-            MachineKind::Oven => "oven",
-            MachineKind::Conveyor => "conveyor",
-            MachineKind::Compressor => "compressor",
-        }
+        self.into()
     }
 
     /// The metrics of each reading, in this order: six numbers, the state, a boolean.

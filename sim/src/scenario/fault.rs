@@ -29,8 +29,9 @@ pub struct When {
 }
 
 /// One fault. `lasts` and `down` are drawn from their ranges for each time it happens.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+#[strum(serialize_all = "snake_case")]
 pub enum Fault {
     /// The power fails; with `mid_commit`, during a disk write. Unsynced sectors may or may not survive.
     PowerLoss {
@@ -208,31 +209,7 @@ impl Fault {
 
     /// Its name in a scenario.
     pub fn name(&self) -> &'static str {
-        match self {
-            Fault::PowerLoss { .. } => "power_loss",
-            Fault::Kill { .. } => "kill",
-            Fault::Restart { .. } => "restart",
-            Fault::Wipe { .. } => "wipe",
-            Fault::Destroy { .. } => "destroy",
-            Fault::Damage { .. } => "damage",
-            Fault::Partition { .. } => "partition",
-            Fault::Link { .. } => "link",
-            Fault::ClockStep { .. } => "clock_step",
-            Fault::ClockSetRight { .. } => "clock_set_right",
-            Fault::ClockDrift { .. } => "clock_drift",
-            Fault::SlowDisk { .. } => "slow_disk",
-            Fault::FullDisk { .. } => "full_disk",
-            Fault::LyingDisk { .. } => "lying_disk",
-            Fault::FlipBits { .. } => "flip_bits",
-            Fault::FailingSyncs { .. } => "failing_syncs",
-            Fault::PoorStore { .. } => "poor_store",
-            Fault::Repair { .. } => "repair",
-            Fault::Panic { .. } => "panic",
-            Fault::Poison { .. } => "poison",
-            Fault::Silence { .. } => "silence",
-            Fault::ReconnectStorm { .. } => "reconnect_storm",
-            Fault::FailingReceiver { .. } => "failing_receiver",
-        }
+        self.into()
     }
 
     /// Whether it is a state that lasts for a while, as opposed to a single event that is repaired later.

@@ -30,8 +30,9 @@ pub struct OperatorSpec {
 }
 
 /// What can be changed by name and key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum What {
     /// The desired state of a device.
     Desired,
@@ -51,12 +52,7 @@ impl What {
     }
 
     pub fn name(self) -> &'static str {
-        match self {
-            What::Desired => "desired",
-            What::Reported => "reported",
-            What::Registry => "registry",
-            What::Rules => "rules",
-        }
+        self.into()
     }
 }
 

@@ -78,7 +78,7 @@ fn section(at: usize, report: &Report) -> String {
 
 fn promises(report: &Report) -> String {
     let mut text = String::from("<ul class=\"promises\">\n");
-    for promise in Promise::ALL {
+    for &promise in Promise::ALL {
         let (class, mark) = match report.holds(promise) {
             Some(true) => ("kept", "✓"),
             Some(false) => ("broken", "✗"),

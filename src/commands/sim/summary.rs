@@ -58,7 +58,7 @@ pub fn summary(report: &Report, cpu: Option<Span>) -> String {
         text.push_str(&of_node(node));
     }
     let _ = writeln!(text);
-    for promise in Promise::ALL {
+    for &promise in Promise::ALL {
         let (mark, note) = match report.holds(promise) {
             Some(true) => ("✓", ""),
             Some(false) => ("✗", ""),

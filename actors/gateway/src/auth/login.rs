@@ -25,7 +25,8 @@ pub struct Login {
 }
 
 /// Where the name of a login comes from. Logins of different kinds are different, even when they have the same name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum LoginKind {
     /// An entry of `auth.users`, or the administrator of the first start.
     User,
@@ -69,14 +70,7 @@ pub enum Credential {
 
 impl LoginKind {
     pub fn name(self) -> &'static str {
-        match self {
-            LoginKind::User => "user",
-            LoginKind::Claimed => "claimed",
-            LoginKind::Certificate => "certificate",
-            LoginKind::Key => "key",
-            LoginKind::Jwt => "jwt",
-            LoginKind::Anonymous => "anonymous",
-        }
+        self.into()
     }
 }
 

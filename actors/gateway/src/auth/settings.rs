@@ -97,8 +97,22 @@ pub struct RoleSettings {
 }
 
 /// A predefined role. Each may do what the previous ones may, except sending events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Default,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case")]
 pub enum Role {
     #[default]
     Device,
@@ -111,12 +125,7 @@ impl Role {
     pub const ALL: [Role; 4] = [Role::Device, Role::Viewer, Role::Operator, Role::Admin];
 
     pub fn name(self) -> &'static str {
-        match self {
-            Role::Device => "device",
-            Role::Viewer => "viewer",
-            Role::Operator => "operator",
-            Role::Admin => "admin",
-        }
+        self.into()
     }
 }
 

@@ -226,7 +226,7 @@ fn schemas() -> Map<String, Value> {
 }
 
 fn codes() -> String {
-    let entries = Code::ALL.map(Code::entry);
+    let entries = Vec::from_iter(Code::ALL.iter().map(|code| code.entry()));
     let codes: Vec<String> =
         entries.iter().map(|entry| format!("{} ({}) {}", entry.code, entry.status, entry.title)).collect();
     codes.join("; ") + "; and MP01xx when a body cannot be decoded."

@@ -12,7 +12,7 @@ use millpond_query::{ApiError, budget::Exceeded};
 use serde_json::{Value, json};
 
 /// The problems of HTTP requests. Rejected events have the codes of their reasons (`MP01xx`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantArray)]
 pub enum Code {
     LoginNeeded,
     NotAllowed,
@@ -52,32 +52,7 @@ pub struct Entry {
 }
 
 impl Code {
-    pub const ALL: [Code; 24] = [
-        Code::LoginNeeded,
-        Code::NotAllowed,
-        Code::ForeignDevice,
-        Code::NotFound,
-        Code::WrongMethod,
-        Code::BadParameter,
-        Code::TooLarge,
-        Code::UnknownFormat,
-        Code::BadCompression,
-        Code::TooSlow,
-        Code::NothingAccepted,
-        Code::Full,
-        Code::Busy,
-        Code::Unavailable,
-        Code::ShardFailed,
-        Code::Failed,
-        Code::BadRequestBody,
-        Code::TooManyWatchers,
-        Code::NoSite,
-        Code::DiskFailed,
-        Code::TooManyConnections,
-        Code::NotConfirmed,
-        Code::ShareReached,
-        Code::NeedsTooMuch,
-    ];
+    pub const ALL: &[Code] = <Code as strum::VariantArray>::VARIANTS;
 
     pub fn entry(self) -> Entry {
         let (code, status, title, hint) = match self {

@@ -156,7 +156,7 @@ pub fn entry_for(topic: &str, payload: &[u8]) -> String {
 /// like a device's name.
 pub(super) fn setting_for(topic: &str, payload: &[u8]) -> String {
     let takes = |known: &Known| Pattern::new(known.pattern).is_ok_and(|pattern| pattern.matches(topic).is_some());
-    if let Some(preset) = Preset::ALL.into_iter().find(|preset| preset.patterns().iter().any(takes)) {
+    if let Some(preset) = Preset::ALL.iter().copied().find(|preset| preset.patterns().iter().any(takes)) {
         return format!("preset = {}", json!(preset));
     }
     let mut levels: Vec<&str> =
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn presets_take_the_topics_of_their_products() {
-        for preset in Preset::ALL {
+        for &preset in Preset::ALL {
             let patterns = preset.patterns();
             assert!(!patterns.is_empty());
             for of in patterns {

@@ -28,7 +28,7 @@ fn records(reader: &Reader) -> Records {
 
 fn entries_in(reader: &Reader) -> BTreeMap<(Table, Vec<u8>), Bytes> {
     let list = |table| reader.list(table, b"", usize::MAX).expect("a table").into_iter();
-    Table::ALL.into_iter().flat_map(|table| list(table).map(move |(key, value)| ((table, key), value))).collect()
+    Table::ALL.iter().copied().flat_map(|table| list(table).map(move |(key, value)| ((table, key), value))).collect()
 }
 
 /// Copies a journal as a backup does, and builds a new one.

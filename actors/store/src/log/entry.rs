@@ -77,7 +77,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Commit> {
     }
     for _ in 0..from.u32()? {
         let table = from.u8()?;
-        let table = Table::ALL.into_iter().find(|known| *known as u8 == table)?;
+        let table = Table::ALL.iter().copied().find(|known| *known as u8 == table)?;
         let key = from.bytes()?.to_vec();
         let value = if from.u8()? == 1 { Some(from.bytes()?) } else { None };
         commit.puts.push(Put { table, key, value });

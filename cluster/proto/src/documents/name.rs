@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 /// documents.
 pub const DEVICE_SHARDS: u16 = 64;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::VariantArray)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     Registry,
@@ -32,15 +32,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Kind; 7] = [
-        Kind::Registry,
-        Kind::Desired,
-        Kind::Rules,
-        Kind::Windows,
-        Kind::Schemas,
-        Kind::DeviceTypes,
-        Kind::Configuration,
-    ];
+    pub const ALL: &[Kind] = <Kind as strum::VariantArray>::VARIANTS;
 
     pub fn name(self) -> &'static str {
         ["registry", "desired", "rules", "windows", "schemas", "device_types", "configuration"][self as usize]
@@ -103,7 +95,7 @@ pub fn part_key(slot: Slot, epoch: u32, part: u32) -> Vec<u8> {
 pub fn read_part_key(key: &[u8]) -> Option<(Slot, u32, u32)> {
     let (slot, rest) = std::str::from_utf8(key).ok()?.split_once('@')?;
     let (kind, shard) = slot.split_once('/')?;
-    let kind = Kind::ALL.into_iter().find(|any| any.name() == kind)?;
+    let kind = Kind::ALL.iter().copied().find(|any| any.name() == kind)?;
     let (shard, shards) = shard.split_once("of")?;
     if shards.parse() != Ok(kind.shards()) {
         return None;

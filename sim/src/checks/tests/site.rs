@@ -168,7 +168,7 @@ pub fn check(said: &[String], expected: &str) {
 
 #[test]
 fn an_honest_site_keeps_its_promises() {
-    for promise in Promise::ALL {
+    for &promise in Promise::ALL {
         assert_eq!(said(&mut Pair::honest().stage(), promise), [""; 0], "{promise:?}");
     }
     let (_, found) = checks::check(&Pair::honest().stage().evidence);

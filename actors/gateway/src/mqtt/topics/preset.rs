@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::VariantArray)]
 #[serde(rename_all = "kebab-case")]
 pub enum Preset {
     Chirpstack,
@@ -39,22 +39,7 @@ const fn named(pattern: &'static str, metric: &'static str) -> Known {
 }
 
 impl Preset {
-    pub const ALL: [Preset; 14] = [
-        Preset::Chirpstack,
-        Preset::Esphome,
-        Preset::Homie,
-        Preset::OpcUa,
-        Preset::Ruuvi,
-        Preset::Shelly,
-        Preset::SiemensEdge,
-        Preset::SparkplugJson,
-        Preset::Tasmota,
-        Preset::Telegraf,
-        Preset::ThingsStack,
-        Preset::Thingsboard,
-        Preset::Victron,
-        Preset::Zigbee2mqtt,
-    ];
+    pub const ALL: &[Preset] = <Preset as strum::VariantArray>::VARIANTS;
 
     pub(super) fn patterns(self) -> &'static [Known] {
         match self {

@@ -253,7 +253,7 @@ impl Site {
     pub fn agrees(&self) -> bool {
         let state = |docs: &Documents| {
             let pending = docs.docs.values().any(|doc| doc.pending_since.is_some() || !doc.is_durable());
-            (pending, docs.sum(), Kind::ALL.map(|kind| docs.head(kind)))
+            (pending, docs.sum(), Vec::from_iter(Kind::ALL.iter().map(|kind| docs.head(*kind))))
         };
         let mut states = self.machines.iter().filter_map(|machine| machine.docs.as_ref()).map(state);
         let first = states.next().expect("somebody runs");
