@@ -202,7 +202,7 @@ fn webhooks(config: &Config, found: &mut Vec<SpecProblem>) {
             address(&place("url"), &webhook.url, found);
         }
         found.extend(webhook.problems(&format!("webhooks[{at}]")));
-        found.extend(webhook.selection().problems(&format!("webhooks[{at}]"), &type_names(config)));
+        found.extend(webhook.selection.problems(&format!("webhooks[{at}]"), &type_names(config)));
         span(&place("timeout"), webhook.timeout, Span::from_millis(100), Span::from_secs(300), found);
         span(&place("keep"), webhook.keep, Span::from_secs(60), Span::from_secs(400 * 86_400), found);
         headers(&place("headers"), &webhook.headers, found);
@@ -218,7 +218,7 @@ fn mails(config: &Config, found: &mut Vec<SpecProblem>) {
             found.push(SpecProblem::new(place("name"), format!("a webhook is named `{}`, too", mail.name)));
         }
         found.extend(mail.problems(&format!("mails[{at}]")));
-        found.extend(mail.selection().problems(&format!("mails[{at}]"), &type_names(config)));
+        found.extend(mail.selection.problems(&format!("mails[{at}]"), &type_names(config)));
         span(&place("timeout"), mail.timeout, Span::from_millis(100), Span::from_secs(300), found);
         span(&place("keep"), mail.keep, Span::from_secs(60), Span::from_secs(400 * 86_400), found);
     }

@@ -43,12 +43,12 @@ pub enum Channel {
 impl Receiver {
     /// `console` is the address of the console, and `tz` the time zone of the node.
     pub fn webhook(settings: &WebhookSettings, console: Option<&str>, tz: Option<&str>) -> Receiver {
-        let time = settings.selection().time(tz);
+        let time = settings.selection.time(tz);
         Receiver {
             name: settings.name.clone(),
             queue: settings.name.clone(),
             channel: Channel::Webhook(settings.clone()),
-            audience: settings.selection().audience(&time),
+            audience: settings.selection.audience(&time),
             console: console.map(str::to_owned),
             time,
         }
@@ -56,13 +56,13 @@ impl Receiver {
 
     /// One receiver for each address, so that a wrong one does not hold up the others.
     pub fn mails(settings: &MailSettings, console: Option<&str>, tz: Option<&str>) -> Vec<Receiver> {
-        let time = settings.selection().time(tz);
+        let time = settings.selection.time(tz);
         let receiver = |to: &String| Receiver {
             name: settings.name.clone(),
             // A slash ends the name of a queue.
             queue: format!("{}:{}", settings.name, to.replace('/', "%2F")),
             channel: Channel::Mail(settings.clone(), to.clone()),
-            audience: settings.selection().audience(&time),
+            audience: settings.selection.audience(&time),
             console: console.map(str::to_owned),
             time: time.clone(),
         };

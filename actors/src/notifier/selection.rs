@@ -7,32 +7,56 @@ use millpond_core::{
     schema::Pattern,
     time::Span,
 };
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug)]
-pub struct Selection<'a> {
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Selection {
+    /// `info`, `warning` or `critical`: alerts below it are not sent. Default: `info`.
+    #[serde(default)]
     pub min_severity: Option<Severity>,
-    pub rules: &'a [String],
-    pub devices: &'a [String],
-    pub device_types: &'a [String],
-    pub hours: Option<&'a str>,
-    pub tz: Option<&'a str>,
+    /// Names of rules whose alerts are sent. Default: empty, which means all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<String>,
+    /// Devices whose alerts are sent; `*` stands for any run of characters, as in `press-*`. Default: empty, which means
+    /// all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<String>,
+    /// Types of devices whose alerts are sent. Default: empty, which means all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub device_types: Vec<String>,
+    /// Hours in which notifications are sent, such as `Mon-Fri 06:00-18:00` or `Sat,Sun`; `;` separates several. An alert
+    /// that fires at another time is sent when the hours begin, if it still fires then and no one has acknowledged it.
+    /// Default: always.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hours: Option<String>,
+    /// Time zone of `hours` and of times in messages, such as `Europe/Berlin`. Default: `ingest.time_zone`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tz: Option<String>,
+    /// Sends an alert only after this time, if it still fires then and no one has acknowledged it. From 0s to 7d. Default:
+    /// 0s, which means at once.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub after: Span,
 }
 
-impl Selection<'_> {
+fn is_zero(span: &Span) -> bool {
+    *span == Span::ZERO
+}
+
+impl Selection {
     /// How times are written. `tz` is the time zone of the node.
     pub fn time(&self, tz: Option<&str>) -> LocalTime {
-        LocalTime::new(self.tz.or(tz)).unwrap_or_default()
+        LocalTime::new(self.tz.as_deref().or(tz)).unwrap_or_default()
     }
 
     /// Call it only without [`problems`](Self::problems): invalid hours count as unset.
     pub fn audience(&self, time: &LocalTime) -> Audience {
         Audience {
             min_severity: self.min_severity,
-            rules: self.rules.to_vec(),
+            rules: self.rules.clone(),
             devices: self.devices.iter().map(|pattern| Pattern::new(pattern)).collect(),
-            device_types: self.device_types.to_vec(),
-            hours: self.hours.and_then(|hours| Hours::new(hours, time.clone()).ok()),
+            device_types: self.device_types.clone(),
+            hours: self.hours.as_deref().and_then(|hours| Hours::new(hours, time.clone()).ok()),
             after: self.after,
         }
     }
@@ -43,14 +67,14 @@ impl Selection<'_> {
         let mut problem = |key: String, message: String, hint: String| {
             found.push(SpecProblem::new(format!("{place}.{key}"), message).hint(hint));
         };
-        if let Some(zone) = self.tz.filter(|zone| LocalTime::new(Some(zone)).is_none()) {
+        if let Some(zone) = self.tz.as_deref().filter(|zone| LocalTime::new(Some(zone)).is_none()) {
             problem(
                 "tz".into(),
                 format!("the time zone \"{zone}\" does not exist"),
                 "for example \"Europe/Berlin\"".into(),
             );
         }
-        if let Some(Err(error)) = self.hours.map(|hours| Hours::new(hours, LocalTime::default())) {
+        if let Some(Err(error)) = self.hours.as_deref().map(|hours| Hours::new(hours, LocalTime::default())) {
             problem("hours".into(), error.to_string(), "for example \"Mon-Fri 06:00-18:00; Sat 08:00-12:00\"".into());
         }
         if self.after > Span::from_secs(7 * 86_400) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millpond_client::{mail, smtp::Security};
-use millpond_core::{problem::SpecProblem, rule::Severity, time::Span};
+use millpond_core::{problem::SpecProblem, time::Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -57,31 +57,8 @@ pub struct WebhookSettings {
     /// whose certificate no public authority has signed. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
-    /// `info`, `warning` or `critical`: alerts below it are not sent. Default: `info`.
-    #[serde(default)]
-    pub min_severity: Option<Severity>,
-    /// Names of rules whose alerts are sent. Default: empty, which means all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub rules: Vec<String>,
-    /// Devices whose alerts are sent; `*` stands for any run of characters, as in `press-*`. Default: empty, which means
-    /// all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub devices: Vec<String>,
-    /// Types of devices whose alerts are sent. Default: empty, which means all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub device_types: Vec<String>,
-    /// Hours in which notifications are sent, such as `Mon-Fri 06:00-18:00` or `Sat,Sun`; `;` separates several. An alert
-    /// that fires at another time is sent when the hours begin, if it still fires then and no one has acknowledged it.
-    /// Default: always.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hours: Option<String>,
-    /// Time zone of `hours` and of times in messages, such as `Europe/Berlin`. Default: `ingest.time_zone`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tz: Option<String>,
-    /// Sends an alert only after this time, if it still fires then and no one has acknowledged it. From 0s to 7d. Default:
-    /// 0s, which means at once.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub after: Span,
+    #[serde(flatten)]
+    pub selection: Selection,
     /// How long one attempt may take, from 100ms to 5m. Default: 10s.
     #[serde(default = "default_timeout")]
     pub timeout: Span,
@@ -142,31 +119,8 @@ pub struct MailSettings {
     /// whose certificate no public authority has signed. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
-    /// `info`, `warning` or `critical`: alerts below it are not sent. Default: `info`.
-    #[serde(default)]
-    pub min_severity: Option<Severity>,
-    /// Names of rules whose alerts are sent. Default: empty, which means all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub rules: Vec<String>,
-    /// Devices whose alerts are sent; `*` stands for any run of characters, as in `press-*`. Default: empty, which means
-    /// all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub devices: Vec<String>,
-    /// Types of devices whose alerts are sent. Default: empty, which means all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub device_types: Vec<String>,
-    /// Hours in which notifications are sent, such as `Mon-Fri 06:00-18:00` or `Sat,Sun`; `;` separates several. An alert
-    /// that fires at another time is sent when the hours begin, if it still fires then and no one has acknowledged it.
-    /// Default: always.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hours: Option<String>,
-    /// Time zone of `hours` and of times in messages, such as `Europe/Berlin`. Default: `ingest.time_zone`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tz: Option<String>,
-    /// Sends an alert only after this time, if it still fires then and no one has acknowledged it. From 0s to 7d. Default:
-    /// 0s, which means at once.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub after: Span,
+    #[serde(flatten)]
+    pub selection: Selection,
     /// How long one attempt may take, from 100ms to 5m. Default: 20s.
     #[serde(default = "default_mail_timeout")]
     pub timeout: Span,
@@ -195,19 +149,6 @@ impl From<MailTls> for Security {
 }
 
 impl MailSettings {
-    /// Who gets notifications through it, and when.
-    pub fn selection(&self) -> Selection<'_> {
-        Selection {
-            min_severity: self.min_severity,
-            rules: &self.rules,
-            devices: &self.devices,
-            device_types: &self.device_types,
-            hours: self.hours.as_deref(),
-            tz: self.tz.as_deref(),
-            after: self.after,
-        }
-    }
-
     pub fn port(&self) -> u16 {
         self.port.unwrap_or([587, 465, 25][self.tls as usize])
     }
@@ -254,10 +195,6 @@ impl MailSettings {
     }
 }
 
-fn is_zero(span: &Span) -> bool {
-    *span == Span::ZERO
-}
-
 fn default_mail_timeout() -> Span {
     Span::from_secs(20)
 }
@@ -271,19 +208,6 @@ fn default_keep() -> Span {
 }
 
 impl WebhookSettings {
-    /// Who gets notifications through it, and when.
-    pub fn selection(&self) -> Selection<'_> {
-        Selection {
-            min_severity: self.min_severity,
-            rules: &self.rules,
-            devices: &self.devices,
-            device_types: &self.device_types,
-            hours: self.hours.as_deref(),
-            tz: self.tz.as_deref(),
-            after: self.after,
-        }
-    }
-
     /// Contradictions between the keys, and mistakes in templates. `place` is the dotted key of the webhook.
     pub fn problems(&self, place: &str) -> Vec<SpecProblem> {
         let at = |key: &str| format!("{place}.{key}");
