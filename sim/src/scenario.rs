@@ -44,13 +44,13 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub brief: Option<Span>,
     /// Quiet time after `duration`, in which all faults end and data in flight arrives. Default: 3m.
-    #[serde(default = "default_settle")]
+    #[serde(default = "Span::seconds::<180>")]
     pub settle: Span,
     /// The probability that an actor's handler yields to other tasks, from 0 to 1. Default: 0.05.
     #[serde(default = "default_yields")]
     pub yields: f64,
     /// How often readiness is checked and sizes are sampled. Default: 30s.
-    #[serde(default = "default_watch")]
+    #[serde(default = "Span::seconds::<30>")]
     pub watch: Span,
     #[serde(rename = "node")]
     pub nodes: Vec<NodeSpec>,
@@ -101,7 +101,7 @@ pub struct NodeSpec {
     #[serde(default = "default_cores")]
     pub cores: usize,
     /// The delay before a process that exited is restarted, as by systemd. Default: 2s.
-    #[serde(default = "default_restart")]
+    #[serde(default = "Span::seconds::<2>")]
     pub restart: Span,
     /// The site that the node belongs to. Nodes of one site know each other's addresses and have certificates of its
     /// authority. Default: no site.
@@ -198,7 +198,7 @@ pub struct FleetSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device_type: Option<String>,
     /// Time between two readings of a device. Default: 1s.
-    #[serde(default = "default_every")]
+    #[serde(default = "Span::seconds::<1>")]
     pub every: Span,
     #[serde(default)]
     pub via: Via,
@@ -308,32 +308,16 @@ fn is_own(dialect: &Dialect) -> bool {
     *dialect == Dialect::Own
 }
 
-fn default_settle() -> Span {
-    Span::from_secs(180)
-}
-
 fn default_yields() -> f64 {
     0.05
-}
-
-fn default_watch() -> Span {
-    Span::from_secs(30)
 }
 
 fn default_cores() -> usize {
     2
 }
 
-fn default_restart() -> Span {
-    Span::from_secs(2)
-}
-
 fn default_fleet() -> String {
     "floor".to_owned()
-}
-
-fn default_every() -> Span {
-    Span::from_secs(1)
 }
 
 fn default_in_flight() -> u16 {

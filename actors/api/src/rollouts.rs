@@ -57,10 +57,10 @@ pub struct NewRollout {
     /// The sites that get the definitions first: the name of one, or a percentage such as `5%`. Default: one site.
     pub canary: Option<String>,
     /// How long the canary is monitored. Default: 10m.
-    #[serde(default = "ten_minutes")]
+    #[serde(default = "Span::seconds::<600>")]
     pub watch: Span,
     /// How long a site may take to apply the definitions. Default: 5m.
-    #[serde(default = "five_minutes")]
+    #[serde(default = "Span::seconds::<300>")]
     pub patience: Span,
     /// The rollout is undone when a canary site raises more alerts per minute. Default: no limit.
     pub max_alert_rate: Option<f64>,
@@ -71,14 +71,6 @@ pub struct NewRollout {
 
 fn all_sites() -> Vec<String> {
     vec!["*".to_owned()]
-}
-
-fn ten_minutes() -> Span {
-    Span::from_secs(600)
-}
-
-fn five_minutes() -> Span {
-    Span::from_secs(300)
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

@@ -48,10 +48,6 @@ impl Sources {
     }
 }
 
-fn seconds<const N: i64>() -> Span {
-    Span::from_secs(N)
-}
-
 pub(crate) fn start(connectors: &mut Connectors, sources: &Sources) {
     let node = connectors.node.clone();
     #[cfg(feature = "modbus")]

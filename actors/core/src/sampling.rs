@@ -39,12 +39,8 @@ pub struct SamplingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadband: Option<f64>,
     /// The node stores a value in any case when the last stored one is this old. Default: 1m.
-    #[serde(default = "default_at_least_every")]
+    #[serde(default = "Span::seconds::<60>")]
     pub at_least_every: Span,
-}
-
-fn default_at_least_every() -> Span {
-    Span::from_secs(60)
 }
 
 impl SamplingSpec {

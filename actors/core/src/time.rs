@@ -97,6 +97,11 @@ impl Span {
         Span(s * 1_000_000_000)
     }
 
+    /// For defaults: `#[serde(default = "Span::seconds::<30>")]`.
+    pub const fn seconds<const N: i64>() -> Span {
+        Span::from_secs(N)
+    }
+
     pub const fn as_millis(self) -> i64 {
         self.0 / 1_000_000
     }

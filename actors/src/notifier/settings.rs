@@ -60,7 +60,7 @@ pub struct WebhookSettings {
     #[serde(flatten)]
     pub selection: Selection,
     /// How long one attempt may take, from 100ms to 5m. Default: 10s.
-    #[serde(default = "default_timeout")]
+    #[serde(default = "Span::seconds::<10>")]
     pub timeout: Span,
     /// How long the node retries a notification before it abandons it, from 1m to 400d. Default: 7d.
     #[serde(default = "default_keep")]
@@ -122,7 +122,7 @@ pub struct MailSettings {
     #[serde(flatten)]
     pub selection: Selection,
     /// How long one attempt may take, from 100ms to 5m. Default: 20s.
-    #[serde(default = "default_mail_timeout")]
+    #[serde(default = "Span::seconds::<20>")]
     pub timeout: Span,
     /// How long the node retries a mail before it abandons it, from 1m to 400d. Default: 7d.
     #[serde(default = "default_keep")]
@@ -193,14 +193,6 @@ impl MailSettings {
         }
         found
     }
-}
-
-fn default_mail_timeout() -> Span {
-    Span::from_secs(20)
-}
-
-fn default_timeout() -> Span {
-    Span::from_secs(10)
 }
 
 fn default_keep() -> Span {

@@ -18,7 +18,7 @@ pub struct RolloutSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<String>,
     /// How long it is monitored. Default: 30s.
-    #[serde(default = "default_watch")]
+    #[serde(default = "Span::seconds::<30>")]
     pub watch: Span,
     /// Alerts that the canary site may raise in a minute. Default: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,8 +45,4 @@ impl Ends {
             Ends::Returned => "returned",
         }
     }
-}
-
-fn default_watch() -> Span {
-    Span::from_secs(30)
 }

@@ -26,7 +26,7 @@ pub struct RuleSpec {
     pub device_types: Vec<String>,
     /// Within this time the node sends at most two notifications that the same alert of a device fires: when it fires,
     /// and when it fires again after it ended. Default: 5m.
-    #[serde(default = "default_quiet")]
+    #[serde(default = "Span::seconds::<300>")]
     pub quiet: Span,
     /// `good`, `uncertain`, `bad`: the rule ignores events of other qualities. Default: good and uncertain, or all if
     /// the condition uses `quality`.
@@ -157,10 +157,6 @@ pub enum Severity {
     #[default]
     Warning,
     Critical,
-}
-
-fn default_quiet() -> Span {
-    Span::from_secs(300)
 }
 
 fn default_samples() -> u32 {

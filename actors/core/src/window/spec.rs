@@ -35,13 +35,13 @@ pub struct WindowSpec {
     #[serde(default)]
     pub by: GroupBy,
     /// How far out of order events may arrive before the watermark passes them. Default: 2s.
-    #[serde(default = "default_bound")]
+    #[serde(default = "Span::seconds::<2>")]
     pub bound: Span,
     /// How long after its end a window still accepts late events and fires again with a higher revision. Default: 0s.
     #[serde(default)]
     pub lateness: Span,
     /// Time without events after which a device no longer holds back the watermark. Default: 30s.
-    #[serde(default = "default_idle_after")]
+    #[serde(default = "Span::seconds::<30>")]
     pub idle_after: Span,
     /// Metrics to aggregate; empty means every metric that is a number. Default: empty.
     #[serde(default)]
@@ -153,14 +153,6 @@ pub enum Aggregate {
     Increase,
     /// How much a counter rose per second.
     Rate,
-}
-
-fn default_bound() -> Span {
-    Span::from_secs(2)
-}
-
-fn default_idle_after() -> Span {
-    Span::from_secs(30)
 }
 
 fn default_aggregates() -> Vec<Aggregate> {

@@ -11,7 +11,6 @@ use millpond_core::time::Span;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::seconds;
 use crate::{
     login::Login,
     problems::{Problems, feature},
@@ -34,10 +33,10 @@ pub struct Settings {
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
     /// At least 10ms. Default: 15s.
-    #[serde(default = "seconds::<15>")]
+    #[serde(default = "Span::seconds::<15>")]
     pub every: Span,
     /// How long the node waits for the response. Default: 10s.
-    #[serde(default = "seconds::<10>")]
+    #[serde(default = "Span::seconds::<10>")]
     pub timeout: Span,
     /// For `prometheus`: the metrics to store, without their labels; `*` stands for any run of characters. Default: all.
     #[serde(default = "all")]

@@ -11,7 +11,6 @@ use millpond_core::time::Span;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::seconds;
 use crate::problems::{Problems, feature};
 
 /// A Modbus device. Devices with the same `url` share one connection.
@@ -30,10 +29,10 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serial: Option<String>,
     /// How often the node reads the registers. At least 10ms. Default: 1s.
-    #[serde(default = "seconds::<1>")]
+    #[serde(default = "Span::seconds::<1>")]
     pub every: Span,
     /// How long it waits for a response. Default: 2s.
-    #[serde(default = "seconds::<2>")]
+    #[serde(default = "Span::seconds::<2>")]
     pub timeout: Span,
     /// Order of the bytes in numbers, where `a` is the highest: `cdab` swaps words, `badc` the bytes in them. Default: `abcd`.
     #[serde(default)]

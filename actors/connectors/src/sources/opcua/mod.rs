@@ -17,7 +17,6 @@ use millpond_core::time::Span;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::seconds;
 use crate::{
     login::Login,
     problems::{Problems, feature},
@@ -49,7 +48,7 @@ pub struct Settings {
     #[serde(default)]
     pub methods: BTreeMap<String, String>,
     /// How often the server samples the values and publishes their changes. At least 10ms. Default: 1s.
-    #[serde(default = "seconds::<1>")]
+    #[serde(default = "Span::seconds::<1>")]
     pub every: Span,
 }
 
