@@ -23,7 +23,7 @@ use quinn::{
 };
 
 use self::keys::Cids;
-pub(crate) use self::trust::NO_TLS12;
+pub(crate) use self::trust::tls13_signatures;
 pub use self::{
     keys::WallClock,
     runtime::QuinnRuntime,

@@ -43,35 +43,16 @@ impl From<redb::Error> for Fault {
     }
 }
 
-impl From<redb::StorageError> for Fault {
-    fn from(error: redb::StorageError) -> Fault {
-        redb::Error::from(error).into()
-    }
+macro_rules! from_redb {
+    ($($error:ident),*) => {$(
+        impl From<redb::$error> for Fault {
+            fn from(error: redb::$error) -> Fault {
+                redb::Error::from(error).into()
+            }
+        }
+    )*};
 }
-
-impl From<redb::TableError> for Fault {
-    fn from(error: redb::TableError) -> Fault {
-        redb::Error::from(error).into()
-    }
-}
-
-impl From<redb::TransactionError> for Fault {
-    fn from(error: redb::TransactionError) -> Fault {
-        redb::Error::from(error).into()
-    }
-}
-
-impl From<redb::CommitError> for Fault {
-    fn from(error: redb::CommitError) -> Fault {
-        redb::Error::from(error).into()
-    }
-}
-
-impl From<redb::DatabaseError> for Fault {
-    fn from(error: redb::DatabaseError) -> Fault {
-        redb::Error::from(error).into()
-    }
-}
+from_redb!(StorageError, TableError, TransactionError, CommitError, DatabaseError);
 
 impl From<redb::SetDurabilityError> for Fault {
     fn from(error: redb::SetDurabilityError) -> Fault {

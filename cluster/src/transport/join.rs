@@ -11,9 +11,9 @@ use millpond_core::time::Span;
 use millpond_env::Env;
 use quinn::{Connection, Endpoint, VarInt};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::CryptoProvider,
+    CertificateError, ClientConfig, Error, RootCertStore,
+    client::danger::{ServerCertVerified, ServerCertVerifier},
+    crypto::{CryptoProvider, WebPkiSupportedAlgorithms},
     pki_types::{CertificateDer, ServerName, UnixTime},
     version::TLS13,
 };
@@ -83,7 +83,11 @@ async fn endpoint(
     addr: SocketAddr,
     authority: [u8; 32],
 ) -> Result<Endpoint, JoinError> {
-    let verifier = Arc::new(ByFingerprint { authority, provider: provider.clone() });
+    let verifier = Arc::new(ByFingerprint {
+        algorithms: provider.signature_verification_algorithms,
+        authority,
+        provider: provider.clone(),
+    });
     let mut tls = ClientConfig::builder_with_details(provider.clone(), Arc::new(WallClock(env.clone())))
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
@@ -136,6 +140,7 @@ pub(super) async fn serve(shared: &Shared, connection: Connection) {
 struct ByFingerprint {
     authority: [u8; 32],
     provider: Arc<CryptoProvider>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerCertVerifier for ByFingerprint {
@@ -155,26 +160,5 @@ impl ServerCertVerifier for ByFingerprint {
         peers.check(std::slice::from_ref(own), now).map(|_| ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(quic::NO_TLS12)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        own: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        rustls::crypto::verify_tls13_signature(message, own, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
+    quic::tls13_signatures!();
 }
