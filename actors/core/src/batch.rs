@@ -195,6 +195,17 @@ pub struct Column {
 }
 
 impl Column {
+    pub fn push(&mut self, value: Option<Value<'_>>) {
+        let row = self.values.len();
+        self.values.push(value);
+        if value.is_none() && self.present.is_none() {
+            self.present = Some(vec![true; row]);
+        }
+        if let Some(present) = &mut self.present {
+            present.push(value.is_some());
+        }
+    }
+
     pub fn is_present(&self, row: usize) -> bool {
         self.present.as_ref().is_none_or(|present| present[row])
     }
@@ -351,7 +362,7 @@ impl Batch {
         let seq = from.seq(row);
         self.push_head(from.times[row], seq, from.quality_of(row));
         for (to, column) in self.columns.iter_mut().zip(&from.columns) {
-            push_cell(to, column.value(row));
+            to.push(column.value(row));
         }
     }
 
@@ -512,17 +523,6 @@ fn extend_optional<T: Copy>(to: &mut Vec<T>, more: &[T], default: T, before: usi
     to.resize(before, default);
     to.extend_from_slice(more);
     to.resize(before + rows, default);
-}
-
-fn push_cell(column: &mut Column, value: Option<Value<'_>>) {
-    let row = column.values.len();
-    column.values.push(value);
-    if value.is_none() && column.present.is_none() {
-        column.present = Some(vec![true; row]);
-    }
-    if let Some(present) = &mut column.present {
-        present.push(value.is_some());
-    }
 }
 
 /// Batches are equal when they contain the same rows of the same devices. The position of names in memory is ignored.

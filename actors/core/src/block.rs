@@ -97,6 +97,13 @@ pub fn encode(batch: &Batch, out: &mut Vec<u8>) {
     encode::encode(batch, out);
 }
 
+/// Like [`encode()`], into a new buffer.
+pub fn encoded(batch: &Batch) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode(batch, &mut bytes);
+    bytes
+}
+
 /// Blocks of at most `max_bytes` each, devices in the order of their first row. A single row that is larger gets a
 /// block of its own.
 pub fn encode_split(batch: &Batch, max_bytes: usize) -> Vec<Vec<u8>> {

@@ -266,15 +266,7 @@ pub fn learnt(reader: &Reader) -> Result<Vec<Known>, ReadError> {
 }
 
 fn homes_record(homes: &[Home]) -> Append {
-    Append {
-        kind: RecordKind::Homes,
-        hlc: Hlc::default(),
-        rows: 0,
-        min_time: Timestamp::MAX,
-        max_time: Timestamp::MIN,
-        devices: Vec::new(),
-        payload: record::encode(&homes).into(),
-    }
+    Append::new(RecordKind::Homes, record::encode(&homes))
 }
 
 /// Reports of other nodes about devices that move to this node.

@@ -246,13 +246,5 @@ fn alert_put(alert: &Alert) -> Put {
 }
 
 fn alert_record(changed: &[Alert]) -> Append {
-    Append {
-        kind: RecordKind::Alerts,
-        hlc: Hlc::default(),
-        rows: changed.len() as u32,
-        min_time: changed.iter().map(|alert| alert.since).min().unwrap_or_default(),
-        max_time: changed.iter().map(|alert| alert.since).max().unwrap_or_default(),
-        devices: Vec::new(),
-        payload: record::encode(&changed).into(),
-    }
+    Append::of_times(RecordKind::Alerts, changed.iter().map(|alert| alert.since), record::encode(&changed))
 }

@@ -27,8 +27,7 @@ pub fn of_rejected(batch: &Batch, rows: &[RowVerdict], source: &Source, received
         }
     }
     let letter = |(device, reason, detail, rows): (String, Reason, String, Batch)| {
-        let mut payload = Vec::new();
-        block::encode(&rows, &mut payload);
+        let payload = block::encoded(&rows);
         DeadLetter {
             received,
             reason,

@@ -75,13 +75,5 @@ pub(crate) fn pane_record(panes: &[Pane]) -> Append {
 }
 
 fn append(panes: usize, (min_time, max_time): (Timestamp, Timestamp), payload: Vec<u8>) -> Append {
-    Append {
-        kind: RecordKind::Panes,
-        hlc: Hlc::default(),
-        rows: panes as u32,
-        min_time,
-        max_time,
-        devices: Vec::new(),
-        payload: payload.into(),
-    }
+    Append { rows: panes as u32, min_time, max_time, ..Append::new(RecordKind::Panes, payload) }
 }

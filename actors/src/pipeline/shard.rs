@@ -527,14 +527,9 @@ impl State {
     /// Stores a batch that made the gate panic as a dead letter, and quarantines the devices whose data caused it, or
     /// all of them when no single device does.
     fn set_aside(&mut self, batch: Batch, block: Option<Bytes>, source: &Source, received: Timestamp) {
-        let payload = block.map(|block| block.to_vec()).or_else(|| {
-            catch_unwind(AssertUnwindSafe(|| {
-                let mut block = Vec::new();
-                block::encode(&batch, &mut block);
-                block
-            }))
-            .ok()
-        });
+        let payload = block
+            .map(|block| block.to_vec())
+            .or_else(|| catch_unwind(AssertUnwindSafe(|| block::encoded(&batch))).ok());
         let trips = Trips::of(self.args.env.trace.as_ref());
         let mut devices = recovery::culprits(&self.args.settings, &trips, &batch, |core, alone| {
             core.admit(source.sender.as_ref(), received, alone, &mut Admitted::default());

@@ -295,13 +295,5 @@ impl State {
 }
 
 fn late_record(late: &[LateEvent]) -> Append {
-    Append {
-        kind: RecordKind::Late,
-        hlc: Hlc::default(),
-        rows: late.len() as u32,
-        min_time: late.iter().map(|event| event.time).min().unwrap_or_default(),
-        max_time: late.iter().map(|event| event.time).max().unwrap_or_default(),
-        devices: Vec::new(),
-        payload: record::encode(&late).into(),
-    }
+    Append::of_times(RecordKind::Late, late.iter().map(|event| event.time), record::encode(&late))
 }

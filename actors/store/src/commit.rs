@@ -55,6 +55,22 @@ pub struct Append {
 }
 
 impl Append {
+    /// A record without events, times and devices.
+    pub fn new(kind: RecordKind, payload: impl Into<Bytes>) -> Append {
+        let (min_time, max_time) = (Timestamp::MAX, Timestamp::MIN);
+        Append { kind, hlc: Hlc::default(), rows: 0, min_time, max_time, devices: Vec::new(), payload: payload.into() }
+    }
+
+    /// A record with a row for each of these times.
+    pub fn of_times(
+        kind: RecordKind,
+        times: impl Iterator<Item = Timestamp> + Clone,
+        payload: impl Into<Bytes>,
+    ) -> Append {
+        let (min_time, max_time) = (times.clone().min().unwrap_or_default(), times.clone().max().unwrap_or_default());
+        Append { rows: times.count() as u32, min_time, max_time, ..Append::new(kind, payload) }
+    }
+
     /// Divides a list among as many records as it needs, in order. `record` encodes a part of the list.
     pub fn split<T>(items: &[T], record: fn(&[T]) -> Append) -> Vec<Append> {
         let (mut records, mut rest, mut count) = (Vec::new(), items, LIST_ITEMS_MAX);

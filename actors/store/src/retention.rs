@@ -63,15 +63,7 @@ impl Receipts {
 
 /// The record that documents a deletion.
 pub(crate) fn receipt(range: &DropRange, hlc: Hlc) -> Append {
-    Append {
-        kind: RecordKind::DropRange,
-        hlc,
-        rows: 0,
-        min_time: Timestamp::MAX,
-        max_time: Timestamp::MIN,
-        devices: Vec::new(),
-        payload: Bytes::from(range.encode()),
-    }
+    Append { hlc, ..Append::new(RecordKind::DropRange, range.encode()) }
 }
 
 /// Deletes values that exceed the maximum age or size. Records from `keep_from` on, which are those of the present

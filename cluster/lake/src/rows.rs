@@ -81,7 +81,7 @@ impl Rows {
         if let Some(Value::Text(_) | Value::Bytes(_)) = value {
             self.heap += 4 + bytes_of(value);
         }
-        push_cell(&mut self.metrics[column], value);
+        self.metrics[column].push(value);
     }
 
     /// Rows arrive sorted, so a name is either that of the last row or a new one.
@@ -139,16 +139,5 @@ fn bytes_of(value: Option<Value<'_>>) -> usize {
         Some(Value::Text(text)) => text.len(),
         Some(Value::Bytes(bytes)) => bytes.len(),
         _ => 0,
-    }
-}
-
-fn push_cell(column: &mut Column, value: Option<Value<'_>>) {
-    let row = column.values.len();
-    column.values.push(value);
-    if value.is_none() && column.present.is_none() {
-        column.present = Some(vec![true; row]);
-    }
-    if let Some(present) = &mut column.present {
-        present.push(value.is_some());
     }
 }

@@ -319,15 +319,7 @@ async fn homes_of(env: &Env, actor: &ActorRef<MeshMsg>, link: &Link, query: Home
 /// it would still contain them.
 async fn exclude(node: &DataPlaneHandle, excluded: &[LeftOut]) -> bool {
     node.checkpoints.suspend();
-    let record = |excluded: &[LeftOut]| Append {
-        kind: RecordKind::LeftOut,
-        hlc: Hlc::default(),
-        rows: 0,
-        min_time: Timestamp::MAX,
-        max_time: Timestamp::MIN,
-        devices: Vec::new(),
-        payload: record::encode(&excluded).into(),
-    };
+    let record = |excluded: &[LeftOut]| Append::new(RecordKind::LeftOut, record::encode(&excluded));
     if !node.writer.write(Class::State, Append::split(excluded, record), Vec::new()).await {
         return false;
     }

@@ -69,7 +69,11 @@ impl Mesh {
                 self.weigh_twin(Part::Reported, &device, Some(login));
                 let put = Put { table: Table::Twins, key: device.as_bytes().to_vec(), value: Some(row.into()) };
                 let then = Some(Then::Report { device, change, reply, _row });
-                self.journal.attempt(Job { records: vec![twin_record(record.into())], puts: vec![put], then });
+                self.journal.attempt(Job {
+                    records: vec![Append::new(RecordKind::Twin, record.into())],
+                    puts: vec![put],
+                    then,
+                });
             }
         }
     }
@@ -186,16 +190,4 @@ fn may_grow(budgets: &Budgets, login: &Arc<str>, before: usize, after: usize) ->
 
 fn with_overhead(bytes: usize) -> usize {
     if bytes == 0 { 0 } else { bytes.saturating_add(STATE_BYTES) }
-}
-
-fn twin_record(payload: Bytes) -> Append {
-    Append {
-        kind: RecordKind::Twin,
-        hlc: Hlc::default(),
-        rows: 0,
-        min_time: Timestamp::MAX,
-        max_time: Timestamp::MIN,
-        devices: Vec::new(),
-        payload,
-    }
 }

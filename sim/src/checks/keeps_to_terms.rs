@@ -28,6 +28,7 @@ use millpond_store::{Reader, RecordRef};
 
 use super::{
     cloud,
+    site::book::each,
     tally::{Findings, Tally},
 };
 use crate::{
@@ -194,17 +195,6 @@ fn compare(
         }
     }
     Ok(found.values().sum())
-}
-
-fn each(reader: &Reader, mut f: impl FnMut(&RecordRef<'_>)) -> Result<(), String> {
-    for class in Class::ALL {
-        let scan = reader.scan(class, Seq(0), |row| {
-            f(&row);
-            ControlFlow::Continue(())
-        });
-        scan.map_err(|error| error.to_string())?;
-    }
-    Ok(())
 }
 
 /// Calls `part` for each part of a record, with its device (if it has only one) and its digest.

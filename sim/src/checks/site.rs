@@ -6,7 +6,7 @@
 //! fault for the last minute.
 
 mod answers;
-mod book;
+pub(super) mod book;
 mod converges;
 mod ledger;
 mod lost;

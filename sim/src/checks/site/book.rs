@@ -154,7 +154,7 @@ pub fn sequence_of(reader: &Reader, track: Track) -> Result<Vec<u64>, String> {
     Ok(all)
 }
 
-fn each(reader: &Reader, mut f: impl FnMut(&RecordRef<'_>)) -> Result<(), String> {
+pub fn each(reader: &Reader, mut f: impl FnMut(&RecordRef<'_>)) -> Result<(), String> {
     for class in Class::ALL {
         let scan = reader.scan(class, Seq(0), |row| {
             f(&row);

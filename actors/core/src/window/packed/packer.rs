@@ -454,9 +454,7 @@ fn batch_of(keys: &[(Arc<str>, u32)], times: Vec<Timestamp>, columns: Vec<(Metri
 }
 
 fn blob(batch: &Batch) -> Blob {
-    let mut bytes = Vec::new();
-    block::encode(batch, &mut bytes);
-    Blob(bytes)
+    Blob(block::encoded(batch))
 }
 
 fn bits(numbers: &[f64]) -> impl Iterator<Item = u64> {

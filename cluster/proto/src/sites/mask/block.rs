@@ -38,8 +38,7 @@ impl Masking {
         }
         let part = self.part(&batch, &runs);
         let (min, max) = (part.times.iter().min().copied()?, part.times.iter().max().copied()?);
-        let mut payload = Vec::new();
-        block::encode(&part, &mut payload);
+        let payload = block::encoded(&part);
         Some(Record { rows: part.rows() as u32, min_time: min, max_time: max, payload: payload.into(), ..record })
     }
 
