@@ -27,7 +27,7 @@ use mesh::{Mesh, NODES, SITES, nodes_of};
 use millpond_client::node::HttpClient;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use reconcile::{Comparison, Question};
 use status::{Audit, NodeStatus, Status};
 use tokio::sync::oneshot;
@@ -154,7 +154,7 @@ impl Demo {
         Ok(demo)
     }
 
-    fn publish(&mut self, machines: Vec<fleet::Machines>, lines: Vec<fleet::Line>) {
+    fn publish(&mut self, machines: Vec<fleet::Machines>, lines: Vec<fleet::FleetConnection>) {
         let env = &self.env;
         let machines = machines.into_iter().map(|machines| spawn(env, machines.run(env.clone(), self.stop.clone())));
         self.published = machines.collect();
@@ -274,10 +274,6 @@ struct Shared(Arc<Mutex<Status>>);
 impl Shared {
     fn new(status: Status) -> Shared {
         Shared(Arc::new(Mutex::new(status)))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Status> {
-        self.0.lock()
     }
 }
 

@@ -46,7 +46,7 @@ use millpond_proto::{
     wire,
 };
 use millpond_query::{ApiError, Json};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ractor::ActorRef;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -213,24 +213,24 @@ impl Sites {
             order: upward.order.as_ref().map(cloud_definitions::shown),
             journals: upward.journals.iter().map(journal).collect(),
         };
-        Uplinks { uplinks: self.0.state().upward.iter().map(uplink).collect() }
+        Uplinks { uplinks: self.0.state.lock().upward.iter().map(uplink).collect() }
     }
 
     /// Applies changed trust files. Files that cannot be read change nothing.
     pub fn looked(&self, looked: Looked) {
         let Looked { trusted, revoked } = looked;
-        self.0.state().revoked = revoked;
+        self.0.state.lock().revoked = revoked;
         let trusted = match trusted {
             Ok(trusted) => trusted,
             Err(why) => {
-                if self.0.state().wrong.replace(why.clone()) != Some(why.clone()) {
+                if self.0.state.lock().wrong.replace(why.clone()) != Some(why.clone()) {
                     tracing::error!(why, "the trust files could not be read; keeping the earlier ones");
                 }
                 return;
             }
         };
         let begun = {
-            let mut state = self.0.state();
+            let mut state = self.0.state.lock();
             state.wrong = None;
             let same = |(trusted, revoked): &(Trusted, Revocations)| {
                 let known = state.trusted.get(&trusted.site);
@@ -297,7 +297,7 @@ impl Sites {
 
     /// One row for each track of each journal of other sites.
     pub fn ledger(&self) -> Vec<LedgerRow> {
-        let state = self.0.state();
+        let state = self.0.state.lock();
         let rows = state.ledger.iter().flat_map(|(site, rows)| rows.iter().map(move |row| (site, row)));
         let shown = |(site, row): (&String, &Row)| LedgerRow {
             site: Some(site.clone()),
@@ -319,7 +319,7 @@ impl Sites {
     /// Stops all fetches and deliveries.
     pub fn stop(&self) {
         self.0.audit.stop.cancel();
-        self.0.state().trusted.values().for_each(|entry| entry.ended.cancel());
+        self.0.state.lock().trusted.values().for_each(|entry| entry.ended.cancel());
     }
 }
 
@@ -358,10 +358,6 @@ impl State {
 }
 
 impl Inner {
-    pub fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Passes the trusted authorities to the transport.
     fn believe(&self) {
         let other = |entry: &Entry| OtherSite {
@@ -369,7 +365,7 @@ impl Inner {
             authority: entry.trusted.authority.clone(),
             revoked: entry.revoked.origins().collect(),
         };
-        let others = self.state().trusted.values().map(other).collect();
+        let others = self.state.lock().trusted.values().map(other).collect();
         if let Err(error) = self.transport.set_others(others) {
             tracing::error!(%error, "another site's authority is invalid; keeping the earlier trusted sites");
         }
@@ -381,7 +377,7 @@ impl Inner {
             return;
         }
         let list = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let Some(entry) = state.trusted.get_mut(site) else { return };
             let list = Revocations::read(bytes, &entry.trusted.authority);
             let Some(list) = list.filter(|list| list.len() > entry.revoked.len()) else { return };

@@ -46,7 +46,7 @@ use millpond_core::{
 use millpond_env::{Env, Marks};
 pub use millpond_proto::wire::Dialect;
 use millpond_proto::{paths::Paths, wire};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quinn::{ClientConfig, ConnectError, Connecting, Connection, Endpoint, Incoming, VarInt};
 use rand::RngExt;
 use rustls::{crypto::CryptoProvider, pki_types::CertificateDer, time_provider::TimeProvider};
@@ -270,7 +270,7 @@ impl Transport {
 
     /// Sets the revoked nodes and closes the connections to them.
     pub fn set_revoked(&self, revoked: BTreeSet<Origin>) {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         for link in state.links.values().filter(|link| revoked.contains(&link.peer())) {
             link.end(REFUSED, "revoked");
         }
@@ -279,7 +279,7 @@ impl Transport {
 
     /// Sets the protocol dialect for new connections. Used by rehearsals.
     pub fn set_dialect(&self, dialect: Dialect) {
-        self.shared.state().dialect = dialect;
+        self.shared.state.lock().dialect = dialect;
     }
 
     /// Uses another certificate of the same origin for new handshakes.
@@ -287,8 +287,8 @@ impl Transport {
     /// # Errors
     /// When the identity is invalid. The earlier one stays in use then.
     pub fn replace_identity(&self, identity: &Arc<NodeIdentity>) -> Result<(), OpenError> {
-        let _changing = self.shared.changing();
-        let others = self.shared.state().others.iter().map(site_link::Other::trusted).collect();
+        let _changing = self.shared.changing.lock();
+        let others = self.shared.state.lock().others.iter().map(site_link::Other::trusted).collect();
         self.shared.begin_anew(identity, others)
     }
 
@@ -298,8 +298,8 @@ impl Transport {
     /// # Errors
     /// When the certificate of an authority is invalid. Nothing changes then.
     pub fn set_others(&self, others: Vec<OtherSite>) -> Result<(), OpenError> {
-        let _changing = self.shared.changing();
-        let identity = self.shared.state().identity.clone();
+        let _changing = self.shared.changing.lock();
+        let identity = self.shared.state.lock().identity.clone();
         self.shared.begin_anew(&identity, others)
     }
 
@@ -313,7 +313,7 @@ impl Transport {
 
     /// Says goodbye to all peers and closes the port.
     pub async fn close(&self) {
-        self.shared.state().closed = true;
+        self.shared.state.lock().closed = true;
         self.shared.endpoint.close(VarInt::from_u32(GOODBYE), b"goodbye");
         let _ = self.shared.env.timeout(LINGER, self.shared.endpoint.wait_idle()).await;
     }
@@ -327,13 +327,13 @@ async fn accept(shared: Arc<Shared>) {
             incoming = shared.endpoint.accept() => incoming,
         };
         let Some(incoming) = incoming else { return };
-        let strangers = shared.state().strangers;
+        let strangers = shared.state.lock().strangers;
         if strangers >= STRANGERS && !incoming.remote_address_validated() && incoming.may_retry() {
             let _ = incoming.retry();
         } else if strangers >= 4 * STRANGERS {
             incoming.refuse();
         } else {
-            shared.state().strangers += 1;
+            shared.state.lock().strangers += 1;
             shared.env.spawn(handshake(shared.clone(), incoming));
         }
     }
@@ -345,24 +345,24 @@ async fn handshake(shared: Arc<Shared>, incoming: Incoming) {
         Err(error) => Ok(Err(error)),
     };
     let Ok(Ok(connection)) = connected else {
-        shared.state().strangers -= 1;
+        shared.state.lock().strangers -= 1;
         return;
     };
     if protocol_of(&connection).as_deref() == Some(JOIN_ALPN) {
         join::serve(&shared, connection).await;
-        shared.state().strangers -= 1;
+        shared.state.lock().strangers -= 1;
         return;
     }
     if protocol_of(&connection).as_deref() == Some(millpond_proto::sites::ALPN) {
         let admitted = site_link::welcome(&shared, &connection);
-        shared.state().strangers -= 1;
+        shared.state.lock().strangers -= 1;
         return match admitted {
             Ok(visitor) => site_link::serve(&shared, connection, visitor).await,
             Err(why) => connection.close(VarInt::from_u32(REFUSED), why.as_bytes()),
         };
     }
     let admitted = handshake::welcome(&shared, &connection).await;
-    shared.state().strangers -= 1;
+    shared.state.lock().strangers -= 1;
     match admitted {
         Some(Welcomed::Link(link)) => shared.run(link).await,
         Some(Welcomed::Express(link)) => receive::express(&shared, &link, connection).await,
@@ -376,21 +376,13 @@ fn protocol_of(connection: &Connection) -> Option<Vec<u8>> {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
-    fn changing(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock()
-    }
-
     fn begin_anew(&self, identity: &Arc<NodeIdentity>, others: Vec<OtherSite>) -> Result<(), OpenError> {
         let purpose = format!("link/{}", self.identities.fetch_add(1, Ordering::Relaxed));
         let authorities: Vec<CertificateDer<'static>> = others.iter().map(|other| other.authority.clone()).collect();
         let configs = config::configs(&self.env, &purpose, &self.provider, identity, &authorities)?;
         let new = site_link::others(self, &purpose, identity, others)?;
         self.endpoint.set_server_config(Some(configs.server));
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let before = std::mem::take(&mut state.others);
         state.others = site_link::replaced(before, new);
         (state.client, state.peers, state.identity) = (configs.client, configs.peers, identity.clone());
@@ -404,12 +396,12 @@ impl Shared {
     }
 
     fn connect(&self, addr: SocketAddr) -> Result<Connecting, ConnectError> {
-        let (client, addr) = (self.state().client.clone(), self.paths.canonical(addr));
+        let (client, addr) = (self.state.lock().client.clone(), self.paths.canonical(addr));
         self.endpoint.connect_with(client, addr, &handshake::name_of(addr))
     }
 
     fn next_mark(&self) -> Mark {
-        let dialler = self.state().origin;
+        let dialler = self.state.lock().origin;
         // The dialed node fills in its own boot.
         Mark { dialler, boot: self.boot, dial: self.dials.fetch_add(1, Ordering::Relaxed), answered: 0 }
     }
@@ -423,7 +415,7 @@ impl Shared {
         let identity = connection.peer_identity().ok_or("no certificate")?;
         let chain = identity.downcast::<Vec<CertificateDer<'static>>>().map_err(|_| "no certificate")?;
         let now = WallClock(self.env.clone()).current_time().ok_or("no time")?;
-        let state = self.state();
+        let state = self.state.lock();
         let peer = state.peers.check(&chain, now).map_err(|_| "the certificate is not valid here")?;
         if peer == state.origin {
             return Err("this is the node itself");
@@ -437,7 +429,7 @@ impl Shared {
     /// Starts to use a connection, replacing any earlier one to the same peer. `None` when the earlier one must be
     /// kept.
     fn admit(&self, peer: Origin, mark: Mark, connection: &Connection) -> Option<Link> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.closed || (state.revoked.contains(&peer) && !planted::is(Bug::SkipIdentityCheck)) {
             return None;
         }
@@ -480,7 +472,7 @@ impl Shared {
         };
         link.set_peer_express(None);
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.links.get(&link.peer()).is_some_and(|current| current.id() == link.id()) {
                 state.links.remove(&link.peer());
                 link.lanes().close();

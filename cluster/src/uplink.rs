@@ -46,7 +46,7 @@ use millpond_proto::{
     wire,
 };
 use millpond_store::Reader;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rand::RngExt;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -130,7 +130,7 @@ impl UplinkActor {
 impl Drop for UplinkActor {
     fn drop(&mut self) {
         // A cloud that is no longer trusted must not reappear in the list.
-        if self.sites.state().upward.contains_key(&self.trusted.site) {
+        if self.sites.state.lock().upward.contains_key(&self.trusted.site) {
             self.show_disconnected();
         }
     }
@@ -148,7 +148,8 @@ async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>) {
         let Some(Ok(usage)) = sites.env.unblock(move || reader.stats()).await else { continue };
         sites.show_unreached(&trusted.site);
         let head = own.node.progress.head().0;
-        let left = sites.state().upward.get(&trusted.site).filter(|up| up.known).map(|up| up.progress.left_at(head));
+        let left =
+            sites.state.lock().upward.get(&trusted.site).filter(|up| up.known).map(|up| up.progress.left_at(head));
         let retention = &sites.settings.now().retention;
         let stock = |class: Class| {
             let (held, rule) = (usage.class(class), retention.of(class));
@@ -214,7 +215,7 @@ async fn deliver_to(
                 // The cloud has chosen another node to deliver this journal.
                 Some(brought) if feed.journal_id != own.journal_id && by_another(brought) => feed.ended.cancel(),
                 Some(brought) => Track::ALL.into_iter().for_each(|track| {
-                    feed.book().has(track, &brought.held(track));
+                    feed.book.lock().has(track, &brought.held(track));
                 }),
                 None => {}
             }
@@ -347,10 +348,6 @@ pub(crate) struct Feeding {
 }
 
 impl Feeding {
-    fn book(&self) -> MutexGuard<'_, Feed> {
-        self.book.lock()
-    }
-
     fn pace<T>(&self, lane: Lane, of: impl FnOnce(&mut Pace) -> T) -> T {
         let mut paces = self.paces.lock();
         of(&mut paces[lane as usize])
@@ -375,7 +372,7 @@ impl Feeding {
 
     /// The number of records on this node that the cloud lacks.
     pub fn left(&self) -> [u64; 2] {
-        self.book().progress(&self.here()).left
+        self.book.lock().progress(&self.here()).left
     }
 
     async fn run(self: Arc<Self>, lane: Lane) {
@@ -438,7 +435,7 @@ impl Feeding {
                     if journal_id != self.journal_id || stored.track != lane.track() {
                         return Err("the cloud acknowledged records that were not sent".to_owned());
                     }
-                    self.book().stored(lane, (stored.first, stored.last));
+                    self.book.lock().stored(lane, (stored.first, stored.last));
                     let now = self.now();
                     self.pace(lane, |pace| pace.stored(now, stored.first));
                     confirmed.notify_one();
@@ -475,7 +472,7 @@ impl Feeding {
             // When the bandwidth is low, only one delivery of backlog is in flight, because live events have to wait
             // behind it.
             let window = if lane == Lane::Live { window } else { (window + 1).saturating_sub(bytes_max).max(1) };
-            let next = self.book().next_within(lane, &here[lane.track() as usize], window);
+            let next = self.book.lock().next_within(lane, &here[lane.track() as usize], window);
             let Some((first, last)) = next else {
                 tokio::select! {
                     biased;
@@ -488,14 +485,14 @@ impl Feeding {
             let mut sent = match self.read(lane.track(), first, last, bytes_max).await {
                 Ok(sent) => sent,
                 Err(why) => {
-                    self.book().unsent(lane, (first, last));
+                    self.book.lock().unsent(lane, (first, last));
                     return Err(why);
                 }
             };
             if lane == Lane::Results
                 && let Some(waits) = reports.delay(self.now(), sent.run.records.is_empty())
             {
-                self.book().unsent(lane, (first, last));
+                self.book.lock().unsent(lane, (first, last));
                 tokio::select! {
                     biased;
                     () = moved.notified() => {}
@@ -504,7 +501,7 @@ impl Feeding {
                 continue;
             }
             let (through, bytes) = (sent.run.last, sent.bytes() + 64);
-            self.book().sent(lane, (first, through), last, bytes);
+            self.book.lock().sent(lane, (first, through), last, bytes);
             let counts_as = bandwidth::lane_of(lane, &sent);
             spans.send(&mut sent);
             let frame = wire::encode(&sent.into_delivery());

@@ -12,7 +12,7 @@ use millpond_cluster::{
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_node::{Node as Program, Options, Role, config::Config};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prometheus::{Registry, proto::MetricType};
 use tokio::sync::oneshot;
 
@@ -192,12 +192,8 @@ impl Node {
 }
 
 impl ProcessState {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn set(&self, phase: Phase) {
-        self.lock().phase = phase;
+        self.state.lock().phase = phase;
     }
 }
 

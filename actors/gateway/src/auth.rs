@@ -166,7 +166,7 @@ impl Auth {
         };
         if let Err(refusal) = &checked {
             self.note_refusal(refusal);
-            let delay = self.state().failures.delay(refusal);
+            let delay = self.state.lock().failures.delay(refusal);
             self.env.clock.timer(began.after(delay)).await;
         }
         checked.map_err(|refusal| refusal.reason)
@@ -251,7 +251,7 @@ impl Auth {
 
     /// Logs that a login may not publish on `topic`, with the entry that is missing. Repetitions are not logged.
     pub fn log_denied(&self, login: &Login, topic: &str) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.denied.len() >= limits::REFUSED_NAMES_MAX {
             state.denied.clear();
         }
@@ -333,10 +333,10 @@ impl Auth {
             Verifier::Password(phc) => {
                 let is_locked =
                     |state: &State| state.failures.is_locked(name, from, self.env.now(), &directory.settings);
-                let was_locked = is_locked(&self.state());
+                let was_locked = is_locked(&self.state.lock());
                 let is_right = !was_locked && self.check_password(password, phc).await;
                 // Concurrent guesses may have locked it in the meantime.
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 if was_locked || is_locked(&state) {
                     return Err(Reason::Locked);
                 }
@@ -349,14 +349,14 @@ impl Auth {
         if !is_right {
             return Err(Reason::Wrong);
         }
-        self.state().failures.succeeded(name, from);
+        self.state.lock().failures.succeeded(name, from);
         self.log_in(user.credential()).await
     }
 
     async fn check_password(&self, password: &[u8], phc: &Arc<str>) -> bool {
         // The mark covers the hash, so it does not hold for a changed password.
-        let mark = self.state().remembered.mark(phc, password);
-        if self.state().remembered.knows(&mark) {
+        let mark = self.state.lock().remembered.mark(phc, password);
+        if self.state.lock().remembered.knows(&mark) {
             return true;
         }
         if password.len() > limits::PASSWORD_BYTES_MAX {
@@ -364,7 +364,7 @@ impl Auth {
         }
         let Ok(permit) = self.checks.clone().acquire_owned().await else { return false };
         // Another connection may have checked the same password in the meantime.
-        if self.state().remembered.knows(&mark) {
+        if self.state.lock().remembered.knows(&mark) {
             return true;
         }
         let (password, phc) = (password.to_vec(), phc.clone());
@@ -376,7 +376,7 @@ impl Auth {
         };
         let right = self.env.unblock(job).await.unwrap_or(false);
         if right {
-            self.state().remembered.insert(mark);
+            self.state.lock().remembered.insert(mark);
         }
         right
     }
@@ -408,9 +408,5 @@ impl Auth {
 
     fn changed(&self) {
         self.generation.fetch_add(1, Ordering::SeqCst);
-    }
-
-    fn state(&self) -> parking_lot::MutexGuard<'_, State> {
-        self.state.lock()
     }
 }

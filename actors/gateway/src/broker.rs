@@ -245,7 +245,7 @@ impl Broker {
         rows: &mut Vec<Row>,
     ) -> Result<u8, SubscribeError> {
         let mut tree = self.tree.write();
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         if outbox.epoch != epoch || outbox.ended {
             return Err(SubscribeError::Lost);
         }
@@ -277,13 +277,13 @@ impl Broker {
 
     /// The filters that a session has subscribed to.
     pub fn filters(&self, session: &Session) -> Vec<Box<str>> {
-        session.outbox().filters.keys().cloned().collect()
+        session.outbox.lock().filters.keys().cloned().collect()
     }
 
     /// Returns `false` when the session had no such subscription.
     pub fn unsubscribe(&self, session: &Arc<Session>, epoch: u64, filter: &str, rows: &mut Vec<Row>) -> bool {
         let mut tree = self.tree.write();
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         if outbox.epoch != epoch || outbox.filters.remove(filter).is_none() {
             return false;
         }
@@ -301,7 +301,7 @@ impl Broker {
     /// lost the session.
     pub fn take(&self, session: &Session, epoch: u64, now: Mono, bytes: usize, out: &mut Vec<Sending>) {
         self.replay(session, now);
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         if outbox.epoch == epoch && !outbox.ended {
             outbox.queue.take(now, bytes, out);
             if !outbox.replays.is_empty() && !out.is_empty() {
@@ -314,13 +314,13 @@ impl Broker {
     fn replay(&self, session: &Session, now: Mono) {
         loop {
             let next = {
-                let mut outbox = session.outbox();
+                let mut outbox = session.outbox.lock();
                 if outbox.queue.has_room_for_replay(REPLAY_PAGE) { outbox.replays.pop_front() } else { None }
             };
             let Some(replay) = next else { return };
             let (page, after) =
                 self.retained.lock().page(&replay.filter, replay.after.as_ref(), replay.until, REPLAY_PAGE, now);
-            let mut outbox = session.outbox();
+            let mut outbox = session.outbox.lock();
             for message in page {
                 let subscription_ids = if replay.id == 0 { Vec::new() } else { vec![replay.id] };
                 let qos = message.qos.min(replay.qos);

@@ -73,7 +73,7 @@ impl Tap {
     /// Sends a batch to every reader whose queue has capacity.
     pub fn publish(&self, batch: Arc<Batch>) {
         let bytes = batch.weight();
-        for reader in self.readers().iter() {
+        for reader in self.readers.lock().iter() {
             if !reader.offer(&batch, bytes) {
                 reader.dropped.fetch_add(batch.rows() as u64, Ordering::Relaxed);
                 self.dropped.fetch_add(batch.rows() as u64, Ordering::Relaxed);
@@ -83,7 +83,7 @@ impl Tap {
 
     /// Adds a reader; `None` when there are too many.
     pub fn subscribe(self: &Arc<Tap>, filter: TapFilter) -> Option<Subscription> {
-        let mut readers = self.readers();
+        let mut readers = self.readers.lock();
         if readers.len() >= TAP_READERS_MAX {
             return None;
         }
@@ -102,10 +102,6 @@ impl Tap {
 
     pub fn subscriptions(&self) -> usize {
         self.count.load(Ordering::Relaxed)
-    }
-
-    fn readers(&self) -> parking_lot::MutexGuard<'_, Vec<Arc<Reader>>> {
-        self.readers.lock()
     }
 }
 
@@ -141,7 +137,7 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let mut readers = self.tap.readers();
+        let mut readers = self.tap.readers.lock();
         readers.retain(|reader| !Arc::ptr_eq(reader, &self.reader));
         self.tap.count.store(readers.len(), Ordering::Relaxed);
     }

@@ -181,15 +181,11 @@ impl Budget {
 
     /// The bytes that all logins use.
     pub fn used(&self) -> usize {
-        self.0.usage().all
+        self.0.usage.lock().all
     }
 }
 
 impl Shared {
-    fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock()
-    }
-
     /// The most that a login may use, when it uses `own` now.
     fn share(&self, usage: &Usage, own: usize) -> usize {
         let (limit, others) = (self.limit.bytes, usage.all - own);
@@ -243,7 +239,7 @@ impl Charge {
             return Ok(());
         }
         let (shared, after) = (&*self.budget.0, self.bytes.saturating_add(more));
-        let mut usage = shared.usage();
+        let mut usage = shared.usage.lock();
         let own = usage.by_login.get(&self.login).copied().unwrap_or(0);
         let share = shared.share(&usage, own);
         if own.saturating_add(more) > share {
@@ -263,7 +259,7 @@ impl Charge {
     /// Follows the size of something that exists already, also beyond the login's share.
     pub fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
-            self.budget.0.change(&mut self.budget.0.usage(), &self.login, self.bytes, bytes);
+            self.budget.0.change(&mut self.budget.0.usage.lock(), &self.login, self.bytes, bytes);
             self.bytes = bytes;
         }
     }

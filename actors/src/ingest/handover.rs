@@ -39,7 +39,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_store::{Append, Put, ReadError, Reader, Table};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ractor::ActorRef;
 
 use super::ingress::Ingress;
@@ -119,7 +119,7 @@ impl Handover {
         ingress: &Arc<Ingress>,
         submission: Submission,
     ) {
-        match self.lock().admit(submission) {
+        match self.state.lock().admit(submission) {
             Way::Open(submission) => ingress.submit(submission),
             Way::Ask(devices) if devices.is_empty() => {}
             Way::Ask(devices) => {
@@ -131,7 +131,7 @@ impl Handover {
 
     /// These devices now have another home node.
     pub fn release<'a>(&self, devices: impl Iterator<Item = &'a str>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         devices.for_each(|device| state.release(device));
     }
 
@@ -173,11 +173,7 @@ impl Handover {
                 let _ = plane.shards[shard].cast(learn);
             }
         }
-        self.lock().settle(&devices, |submission| ingress.submit(submission));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
+        self.state.lock().settle(&devices, |submission| ingress.submit(submission));
     }
 }
 

@@ -85,21 +85,17 @@ impl Ages {
     }
 
     pub(crate) fn saved(&self, saved: Saved) {
-        self.lock().saved(saved);
+        self.clock.lock().saved(saved);
     }
 
     fn read(&self) -> MutexGuard<'_, AgeClock> {
-        let mut clock = self.lock();
+        let mut clock = self.clock.lock();
         if let Some(by) = clock.read(self.env.now(), self.env.wall()) {
             self.metrics.jumped(by);
             let by = Span::from_millis(by.as_millis());
             tracing::warn!(%by, wall = %self.env.wall(), "the wall clock jumped; the age of records is not affected");
         }
         clock
-    }
-
-    fn lock(&self) -> MutexGuard<'_, AgeClock> {
-        self.clock.lock()
     }
 }
 

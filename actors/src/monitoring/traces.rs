@@ -18,7 +18,7 @@ use std::{collections::VecDeque, sync::Arc};
 use millpond_api::ingest::{Receipt, Refusal, Submission};
 use millpond_core::{ids::Seq, time::Span, trace::TraceContext};
 use millpond_env::{Env, Mono, StdRng, catalog::Register};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 use rand::RngExt;
 use tokio::sync::oneshot;
@@ -106,7 +106,7 @@ impl Tracer {
             Step::Deliver => ("deliver", CLIENT),
             Step::Store => ("store", SERVER),
         };
-        let (new_trace, span_id): ([u8; 16], [u8; 8]) = self.state().rng.random();
+        let (new_trace, span_id): ([u8; 16], [u8; 8]) = self.state.lock().rng.random();
         let trace_id = parent.map_or(new_trace, |parent| parent.trace_id);
         let span = otlp::Span {
             trace_id: trace_id.into(),
@@ -148,7 +148,7 @@ impl Tracer {
 
     /// The parents of the spans to record; `None` stands for a new trace.
     fn sample(&self, now: Mono, parents: Vec<TraceContext>) -> Vec<Option<TraceContext>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut sampled: Vec<_> = parents.iter().copied().filter(|parent| parent.sampled).map(Some).collect();
         if parents.is_empty() && state.rng.random::<f64>() < self.settings.sample {
             sampled.push(None);
@@ -167,24 +167,20 @@ impl Tracer {
 
     /// Remembers the records of traces for their delivery.
     pub(crate) fn committed(&self, traces: impl Iterator<Item = (Seq, TraceContext)>) {
-        let committed = &mut self.state().committed;
+        let committed = &mut self.state.lock().committed;
         committed.extend(traces);
         committed.drain(..committed.len().saturating_sub(WAITING_MAX));
     }
 
     /// The traces of a record of the node's own journal.
     pub fn of_record(&self, record: Seq) -> Vec<TraceContext> {
-        let committed = &self.state().committed;
+        let committed = &self.state.lock().committed;
         let from = committed.partition_point(|(seq, _)| *seq < record);
         committed.range(from..).take_while(|(seq, _)| *seq == record).map(|(_, trace)| *trace).collect()
     }
 
     fn count(&self, outcome: &str, spans: u64) {
         self.spans.with_label_values(&[outcome]).inc_by(spans);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 
@@ -234,7 +230,7 @@ impl Drop for OpenSpan {
             error = span.status.as_ref().map(|status| status.message.as_str()),
             "span ended"
         );
-        let finished = &mut self.tracer.state().finished;
+        let finished = &mut self.tracer.state.lock().finished;
         if finished.len() < WAITING_MAX { finished.push(span) } else { self.tracer.count("dropped", 1) }
     }
 }

@@ -19,7 +19,7 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::{Consumer, Settings};
 
@@ -60,14 +60,10 @@ impl Windows {
         })
     }
 
-    fn merged(&self) -> MutexGuard<'_, Defined> {
-        self.merged.lock()
-    }
-
     /// Rebuilds the merged panes when the cloud's windows or rules have changed. This reads the replicas of all sites.
     fn follow(&self) {
         let now = self.node.settings.now();
-        let mut defined = self.merged();
+        let mut defined = self.merged.lock();
         if Arc::ptr_eq(&defined.of, &now) {
             return;
         }
@@ -84,7 +80,7 @@ impl Windows {
 
     /// Publishes merged panes that have changed.
     pub async fn say(&self) {
-        let news = self.merged().merged.news();
+        let news = self.merged.lock().merged.news();
         if !news.is_empty() && !self.node.merge(news).await {
             tracing::warn!("panes over all sites could not be stored; they will be published after the next start");
         }
@@ -98,7 +94,7 @@ impl Consumer for Windows {
         let of = (journal_id.origin, journal_id.incarnation);
         self.follow();
         {
-            let merged = &mut self.merged().merged;
+            let merged = &mut self.merged.lock().merged;
             merged.clock(self.env.wall());
             for record in records.iter().filter(|record| is_of_windows(record.kind)) {
                 let twice = planted::is(Bug::CountRevisionTwice).then(|| format!("{site}/{}", record.seq.0));

@@ -26,7 +26,7 @@ use millpond_proto::uplink::{
     cloud_definitions::{Order, Text},
     rollout::{Effect, Rollouts},
 };
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -105,14 +105,10 @@ impl Control {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Applies a change to the rollouts and carries out its effects. Also returns the number of the change.
     fn change<T>(&self, change: impl FnOnce(&mut Rollouts, i64, &mut Vec<Effect>) -> T) -> (T, u64) {
         let (now_ms, mut effects) = (self.env.wall().as_millis(), Vec::new());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let outcome = change(&mut state.rollouts, now_ms, &mut effects);
         if effects.contains(&Effect::Keep) {
             state.changed += 1;
@@ -130,7 +126,7 @@ impl Control {
     async fn keep(self: Arc<Control>) {
         loop {
             let (changed, unkept) = {
-                let state = self.state();
+                let state = self.state.lock();
                 (state.changed, (state.changed > state.kept).then(|| state.rollouts.clone()))
             };
             if let Some(rollouts) = unkept {
@@ -157,7 +153,7 @@ impl Control {
     /// Waits until a change is on disk.
     async fn is_kept(&self, change: u64) {
         let moved = self.listen();
-        while self.state().kept < change {
+        while self.state.lock().kept < change {
             moved.notified().await;
         }
     }
@@ -165,19 +161,19 @@ impl Control {
     /// Returns a `Notify` that is woken when a change is on disk.
     fn listen(&self) -> Arc<Notify> {
         let listener = Arc::new(Notify::new());
-        self.state().listeners.push(Arc::downgrade(&listener));
+        self.state.lock().listeners.push(Arc::downgrade(&listener));
         listener
     }
 
     fn told_kept(&self, change: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.kept = change;
         state.listeners.retain(|listener| listener.upgrade().inspect(|listener| listener.notify_one()).is_some());
     }
 
     /// The definitions for a node of a site. `None` while they are not on disk.
     fn order(&self, site: &str, node: &str) -> Option<Order> {
-        let state = self.state();
+        let state = self.state.lock();
         if self.is_damaged || state.changed > state.kept {
             return None;
         }
@@ -195,7 +191,7 @@ impl Control {
 
     /// The definition set of a site and its state, for the list of sites.
     pub fn applied(&self, site: &str) -> AppliedDefinitions {
-        let state = self.state();
+        let state = self.state.lock();
         let (number, head) = state.rollouts.wanted(site);
         let runs = state.rollouts.sites().find(|(name, _)| *name == site).and_then(|(_, site)| site.newest());
         AppliedDefinitions {
@@ -209,12 +205,12 @@ impl Control {
 
     /// Sites that have requested their definitions.
     pub fn sites(&self) -> Vec<String> {
-        let state = self.state();
+        let state = self.state.lock();
         state.rollouts.sites().filter(|(_, site)| !site.nodes.is_empty()).map(|(name, _)| name.to_owned()).collect()
     }
 
     fn measure(&self) {
-        let state = self.state();
+        let state = self.state.lock();
         for (site, _) in state.rollouts.sites() {
             let is = state_of(&state.rollouts, site);
             for one in STATES {

@@ -132,7 +132,7 @@ impl Responder for Service {
         };
         let mut page = Page::default();
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             (page.entries, page.cursor.change) = match site {
                 Some(site) => state.catalog.exchange(
                     self.env.now(),
@@ -156,7 +156,7 @@ impl Responder for Service {
 impl Service {
     fn merge_page(&self, response: Option<Bytes>) -> Option<Page> {
         let mut page: Page = record::decode(&response?).ok()?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for entry in std::mem::take(&mut page.entries) {
             state.catalog.merge(self.env.now(), entry);
         }
@@ -165,12 +165,16 @@ impl Service {
 
     fn interval(&self) -> Span {
         use millpond_api::firmware::FirmwarePhase::Running;
-        if self.state().catalog.rollouts().iter().any(|rollout| rollout.phase == Running) { TICK + TICK } else { IDLE }
+        if self.state.lock().catalog.rollouts().iter().any(|rollout| rollout.phase == Running) {
+            TICK + TICK
+        } else {
+            IDLE
+        }
     }
 
     /// The clouds for which this node is the site's link: it is the first of the nodes that are connected to them.
     pub fn own_clouds(&self, links: &FirmwareLinks) -> Vec<Arc<Trusted>> {
-        let (mut clouds, now, mut state) = (links.clouds(), self.env.now(), self.state());
+        let (mut clouds, now, mut state) = (links.clouds(), self.env.now(), self.state.lock());
         state.site.clouds.extend(clouds.iter().map(|cloud| (cloud.site.clone(), now)));
         state.site.clouds.retain(|_, connected| now.since(*connected) < UPLINK_LASTS);
         clouds.retain(|cloud| {
@@ -183,14 +187,14 @@ impl Service {
 pub async fn with_peers(service: Arc<Service>, links: FirmwareLinks) {
     loop {
         let peers = links.peers().await;
-        service.state().site.peers.retain(|peer, _| peers.contains(peer));
+        service.state.lock().site.peers.retain(|peer, _| peers.contains(peer));
         let mut has_more = false;
         for peer in peers {
-            let after = service.state().site.peers.get(&peer).map(|page| page.cursor).unwrap_or_default();
+            let after = service.state.lock().site.peers.get(&peer).map(|page| page.cursor).unwrap_or_default();
             let request = Request::Changes { after, devices: Vec::new() }.encode();
             if let Some(page) = service.merge_page(links.ask_peer(peer, request).await) {
                 has_more |= page.has_more;
-                service.state().site.peers.insert(peer, page);
+                service.state.lock().site.peers.insert(peer, page);
             }
         }
         if !has_more {
@@ -207,9 +211,10 @@ pub async fn with_clouds(service: Arc<Service>, links: FirmwareLinks) {
         service.env.sleep(TICK).await;
         for cloud in service.own_clouds(&links) {
             let (after, sent, due) = cursors.entry(cloud.site.clone()).or_insert((Cursor::default(), 0, Mono(0)));
-            while *due <= service.env.now() && service.state().catalog.devices().next().is_some() {
+            while *due <= service.env.now() && service.state.lock().catalog.devices().next().is_some() {
                 *due = service.env.now().after(FirmwareLinks::pace(&cloud, service.interval()).0);
-                let (devices, through) = service.state().catalog.own_devices(*sent, |name| is_shared(&cloud, name));
+                let (devices, through) =
+                    service.state.lock().catalog.own_devices(*sent, |name| is_shared(&cloud, name));
                 let is_full = devices.len() == ENTRIES_MAX;
                 let request = Request::Changes { after: *after, devices }.encode();
                 let Some(page) = service.merge_page(links.ask_cloud(&cloud, request, None).await) else { break };

@@ -24,7 +24,7 @@ pub async fn run(service: Arc<Service>, links: FirmwareLinks) {
         service.env.sleep(TICK).await;
         for file in missing(&service) {
             if fetcher.file(&file).await.is_some() {
-                service.state().fetched += 1;
+                service.state.lock().fetched += 1;
             }
         }
     }
@@ -32,7 +32,7 @@ pub async fn run(service: Arc<Service>, links: FirmwareLinks) {
 
 /// Deltas are first, because a device gets its offer when the whole file is there.
 fn missing(service: &Service) -> Vec<File> {
-    let State { catalog, site, .. } = &mut *service.state();
+    let State { catalog, site, .. } = &mut *service.state.lock();
     let is_missing = |file: &&File| !service.pieces.has(file);
     site.wanted.retain(|name| catalog.file(name).filter(is_missing).is_some());
     let mut files = Vec::from_iter(site.wanted_anywhere().filter_map(|name| catalog.file(name)));
@@ -59,7 +59,7 @@ struct Fetcher<'a> {
 impl Fetcher<'_> {
     async fn file(&mut self, file: &File) -> Option<()> {
         for (hash, size) in file.parts() {
-            if self.service.pieces.stored().contains(hash) {
+            if self.service.pieces.stored.lock().contains(hash) {
                 continue;
             }
             let piece = bytes::Bytes::from(self.piece(hash, size).await?);

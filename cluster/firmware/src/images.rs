@@ -37,7 +37,7 @@ impl Service {
         require(hex::encode(digest.finish()) == signed.sha512, "the pieces are not those of the signed file")?;
 
         let mut earlier = Vec::from_iter(
-            self.state().catalog.all_images().filter(|of| of.signed.device_type == signed.device_type).cloned(),
+            self.state.lock().catalog.all_images().filter(|of| of.signed.device_type == signed.device_type).cloned(),
         );
         earlier.sort_by_key(|image| std::cmp::Reverse(image.added));
         let added = self.env.wall().as_millis().max(earlier.first().map_or(0, |last| last.added.saturating_add(1)));

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io};
 use bytes::Bytes;
 use millpond_env::{Disk, Env};
 use millpond_query::ApiError;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 pub const PIECE_BYTES: usize = 256 << 10;
@@ -49,16 +49,12 @@ impl Pieces {
     pub async fn open(env: &Env, min_free_bytes: u64) -> Result<Pieces, ApiError> {
         let pieces = Pieces { env: env.clone(), stored: Mutex::default(), writing: Default::default(), min_free_bytes };
         let names = pieces.on_disk(|disk| disk.list(FOLDER)).await?;
-        pieces.stored().extend(names);
+        pieces.stored.lock().extend(names);
         Ok(pieces)
     }
 
-    pub fn stored(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.stored.lock()
-    }
-
     pub fn has(&self, file: &File) -> bool {
-        let stored = self.stored();
+        let stored = self.stored.lock();
         file.pieces.iter().all(|hash| stored.contains(hash))
     }
 
@@ -71,12 +67,12 @@ impl Pieces {
             _ => disk.write(&path, &content),
         })
         .await?;
-        self.stored().insert(hash.clone());
+        self.stored.lock().insert(hash.clone());
         Ok(hash)
     }
 
     pub async fn read(&self, wanted: &str) -> Option<Bytes> {
-        let path = format!("{FOLDER}/{}", self.stored().get(wanted)?);
+        let path = format!("{FOLDER}/{}", self.stored.lock().get(wanted)?);
         let content = self.on_disk(move |disk| disk.read(&path)).await.ok()?.filter(|content| hash(content) == wanted);
         if content.is_none() {
             tracing::warn!(piece = wanted, "a piece of firmware is damaged; fetching it again");
@@ -94,7 +90,7 @@ impl Pieces {
     }
 
     pub async fn remove(&self, hash: &str) {
-        if self.stored().remove(hash) {
+        if self.stored.lock().remove(hash) {
             let path = format!("{FOLDER}/{hash}");
             // The next start removes what remains.
             let _ = self.on_disk(move |disk| disk.remove(&path)).await;

@@ -27,7 +27,7 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_query::ApiError;
 use millpond_store::{Put, Table};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -103,7 +103,7 @@ impl Service {
             state: Mutex::new(state),
             offers_changed: Notify::new(),
         };
-        let all = service.pieces.stored().clone();
+        let all = service.pieces.stored.lock().clone();
         service.sweep(all).await;
         Ok(service)
     }
@@ -117,10 +117,6 @@ impl Service {
         self.node.supervisor.spawn(Branch::Firmware, name, &self.stop, move || task(service.clone()));
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn time(&self) -> Time {
         Time { now: self.env.now(), wall: self.env.wall() }
     }
@@ -128,7 +124,7 @@ impl Service {
     /// Returns when all changes so far are on disk.
     pub async fn save(&self) -> Result<(), ApiError> {
         let (head, written) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let head = state.catalog.head();
             if state.saved == head {
                 return Ok(());
@@ -145,7 +141,7 @@ impl Service {
             (head, self.node.writer.write(Class::State, Vec::new(), puts))
         };
         let is_stored = written.await;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !is_stored {
             (state.written, state.saved) = (0, 0);
             return Err(ApiError::Failed("the node could not write to its disk".into()));
@@ -158,14 +154,14 @@ impl Service {
         let (mut seen, mut swept) = ((0, 0), BTreeSet::new());
         for tick in 0u64.. {
             self.env.sleep(TICK).await;
-            let changed = self.state().catalog.review(self.time());
+            let changed = self.state.lock().catalog.review(self.time());
             // The next tick retries it.
             let _ = self.save().await;
             for rollout in changed {
                 self.announce(rollout).await;
             }
             let (plans, removed) = {
-                let state = self.state();
+                let state = self.state.lock();
                 let removed = state
                     .catalog
                     .all_images()
@@ -202,7 +198,7 @@ impl Service {
     /// Removes those of the pieces that no image has.
     async fn sweep(&self, mut pieces: BTreeSet<String>) {
         if !pieces.is_empty() {
-            for hash in self.state().catalog.images().flat_map(Image::files).flat_map(|file| &file.pieces) {
+            for hash in self.state.lock().catalog.images().flat_map(Image::files).flat_map(|file| &file.pieces) {
                 pieces.remove(hash);
             }
         }
@@ -212,7 +208,7 @@ impl Service {
     }
 
     async fn refresh_subscribers(&self) {
-        let subscribers = self.state().subscribers.clone();
+        let subscribers = self.state.lock().subscribers.clone();
         let mut offers = Vec::new();
         for (device, (report, last)) in subscribers {
             offers.extend(
@@ -227,7 +223,7 @@ impl Service {
     }
 
     fn publish(&self, device: &str, offer: &Offered) {
-        if let Some((_, last)) = self.state().subscribers.get_mut(device) {
+        if let Some((_, last)) = self.state.lock().subscribers.get_mut(device) {
             *last = version_of(offer);
         }
         self.publisher.publish(&format!("devices/{device}/firmware/offer"), json!(offer).to_string().into(), 1, false);
@@ -236,7 +232,7 @@ impl Service {
     /// The registry entry and the reported state, if the device's rollout has conditions.
     async fn known_state(&self, name: &str) -> Option<Fields> {
         {
-            let catalog = &self.state().catalog;
+            let catalog = &self.state.lock().catalog;
             let (device, _) = catalog.device(name)?;
             let rollout =
                 catalog.rollout_of(device).filter(|of| of.version != device.version && of.has_reached(device))?;
@@ -251,7 +247,7 @@ impl Service {
     async fn offer(&self, device: &str, report: &FirmwareReport) -> Offered {
         let mut values = self.known_state(device).await.unwrap_or_default();
         values.extend(report.state.clone());
-        let (time, catalog) = (self.time(), &mut self.state().catalog);
+        let (time, catalog) = (self.time(), &mut self.state.lock().catalog);
         let target = catalog.offer(time, device, |catalog, rollout| {
             match catalog.image(&rollout.device_type, &rollout.version) {
                 Some(image) if self.pieces.has(&image.file) => conditions::obstacle(
@@ -282,14 +278,14 @@ impl Service {
     }
 
     async fn put_image(&self, image: Image) -> Result<FirmwareImage, ApiError> {
-        let shown = self.state().catalog.show_image(&image);
-        self.state().catalog.merge(self.env.now(), Entry::Image(image.into()));
+        let shown = self.state.lock().catalog.show_image(&image);
+        self.state.lock().catalog.merge(self.env.now(), Entry::Image(image.into()));
         self.save().await.map(|()| shown)
     }
 
     async fn saved_rollout(&self, id: &str) -> Result<FirmwareRollout, ApiError> {
         self.save().await?;
-        let catalog = &self.state().catalog;
+        let catalog = &self.state.lock().catalog;
         let (rollout, _) =
             catalog.rollout(id).ok_or_else(|| ApiError::NotFound(format!("there is no rollout {id}")))?;
         Ok(catalog.show_rollout(rollout))
@@ -303,7 +299,7 @@ fn version_of(offer: &Offered) -> Option<String> {
 #[async_trait]
 impl FirmwareApi for Service {
     fn overview(&self) -> Firmware {
-        self.state().catalog.overview()
+        self.state.lock().catalog.overview()
     }
 
     async fn add_piece(&self, content: Bytes) -> Result<Piece, ApiError> {
@@ -316,23 +312,23 @@ impl FirmwareApi for Service {
     }
 
     async fn remove_image(&self, device_type: &str, version: &str) -> Result<FirmwareImage, ApiError> {
-        let image = self.state().catalog.image(device_type, version).cloned();
+        let image = self.state.lock().catalog.image(device_type, version).cloned();
         let image =
             image.ok_or_else(|| ApiError::NotFound(format!("there is no firmware {version} for {device_type}")))?;
         let needs =
             |of: &&Rollout| of.phase == Phase::Running && of.device_type == device_type && of.version == version;
-        require(!self.state().catalog.rollouts().iter().any(needs), "a running rollout needs this firmware")?;
+        require(!self.state.lock().catalog.rollouts().iter().any(needs), "a running rollout needs this firmware")?;
         self.put_image(Image { is_removed: true, ..image }).await
     }
 
     async fn roll_out(&self, rollout: NewFirmwareRollout) -> Result<FirmwareRollout, ApiError> {
         let id = hex::encode(&self.env.entropy.seed("firmware rollout")[..5]);
-        self.state().catalog.begin(self.time(), &id, rollout)?;
+        self.state.lock().catalog.begin(self.time(), &id, rollout)?;
         self.saved_rollout(&id).await
     }
 
     async fn roll_back(&self, id: &str, by: &str) -> Result<FirmwareRollout, ApiError> {
-        self.state().catalog.roll_back(self.time(), id, format!("{by} rolled it back"));
+        self.state.lock().catalog.roll_back(self.time(), id, format!("{by} rolled it back"));
         self.saved_rollout(id).await
     }
 
@@ -340,7 +336,7 @@ impl FirmwareApi for Service {
         require(json!(report.state).to_string().len() <= STATE_BYTES_MAX, "`state` has more than 1024 bytes")?;
         let is_plain = ![device, &report.device_type, &report.version].concat().contains(char::is_control);
         require(is_plain, "name, type or version has a control character")?;
-        self.state().catalog.report(self.time(), device, &report)?;
+        self.state.lock().catalog.report(self.time(), device, &report)?;
         let end = self.env.now().after(wait);
         loop {
             let changed = self.stop.run_until_cancelled(self.offers_changed.notified());
@@ -355,20 +351,20 @@ impl FirmwareApi for Service {
 
     async fn subscribe(&self, device: &str, report: FirmwareReport) -> Result<(), ApiError> {
         let offer = self.report(device, report.clone(), Span::ZERO).await?;
-        self.state().subscribers.insert(device.into(), (FirmwareReport { reason: String::new(), ..report }, None));
+        self.state.lock().subscribers.insert(device.into(), (FirmwareReport { reason: String::new(), ..report }, None));
         self.publish(device, &offer);
         Ok(())
     }
 
     async fn forget(&self, device: &str) -> Result<bool, ApiError> {
-        self.state().subscribers.remove(device);
-        let was_known = self.state().catalog.forget(self.time(), device);
+        self.state.lock().subscribers.remove(device);
+        let was_known = self.state.lock().catalog.forget(self.time(), device);
         self.save().await.map(|()| was_known)
     }
 
     async fn read(&self, name: &str, from: u64) -> Result<(u64, Bytes), ApiError> {
         let (size, hash) = {
-            let State { catalog, site, .. } = &mut *self.state();
+            let State { catalog, site, .. } = &mut *self.state.lock();
             let file = catalog.file(name).ok_or_else(|| ApiError::NotFound("there is no such file".into()))?;
             if (from == 0 || from >= file.size) && !self.pieces.has(file) {
                 site.wanted.insert(name.into());

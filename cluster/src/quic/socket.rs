@@ -13,7 +13,7 @@ use std::{
 };
 
 use millpond_env::Datagrams;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit},
@@ -103,12 +103,8 @@ struct Waiting {
 
 impl Room {
     fn fill(&self, woken: u64) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.full = self.woken.load(Ordering::Acquire) == woken;
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock()
     }
 }
 
@@ -119,7 +115,7 @@ impl Wake for Room {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let tasks = {
-            let mut waiting = self.waiting();
+            let mut waiting = self.waiting.lock();
             self.woken.fetch_add(1, Ordering::AcqRel);
             waiting.full = false;
             std::mem::take(&mut waiting.tasks)
@@ -135,7 +131,7 @@ struct Poller {
 
 impl UdpPoller for Poller {
     fn poll_writable(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut waiting = self.room.waiting();
+        let mut waiting = self.room.waiting.lock();
         if !waiting.full {
             return Poll::Ready(Ok(()));
         }

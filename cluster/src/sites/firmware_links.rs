@@ -72,7 +72,7 @@ impl FirmwareLinks {
 
     /// The connected ones.
     pub fn clouds(&self) -> Vec<Arc<Trusted>> {
-        let state = self.0.0.state();
+        let state = self.0.0.state.lock();
         let connected = state.upward.iter().filter(|(_, upward)| upward.connected.is_some());
         connected.filter_map(|(cloud, _)| Some(state.trusted.get(cloud)?.trusted.clone())).collect()
     }
@@ -97,7 +97,7 @@ impl FirmwareLinks {
         let sites = &self.0.0;
         let (lane, bytes) = download.map_or((Lane::Pane, body.len()), |bytes| (Lane::Backlog, bytes));
         sites.afford(cloud, lane, bytes).await;
-        let link = sites.state().upward.get(&cloud.site)?.link.upgrade()?;
+        let link = sites.state.lock().upward.get(&cloud.site)?.link.upgrade()?;
         let frame = async { link.ask(wire::encode(&Question::Firmware(body))).await.ok()?.next().await.ok()? };
         match wire::decode(&sites.env.timeout(CLOUD_TIMEOUT, frame).await.ok()??).ok()? {
             Answer::Firmware(body) => Some(body),

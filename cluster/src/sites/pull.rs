@@ -211,6 +211,6 @@ impl Taker {
             head,
         });
         let rows = rows.collect();
-        self.sites.state().ledger.insert(site.clone(), rows);
+        self.sites.state.lock().ledger.insert(site.clone(), rows);
     }
 }

@@ -14,7 +14,7 @@ use millpond_proto::{
     wire::Run,
 };
 use millpond_store::{Reader, ReplicaCommit, Retention};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tracing::error;
 
 use crate::{
@@ -64,7 +64,7 @@ impl SiteReplicas {
 
     /// The ranges of a site's records that are on disk. Blocks.
     pub fn held(&self, site: &str) -> Vec<(JournalId, millpond_core::record::Track, RangeSet)> {
-        let sites = self.sites();
+        let sites = self.sites.lock();
         let copies = sites.get(site).into_iter().flat_map(|held| &held.copies);
         let tracks = copies.flat_map(|(journal_id, open)| {
             let replica = open.replica.lock();
@@ -76,7 +76,7 @@ impl SiteReplicas {
 
     /// The replicas of a site and the definitions of its windows. `None` if there are none.
     pub fn copies(&self, site: &str) -> Option<(Vec<Replica>, Vec<WindowSpec>)> {
-        let sites = self.sites();
+        let sites = self.sites.lock();
         let held = sites.get(site)?;
         let copy = |(journal_id, open): (&JournalId, &replicas::Open)| Replica {
             origin: journal_id.origin,
@@ -90,13 +90,13 @@ impl SiteReplicas {
 
     /// A reader for the replica of a journal, if it exists.
     pub fn reader(&self, site: &str, journal_id: JournalId) -> Option<Reader> {
-        self.sites().get(site)?.copies.get(&journal_id).map(|open| open.reader.clone())
+        self.sites.lock().get(site)?.copies.get(&journal_id).map(|open| open.reader.clone())
     }
 
     /// The sites with replicas here, each with its journals.
     pub fn all(&self) -> Vec<(String, Vec<(JournalId, replicas::Open)>)> {
         let of_site = |held: &Held| held.copies.iter().map(|(journal_id, open)| (*journal_id, open.clone())).collect();
-        self.sites().iter().map(|(site, held)| (site.clone(), of_site(held))).collect()
+        self.sites.lock().iter().map(|(site, held)| (site.clone(), of_site(held))).collect()
     }
 
     /// All replicas by path, for backups.
@@ -112,12 +112,12 @@ impl SiteReplicas {
     /// # Errors
     /// When the file cannot be opened or created.
     pub fn copy(&self, site: &str, journal_id: JournalId) -> Result<replicas::Open, String> {
-        if let Some(open) = self.sites().get(site).and_then(|held| held.copies.get(&journal_id)) {
+        if let Some(open) = self.sites.lock().get(site).and_then(|held| held.copies.get(&journal_id)) {
             return Ok(open.clone());
         }
         let open = replicas::open_at(&self.env.disk, path_of(site, journal_id), journal_id);
         let open = open.map_err(|error| error.to_string())?;
-        self.sites().entry(site.to_owned()).or_default().copies.insert(journal_id, open.clone());
+        self.sites.lock().entry(site.to_owned()).or_default().copies.insert(journal_id, open.clone());
         Ok(open)
     }
 
@@ -143,16 +143,12 @@ impl SiteReplicas {
     /// # Errors
     /// When the write fails.
     pub fn keep_windows(&self, site: &str, windows: Vec<WindowSpec>) -> io::Result<()> {
-        if self.sites().get(site).is_some_and(|held| held.windows == windows) {
+        if self.sites.lock().get(site).is_some_and(|held| held.windows == windows) {
             return Ok(());
         }
         windows_file(&self.env, site).write(&windows).map_err(io::Error::other)?;
-        self.sites().entry(site.to_owned()).or_default().windows = windows;
+        self.sites.lock().entry(site.to_owned()).or_default().windows = windows;
         Ok(())
-    }
-
-    fn sites(&self) -> MutexGuard<'_, BTreeMap<String, Held>> {
-        self.sites.lock()
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) fn answer(
     question: Result<Question, Undecodable>,
     replies: Replies,
 ) {
-    let known = sites.state().trusted.get(site).map(|entry| (entry.trusted.clone(), entry.permits.clone()));
+    let known = sites.state.lock().trusted.get(site).map(|entry| (entry.trusted.clone(), entry.permits.clone()));
     // The site was removed from the trust files after it connected.
     let Some((trusted, permits)) = known else { return };
     let sites = sites.clone();
@@ -124,7 +124,7 @@ impl Inner {
     }
 
     pub(super) fn revoked(&self) -> Bytes {
-        let state = self.state();
+        let state = self.state.lock();
         if state.revoked.is_empty() { Bytes::new() } else { state.revoked.encode() }
     }
 

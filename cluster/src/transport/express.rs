@@ -31,7 +31,7 @@ pub(super) async fn maintain(shared: Arc<Shared>, endpoint: Endpoint, link: Link
 }
 
 async fn connect(shared: &Shared, endpoint: &Endpoint, link: &Link) -> Option<Connection> {
-    let (client, addr) = (shared.state().client.clone(), link.remote());
+    let (client, addr) = (shared.state.lock().client.clone(), link.remote());
     let connection = endpoint.connect_with(client, addr, &handshake::name_of(addr)).ok()?.await.ok()?;
     shared.peer_of(&connection).ok().filter(|peer| *peer == link.peer())?;
     handshake::greet_express(&connection).await.ok()?;

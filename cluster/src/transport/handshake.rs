@@ -82,7 +82,9 @@ async fn try_welcome(shared: &Shared, connection: &Connection) -> Result<Welcome
             .admit(peer, mark, connection)
             .map(Welcomed::Link)
             .ok_or((DUPLICATE, "there is a better connection already")),
-        EXPRESS => shared.state().links.get(&peer).cloned().map(Welcomed::Express).ok_or((REFUSED, "there is no link")),
+        EXPRESS => {
+            shared.state.lock().links.get(&peer).cloned().map(Welcomed::Express).ok_or((REFUSED, "there is no link"))
+        }
         _ => Err(no_greeting),
     }?;
     let mut answer = [WELCOME; 9];

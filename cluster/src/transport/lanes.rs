@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use millpond_core::{record::Class, time::Span};
 use millpond_env::{Env, Mono};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quinn::{Connection, SendStream, VarInt};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -57,7 +57,7 @@ impl Lanes {
     /// Returns false when the queue is full.
     pub fn push(&self, class: Class, frame: Bytes) -> bool {
         let lane = &self.lanes[class as usize];
-        let mut queue = lane.queue();
+        let mut queue = lane.queue.lock();
         let fits = queue.bytes == 0 || queue.bytes + frame.len() <= QUEUE_BYTES_MAX[class as usize];
         if queue.closed || !fits || length_of(&frame).is_err() {
             return false;
@@ -71,7 +71,7 @@ impl Lanes {
     /// Stops sending.
     pub fn close(&self) {
         for lane in &self.lanes {
-            *lane.queue() = Queue { closed: true, ..Queue::default() };
+            *lane.queue.lock() = Queue { closed: true, ..Queue::default() };
         }
     }
 
@@ -142,7 +142,7 @@ fn priority_at(now: Mono, class: Class) -> i32 {
 impl Lane {
     async fn next(&self) -> Bytes {
         loop {
-            if let Some(frame) = self.queue().frames.pop_front() {
+            if let Some(frame) = self.queue.lock().frames.pop_front() {
                 return frame;
             }
             self.filled.notified().await;
@@ -151,19 +151,15 @@ impl Lane {
 
     /// The bytes of a frame count until it is written, so that the queue cannot exceed its limit.
     fn written(&self, frame: &Bytes) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         queue.bytes = queue.bytes.saturating_sub(frame.len());
     }
 
     fn put_back(&self, frame: Bytes) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         if !queue.closed {
             queue.frames.push_front(frame);
             self.filled.notify_one();
         }
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock()
     }
 }

@@ -181,7 +181,7 @@ fn who<'a>(
     let identity = connection.peer_identity().ok_or("no certificate")?;
     let chain = identity.downcast::<Vec<CertificateDer<'static>>>().map_err(|_| "no certificate")?;
     let now: UnixTime = WallClock(shared.env.clone()).current_time().ok_or("no time")?;
-    let state = shared.state();
+    let state = shared.state.lock();
     let named = |other: &&(usize, &Other)| only.is_none_or(|site| other.1.trusted.site == site);
     let mut believed = state.others.iter().enumerate().filter(|other| named(&other));
     let found = believed.find_map(|(at, other)| Some((at, other.peers.check(&chain, now).ok()?)));
@@ -256,7 +256,8 @@ pub(super) async fn call(shared: &Shared, site: &str, addrs: &[SocketAddr]) -> R
 }
 
 async fn call_at(shared: &Shared, site: &str, addr: SocketAddr) -> Result<SiteLink, String> {
-    let other = shared.state().others.iter().find(|other| other.trusted.site == site).map(|other| other.client.clone());
+    let other =
+        shared.state.lock().others.iter().find(|other| other.trusted.site == site).map(|other| other.client.clone());
     let client = other.ok_or("the site is not trusted")?;
     let addr = shared.paths.canonical(addr);
     let connecting = shared.endpoint.connect_with(client, addr, &handshake::name_of(addr));

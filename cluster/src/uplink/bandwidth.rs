@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use millpond_env::{Encoding, Env, StateFile};
 pub(crate) use millpond_proto::uplink::bandwidth::{Bandwidth, at_once, lane_of, unhurried};
 use millpond_proto::uplink::budget;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::{identity::Trusted, sites::Inner, transport::SiteLink};
 
@@ -43,7 +43,7 @@ impl Meter {
 impl Drop for Meter {
     fn drop(&mut self) {
         self.count();
-        self.sites.lines().get_mut(&self.trusted.site).into_iter().for_each(Bandwidth::closed);
+        self.sites.lines.lock().get_mut(&self.trusted.site).into_iter().for_each(Bandwidth::closed);
     }
 }
 
@@ -53,7 +53,7 @@ impl Inner {
         let Some(spec) = &trusted.budget else { return };
         loop {
             let taken = {
-                let mut lines = self.lines();
+                let mut lines = self.lines.lock();
                 let line = lines.entry(trusted.site.clone()).or_insert_with(|| Bandwidth::new(spec));
                 line.set_limit(spec);
                 line.take(self.env.now(), self.env.wall(), lane, bytes as u64)
@@ -63,13 +63,9 @@ impl Inner {
         }
     }
 
-    fn lines(&self) -> MutexGuard<'_, BTreeMap<String, Bandwidth>> {
-        self.lines.lock()
-    }
-
     fn carried(&self, trusted: &Trusted, bytes: u64) {
         let Some(spec) = &trusted.budget else { return };
-        let mut lines = self.lines();
+        let mut lines = self.lines.lock();
         let line = lines.entry(trusted.site.clone()).or_insert_with(|| Bandwidth::new(spec));
         line.carried(self.env.now(), self.env.wall(), bytes);
     }
@@ -83,13 +79,13 @@ impl Inner {
     pub(crate) async fn restore_budget(&self, trusted: &Trusted) {
         let Some(spec) = trusted.budget.clone() else { return };
         let Ok(Some(saved)) = file(&self.env, &trusted.site).load().await else { return };
-        let mut lines = self.lines();
+        let mut lines = self.lines.lock();
         lines.entry(trusted.site.clone()).or_insert_with(|| Bandwidth::new(&spec)).budget.restore(saved);
     }
 
     /// Saves the daily count.
     pub(crate) async fn save_budget(&self, trusted: &Trusted) {
-        let saved = self.lines().get(&trusted.site).and_then(|line| line.budget.saved());
+        let saved = self.lines.lock().get(&trusted.site).and_then(|line| line.budget.saved());
         let Some(saved) = saved.filter(|_| trusted.budget.as_ref().is_some_and(|spec| spec.per_day.is_some())) else {
             return;
         };

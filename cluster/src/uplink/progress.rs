@@ -16,7 +16,7 @@ use crate::{
 
 impl Inner {
     pub(crate) fn show_upward(&self, cloud: &str, change: impl FnOnce(&mut Upward)) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         change(state.upward.entry(cloud.to_owned()).or_default());
         let connected = state.upward.get(cloud).is_some_and(|upward| upward.connected.is_some());
         self.metrics.connected.with_label_values(&[cloud]).set(i64::from(connected));
@@ -35,7 +35,7 @@ impl Inner {
     /// While the cloud cannot be reached, records since the last contact also count as undelivered.
     pub(crate) fn show_unreached(&self, cloud: &str) {
         let head = self.own.node.progress.head().0;
-        if let Some(upward) = self.state().upward.get(cloud).filter(|upward| upward.connected.is_none()) {
+        if let Some(upward) = self.state.lock().upward.get(cloud).filter(|upward| upward.connected.is_none()) {
             self.show_undelivered(cloud, upward.progress.undelivered_at(head));
         }
     }

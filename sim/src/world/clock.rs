@@ -12,7 +12,7 @@ use std::{
 
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Clock, Mono};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::core::{Act, Core, Instant, Place};
 
@@ -59,43 +59,39 @@ impl Drifting {
 
     /// The wall clock is set forward or back.
     pub fn step(&self, now: Instant, by: Span) {
-        let mut line = self.line();
+        let mut line = self.line.lock();
         *line = line.at(now);
         line.wall = line.wall.saturating_add(by.0);
     }
 
     /// Sets the wall clock to true time. Its drift is unchanged.
     pub fn set_right(&self, now: Instant) {
-        let mut line = self.line();
+        let mut line = self.line.lock();
         *line = line.at(now);
         line.wall = EPOCH.0.saturating_add(now.0 as i64);
     }
 
     pub fn drift(&self, now: Instant, ppm: f64) {
-        let mut line = self.line();
+        let mut line = self.line.lock();
         *line = line.at(now);
         line.ppm = ppm;
     }
 
     /// How far the wall clock is from true time.
     pub fn error(&self, now: Instant) -> Span {
-        Span(self.line().at(now).wall.saturating_sub(EPOCH.0.saturating_add(now.0 as i64)))
+        Span(self.line.lock().at(now).wall.saturating_sub(EPOCH.0.saturating_add(now.0 as i64)))
     }
 
     fn read(&self, now: Instant) -> (Mono, Timestamp) {
-        let line = self.line().at(now);
+        let line = self.line.lock().at(now);
         (Mono(line.mono), Timestamp(line.wall))
     }
 
     /// When the host's monotonic clock will show `mono`, at its current rate.
     fn instant_of(&self, mono: Mono) -> Instant {
-        let line = *self.line();
+        let line = *self.line.lock();
         let local = mono.0.saturating_sub(line.mono);
         Instant(line.since.0.saturating_add((local as f64 / (1.0 + line.ppm / 1e6)).ceil() as u64))
-    }
-
-    fn line(&self) -> MutexGuard<'_, LinearTime> {
-        self.line.lock()
     }
 }
 
@@ -163,7 +159,7 @@ impl Alarm {
     /// The timer is due in the heap, but the host's clock may have changed since it was set.
     pub(crate) fn ring(self: &Arc<Alarm>) {
         if self.is_due() {
-            if let Some(waker) = self.waker().take() {
+            if let Some(waker) = self.waker.lock().take() {
                 waker.wake();
             }
         } else {
@@ -179,10 +175,6 @@ impl Alarm {
         let at = self.drifting.instant_of(self.at).max(self.core.now().after(1));
         self.core.push(at, Some(self.place), "timer", Act::Ring(self.clone()));
     }
-
-    fn waker(&self) -> MutexGuard<'_, Option<Waker>> {
-        self.waker.lock()
-    }
 }
 
 struct Timer {
@@ -197,7 +189,7 @@ impl Future for Timer {
         if self.alarm.is_due() {
             return Poll::Ready(());
         }
-        *self.alarm.waker() = Some(cx.waker().clone());
+        *self.alarm.waker.lock() = Some(cx.waker.lock().clone());
         if !self.set {
             self.set = true;
             self.alarm.set();

@@ -96,7 +96,7 @@ impl Core {
     }
 
     pub fn now(&self) -> Instant {
-        self.state().now
+        self.state.lock().now
     }
 
     /// An independent stream of randomness of the world itself, such as `net` or `disk/edge`.
@@ -115,7 +115,7 @@ impl Core {
     }
 
     pub(crate) fn push(&self, at: Instant, to: Option<Place>, kind: &'static str, act: Act) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let seq = state.next;
         state.next += 1;
         let (at, tie) = (at.max(state.now), state.ties.random());
@@ -135,11 +135,11 @@ impl Core {
 
     /// Whether this boot of the host is still running.
     pub fn is_live(&self, place: Place) -> bool {
-        self.state().live.get(place.host.0 as usize).copied().flatten() == Some(place.boot)
+        self.state.lock().live.get(place.host.0 as usize).copied().flatten() == Some(place.boot)
     }
 
     pub(crate) fn set_live(&self, host: HostId, boot: Option<u32>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let at = host.0 as usize;
         if state.live.len() <= at {
             state.live.resize(at + 1, None);
@@ -148,19 +148,19 @@ impl Core {
     }
 
     pub(crate) fn yields(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let share = state.yield_share;
         share > 0.0 && state.yields.random_bool(share)
     }
 
     /// The time of the next event.
     pub(crate) fn peek(&self) -> Option<Instant> {
-        self.state().heap.peek().map(|Reverse(item)| item.at)
+        self.state.lock().heap.peek().map(|Reverse(item)| item.at)
     }
 
     /// Pops the next event, if it is due by `until`, and advances the time to it.
     pub(crate) fn pop(&self, until: Instant) -> Option<Due> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.heap.peek()?.0.at > until {
             return None;
         }
@@ -172,14 +172,14 @@ impl Core {
 
     /// Advances the time to `at`. No event is due before it.
     pub(crate) fn skip_to(&self, at: Instant) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.now = state.now.max(at);
     }
 
     /// Ends the world: drops all pending events, and everything that they kept alive.
     pub(crate) fn end(&self) {
         loop {
-            let heap = std::mem::take(&mut self.state().heap);
+            let heap = std::mem::take(&mut self.state.lock().heap);
             if heap.is_empty() {
                 return;
             }
@@ -188,11 +188,7 @@ impl Core {
 
     /// The number of events so far.
     pub fn happened(&self) -> u64 {
-        self.state().happened
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
+        self.state.lock().happened
     }
 }
 

@@ -31,7 +31,7 @@ use std::{
 
 use async_trait::async_trait;
 use millpond_env::{Datagrams, Listener, Neighbours, Net, Stream};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use self::{connection::Connection, link::Links, ports::Machine};
 pub use self::{
@@ -82,14 +82,14 @@ impl Network {
 
     /// Hosts must be added in the order of their ids.
     pub(crate) fn add_host(&self, id: HostId, name: &str, address: IpAddr) {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         assert_eq!(id.0 as usize, state.machines.len(), "hosts are numbered in their order");
         state.machines.push(Machine::new(name, address));
     }
 
     /// A host is on again: all its ports are free.
     pub(crate) fn attach(&self, place: Place) {
-        self.shared.state().machines[place.host.0 as usize].attach(place.boot);
+        self.shared.state.lock().machines[place.host.0 as usize].attach(place.boot);
     }
 
     /// Ends a boot of a host. If its process ended (`says_goodbye`), its written data still arrives, followed by the
@@ -104,12 +104,12 @@ impl Network {
 
     /// Sets the properties of links that have none of their own.
     pub fn set_default(&self, spec: LinkSpec) {
-        self.shared.state().links.set_default(spec);
+        self.shared.state.lock().links.set_default(spec);
     }
 
     /// Sets the link from `from` to `to`. The reverse direction is a separate link.
     pub fn set_link(&self, from: HostId, to: HostId, spec: LinkSpec) {
-        self.shared.state().links.set(from, to, spec);
+        self.shared.state.lock().links.set(from, to, spec);
     }
 
     pub fn set_both(&self, a: HostId, b: HostId, spec: LinkSpec) {
@@ -118,12 +118,12 @@ impl Network {
     }
 
     pub fn link(&self, from: HostId, to: HostId) -> LinkSpec {
-        self.shared.state().links.spec(from, to)
+        self.shared.state.lock().links.spec(from, to)
     }
 
     /// From now on nothing passes from `from` to `to`. A host always reaches itself.
     pub fn cut(&self, from: HostId, to: HostId) {
-        self.shared.state().links.cut(from, to);
+        self.shared.state.lock().links.cut(from, to);
     }
 
     pub fn cut_both(&self, a: HostId, b: HostId) {
@@ -132,7 +132,7 @@ impl Network {
     }
 
     pub fn heal(&self, from: HostId, to: HostId) {
-        self.shared.state().links.heal(from, to);
+        self.shared.state.lock().links.heal(from, to);
     }
 
     pub fn heal_both(&self, a: HostId, b: HostId) {
@@ -142,43 +142,43 @@ impl Network {
 
     /// Cuts a host off from every other one, both ways.
     pub fn cut_all_but_self(&self, host: HostId) {
-        let hosts = self.shared.state().machines.len() as u32;
+        let hosts = self.shared.state.lock().machines.len() as u32;
         (0..hosts).map(HostId).filter(|other| *other != host).for_each(|other| self.cut_both(host, other));
     }
 
     pub fn heal_all(&self) {
-        self.shared.state().links.heal_all();
+        self.shared.state.lock().links.heal_all();
     }
 
     pub fn is_open(&self, from: HostId, to: HostId) -> bool {
-        self.shared.state().links.is_open(from, to)
+        self.shared.state.lock().links.is_open(from, to)
     }
 
     /// Longer datagrams are lost, as on a path with a small MTU that drops fragments.
     pub fn set_datagram_bytes_max(&self, bytes: usize) {
-        self.shared.state().datagram_bytes_max = bytes;
+        self.shared.state.lock().datagram_bytes_max = bytes;
     }
 
     pub fn stats(&self) -> NetStats {
-        self.shared.state().stats
+        self.shared.state.lock().stats
     }
 
     /// Bytes of datagrams between two hosts, in both directions.
     pub fn carried(&self, one: HostId, other: HostId) -> u64 {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         state.links.carried(one, other) + state.links.carried(other, one)
     }
 
     /// Bytes for programs of `host` that are in flight, or have arrived and are unread.
     pub fn buffered(&self, host: HostId) -> u64 {
-        let state = self.shared.state();
+        let state = self.shared.state.lock();
         let streams = state.connections.values().map(|connection| connection.buffered(host)).sum::<u64>();
         streams + state.machines[host.0 as usize].unread_datagram_bytes()
     }
 
     /// Streams that at least one end still holds.
     pub fn open_streams(&self) -> usize {
-        self.shared.state().connections.len()
+        self.shared.state.lock().connections.len()
     }
 }
 
@@ -205,10 +205,6 @@ struct State {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn now(&self) -> Instant {
         self.core.now()
     }
@@ -278,7 +274,7 @@ impl Net for HostNet {
     }
 
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         let named = state.host_named(self.place.host, host).map(|id| state.machine(id).address);
         let address = host.parse().ok().or(named).ok_or(io::ErrorKind::NotFound)?;
         Ok(vec![SocketAddr::new(address, port)])

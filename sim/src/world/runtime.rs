@@ -25,12 +25,6 @@ struct Idle {
     waker: Mutex<Option<Waker>>,
 }
 
-impl Idle {
-    fn waker(&self) -> parking_lot::MutexGuard<'_, Option<Waker>> {
-        self.waker.lock()
-    }
-}
-
 impl HostRuntime {
     /// # Panics
     /// When tokio cannot make an executor, which needs nothing of the operating system.
@@ -40,7 +34,7 @@ impl HostRuntime {
         let runtime = Builder::new_current_thread()
             .on_thread_park(move || {
                 parking.parked.store(true, Ordering::Relaxed);
-                if let Some(waker) = parking.waker().take() {
+                if let Some(waker) = parking.waker.lock().take() {
                     waker.wake();
                 }
             })
@@ -80,7 +74,7 @@ impl Future for UntilIdle<'_> {
         if !self.begun {
             self.begun = true;
             self.idle.parked.store(false, Ordering::Relaxed);
-            *self.idle.waker() = Some(cx.waker().clone());
+            *self.idle.waker.lock() = Some(cx.waker.lock().clone());
             return Poll::Pending;
         }
         if self.idle.parked.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }

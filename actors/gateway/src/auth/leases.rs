@@ -21,7 +21,7 @@ use std::{
 use futures_util::task::AtomicWaker;
 use millpond_core::time::Span;
 use millpond_env::Env;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::{Auth, Credential, Login, Reason};
 
@@ -96,7 +96,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.auth.leases().open.remove(&self.number);
+        self.auth.leases.lock().open.remove(&self.number);
     }
 }
 
@@ -135,7 +135,7 @@ impl Inbox {
 impl Auth {
     /// A lease for a connection or request. `client_id` is that of MQTT.
     pub fn lease(self: &Arc<Auth>, login: &Login, client_id: Option<&Arc<str>>) -> Lease {
-        let (inbox, mut leases) = (Arc::<Inbox>::default(), self.leases());
+        let (inbox, mut leases) = (Arc::<Inbox>::default(), self.leases.lock());
         leases.granted += 1;
         let number = leases.granted;
         let open =
@@ -154,7 +154,7 @@ impl Auth {
 
     /// Ends the connections and requests of a user name, of a client identifier, or of both. Returns their number.
     pub fn disconnect(&self, user: Option<&str>, client_id: Option<&str>) -> usize {
-        self.leases().end(&Change::Disconnected, |open| {
+        self.leases.lock().end(&Change::Disconnected, |open| {
             user.is_none_or(|user| *open.login.name == *user)
                 && client_id.is_none_or(|id| open.client_id.as_deref() == Some(id))
         })
@@ -166,20 +166,20 @@ impl Auth {
             Credential::Certificate(certificate) if *certificate.name == *name => Some(certificate.issued_ms),
             _ => None,
         };
-        self.leases().open.values().filter_map(issued).max()
+        self.leases.lock().open.values().filter_map(issued).max()
     }
 
     /// Checks the credentials that a change may concern.
     pub async fn review(&self) {
         if self.directory().settings.disconnect_expired {
             let now = self.env.wall();
-            self.leases().end(&Change::Expired, |open| open.login.expires.is_some_and(|end| end <= now));
+            self.leases.lock().end(&Change::Expired, |open| open.login.expires.is_some_and(|end| end <= now));
         }
         // These come first, because the site may be slow to respond.
         let generation = self.generation();
         let is_local = |open: &Open| !open.login.credential.depends_on_site();
         self.check_again(None, |open| is_local(open) && open.login.generation != generation).await;
-        if self.leases().open.values().all(is_local) {
+        if self.leases.lock().open.values().all(is_local) {
             return;
         }
         let Ok(version) = self.site_version().await else { return };
@@ -189,13 +189,13 @@ impl Auth {
 
     async fn check_again(&self, site_version: Option<u64>, is_due: impl Fn(&Open) -> bool) {
         let due: Vec<(u64, Arc<Credential>)> = {
-            let leases = self.leases();
+            let leases = self.leases.lock();
             let due = leases.open.iter().filter(|(_, open)| is_due(open));
             due.map(|(number, open)| (*number, open.login.credential.clone())).collect()
         };
         for (number, credential) in due {
             let checked = self.login_of(credential).await;
-            let mut leases = self.leases();
+            let mut leases = self.leases.lock();
             let Some(open) = leases.open.get_mut(&number) else { continue };
             match checked {
                 Err(Reason::Unavailable) => {}
@@ -210,10 +210,6 @@ impl Auth {
                 _ => leases.open.remove(&number).into_iter().for_each(|open| open.end(Change::Withdrawn)),
             }
         }
-    }
-
-    fn leases(&self) -> MutexGuard<'_, Leases> {
-        self.leases.lock()
     }
 }
 

@@ -111,7 +111,7 @@ impl Broker {
 
     fn queue(&self, session: &Arc<Session>, outgoing: Outgoing, rows: &mut Vec<Row>, writing: &mut Writing) {
         let storage = self.storage.as_ref();
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         if outbox.ended {
             return self.counts.dropped.inc();
         }
@@ -148,7 +148,7 @@ impl Broker {
         storage.env.spawn(async move {
             let is_stored = written.await;
             for (session, position, outgoing) in writing {
-                let mut outbox = session.outbox();
+                let mut outbox = session.outbox.lock();
                 let is_connected = outbox.connected.is_some();
                 outbox.queue.written(position, outgoing, is_connected, is_stored);
                 outbox.signal.set();
@@ -190,7 +190,7 @@ impl Broker {
     pub fn read(&self, session: &Arc<Session>, epoch: u64) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
         let storage = self.storage.as_ref()?.0.clone();
         let (from, until) = {
-            let outbox = session.outbox();
+            let outbox = session.outbox.lock();
             if outbox.epoch != epoch || outbox.ended { None } else { outbox.queue.to_read() }
         }?;
         let session = session.clone();
@@ -207,7 +207,7 @@ impl Broker {
                     _ => is_end = true,
                 }
             }
-            let mut outbox = session.outbox();
+            let mut outbox = session.outbox.lock();
             if outbox.epoch == epoch {
                 outbox.queue.read(messages, is_end.then_some(until));
                 outbox.signal.set();
@@ -217,7 +217,7 @@ impl Broker {
 
     /// The client has received a QoS 2 message. PUBREL can be sent when the result says so, or now if there is none.
     pub fn received(&self, session: &Arc<Session>, epoch: u64, id: u16) -> Option<Stored> {
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         if outbox.epoch != epoch {
             return None;
         }
@@ -229,7 +229,7 @@ impl Broker {
     /// Remembers a QoS 2 message that the client has published, until [`released`](Self::released). `false` when the
     /// connection has lost the session: then the client publishes the message again.
     pub fn accept(&self, session: &Session, epoch: u64, id: u16, rows: &mut Vec<Row>) -> bool {
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         if outbox.epoch != epoch || outbox.ended {
             return false;
         }
@@ -242,7 +242,7 @@ impl Broker {
 
     /// The client will not publish the message again. The result is that of [`received`](Self::received).
     pub fn released(&self, session: &Session, epoch: u64, id: u16) -> Option<Stored> {
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         if outbox.epoch != epoch || !outbox.received.remove(&id) || !outbox.survives() {
             return None;
         }

@@ -56,7 +56,7 @@ impl Broker {
                 if part == Part::Head {
                     found.head = record::decode(value).ok();
                 } else {
-                    restore_part(&mut found.session.outbox(), part, value);
+                    restore_part(&mut found.session.outbox.lock(), part, value);
                 }
             }),
         )
@@ -80,7 +80,7 @@ impl Broker {
         let Some(head) = head else { return sessions.ended.push(key) };
         let now = storage.env.now();
         let session = Arc::new(session.named(head.login.clone(), head.client.clone()));
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         let grace = match head.keep_alive_s {
             0 => RETURN_WAIT,
             seconds => Span::from_millis(i64::from(seconds) * 1500),

@@ -15,7 +15,7 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 use millpond_env::Mono;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::{Message, Rival, Will, queue::Queue, replays::Replays, store::Subscription};
 
@@ -164,22 +164,22 @@ impl Session {
     }
 
     pub(super) fn login_id(&self) -> Arc<str> {
-        self.outbox().heir.clone().unwrap_or_else(|| self.login.clone())
+        self.outbox.lock().heir.clone().unwrap_or_else(|| self.login.clone())
     }
 
     pub fn forget_will(&self) {
-        self.outbox().will = None;
+        self.outbox.lock().will = None;
     }
 
     /// Whether a newer connection has the session, or it has ended.
     pub fn is_lost(&self, epoch: u64) -> bool {
-        let outbox = self.outbox();
+        let outbox = self.outbox.lock();
         outbox.epoch != epoch || outbox.ended
     }
 
     /// The client acknowledged a message, so that the next one can be sent.
     pub fn acknowledged(&self, epoch: u64, id: u16) {
-        let mut outbox = self.outbox();
+        let mut outbox = self.outbox.lock();
         if outbox.epoch == epoch && outbox.queue.acknowledged(id) {
             outbox.signal.set();
         }
@@ -187,10 +187,6 @@ impl Session {
 
     /// Whether the client has published a QoS 2 message with this identifier and not released it.
     pub fn has_received(&self, id: u16) -> bool {
-        self.outbox().received.contains(&id)
-    }
-
-    pub(super) fn outbox(&self) -> MutexGuard<'_, Outbox> {
-        self.outbox.lock()
+        self.outbox.lock().received.contains(&id)
     }
 }

@@ -35,14 +35,14 @@ impl Sessions {
     fn connected<'a>(&'a self, client_id: &'a Arc<str>) -> impl Iterator<Item = Rival> + 'a {
         let all = self.by_client.range((client_id.clone(), Arc::from(""))..);
         let all = all.take_while(move |((id, _), _)| id == client_id);
-        all.filter_map(|(_, session)| session.outbox().connected.clone())
+        all.filter_map(|(_, session)| session.outbox.lock().connected.clone())
     }
 
     /// The session that a client had before.
     fn find(&self, request: &Attach) -> Option<Arc<Session>> {
         let of = |login: &Arc<str>| self.by_client.get(&(request.client_id.clone(), login.clone())).cloned();
         let inherits =
-            |session: &Arc<Session>| *session.outbox().heir.get_or_insert(request.login.clone()) == request.login;
+            |session: &Arc<Session>| *session.outbox.lock().heir.get_or_insert(request.login.clone()) == request.login;
         of(&request.login).or_else(|| of(request.earlier_login.as_ref()?).filter(inherits))
     }
 
@@ -85,7 +85,7 @@ impl Broker {
         let all = sessions.by_client.values().filter(|session| &*session.client_id > after);
         let last = all.clone().take(limit).last().map(|session| &session.client_id);
         let state = |session: &Arc<Session>| {
-            let outbox = session.outbox();
+            let outbox = session.outbox.lock();
             SessionState {
                 client_id: session.client_id.clone(),
                 login: session.login.clone(),
@@ -102,7 +102,7 @@ impl Broker {
 
     /// Number of connected clients.
     pub fn connected(&self) -> usize {
-        self.sessions.lock().by_client.values().filter(|session| session.outbox().connected.is_some()).count()
+        self.sessions.lock().by_client.values().filter(|session| session.outbox.lock().connected.is_some()).count()
     }
 
     /// Gives the client its session, old or new, and takes it from the connection that had it. `None` when there are
@@ -121,15 +121,15 @@ impl Broker {
         let rival = sessions.connected(&request.client_id).find(is_rival);
         let mut old = sessions.find(&request);
         if let Some(session) = &old {
-            let mut outbox = session.outbox();
+            let mut outbox = session.outbox.lock();
             // The client has not left: the node has.
             if std::mem::take(&mut outbox.is_restored) {
                 outbox.will = None;
             }
         }
         // A session that the node has only restored for its will is none for the client.
-        if let Some(session) = old.take_if(|session| request.clean || session.outbox().is_over()) {
-            let will = session.outbox().will.take();
+        if let Some(session) = old.take_if(|session| request.clean || session.outbox.lock().is_over()) {
+            let will = session.outbox.lock().will.take();
             wills.extend(will.map(|will| sessions.due(&session.client_id, will)));
             self.remove(&mut sessions, &session);
         }
@@ -138,7 +138,7 @@ impl Broker {
             Some(session) => session,
             None => self.begin(&mut sessions, request.client_id, request.login, &mut wills)?,
         };
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         // When a new connection takes the session over, the old connection's will is due, unless it has a delay: then
         // the client is back in time.
         let was_connected = outbox.connected.replace(own).is_some();
@@ -193,7 +193,7 @@ impl Broker {
         now: Mono,
     ) -> (bool, Option<DueWill>) {
         let mut sessions = self.sessions.lock();
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         if outbox.epoch != epoch || outbox.ended {
             return (false, None);
         }
@@ -227,7 +227,7 @@ impl Broker {
         let (mut expired, mut rows) = (Vec::new(), Vec::new());
         let mut sessions = self.sessions.lock();
         for session in sessions.by_client.values() {
-            let mut outbox = session.outbox();
+            let mut outbox = session.outbox.lock();
             let is_away = outbox.connected.is_none();
             let over = is_away && outbox.ends_at.is_some_and(|at| at <= now);
             if over || (is_away && outbox.will_at.is_some_and(|at| at <= now)) {
@@ -263,7 +263,7 @@ impl Broker {
     /// Ends a connection because the node stops. The session continues after the restart, with its will. `false` when
     /// it is not on disk.
     pub fn suspend(&self, session: &Session, epoch: u64) -> bool {
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         let is_kept = outbox.survives() || outbox.will.is_some();
         if self.storage.is_none() || !is_kept || outbox.epoch != epoch || outbox.ended {
             return false;
@@ -282,7 +282,7 @@ impl Broker {
         let Some((storage, _)) = self.storage.as_ref() else { return };
         let (mut rows, mut finished, mut waiting) = (Vec::new(), Vec::new(), 0);
         for session in sessions.by_client.values() {
-            let mut outbox = session.outbox();
+            let mut outbox = session.outbox.lock();
             let positions = outbox.queue.finished();
             waiting += outbox.queue.stored.count;
             if !positions.is_empty() {
@@ -297,7 +297,7 @@ impl Broker {
         let written = storage.store.write(rows);
         storage.env.spawn(async move {
             written.await;
-            finished.iter().for_each(|(session, positions)| session.outbox().queue.deleted(positions));
+            finished.iter().for_each(|(session, positions)| session.outbox.lock().queue.deleted(positions));
         });
     }
 
@@ -310,9 +310,10 @@ impl Broker {
     ) -> Option<Arc<Session>> {
         if sessions.by_client.len() >= MQTT_SESSIONS_MAX {
             // Ends the session that would expire first. Connected sessions are never ended for this.
-            let waiting = sessions.by_client.values().filter(|session| session.outbox().connected.is_none());
-            let victim = waiting.min_by_key(|session| session.outbox().ends_at.unwrap_or(Mono(u64::MAX))).cloned()?;
-            let will = victim.outbox().will.take();
+            let waiting = sessions.by_client.values().filter(|session| session.outbox.lock().connected.is_none());
+            let victim =
+                waiting.min_by_key(|session| session.outbox.lock().ends_at.unwrap_or(Mono(u64::MAX))).cloned()?;
+            let will = victim.outbox.lock().will.take();
             wills.extend(will.map(|will| sessions.due(&victim.client_id, will)));
             self.counts.overflows.inc();
             self.remove(sessions, &victim);
@@ -328,7 +329,7 @@ impl Broker {
     /// shared subscriptions.
     pub(super) fn remove(&self, sessions: &mut Sessions, session: &Arc<Session>) {
         let mut tree = self.tree.write();
-        let mut outbox = session.outbox();
+        let mut outbox = session.outbox.lock();
         outbox.ended = true;
         let filters = std::mem::take(&mut outbox.filters);
         for filter in filters.keys() {

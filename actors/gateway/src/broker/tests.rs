@@ -333,7 +333,7 @@ fn messages_beyond_the_limit_are_dropped_and_counted() {
         broker.publish("a", "x".into(), 1, false);
     }
     assert!(!slow.session.is_lost(slow.epoch));
-    assert_eq!(slow.session.outbox().dropped, 3);
+    assert_eq!(slow.session.outbox.lock().dropped, 3);
     assert_eq!(broker.counts.dropped.get(), 3);
 }
 

@@ -63,7 +63,7 @@ pub(super) fn bytes_of(filter: &str) -> usize {
 impl Group {
     /// The member that gets the next message: the members in turn, those with a connection first.
     pub(super) fn next(&self) -> Option<&Subscriber> {
-        let connected = self.members.values().filter(|member| member.session.outbox().connected.is_some());
+        let connected = self.members.values().filter(|member| member.session.outbox.lock().connected.is_some());
         let connected: Vec<&Subscriber> = connected.collect();
         let all = if connected.is_empty() { self.members.values().collect() } else { connected };
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);

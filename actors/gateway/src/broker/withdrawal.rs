@@ -19,7 +19,7 @@ impl Broker {
             !login.may_subscribe(&session.client_id, tree::shared(filter).map_or(filter, |(_, topics)| topics))
         };
         let (epoch, forbidden): (u64, Vec<Box<str>>) = {
-            let outbox = session.outbox();
+            let outbox = session.outbox.lock();
             (outbox.epoch, outbox.filters.keys().filter(|filter| is_forbidden(filter)).cloned().collect())
         };
         let mut rows = Vec::new();
@@ -36,7 +36,7 @@ impl Broker {
     /// Deletes a session with its subscriptions and waiting messages. Its will is not published.
     pub fn end(&self, session: &Arc<Session>) {
         let mut sessions = self.sessions.lock();
-        if !session.outbox().ended {
+        if !session.outbox.lock().ended {
             self.remove(&mut sessions, session);
         }
         drop(sessions);

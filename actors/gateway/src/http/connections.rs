@@ -85,26 +85,22 @@ impl Connections {
     fn enter(self: &Arc<Connections>, permit: OwnedSemaphorePermit, is_spare: bool) -> Place {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let activity = Arc::new(Activity::new(self.ends.clone()));
-        self.open().insert(number, activity.clone());
+        self.open.lock().insert(number, activity.clone());
         Place { connections: self.clone(), number, activity, is_spare, _permit: permit }
     }
 
     /// Closes the connection that has been idle the longest. Returns `false` when none is idle.
     fn close_idle(&self) -> bool {
-        let open = self.open();
+        let open = self.open.lock();
         let idle = open.values().filter_map(|activity| Some((activity.idle_since()?, activity)));
         let Some((_, activity)) = idle.min_by_key(|(since, _)| *since) else { return false };
         activity.close();
         true
     }
-
-    fn open(&self) -> parking_lot::MutexGuard<'_, BTreeMap<u64, Arc<Activity>>> {
-        self.open.lock()
-    }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.connections.open().remove(&self.number);
+        self.connections.open.lock().remove(&self.number);
     }
 }

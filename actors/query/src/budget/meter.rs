@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::{Budget, Charge, Exceeded, UNKNOWN};
@@ -68,14 +68,14 @@ impl Meter {
     }
 
     pub fn login(&self) -> Arc<str> {
-        self.0.as_ref().map_or_else(|| UNKNOWN.into(), |part| part.whole().charge.login.clone())
+        self.0.as_ref().map_or_else(|| UNKNOWN.into(), |part| part.whole.lock().charge.login.clone())
     }
 
     /// # Errors
     /// When the login would exceed its share.
     pub fn add(&self, bytes: usize) -> Result<(), Exceeded> {
         let Some(part) = &self.0 else { return Ok(()) };
-        let mut whole = part.whole();
+        let mut whole = part.whole.lock();
         let used = whole.used.saturating_add(bytes);
         let more = used.saturating_sub(whole.charge.bytes);
         whole.charge.grow(more)?;
@@ -92,15 +92,9 @@ impl PartialEq for Meter {
     }
 }
 
-impl Part {
-    fn whole(&self) -> MutexGuard<'_, Whole> {
-        self.whole.lock()
-    }
-}
-
 impl Drop for Part {
     fn drop(&mut self) {
-        self.whole().used -= self.bytes.load(Ordering::Relaxed);
+        self.whole.lock().used -= self.bytes.load(Ordering::Relaxed);
     }
 }
 

@@ -53,7 +53,7 @@ impl Tracer {
     }
 
     fn batch(&self) -> Option<Batch> {
-        let spans = std::mem::take(&mut self.state().finished);
+        let spans = std::mem::take(&mut self.state.lock().finished);
         (!spans.is_empty()).then(|| Batch { spans: spans.len() as u64, body: otlp::request(&self.node, spans).into() })
     }
 
@@ -76,7 +76,7 @@ impl Tracer {
                             "cannot send spans to `traces.url`, which must accept OTLP over HTTP; retrying"
                         );
                     }
-                    let pause = RETRY.pause(failures, self.state().rng.random());
+                    let pause = RETRY.pause(failures, self.state.lock().rng.random());
                     self.env.sleep(retry_after.unwrap_or(pause).clamp(EVERY, RETRY.max)).await;
                     failures += 1;
                 }

@@ -31,7 +31,7 @@ impl RolloutApi for Cloud {
     }
 
     async fn rollouts(&self, tenant: Option<&str>) -> Result<api::Rollouts, ApiError> {
-        let state = self.inner.control.intact()?.state();
+        let state = self.inner.control.intact()?.state.lock();
         let of_tenant = |one: &&Rollout| tenant.is_none_or(|tenant| tenant == one.plan.tenant);
         let all = state.rollouts.all().rev().filter(of_tenant);
         Ok(api::Rollouts { rollouts: all.map(|one| shown(&state.rollouts, one)).collect() })
@@ -51,20 +51,20 @@ impl Control {
     async fn undo(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
         let unknown = || ApiError::Invalid(UndoError::Unknown(number).to_string());
         let is_others = |one: &Rollout| one.number == number && tenant.is_some_and(|own| own != one.plan.tenant);
-        if self.state().rollouts.all().any(is_others) {
+        if self.state.lock().rollouts.all().any(is_others) {
             return Err(unknown());
         }
         let (undone, change) = self.change(|rollouts, now_ms, out| rollouts.undo(now_ms, number, out));
         undone.map_err(|error| ApiError::Invalid(error.to_string()))?;
         self.is_kept(change).await;
-        let state = self.state();
+        let state = self.state.lock();
         let undone = state.rollouts.all().find(|one| one.number == number);
         undone.map(|one| shown(&state.rollouts, one)).ok_or_else(unknown)
     }
 
     /// The newest definition set of each set of sites.
     fn heads(&self, tenant: Option<&str>) -> DefinitionSets {
-        let state = self.state();
+        let state = self.state.lock();
         let mut heads: Vec<DefinitionSet> = Vec::new();
         let mut seen: Vec<(&str, &[String])> = Vec::new();
         for one in state.rollouts.all().rev().filter(|one| !is_over(one)) {
@@ -98,7 +98,7 @@ impl Control {
         }
         let canary = canary_of(canary.as_deref())?;
         let (base, before) = {
-            let state = self.state();
+            let state = self.state.lock();
             let base = state.rollouts.base(&tenant, &sites);
             let before = base.and_then(|base| state.heads.get(&base.plan.head)).cloned().unwrap_or_default();
             (base.map(summary), before)
@@ -117,7 +117,7 @@ impl Control {
             alerts_per_minute: max_alert_rate,
         };
         let (known, meant) = {
-            let state = self.state();
+            let state = self.state.lock();
             let meant: Vec<String> = state.rollouts.meant(&plan).map(str::to_owned).collect();
             (state.rollouts.known(&plan), meant)
         };
@@ -147,7 +147,7 @@ impl Control {
             tracing::error!(%error, "a definition set could not be saved");
             return Err(ApiError::Unavailable);
         }
-        self.state().heads.insert(head.to_owned(), Arc::new(texts));
+        self.state.lock().heads.insert(head.to_owned(), Arc::new(texts));
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use millpond_core::{
 };
 use millpond_env::{BlockDevice, Disk, DiskSpace, testing::Memory};
 use millpond_store::{Append, Commit, Opened, Options, Put, Reader, Retention, Store, Table};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -24,10 +24,6 @@ struct Folder {
 }
 
 impl Folder {
-    fn files(&self) -> MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
-        self.files.lock()
-    }
-
     fn fail_after(&self, writes: Option<u32>) {
         *self.writes_left.lock() = writes;
     }
@@ -35,28 +31,28 @@ impl Folder {
 
 impl Disk for Folder {
     fn open(&self, path: &str) -> io::Result<Box<dyn BlockDevice>> {
-        self.files().entry(path.to_owned()).or_default();
+        self.files.lock().entry(path.to_owned()).or_default();
         Ok(self.devices.device(path))
     }
 
     fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
-        if self.files().keys().any(|file| file.starts_with(&format!("{path}/"))) {
+        if self.files.lock().keys().any(|file| file.starts_with(&format!("{path}/"))) {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        Ok(self.files().get(path).cloned())
+        Ok(self.files.lock().get(path).cloned())
     }
 
     fn write(&self, path: &str, content: &[u8]) -> io::Result<()> {
         if let Some(left) = self.writes_left.lock().as_mut() {
             *left = left.checked_sub(1).ok_or(io::ErrorKind::TimedOut)?;
         }
-        self.files().insert(path.to_owned(), content.to_vec());
+        self.files.lock().insert(path.to_owned(), content.to_vec());
         Ok(())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let moved = self.files().remove(from).ok_or(io::ErrorKind::NotFound)?;
-        self.files().insert(to.to_owned(), moved);
+        let moved = self.files.lock().remove(from).ok_or(io::ErrorKind::NotFound)?;
+        self.files.lock().insert(to.to_owned(), moved);
         let (old, new) = (self.devices.device(from), self.devices.device(to));
         let mut bytes = vec![0; old.len()? as usize];
         old.read(0, &mut bytes)?;
@@ -66,12 +62,12 @@ impl Disk for Folder {
 
     fn remove(&self, path: &str) -> io::Result<()> {
         self.devices.device(path).set_len(0)?;
-        self.files().remove(path).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.files.lock().remove(path).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn list(&self, path: &str) -> io::Result<Vec<String>> {
         let prefix = if path.is_empty() { String::new() } else { format!("{path}/") };
-        let files = self.files();
+        let files = self.files.lock();
         let inside = files.keys().filter_map(|file| file.strip_prefix(&prefix)?.split('/').next());
         let mut names: Vec<String> = inside.map(str::to_owned).collect();
         names.dedup();
@@ -212,7 +208,7 @@ fn an_interrupted_backup_is_none_and_the_next_one_continues_it() {
         assert_eq!(manifests(&folder).unwrap().len(), usize::from(done.is_ok()), "after {writes} writes");
         if let Ok(backup) = done {
             // Earlier attempts had written all but the last files.
-            assert!((writes as usize) < folder.files().len() / 2, "{writes} writes");
+            assert!((writes as usize) < folder.files.lock().len() / 2, "{writes} writes");
             folder.fail_after(None);
             assert_eq!(content(&restored(&folder, &backup.name, false).unwrap().store.reader()).0.len(), 600);
             return;
@@ -248,7 +244,7 @@ fn records_that_retention_deletes_between_backups_leave_them() {
         assert_eq!(content(&copy.store.reader()), content(&node.store.reader()), "round {round}");
     }
     assert_eq!(manifests(&folder).unwrap().len(), 2);
-    let stored: usize = folder.files().values().map(Vec::len).sum();
+    let stored: usize = folder.files.lock().values().map(Vec::len).sum();
     assert!(stored < 24 << 20, "{stored} bytes remain");
     assert_eq!(verify(&folder, &Progress::default()).unwrap().damaged, BTreeMap::new());
 }
@@ -259,8 +255,9 @@ fn damage_is_found_and_the_next_backup_replaces_a_deleted_piece() {
     let mut node = Node::open(&Folder::default());
     node.append(400, "first");
     let backup = node.back_up(&folder, None).unwrap();
-    let largest = folder.files().iter().max_by_key(|(_, content)| content.len()).map(|(path, _)| path.clone()).unwrap();
-    folder.files().get_mut(&largest).unwrap()[100] ^= 1;
+    let largest =
+        folder.files.lock().iter().max_by_key(|(_, content)| content.len()).map(|(path, _)| path.clone()).unwrap();
+    folder.files.lock().get_mut(&largest).unwrap()[100] ^= 1;
     let checked = verify(&folder, &Progress::default()).unwrap();
     assert_eq!(checked.damaged, BTreeMap::from([(largest.clone(), vec![backup.name.clone()])]));
     assert!(matches!(restored(&folder, &backup.name, false), Err(RestoreError::Piece { .. })));

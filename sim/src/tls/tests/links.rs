@@ -12,7 +12,6 @@ use millpond_core::{
     planted::{Bug, plant},
     record::Class,
 };
-use parking_lot::MutexGuard;
 use tokio::sync::mpsc;
 
 use super::*;
@@ -45,12 +44,8 @@ struct Handle {
 }
 
 impl Handle {
-    fn node(&self) -> MutexGuard<'_, Node> {
-        self.node.lock()
-    }
-
     fn transport(&self) -> Transport {
-        self.node().transport.clone().expect("it is open")
+        self.node.lock().transport.clone().expect("it is open")
     }
 
     fn revoke(&self, stage: &Stage, who: Origin) {
@@ -70,11 +65,11 @@ impl Handle {
     }
 
     fn link(&self) -> Link {
-        self.node().links.last().expect("it is connected").clone()
+        self.node.lock().links.last().expect("it is connected").clone()
     }
 
     fn saw(&self, words: &str) -> bool {
-        self.node().seen.iter().any(|seen| seen.contains(words))
+        self.node.lock().seen.iter().any(|seen| seen.contains(words))
     }
 }
 
@@ -107,7 +102,7 @@ impl Stage {
                 let provider = provider(&env, "link");
                 let options = Options { listen: address(host), identity, provider };
                 let (transport, events) = Transport::open(&env, options).await.unwrap();
-                opened.node().transport = Some(transport);
+                opened.node.lock().transport = Some(transport);
                 live(opened, events).await;
             });
         });
@@ -135,11 +130,11 @@ impl Stage {
 
 async fn live(handle: Handle, mut events: mpsc::Receiver<Event>) {
     loop {
-        while handle.node().asleep {
+        while handle.node.lock().asleep {
             handle.env.sleep(Span::from_millis(100)).await;
         }
         let Some(event) = events.recv().await else { return };
-        let mut node = handle.node();
+        let mut node = handle.node.lock();
         match event {
             Event::Connected(link) => {
                 node.seen.push(format!("connected {}", link.peer()));
@@ -201,15 +196,15 @@ fn lanes(seed: u64) -> u64 {
     stage.run(20 * SECOND);
     for class in Class::ALL {
         let came: Vec<u8> =
-            b.node().messages.iter().filter(|message| message.0 == class).map(|message| message.1[0]).collect();
+            b.node.lock().messages.iter().filter(|message| message.0 == class).map(|message| message.1[0]).collect();
         let sent: Vec<u8> = (0..200_u32).filter(|n| n % 4 == class as u32).map(|n| n as u8).collect();
         assert_eq!(came, sent, "{class:?}");
     }
-    assert!((170..200).contains(&b.node().datagrams), "{}", b.node().datagrams);
+    assert!((170..200).contains(&b.node.lock().datagrams), "{}", b.node.lock().datagrams);
     assert_eq!(long.lock().take(), Some(Ok(LONG.to_vec())));
     assert_eq!(forgotten.lock().take(), Some(Err("the other side abandoned the stream".to_owned())));
     assert!(!a.datagram(&stage, 1101));
-    assert_eq!((a.node().seen.len(), b.node().seen.len()), (1, 1));
+    assert_eq!((a.node.lock().seen.len(), b.node.lock().seen.len()), (1, 1));
     stage.world.core().tracer().hash()
 }
 
@@ -232,7 +227,7 @@ fn nodes_that_dial_each_other_at_once_keep_the_same_connection() {
         stage.run(10 * SECOND);
         // The connection that the smaller origin dialed remains, from its port to the other's.
         for (handle, peer) in [(&small, &large), (&large, &small)] {
-            let node = handle.node();
+            let node = handle.node.lock();
             let closed = node.seen.iter().filter(|seen| seen.starts_with("closed")).count();
             assert_eq!(closed + 1, node.links.len(), "seed {seed}: {:?}", node.seen);
             assert_eq!(node.links.last().unwrap().peer(), peer.origin);
@@ -240,7 +235,7 @@ fn nodes_that_dial_each_other_at_once_keep_the_same_connection() {
         assert!(small.send(&stage, Class::Alert, &b"to the large"[..]));
         assert!(large.send(&stage, Class::Alert, &b"to the small"[..]));
         stage.run(SECOND);
-        assert_eq!((small.node().messages.len(), large.node().messages.len()), (1, 1), "seed {seed}");
+        assert_eq!((small.node.lock().messages.len(), large.node.lock().messages.len()), (1, 1), "seed {seed}");
     }
 }
 
@@ -253,7 +248,7 @@ fn intrude(seed: u64, intruder: impl FnOnce(&Authority) -> Arc<NodeIdentity>) ->
     node.revoke(&stage, stage.authority.origin("revoked"));
     stage.dial(&dialler, &node);
     stage.run(30 * SECOND);
-    let seen = dialler.node().seen.last().cloned().unwrap_or_default();
+    let seen = dialler.node.lock().seen.last().cloned().unwrap_or_default();
     let connected = node.saw("connected");
     (seen, connected)
 }
@@ -312,7 +307,7 @@ fn a_certificate_that_has_expired_is_not_believed() {
     stage.world.clock(CLIENT).step(stage.world.now(), Span::from_secs(400 * 86_400));
     stage.dial(&a, &b);
     stage.run(30 * SECOND);
-    assert!(a.saw("failed") && !b.saw("connected"), "{:?}", a.node().seen);
+    assert!(a.saw("failed") && !b.saw("connected"), "{:?}", a.node.lock().seen);
 }
 
 #[test]
@@ -321,19 +316,19 @@ fn who_is_revoked_is_disconnected() {
     let (a, b) = stage.connected();
     a.revoke(&stage, b.origin);
     stage.run(SECOND);
-    assert!(a.saw("closed") && b.saw("revoked"), "{:?}", b.node().seen);
+    assert!(a.saw("closed") && b.saw("revoked"), "{:?}", b.node.lock().seen);
     stage.dial(&a, &b);
     stage.dial(&b, &a);
     stage.run(20 * SECOND);
-    assert_eq!(a.node().links.len(), 1);
-    assert_eq!(a.node().seen.iter().filter(|seen| seen.starts_with("failed")).count(), 1);
+    assert_eq!(a.node.lock().links.len(), 1);
+    assert_eq!(a.node.lock().seen.iter().filter(|seen| seen.starts_with("failed")).count(), 1);
 }
 
 #[test]
 fn a_link_that_is_full_says_so_and_others_go_on() {
     let mut stage = Stage::new(7, LinkSpec::LOCAL);
     let (a, b) = stage.connected();
-    b.node().asleep = true;
+    b.node.lock().asleep = true;
     // It receives one more event before it pauses.
     assert!(a.send(&stage, Class::Pane, &b"wake"[..]));
     stage.run(SECOND);
@@ -346,9 +341,9 @@ fn a_link_that_is_full_says_so_and_others_go_on() {
     assert!(a.send(&stage, Class::Alert, &b"fire"[..]));
     stage.run(SECOND);
     assert!(a.send(&stage, Class::Raw, &b"short"[..]) || sent > 10);
-    b.node().asleep = false;
+    b.node.lock().asleep = false;
     stage.run(30 * SECOND);
-    let messages = &b.node().messages;
+    let messages = &b.node.lock().messages;
     assert_eq!(messages.iter().filter(|message| message.1.len() == 500_000).count(), sent);
     let place = |bytes: &[u8]| messages.iter().position(|message| message.1.as_ref() == bytes);
     assert!(place(b"fire").unwrap() < messages.len() - 2, "the alert waited for what the peer could not take");
@@ -390,7 +385,7 @@ fn break_protocol(seed: u64, bidirectional: bool, bytes: &'static [u8]) -> (Vec<
     stage.dial(&good, &node);
     stage.run(5 * SECOND);
     assert!(good.saw("connected"));
-    let seen = node.node().seen.clone();
+    let seen = node.node.lock().seen.clone();
     let closed = closed.lock().clone();
     (seen, closed)
 }
@@ -419,7 +414,7 @@ fn alerts_go_first_and_raw_events_are_not_starved() {
         let _ = (0..15).all(|_| a.send(&stage, Class::Alert, vec![0; 2_000]));
         stage.run(100 * MS);
     }
-    let count = |class| b.node().messages.iter().filter(|message| message.0 == class).count();
+    let count = |class| b.node.lock().messages.iter().filter(|message| message.0 == class).count();
     let (alerts, raw) = (count(Class::Alert), count(Class::Raw));
     assert!(alerts > raw && raw > alerts / 50, "{alerts} alerts, {raw} raw");
 }
@@ -442,10 +437,10 @@ fn a_node_that_comes_back_is_connected_again_before_its_old_connection_has_timed
     stage.run(SECOND);
     assert!(again.saw("connected"));
     stage.run(5 * SECOND);
-    assert_eq!(b.node().seen.iter().map(|seen| &seen[..6]).collect::<Vec<_>>(), ["connec", "connec", "closed"]);
+    assert_eq!(b.node.lock().seen.iter().map(|seen| &seen[..6]).collect::<Vec<_>>(), ["connec", "connec", "closed"]);
     assert!(b.send(&stage, Class::Alert, &b"hello again"[..]));
     stage.run(SECOND);
-    assert_eq!(again.node().messages.len(), 1);
+    assert_eq!(again.node.lock().messages.len(), 1);
 }
 
 #[test]
@@ -467,13 +462,13 @@ fn a_dial_tries_all_addresses_and_says_why_none_would_do() {
     let both = [&nobody[..], &[address(b.host)]].concat();
     stage.world.enter(a.host, || a.transport().dial(nobody));
     stage.run(20 * SECOND);
-    assert!(a.saw("failed 10.0.0.9:7400"), "{:?}", a.node().seen);
+    assert!(a.saw("failed 10.0.0.9:7400"), "{:?}", a.node.lock().seen);
     stage.world.enter(a.host, || a.transport().dial(both));
     stage.run(SECOND);
     assert!(a.saw("connected") && b.saw("connected"));
     stage.world.enter(a.host, || a.transport().dial(vec![address(a.host)]));
     stage.run(SECOND);
-    assert!(a.saw("the node itself"), "{:?}", a.node().seen);
+    assert!(a.saw("the node itself"), "{:?}", a.node.lock().seen);
 }
 
 #[test]
@@ -483,7 +478,7 @@ fn who_closes_says_goodbye() {
     let transport = a.transport();
     stage.world.enter(a.host, || a.env.spawn(async move { transport.close().await }));
     stage.run(SECOND);
-    assert!(b.saw("goodbye"), "{:?}", b.node().seen);
+    assert!(b.saw("goodbye"), "{:?}", b.node.lock().seen);
     stage.dial(&b, &a);
     stage.run(20 * SECOND);
     assert!(b.saw("failed"));

@@ -8,7 +8,6 @@ use millpond_cluster::{
     transport::{Event, Options, OtherSite, SiteLink, Transport},
 };
 use millpond_core::ids::Origin;
-use parking_lot::MutexGuard;
 
 use super::*;
 
@@ -31,16 +30,12 @@ struct Handle {
 }
 
 impl Handle {
-    fn node(&self) -> MutexGuard<'_, Node> {
-        self.node.lock()
-    }
-
     fn transport(&self) -> Transport {
-        self.node().transport.clone().expect("it is open")
+        self.node.lock().transport.clone().expect("it is open")
     }
 
     fn saw(&self, words: &str) -> bool {
-        self.node().seen.iter().any(|seen| seen.contains(words))
+        self.node.lock().seen.iter().any(|seen| seen.contains(words))
     }
 }
 
@@ -80,7 +75,7 @@ impl Stage {
                 let provider = provider(&env, "link");
                 let options = Options { listen: address(host), identity, provider };
                 let (transport, mut events) = Transport::open(&env, options).await.unwrap();
-                opened.node().transport = Some(transport);
+                opened.node.lock().transport = Some(transport);
                 while let Some(event) = events.recv().await {
                     let words = match event {
                         Event::OtherSite { site, from, frame, mut replies, .. } => {
@@ -94,7 +89,7 @@ impl Stage {
                         Event::DialFailed { why, .. } => format!("failed {why}"),
                         other => format!("{other:?}"),
                     };
-                    opened.node().seen.push(words);
+                    opened.node.lock().seen.push(words);
                 }
             });
         });
@@ -115,12 +110,12 @@ impl Stage {
                 let said = match transport.call(site, &[address(SERVER)]).await {
                     Ok(link) => {
                         let said = answer(&link).await;
-                        asking.node().link = Some(link);
+                        asking.node.lock().link = Some(link);
                         said
                     }
                     Err(why) => format!("no call: {why}"),
                 };
-                asking.node().seen.push(said);
+                asking.node.lock().seen.push(said);
             });
         });
         self.run(20 * SECOND);
@@ -155,14 +150,14 @@ fn a_node_of_a_trusted_site_is_answered_and_is_who_its_authority_says() {
     let origin: Origin = caller.origin;
     let (server, client) = stage.pair(vec![other("bakery", &Stage::new(1).bakery)], caller);
     stage.ask(&client, "mill");
-    assert!(client.saw("answer bread"), "{:?}", client.node().seen);
-    assert_eq!(server.node().seen, [format!("bakery {origin} asks for flour")]);
+    assert!(client.saw("answer bread"), "{:?}", client.node.lock().seen);
+    assert_eq!(server.node.lock().seen, [format!("bakery {origin} asks for flour")]);
     // When trust is revoked, the connection is closed and no new one is accepted.
     stage.trust(&server, Vec::new());
     stage.run(SECOND);
-    assert!(client.node().link.as_ref().is_some_and(SiteLink::is_over));
+    assert!(client.node.lock().link.as_ref().is_some_and(SiteLink::is_over));
     stage.ask(&client, "mill");
-    assert_eq!(server.node().seen.len(), 1, "{:?}", server.node().seen);
+    assert_eq!(server.node.lock().seen.len(), 1, "{:?}", server.node.lock().seen);
 }
 
 #[test]
@@ -173,8 +168,8 @@ fn a_node_of_a_site_that_is_not_trusted_is_not_heard() {
         let caller = stage.bakery.node("client");
         let (server, client) = stage.pair(trusted, caller);
         stage.ask(&client, "mill");
-        assert!(client.saw("no "), "{:?}", client.node().seen);
-        assert_eq!(server.node().seen, Vec::<String>::new());
+        assert!(client.saw("no "), "{:?}", client.node.lock().seen);
+        assert_eq!(server.node.lock().seen, Vec::<String>::new());
     }
 }
 
@@ -185,8 +180,8 @@ fn a_node_of_a_trusted_site_that_was_revoked_is_not_heard() {
     let trusted = OtherSite { revoked: BTreeSet::from([caller.origin]), ..other("bakery", &stage.bakery) };
     let (server, client) = stage.pair(vec![trusted], caller);
     stage.ask(&client, "mill");
-    assert!(client.saw("revoked"), "{:?}", client.node().seen);
-    assert_eq!(server.node().seen, Vec::<String>::new());
+    assert!(client.saw("revoked"), "{:?}", client.node.lock().seen);
+    assert_eq!(server.node.lock().seen, Vec::<String>::new());
 }
 
 #[test]
@@ -212,8 +207,8 @@ fn a_node_of_a_trusted_site_does_not_become_a_member() {
     let (server, client) = stage.pair(trusted, Arc::new(caller));
     stage.world.enter(client.host, || client.transport().dial(vec![address(SERVER)]));
     stage.run(20 * SECOND);
-    assert!(client.saw("failed") && client.saw("the certificate is not valid here"), "{:?}", client.node().seen);
-    assert_eq!(server.node().seen, Vec::<String>::new());
+    assert!(client.saw("failed") && client.saw("the certificate is not valid here"), "{:?}", client.node.lock().seen);
+    assert_eq!(server.node.lock().seen, Vec::<String>::new());
 }
 
 #[test]
@@ -222,8 +217,12 @@ fn a_member_is_not_another_site() {
     let caller = stage.mill.node("client");
     let (server, client) = stage.pair(vec![other("bakery", &Stage::new(5).bakery)], caller);
     stage.ask(&client, "mill");
-    assert!(client.saw("no answer") && client.saw("not one of a site that is trusted"), "{:?}", client.node().seen);
-    assert_eq!(server.node().seen, Vec::<String>::new());
+    assert!(
+        client.saw("no answer") && client.saw("not one of a site that is trusted"),
+        "{:?}",
+        client.node.lock().seen
+    );
+    assert_eq!(server.node.lock().seen, Vec::<String>::new());
 }
 
 #[test]
@@ -235,6 +234,6 @@ fn who_answers_must_be_of_the_site_that_is_called() {
     let smithy = other("smithy", &Authority::named(8, "smithy"));
     stage.trust(&client, vec![other("mill", &Stage::new(6).mill), smithy]);
     stage.ask(&client, "smithy");
-    assert!(client.saw("no call"), "{:?}", client.node().seen);
-    assert_eq!(server.node().seen, Vec::<String>::new());
+    assert!(client.saw("no call"), "{:?}", client.node.lock().seen);
+    assert_eq!(server.node.lock().seen, Vec::<String>::new());
 }

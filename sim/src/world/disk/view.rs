@@ -3,7 +3,7 @@
 use std::io;
 
 use millpond_env::BlockDevice;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::image::{FILE_BYTES_MAX, Image, Spare};
 
@@ -17,32 +17,28 @@ impl View {
     pub fn new(image: Image) -> View {
         View { state: Mutex::new((image, Spare::default())) }
     }
-
-    fn lock(&self) -> MutexGuard<'_, (Image, Spare)> {
-        self.state.lock()
-    }
 }
 
 impl BlockDevice for View {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.lock().0.len())
+        Ok(self.state.lock().0.len())
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.lock().0.read(offset, out)
+        self.state.lock().0.read(offset, out)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         if offset.checked_add(data.len() as u64).is_none_or(|end| end > FILE_BYTES_MAX) {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        let (image, spare) = &mut *self.lock();
+        let (image, spare) = &mut *self.state.lock();
         image.write(offset, data, spare, |_, _| {});
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let (image, spare) = &mut *self.lock();
+        let (image, spare) = &mut *self.state.lock();
         image.set_len(len.min(FILE_BYTES_MAX), spare, |_, _| {});
         Ok(())
     }

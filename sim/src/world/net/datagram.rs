@@ -30,7 +30,7 @@ pub(super) struct HostSocket {
 }
 
 pub(super) fn bind(shared: &Arc<Shared>, place: Place, addr: SocketAddr) -> io::Result<HostSocket> {
-    let mut state = shared.state();
+    let mut state = shared.state.lock();
     let id = state.next_id();
     let addr = state.live(place)?.bind(id, addr)?;
     Ok(HostSocket { shared: shared.clone(), place, id, addr })
@@ -45,7 +45,7 @@ impl fmt::Debug for HostSocket {
 impl Datagrams for HostSocket {
     fn poll_send(&self, cx: &mut Context<'_>, to: SocketAddr, datagram: &[u8]) -> Poll<io::Result<()>> {
         let now = self.shared.now();
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         let own = state.live(self.place)?.address;
         let from = self.place.host;
         let Some(host) = state.host_at(from, to.ip()) else {
@@ -86,7 +86,7 @@ impl Datagrams for HostSocket {
     }
 
     fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<(usize, SocketAddr)>> {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         let machine = state.live(self.place)?;
         let Some(socket) = machine.sockets.get_mut(&self.addr.port()).filter(|socket| socket.id == self.id) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
@@ -108,7 +108,7 @@ impl Datagrams for HostSocket {
 
 impl Drop for HostSocket {
     fn drop(&mut self) {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         let port = self.addr.port();
         let socket = match state.live(self.place) {
             Ok(machine) if machine.sockets.get(&port).is_some_and(|socket| socket.id == self.id) => {
@@ -137,7 +137,7 @@ impl Shared {
     }
 
     fn deliver(&self, parcel: DatagramRoute, datagram: Vec<u8>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let host = parcel.to.host;
         let passes = state.links.is_open(parcel.from, host);
         let socket = state.machine(host).sockets.get_mut(&parcel.port).filter(|socket| {

@@ -46,7 +46,7 @@ pub(super) async fn connect(shared: &Arc<Shared>, place: Place, host: &str, port
 impl Shared {
     fn dial(self: &Arc<Self>, from: Place, host: &str, port: u16, answer: oneshot::Sender<io::Result<HostStream>>) {
         let now = self.now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let textual: Option<IpAddr> = host.parse().ok();
         let to = match textual {
             Some(address) => state.host_at(from.host, address),
@@ -92,7 +92,7 @@ impl Shared {
     /// A connection request reaches its destination host.
     fn knock(self: &Arc<Self>, dial: Dial) {
         let now = self.now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.live(dial.from).is_err() {
             return;
         }
@@ -142,11 +142,11 @@ impl Shared {
         if at < dial.give_up {
             return self.knock_at(at, dial);
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.stats.timed_out += 1;
         let shared = self.clone();
         self.core.schedule(dial.give_up, Some(dial.from), "connect", move || {
-            shared.state().machine(dial.from.host).hang_up(dial.local.port());
+            shared.state.lock().machine(dial.from.host).hang_up(dial.local.port());
             let _ = dial.answer.send(Err(io::ErrorKind::TimedOut.into()));
         });
     }
@@ -161,7 +161,7 @@ pub(super) struct HostListener {
 }
 
 pub(super) fn listen(shared: &Arc<Shared>, place: Place, addr: SocketAddr) -> io::Result<HostListener> {
-    let mut state = shared.state();
+    let mut state = shared.state.lock();
     let id = state.next_id();
     let addr = state.live(place)?.listen(id, addr)?;
     Ok(HostListener { shared: shared.clone(), place, id, addr })
@@ -177,7 +177,7 @@ impl fmt::Debug for HostListener {
 impl Listener for HostListener {
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
         let (id, peer) = std::future::poll_fn(|cx| {
-            let mut state = self.shared.state();
+            let mut state = self.shared.state.lock();
             let machine = state.live(self.place)?;
             let Some(door) = machine.listeners.get_mut(&self.addr.port()).filter(|door| door.id == self.id) else {
                 return Poll::Ready(Err(io::Error::from(io::ErrorKind::NotConnected)));
@@ -201,7 +201,7 @@ impl Listener for HostListener {
 impl Drop for HostListener {
     /// Closes the streams that are still in the backlog.
     fn drop(&mut self) {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         let Ok(machine) = state.live(self.place) else { return };
         let port = self.addr.port();
         if machine.listeners.get(&port).is_none_or(|door| door.id != self.id) {

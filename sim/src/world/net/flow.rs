@@ -93,7 +93,7 @@ impl Shared {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(mut flow) = self.flow(&mut state, id, 1 - end) else { return Poll::Ready(Err(gone())) };
         let pipe = &mut flow.connection.pipes[1 - end];
         if !pipe.arrived.is_empty() {
@@ -113,7 +113,7 @@ impl Shared {
     }
 
     fn write(self: &Arc<Self>, id: u64, end: usize, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(mut flow) = self.flow(&mut state, id, end) else { return Poll::Ready(Err(gone())) };
         let Connection { ends, pipes } = &mut *flow.connection;
         if let Some(error) = ends[end].failure() {
@@ -136,7 +136,7 @@ impl Shared {
     }
 
     fn shut_down(self: &Arc<Self>, id: u64, end: usize) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut flow = self.flow(&mut state, id, end).ok_or_else(gone)?;
         if let Some(error) = flow.connection.ends[end].failure() {
             return Err(error);
@@ -147,7 +147,7 @@ impl Shared {
 
     /// The program closes its end. Its written data still arrives, followed by the end of the stream.
     pub(super) fn close(self: &Arc<Self>, id: u64, end: usize) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let wakers = state.connections.contains_key(&id).then(|| {
             let wakers = self.let_go(&mut state, id, end);
             state.remove_if_finished(id);
@@ -177,7 +177,7 @@ impl Shared {
 
     /// See [`super::Network::detach`].
     pub(super) fn detach(self: &Arc<Self>, host: HostId, says_goodbye: bool) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let bound = state.machine(host).detach();
         let theirs = |end: &End| end.place.host == host && !end.dark;
         let ids: Vec<u64> = state
@@ -224,7 +224,7 @@ impl Shared {
 
     /// Delivers the segments that are due, in the runtime of the receiving host.
     fn arrive(self: &Arc<Self>, id: u64, pipe: usize) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(mut flow) = self.flow(&mut state, id, pipe) else { return };
         let reader = flow.arrive();
         drop(state);
@@ -235,7 +235,7 @@ impl Shared {
 
     /// Retries a stalled pipe.
     fn retry(self: &Arc<Self>, id: u64, pipe: usize) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some((_, to)) = state.connections.get(&id).map(|connection| connection.way(pipe)) else { return };
         let is_up = state.machine(to).boot().is_some();
         if let Some(mut flow) = self.flow(&mut state, id, pipe) {

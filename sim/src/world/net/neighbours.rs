@@ -20,7 +20,7 @@ pub(super) struct HostNeighbours {
 
 /// Starts to announce that the host receives datagrams at this port.
 pub(super) fn look(shared: &Arc<Shared>, place: Place, at: SocketAddr) -> io::Result<HostNeighbours> {
-    shared.state().live(place)?.says = Some(at.port());
+    shared.state.lock().live(place)?.says = Some(at.port());
     Ok(HostNeighbours { shared: shared.clone(), place, found: BTreeSet::new() })
 }
 
@@ -34,7 +34,7 @@ impl Neighbours for HostNeighbours {
                 let _ = ring.send(());
             });
             rung.await.ok()?;
-            let others = self.shared.state().heard_by(self.place.host);
+            let others = self.shared.state.lock().heard_by(self.place.host);
             if let Some(new) = others.into_iter().find(|addr| !self.found.contains(addr)) {
                 self.found.insert(new);
                 return Some(vec![new]);

@@ -19,7 +19,7 @@ use async_trait::async_trait;
 use coap_lite::{MessageClass, MessageType, Packet, ResponseType};
 use millpond_core::time::Span;
 use millpond_env::{Datagrams, Mono};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -101,12 +101,8 @@ impl Connector for Coap {
 }
 
 impl Server {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn next_id(&self) -> u16 {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.last_id = state.last_id.wrapping_add(1);
         state.last_id
     }
@@ -121,12 +117,12 @@ impl Server {
         let (kind, id) = (request.header.get_type(), request.header.message_id);
         match (kind, request.header.code) {
             (MessageType::Acknowledgement | MessageType::Reset, _) => {
-                if let Some(waiting) = self.state().unconfirmed.remove(&(peer, id)) {
+                if let Some(waiting) = self.state.lock().unconfirmed.remove(&(peer, id)) {
                     let _ = waiting.send(kind == MessageType::Acknowledgement);
                 }
             }
             (_, MessageClass::Request(method)) => {
-                let known = self.state().begin(exchange, self.node.env.now());
+                let known = self.state.lock().begin(exchange, self.node.env.now());
                 let response = match known {
                     Some(None) => return,
                     Some(Some(response)) => response,
@@ -137,7 +133,7 @@ impl Server {
                         response.header.set_type(if is_confirmed { MessageType::Acknowledgement } else { kind });
                         response.header.message_id = if is_confirmed { id } else { self.next_id() };
                         response.set_token(request.get_token().to_vec());
-                        self.state().responses.entry(exchange).and_modify(|known| *known = Some(response.clone()));
+                        self.state.lock().responses.entry(exchange).and_modify(|known| *known = Some(response.clone()));
                         response
                     }
                 };

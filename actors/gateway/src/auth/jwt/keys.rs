@@ -9,7 +9,7 @@ use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_client::http::{Call, Client, Response};
 use millpond_core::time::Span;
 use millpond_env::{Env, Mono};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::auth::login::fingerprint;
@@ -56,18 +56,18 @@ pub(super) enum Verifier {
 impl KeySet {
     /// The keys that were last read from `source`; `None` before the first attempt has ended.
     pub fn of(&self, source: &str) -> Option<Arc<[Key]>> {
-        let state = self.state();
+        let state = self.state.lock();
         (state.source == source).then(|| state.keys.clone())
     }
 
     pub fn is_due(&self, source: &str, now: Mono) -> bool {
         let every = if is_address(source) { FETCH_EVERY } else { READ_FILE_EVERY };
-        self.state().read_at.is_none_or(|last| last.after(every) <= now)
+        self.state.lock().read_at.is_none_or(|last| last.after(every) <= now)
     }
 
     /// Makes them due.
     pub fn expire(&self) {
-        self.state().read_at = None;
+        self.state.lock().read_at = None;
     }
 
     /// Reads the keys if they are due, after a read that is running. Returns whether they have changed.
@@ -76,9 +76,9 @@ impl KeySet {
         if self.of(source).is_some() && !self.is_due(source, env.now()) {
             return false;
         }
-        self.state().read_at = Some(env.now());
+        self.state.lock().read_at = Some(env.now());
         let read = fetch(env, source).await.and_then(|json| read_set(&json));
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let before = state.keys.clone();
         if state.source != source {
             (state.source, state.keys) = (source.to_owned(), Arc::default());
@@ -95,10 +95,6 @@ impl KeySet {
         }
         state.error = error;
         state.keys != before
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

@@ -16,7 +16,7 @@ use anyhow::{Context as _, Error, Result};
 use dimpl::{Config, Dtls, Output, PskResolver};
 use millpond_client::configured_files;
 use millpond_env::{Datagrams, Env};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Beyond this number of unfinished handshakes, the oldest ends.
 const HANDSHAKES_MAX: usize = 256;
@@ -96,17 +96,13 @@ fn random_of(datagram: &[u8]) -> Option<&[u8]> {
 }
 
 impl Secured {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn now(&self) -> Instant {
         self.beginning + Duration::from_nanos(self.env.now().0)
     }
 
     /// There are no timers: a device repeats what got no response. A session ends only for a complete new handshake.
     fn receive(&self, cx: &mut Context<'_>, peer: SocketAddr, datagram: &[u8]) -> Option<()> {
-        let State { handshakes, sessions, places, received } = &mut *self.state();
+        let State { handshakes, sessions, places, received } = &mut *self.state.lock();
         let mut handshake = handshakes.iter().position(|of| of.peer == peer).and_then(|at| handshakes.remove(at));
         if let Some(random) =
             random_of(datagram).filter(|random| handshake.as_ref().is_none_or(|of| of.random != *random))
@@ -150,7 +146,7 @@ impl Secured {
 
 impl Datagrams for Secured {
     fn poll_send(&self, cx: &mut Context<'_>, to: SocketAddr, datagram: &[u8]) -> Poll<io::Result<()>> {
-        let State { sessions, places, received, .. } = &mut *self.state();
+        let State { sessions, places, received, .. } = &mut *self.state.lock();
         if let Some(session) = places.get(&to).and_then(|peer| sessions.get_mut(peer)) {
             let _ = session.dtls.send_application_data(datagram);
             self.flush(cx, session, received);
@@ -160,7 +156,7 @@ impl Datagrams for Secured {
 
     fn poll_receive(&self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<(usize, SocketAddr)>> {
         loop {
-            if let Some((device, data)) = self.state().received.pop_front() {
+            if let Some((device, data)) = self.state.lock().received.pop_front() {
                 return Poll::Ready(io::Read::read(&mut &data[..], into).map(|length| (length, device)));
             }
             let (length, peer) = ready!(self.socket.poll_receive(cx, into))?;

@@ -40,7 +40,7 @@ impl Server {
         content: String,
     ) -> Option<u32> {
         let (starts, key) = (request.get_observe_value()?.ok()? == 0, (device.to_owned(), document));
-        let observers = &mut self.state().observers;
+        let observers = &mut self.state.lock().observers;
         observers.all.remove(&key).inspect(CancellationToken::cancel);
         if !starts || observers.all.len() >= OBSERVERS_MAX {
             return None;
@@ -71,7 +71,7 @@ impl Server {
                 () = lease.lost(|login| login.may_send_for(&key.0)) => {}
                 _ = ended.run_until_cancelled(notify) => {}
             }
-            let mut state = server.state();
+            let mut state = server.state.lock();
             state.unconfirmed.retain(|_, waiting| !waiting.is_closed());
             if !ended.is_cancelled() {
                 state.observers.all.remove(&key);
@@ -86,9 +86,9 @@ impl Server {
         packet.header.set_type(MessageType::Confirmable);
         packet.header.message_id = self.next_id();
         packet.set_token(request.get_token().to_vec());
-        packet.set_observe_value(self.state().observers.next_number());
+        packet.set_observe_value(self.state.lock().observers.next_number());
         let (waiting, mut confirmed) = oneshot::channel();
-        self.state().unconfirmed.insert((peer, packet.header.message_id), waiting);
+        self.state.lock().unconfirmed.insert((peer, packet.header.message_id), waiting);
         for seconds in [2, 4, 8, 16, 32] {
             self.send(&packet, peer).await;
             if let Ok(wants_more) = self.node.env.timeout(Span::from_secs(seconds), &mut confirmed).await {

@@ -75,7 +75,7 @@ impl Server {
             (Post | Put, _) => {}
             _ => return Err((MethodNotAllowed, "use POST")),
         }
-        let payload = self.state().uploads.add((peer, path.join("/")), request, self.node.env.now())?;
+        let payload = self.state.lock().uploads.add((peer, path.join("/")), request, self.node.env.now())?;
         let code = match payload {
             Some(payload) => self.post(&login, device, rest, payload).await?,
             None => Continue,
