@@ -51,15 +51,6 @@ impl Fleet {
         Fleet { machines, due }
     }
 
-    /// Number of machines.
-    pub fn len(&self) -> usize {
-        self.machines.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.machines.is_empty()
-    }
-
     /// When the next reading falls due; `None` for a fleet without machines.
     pub fn next_due(&self) -> Option<Timestamp> {
         self.due.peek().map(|Reverse((at, _))| *at)

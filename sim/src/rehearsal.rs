@@ -246,10 +246,6 @@ impl Rehearsal {
         &self.injections
     }
 
-    pub fn samples(&self, node: usize) -> &[Sample] {
-        &self.samples[node]
-    }
-
     /// The current time, and the latest end of the run.
     pub fn progress(&self) -> (Instant, Instant) {
         let settle = self.plan.scenario.settle.0.max(0) as u64;

@@ -226,11 +226,6 @@ impl World {
             return Some(Some(place.host));
         }
     }
-
-    /// The time of the next event.
-    pub fn next(&self) -> Option<Instant> {
-        self.core.peek()
-    }
 }
 
 impl Drop for World {

@@ -250,10 +250,6 @@ impl Gate {
         self.names.len()
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// # Panics
     /// When no device has the index.
     pub fn device(&self, index: u32) -> Device<'_> {
@@ -282,19 +278,6 @@ impl Gate {
     /// All devices in the order of their indices.
     pub fn devices(&self) -> impl Iterator<Item = Device<'_>> {
         (0..self.len()).map(|index| self.device(index))
-    }
-
-    /// Up to `limit` devices in the order of their names, from `after` (exclusive) on.
-    pub fn devices_by_name(&self, after: Option<&str>, limit: usize) -> Vec<Device<'_>> {
-        let later = |name: &str| after.is_none_or(|after| name > after);
-        let mut indices: Vec<u32> = (0..self.len()).filter(|&index| later(self.names.name(index))).collect();
-        let name = |index: &u32| self.names.name(*index);
-        if limit < indices.len() {
-            indices.select_nth_unstable_by(limit, |a, b| name(a).cmp(name(b)));
-            indices.truncate(limit);
-        }
-        indices.sort_unstable_by(|a, b| name(a).cmp(name(b)));
-        indices.into_iter().map(|index| self.device(index)).collect()
     }
 
     /// Puts a device into quarantine, or releases it; `false` when the device is unknown.

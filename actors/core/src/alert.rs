@@ -355,10 +355,6 @@ impl Alerts {
         self.open.values()
     }
 
-    pub fn counters(&self) -> AlertCounters {
-        AlertCounters { quiet_forgotten: self.voice.forgotten(), ..self.counters.clone() }
-    }
-
     /// Processes a signal that the condition holds.
     fn raise(
         &mut self,

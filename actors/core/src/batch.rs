@@ -456,17 +456,6 @@ impl Batch {
         }
     }
 
-    /// Joins the rows of all batches, which must have the same shape, in order; `None` without a batch.
-    ///
-    /// # Panics
-    /// When the shapes differ.
-    pub fn concat(batches: impl IntoIterator<Item = Batch>) -> Option<Batch> {
-        let mut batches = batches.into_iter();
-        let mut all = batches.next()?;
-        batches.for_each(|batch| all.append(&batch));
-        Some(all)
-    }
-
     /// A batch with devices but without rows, for a decoder. `names` are separated at `ends`, and `counts` are the rows
     /// of each device.
     pub(crate) fn with_devices(shape: Arc<Shape>, names: String, ends: &[u32], counts: &[u32]) -> Batch {

@@ -261,11 +261,6 @@ impl Auth {
         }
     }
 
-    /// Logins refused since the node started, at all listeners.
-    pub fn refused(&self) -> u64 {
-        self.refused.load(Ordering::Relaxed)
-    }
-
     fn noted(&self, checked: Result<Login, Refusal>) -> Result<Login, Reason> {
         checked.inspect_err(|refusal| self.note_refusal(refusal)).map_err(|refusal| refusal.reason)
     }

@@ -99,10 +99,6 @@ impl Tap {
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
-
-    pub fn subscriptions(&self) -> usize {
-        self.count.load(Ordering::Relaxed)
-    }
 }
 
 impl TapFilter {

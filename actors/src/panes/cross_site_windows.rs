@@ -133,21 +133,6 @@ impl Merged {
         self.now = now;
     }
 
-    /// Processes a record of a node of a site, and returns the panes that it changes. A record that was processed
-    /// before changes nothing.
-    pub fn take(
-        &mut self,
-        tenant: &str,
-        site: &str,
-        journal_id: (Origin, Incarnation),
-        seq: Seq,
-        kind: RecordKind,
-        payload: &[u8],
-    ) -> Vec<Pane> {
-        self.learn(tenant, site, journal_id, seq, kind, payload);
-        self.news()
-    }
-
     /// Processes a record without publishing anything.
     pub fn learn(
         &mut self,
@@ -223,10 +208,6 @@ impl Merged {
     /// Panes that end earlier are dropped in all windows, so records without later panes need not be read again.
     pub fn horizon(&self) -> Timestamp {
         self.groups.values().map(|group| group.horizon).min().unwrap_or(Timestamp::MIN)
-    }
-
-    pub fn counters(&self) -> Counters {
-        self.counters
     }
 
     fn share(

@@ -81,10 +81,6 @@ impl Store {
         self.file.usage()
     }
 
-    pub fn options(&self) -> &Options {
-        &self.file.options
-    }
-
     /// Writes all of `commit` durably, or nothing. [`CommitError`] describes the state after each failure.
     pub fn commit(&mut self, commit: &Commit) -> Result<Committed, CommitError> {
         transaction::check(commit).map_err(|detail| CommitError::Refused { detail })?;

@@ -68,10 +68,6 @@ impl Partial {
         self.range.map(|range| range.1)
     }
 
-    pub fn mean(&self) -> Option<f64> {
-        (self.count > 0).then(|| self.sum.value() / self.count as f64)
-    }
-
     pub fn first(&self) -> Option<(Timestamp, f64)> {
         self.ends.map(|(first, _)| (Timestamp(first.0), first.1))
     }

@@ -266,11 +266,6 @@ impl<R: RngExt> Membership<R> {
         }
     }
 
-    /// This node, as its peers know it.
-    pub fn me(&self) -> &Member {
-        self.foca.identity()
-    }
-
     /// All known members except this node, by origin.
     pub fn members(&self) -> impl Iterator<Item = (&Member, Health)> {
         self.told.values().map(|told| (&told.member, told.health))
@@ -278,10 +273,6 @@ impl<R: RngExt> Membership<R> {
 
     pub fn health(&self, origin: Origin) -> Option<Health> {
         self.told.get(&origin).map(|told| told.health)
-    }
-
-    pub fn counts(&self) -> Counts {
-        self.counts
     }
 
     pub fn handle(&mut self, now: Mono, input: Input<'_>, effects: &mut Vec<Effect>) {

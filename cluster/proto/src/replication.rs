@@ -326,11 +326,6 @@ impl Replication {
         all.intersection(&asked).iter().collect()
     }
 
-    /// The head of the last [`Effect::Confirmed`]. Initially the head at the start.
-    pub fn confirmed(&self) -> Seq {
-        self.confirmed
-    }
-
     /// The newest incarnation of this node that its peers know.
     pub fn newest_known(&self) -> Incarnation {
         self.newest

@@ -115,14 +115,6 @@ pub enum FaultKind {
 
 impl FaultKind {
     pub const ALL: [FaultKind; 3] = [FaultKind::BearingWear, FaultKind::Leak, FaultKind::Jam];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            FaultKind::BearingWear => "bearing wear",
-            FaultKind::Leak => "leak",
-            FaultKind::Jam => "jam",
-        }
-    }
 }
 
 /// How wrong the devices' clocks are. Each device draws its own error from these ranges.

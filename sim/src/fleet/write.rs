@@ -26,15 +26,4 @@ impl Reading {
         }
         out.push('}');
     }
-
-    /// Appends the reading as a row of columns.
-    pub fn write_row(&self, out: &mut BatchBuilder) {
-        out.begin(&self.device);
-        out.time(self.ts);
-        out.seq(self.seq);
-        for (name, value) in self.metrics() {
-            out.cell(name, value);
-        }
-        out.end();
-    }
 }

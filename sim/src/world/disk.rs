@@ -175,11 +175,6 @@ impl Disk {
         self.lock().dead
     }
 
-    /// Whether a power loss now would find unsynced writes.
-    pub fn is_mid_commit(&self) -> bool {
-        self.lock().unsynced() > 0
-    }
-
     pub fn set_sync_time(&self, range: (Span, Span)) {
         self.lock().spec.sync = range;
     }

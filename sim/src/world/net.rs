@@ -117,10 +117,6 @@ impl Network {
         self.set_link(b, a, spec);
     }
 
-    pub fn link(&self, from: HostId, to: HostId) -> LinkSpec {
-        self.shared.state.lock().links.spec(from, to)
-    }
-
     /// From now on nothing passes from `from` to `to`. A host always reaches itself.
     pub fn cut(&self, from: HostId, to: HostId) {
         self.shared.state.lock().links.cut(from, to);
@@ -135,28 +131,12 @@ impl Network {
         self.shared.state.lock().links.heal(from, to);
     }
 
-    pub fn heal_both(&self, a: HostId, b: HostId) {
-        self.heal(a, b);
-        self.heal(b, a);
-    }
-
-    /// Cuts a host off from every other one, both ways.
-    pub fn cut_all_but_self(&self, host: HostId) {
-        let hosts = self.shared.state.lock().machines.len() as u32;
-        (0..hosts).map(HostId).filter(|other| *other != host).for_each(|other| self.cut_both(host, other));
-    }
-
     pub fn heal_all(&self) {
         self.shared.state.lock().links.heal_all();
     }
 
     pub fn is_open(&self, from: HostId, to: HostId) -> bool {
         self.shared.state.lock().links.is_open(from, to)
-    }
-
-    /// Longer datagrams are lost, as on a path with a small MTU that drops fragments.
-    pub fn set_datagram_bytes_max(&self, bytes: usize) {
-        self.shared.state.lock().datagram_bytes_max = bytes;
     }
 
     pub fn stats(&self) -> NetStats {

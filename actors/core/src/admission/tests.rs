@@ -69,6 +69,25 @@ fn reason(gate: &mut Gate, events: &[Event]) -> (Reason, String) {
     }
 }
 
+impl Gate {
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Up to `limit` devices in the order of their names, from `after` (exclusive) on.
+    pub fn devices_by_name(&self, after: Option<&str>, limit: usize) -> Vec<Device<'_>> {
+        let later = |name: &str| after.is_none_or(|after| name > after);
+        let mut indices: Vec<u32> = (0..self.len()).filter(|&index| later(self.names.name(index))).collect();
+        let name = |index: &u32| self.names.name(*index);
+        if limit < indices.len() {
+            indices.select_nth_unstable_by(limit, |a, b| name(a).cmp(name(b)));
+            indices.truncate(limit);
+        }
+        indices.sort_unstable_by(|a, b| name(a).cmp(name(b)));
+        indices.into_iter().map(|index| self.device(index)).collect()
+    }
+}
+
 #[test]
 fn devices_have_dense_indices_and_their_first_matching_type() {
     let device_type = |name: &str, pattern: &str| DeviceTypeSpec {

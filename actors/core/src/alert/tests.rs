@@ -66,6 +66,12 @@ fn only(alerts: &Alerts) -> Alert {
 
 use Phase::{Cleared, Firing, Pending, Withdrawn};
 
+impl Alerts {
+    pub fn counters(&self) -> AlertCounters {
+        AlertCounters { quiet_forgotten: self.voice.forgotten(), ..self.counters.clone() }
+    }
+}
+
 #[test]
 fn an_alert_fires_and_is_resolved() {
     let mut alerts = alerts();

@@ -85,11 +85,6 @@ impl PaneRules {
         std::mem::take(&mut self.standing).into_values()
     }
 
-    /// For each rule, the keys that were not evaluated because [`RULE_KEYS_MAX`] were known; counted once per pane.
-    pub fn refused(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.rules.iter().map(|rule| (&*rule.name, rule.refused))
-    }
-
     /// The state as MessagePack.
     pub fn save(&self) -> Vec<u8> {
         let mut saved: Vec<(&str, Vec<(&str, &Key)>)> = Vec::new();

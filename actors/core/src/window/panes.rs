@@ -150,12 +150,6 @@ impl Panes {
         &self.definition.spec
     }
 
-    /// Number of ignored values: a group had more than [`WINDOW_PARTS_MAX`](crate::limits::WINDOW_PARTS_MAX) open
-    /// slices, the oldest were closed, and these values arrived later.
-    pub fn left_out(&self) -> u64 {
-        self.left_out
-    }
-
     /// Processes changes of shard `shard` (from 0), in order.
     pub fn apply(&mut self, shard: usize, changes: Vec<Change>, out: &mut Vec<WindowEffect>) {
         for change in changes {

@@ -200,15 +200,6 @@ impl Slicer {
         })
     }
 
-    pub fn spec(&self) -> &Arc<WindowSpec> {
-        &self.spec
-    }
-
-    /// Number of values ignored because of [`WINDOW_METRICS_MAX`](crate::limits::WINDOW_METRICS_MAX).
-    pub fn left_out(&self) -> u64 {
-        self.left_out
-    }
-
     /// Processes a committed batch, in the order of the journal. `devices` has one entry per run, and an index must
     /// always stand for the same device. Rows that are false in `rows` are excluded from aggregates, but still advance
     /// the watermark, because they show the progress of their device.

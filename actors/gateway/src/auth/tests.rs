@@ -130,6 +130,13 @@ async fn all_problems_of_users_are_told_at_once() {
     );
 }
 
+impl Auth {
+    /// Logins refused since the node started, at all listeners.
+    pub fn refused(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
+    }
+}
+
 #[test]
 fn hashes_for_the_configuration_are_what_is_checked_against() {
     let hash = hash_password(b"secret", [1; 16]).expect("it hashes");

@@ -189,6 +189,28 @@ fn read(merged: &mut Merged, journals: &[Vec<Append>], picks: &[(usize, usize)])
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
+impl Merged {
+    /// Processes a record of a node of a site, and returns the panes that it changes. A record that was processed
+    /// before changes nothing.
+    pub fn take(
+        &mut self,
+        tenant: &str,
+        site: &str,
+        journal_id: (Origin, Incarnation),
+        seq: Seq,
+        kind: RecordKind,
+        payload: &[u8],
+    ) -> Vec<Pane> {
+        self.learn(tenant, site, journal_id, seq, kind, payload);
+        self.news()
+    }
+
+    pub fn counters(&self) -> Counters {
+        self.counters
+    }
+
+}
+
     #[test]
     fn any_order_of_the_journals_ends_with_the_panes_of_all_of_them(
         journals in any_journals(),

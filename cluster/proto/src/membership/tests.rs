@@ -175,6 +175,12 @@ impl Site {
 
 const SIZES: [usize; 3] = [3, 10, 50];
 
+impl<R: RngExt> Membership<R> {
+    pub fn counts(&self) -> Counts {
+        self.counts
+    }
+}
+
 #[test]
 fn machines_find_each_other_from_two_addresses() {
     for count in SIZES {

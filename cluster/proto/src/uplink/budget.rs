@@ -65,10 +65,6 @@ pub enum Lane {
 impl Lane {
     pub const ALL: [Lane; 5] = [Lane::Alert, Lane::State, Lane::Pane, Lane::Live, Lane::Backlog];
 
-    pub fn name(self) -> &'static str {
-        ["alert", "state", "pane", "live", "backlog"][self as usize]
-    }
-
     /// The reserved percentage of the rate.
     fn floor(self) -> u64 {
         [20, 10, 10, 10, 5][self as usize]
@@ -233,11 +229,6 @@ impl Budget {
                 day.last_use = Some(day.passed);
             }
         }
-    }
-
-    /// When the bytes of the day were used up. `None` if some are left.
-    pub fn exhausted(&self) -> Option<Timestamp> {
-        self.day.and_then(|day| day.exhausted)
     }
 
     /// The count of the day. `None` if there is none.

@@ -25,8 +25,6 @@ pub const TEXTS_BYTES_MAX: usize = 4 << 20;
 pub const KINDS: [&str; 4] = ["schemas", "device_types", "windows", "rules"];
 /// Maximum number of problems, and of shadow rules, in one outcome. Further ones are omitted.
 pub const PROBLEMS_MAX: usize = 64;
-/// A shadow rule has the name of the rule beside it, followed by this.
-pub const SHADOW: &str = "--shadow";
 
 /// All definitions that the cloud gives to a site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -45,6 +45,13 @@ fn kind<T: std::fmt::Debug>(result: io::Result<T>) -> io::ErrorKind {
     result.unwrap_err().kind()
 }
 
+impl Disk {
+    /// Whether a power loss now would find unsynced writes.
+    pub fn is_mid_commit(&self) -> bool {
+        self.lock().unsynced() > 0
+    }
+}
+
 #[test]
 fn what_was_synced_is_there_after_a_power_loss() {
     let disk = disk(1);

@@ -116,3 +116,20 @@ fn stream<F, G>(
 fn pattern(bytes: usize) -> Vec<u8> {
     (0..bytes as u64).map(|n| (n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8).collect()
 }
+impl Network {
+    pub fn heal_both(&self, a: HostId, b: HostId) {
+        self.heal(a, b);
+        self.heal(b, a);
+    }
+
+    /// Cuts a host off from every other one, both ways.
+    pub fn cut_all_but_self(&self, host: HostId) {
+        let hosts = self.shared.state.lock().machines.len() as u32;
+        (0..hosts).map(HostId).filter(|other| *other != host).for_each(|other| self.cut_both(host, other));
+    }
+
+    /// Longer datagrams are lost, as on a path with a small MTU that drops fragments.
+    pub fn set_datagram_bytes_max(&self, bytes: usize) {
+        self.shared.state.lock().datagram_bytes_max = bytes;
+    }
+}

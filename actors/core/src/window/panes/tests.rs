@@ -16,6 +16,14 @@ fn by(by: GroupBy, spec: WindowSpec) -> WindowSpec {
     WindowSpec { by, ..spec }
 }
 
+impl Panes {
+    /// Number of ignored values: a group had more than [`WINDOW_PARTS_MAX`](crate::limits::WINDOW_PARTS_MAX) open
+    /// slices, the oldest were closed, and these values arrived later.
+    pub fn left_out(&self) -> u64 {
+        self.left_out
+    }
+}
+
 #[test]
 fn late_event_fires_the_pane_again() {
     let mut rig = Rig::new(late_by(20, tumbling(10)), 1);

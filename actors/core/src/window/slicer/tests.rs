@@ -51,6 +51,13 @@ fn names(pane: &Pane) -> Vec<(&str, u64)> {
     pane.metrics.iter().map(|metric| (metric.name.as_str(), metric.count)).collect()
 }
 
+impl Slicer {
+    /// Number of values ignored because of [`WINDOW_METRICS_MAX`](crate::limits::WINDOW_METRICS_MAX).
+    pub fn left_out(&self) -> u64 {
+        self.left_out
+    }
+}
+
 #[test]
 fn numbers_of_all_types_are_aggregated_and_text_is_not() {
     let mut builder = BatchBuilder::default();

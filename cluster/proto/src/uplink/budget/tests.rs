@@ -24,6 +24,19 @@ fn go(budget: &mut Budget, now: Mono, wall: Timestamp, lane: Lane, want: u64) ->
     allowed.bytes
 }
 
+impl Lane {
+    pub fn name(self) -> &'static str {
+        ["alert", "state", "pane", "live", "backlog"][self as usize]
+    }
+}
+
+impl Budget {
+    /// When the bytes of the day were used up. `None` if some are left.
+    pub fn exhausted(&self) -> Option<Timestamp> {
+        self.day.and_then(|day| day.exhausted)
+    }
+}
+
 proptest! {
     #[test]
     fn no_more_leaves_than_the_rate_over_any_interval(
