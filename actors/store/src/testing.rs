@@ -104,7 +104,7 @@ impl Disk {
     }
 
     pub fn bytes(&self) -> Vec<u8> {
-        self.state.lock().now.clone()
+        self.lock().now.clone()
     }
 
     pub fn opener(&self) -> OpenDevice {
@@ -125,52 +125,56 @@ impl Disk {
 
     /// Limits the bytes of pages in use; `None` means unlimited.
     pub fn limit(&self, bytes: Option<usize>) {
-        self.state.lock().pages_max = bytes.map(|bytes| bytes / PAGE);
+        self.lock().pages_max = bytes.map(|bytes| bytes / PAGE);
     }
 
     /// From now on each change of a page needs a free page, as on a copy-on-write file system.
     pub fn copy_on_write(&self) {
-        self.state.lock().copies_on_write = true;
+        self.lock().copies_on_write = true;
     }
 
     /// Sets whether extending a file leaves a hole, as in earlier releases.
     pub fn leave_holes(&self, yes: bool) {
-        self.state.lock().leaves_holes = yes;
+        self.lock().leaves_holes = yes;
     }
 
     pub fn allocated_bytes(&self) -> usize {
-        self.state.lock().allocated.len() * PAGE
+        self.lock().allocated.len() * PAGE
     }
 
     pub fn crash_in(&self, operations: u64) {
-        self.power.lock().crash_in = Some(operations);
+        self.power().crash_in = Some(operations);
     }
 
     pub fn is_dead(&self) -> bool {
-        self.power.lock().is_off
+        self.power().is_off
     }
 
     pub fn fail_syncs(&self, count: u32) {
-        self.state.lock().syncs_that_fail = count;
+        self.lock().syncs_that_fail = count;
     }
 
     pub fn fail_opens(&self, count: u32) {
-        self.state.lock().opens_that_fail = count;
+        self.lock().opens_that_fail = count;
     }
 
     /// Number of bytes written so far.
     pub fn written(&self) -> u64 {
-        self.state.lock().written
+        self.lock().written
     }
 
     pub fn take_reads(&self) -> u64 {
-        std::mem::take(&mut self.state.lock().reads)
+        std::mem::take(&mut self.lock().reads)
+    }
+
+    fn power(&self) -> MutexGuard<'_, Power> {
+        self.power.lock()
     }
 
     /// Restores the power. Each write since the last sync exists completely, partially, or not at all.
     pub fn restart(&self, dice: &mut Dice) {
-        *self.power.lock() = Power::default();
-        let mut state = self.state.lock();
+        *self.power() = Power::default();
+        let mut state = self.lock();
         let mut image = std::mem::take(&mut state.durable);
         for op in std::mem::take(&mut state.pending) {
             match dice.below(3) {
@@ -183,6 +187,10 @@ impl Disk {
         let allocated = (0..image.len().div_ceil(PAGE)).collect();
         let now = image.clone();
         *state = State { now, durable: image, allocated, pages_max, epoch, copies_on_write, ..State::default() };
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
     }
 }
 
@@ -226,7 +234,7 @@ impl Handle {
 
     fn operation(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.state()?;
-        let mut power = self.disk.power.lock();
+        let mut power = self.disk.power();
         match &mut power.crash_in {
             Some(0) => {
                 power.is_off = true;
