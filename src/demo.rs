@@ -125,7 +125,7 @@ impl Demo {
         let ready = env.now();
         let nodes =
             mesh.nodes.iter().map(|node| NodeStatus::new(node.pid(), node.mqtt(), node.http(), ready)).collect();
-        let status = Shared::new(Status::new(ready, mesh.path().to_owned(), nodes));
+        let status = Shared::new(Mutex::new(Status::new(ready, mesh.path().to_owned(), nodes)));
         {
             let mut status = status.lock();
             status.cloud.pid = mesh.cloud.pid();
@@ -268,14 +268,7 @@ impl Demo {
 }
 
 /// The status, shared by the tasks of the demo.
-#[derive(Clone, Debug)]
-struct Shared(Arc<Mutex<Status>>);
-
-impl Shared {
-    fn new(status: Status) -> Shared {
-        Shared(Arc::new(Mutex::new(status)))
-    }
-}
+type Shared = Arc<Mutex<Status>>;
 
 /// Spawns a task and returns a future of its result.
 fn spawn<T: Send + 'static>(env: &Env, task: impl Future<Output = T> + Send + 'static) -> oneshot::Receiver<T> {

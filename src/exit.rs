@@ -1,8 +1,12 @@
 //! How the program ends: exit codes (after `sysexits.h`) that scripts may rely on, and how an error is shown.
 
-use std::{fmt, io, process::ExitCode};
+use std::{io, process::ExitCode};
 
-use crate::priority::{Priority, complain};
+use crate::{
+    commands::styled,
+    config::Problems,
+    priority::{Priority, complain},
+};
 
 pub const OK: ExitCode = ExitCode::SUCCESS;
 pub const FAILED: ExitCode = ExitCode::FAILURE;
@@ -37,21 +41,9 @@ pub const CODES_HELP: &str = "Exit codes:
   77  the login was refused or lacks a permission
   78  the configuration has errors";
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Failure::BadInput => "the input is invalid",
-            Failure::NoInput => "the file cannot be read",
-            Failure::Unavailable => "the node cannot be reached",
-            Failure::InUse => "the data directory is in use",
-            Failure::Refused => "the login was refused",
-            Failure::BadConfig => "the configuration has errors",
-        })
-    }
-}
-
 /// An error for the user: cause, hint, page in `docs/errors/` and exit code. Its source is the underlying error.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct UserError {
     message: String,
     hints: Vec<String>,
@@ -87,23 +79,15 @@ impl UserError {
     }
 }
 
-impl fmt::Display for UserError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for UserError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        self.source.as_ref().map(|source| source.as_ref())
-    }
-}
-
 /// Shows an error on stderr and returns the exit code.
 pub fn report(error: &anyhow::Error) -> ExitCode {
     if is_broken_pipe(error) {
         // The reader has closed our output, as `head` does.
         return OK;
+    }
+    if let Some(problems) = error.downcast_ref::<Problems>() {
+        complain(Priority::Error, &format!("{}\n", problems.render(styled())));
+        return ExitCode::from(Failure::BadConfig as u8);
     }
     complain(Priority::Error, &render(error));
     let failure = error.chain().find_map(|cause| cause.downcast_ref::<UserError>().and_then(|told| told.failure));
@@ -111,7 +95,7 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
 }
 
 fn render(error: &anyhow::Error) -> String {
-    use fmt::Write;
+    use std::fmt::Write;
     let told = || error.chain().filter_map(|cause| cause.downcast_ref::<UserError>());
     let mut text = String::from("error");
     if let Some(code) = told().find_map(|told| told.code) {
@@ -161,7 +145,7 @@ mod tests {
             Failure::Refused,
             Failure::BadConfig,
         ] {
-            assert!(CODES_HELP.contains(&format!("\n  {}  ", failure as u8)), "{failure}");
+            assert!(CODES_HELP.contains(&format!("\n  {}  ", failure as u8)), "{failure:?}");
         }
     }
 }

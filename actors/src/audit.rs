@@ -38,7 +38,7 @@ use millpond_core::{
 use millpond_env::{Env, Mono, catalog::Register};
 use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -162,17 +162,17 @@ impl Trail {
 
     /// Increases whenever the node has stored more records.
     pub fn version(&self) -> u64 {
-        self.state().version
+        self.0.state.lock().version
     }
 
     /// The streams that have records on disk.
     pub fn heads(&self) -> Vec<(StreamId, Head)> {
-        self.state().streams.iter().filter(|(_, head)| head.oldest.is_some()).map(cloned).collect()
+        self.0.state.lock().streams.iter().filter(|(_, head)| head.oldest.is_some()).map(cloned).collect()
     }
 
     /// Whether this node writes the stream, so that no other node has more of it.
     pub fn writes(&self, stream: &StreamId) -> bool {
-        self.state().pending.writes(stream)
+        self.0.state.lock().pending.writes(stream)
     }
 
     /// The records after a position: about `bytes` of them, and at least one if there is one.
@@ -187,7 +187,7 @@ impl Trail {
     /// What is wrong, for the node's health.
     pub fn problem(&self) -> Option<String> {
         const LOSS_IS_SHOWN: Span = Span::from_secs(3600);
-        let (state, now) = (self.state(), self.0.env.now());
+        let (state, now) = (self.0.state.lock(), self.0.env.now());
         if state.lost_at.is_some_and(|at| now.since(at) < LOSS_IS_SHOWN) {
             return Some(format!("the audit trail has lost {} records", self.0.metrics.lost.get()));
         }
@@ -197,22 +197,22 @@ impl Trail {
 
     /// Stores what is pending, also the counts of repetitions.
     pub async fn close(&self) {
-        self.state().pending.end_period(self.0.env.wall());
+        self.0.state.lock().pending.end_period(self.0.env.wall());
         self.stored().await;
         self.0.stop.cancel();
     }
 
     /// Waits until the records so far are on disk. False when that takes too long.
     async fn stored(&self) -> bool {
-        let wanted = self.state().pending.added();
-        if self.state().pending.stored() >= wanted {
+        let wanted = self.0.state.lock().pending.added();
+        if self.0.state.lock().pending.stored() >= wanted {
             return true;
         }
         self.0.has_work.notify_one();
         let stored = async {
             loop {
                 let written = self.0.written.notified();
-                if self.state().pending.stored() >= wanted {
+                if self.0.state.lock().pending.stored() >= wanted {
                     return;
                 }
                 written.await;
@@ -220,17 +220,13 @@ impl Trail {
         };
         self.0.env.timeout(STORE_TIMEOUT, stored).await.is_ok()
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock()
-    }
 }
 
 #[async_trait]
 impl AuditApi for Trail {
     fn begin(&self, record: AuditRecord) -> Begun {
         let record = AuditRecord { time: self.0.env.wall().as_millis(), ..record.masked() };
-        let mut state = self.state();
+        let mut state = self.0.state.lock();
         let number = state.pending.begin();
         // The journal commits in order, so this row is on disk before the change. A stuck disk gets no more of them.
         if state.waiting_since.is_none_or(|since| self.0.env.now().since(since) < STORE_TIMEOUT) {
@@ -247,7 +243,7 @@ impl AuditApi for Trail {
         let (record, now) = (record.masked(), self.0.env.now());
         let is_change = record.outcome == AuditOutcome::Done;
         self.0.metrics.records.with_label_values(&[Share::of(&record).name()]).inc();
-        let mut state = self.state();
+        let mut state = self.0.state.lock();
         let work = (state.pending.added(), state.pending.period_ends());
         let lost = state.pending.add(now, self.0.env.wall(), record, begun.map(|Begun(number)| number));
         if work.0 != state.pending.added() {

@@ -290,7 +290,7 @@ fn note_schemas(env: &Env, store: &mut Store, settings: &mut Settings) -> Result
         }
     }
     if !settings.schemas.is_empty() {
-        schemas::show(&env, &store.reader()).map_err(unreadable)?;
+        schemas::show(env, &store.reader()).map_err(unreadable)?;
     }
     Ok(problems)
 }

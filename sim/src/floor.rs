@@ -23,7 +23,7 @@ use std::{
 
 use millpond_env::Env;
 use millpond_node::config::Config;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub use self::operator::{read_rule, rule};
@@ -198,7 +198,7 @@ impl Floor {
             ));
         }
         let controls = Arc::new(Controls { lines: queues, ..Controls::default() });
-        self.lock().fleets.insert(spec.name.clone(), controls.clone());
+        self.shared.lock().fleets.insert(spec.name.clone(), controls.clone());
         env.spawn(supply::supply(env.clone(), self.clone(), spec.clone(), addresses[0].config.clone(), seed, controls));
     }
 
@@ -209,32 +209,32 @@ impl Floor {
 
     /// Stops measurements and the operators' changes. Readings already taken are still sent.
     pub fn stop_measuring(&self) {
-        self.lock().quiet = true;
-        for controls in self.lock().fleets.values() {
+        self.shared.lock().quiet = true;
+        for controls in self.shared.lock().fleets.values() {
             controls.set(|state| *state = FleetState { silenced: 0.0, stopped: true });
         }
     }
 
     /// Stops the health checks.
     pub fn stop_asking(&self) {
-        self.lock().closed = true;
+        self.shared.lock().closed = true;
     }
 
     /// From now on this fraction of a fleet's devices buffers its readings and sends nothing.
     pub fn silence(&self, fleet: &str, share: f64) {
-        if let Some(controls) = self.lock().fleets.get(fleet) {
+        if let Some(controls) = self.shared.lock().fleets.get(fleet) {
             controls.set(|state| state.silenced = share);
         }
     }
 
     pub fn storm(&self, fleet: &str) {
-        if let Some(controls) = self.lock().fleets.get(fleet) {
+        if let Some(controls) = self.shared.lock().fleets.get(fleet) {
             controls.lines.iter().for_each(|line| line.storm.notify_one());
         }
     }
 
     pub fn fail_receiver(&self, receiver: &str, fails: bool) {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         if fails {
             shared.failing_receivers.insert(receiver.to_owned());
         } else {
@@ -244,27 +244,23 @@ impl Floor {
 
     /// Gives access to the observations so far.
     pub fn with_witness<T>(&self, f: impl FnOnce(&mut Witness) -> T) -> T {
-        f(&mut self.lock().witness)
+        f(&mut self.shared.lock().witness)
     }
 
     pub fn take_witness(&self) -> Witness {
-        std::mem::take(&mut self.lock().witness)
+        std::mem::take(&mut self.shared.lock().witness)
     }
 
     fn is_quiet(&self) -> bool {
-        self.lock().quiet
+        self.shared.lock().quiet
     }
 
     fn is_closed(&self) -> bool {
-        self.lock().closed
+        self.shared.lock().closed
     }
 
     fn is_failing(&self, receiver: &str) -> bool {
-        self.lock().failing_receivers.contains(receiver)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock()
+        self.shared.lock().failing_receivers.contains(receiver)
     }
 }
 
@@ -282,12 +278,6 @@ impl Controls {
 impl Item {
     fn is_reading(&self) -> bool {
         matches!(self, Item::Reading { .. })
-    }
-}
-
-impl Queue {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Item>> {
-        self.waiting.lock()
     }
 }
 

@@ -373,7 +373,7 @@ impl Rehearsal {
         let net = self.world.network().stats();
         let panics: Vec<Panic> = self.panics.seen();
         let (hash, noted, divergence) = {
-            let tracer = self.world.core().tracer();
+            let tracer = self.world.core().tracer.lock();
             (tracer.hash(), tracer.noted(), tracer.divergence().cloned())
         };
         let samples = std::mem::take(&mut self.samples).into_iter();
@@ -386,7 +386,7 @@ impl Rehearsal {
             NodeEvidence {
                 journal_id,
                 journal: opened.map(|(store, _)| store),
-                copies: open_copies(&self.world, node.host),
+                copies: open_replicas(&self.world, node.host, mesh::FOLDER),
                 others: open_others(&self.world, node.host),
                 given: node.listener.take(),
                 lake: node.store.as_ref().map(open_lake),
@@ -444,41 +444,6 @@ fn open_journal(world: &World, host: HostId) -> Result<(Store, JournalId), Strin
     }
 }
 
-/// The replicas of other nodes' journals, likewise.
-fn open_copies(world: &World, host: HostId) -> Vec<ReplicaEvidence> {
-    let Some(disk) = world.disk(host).cloned() else { return Vec::new() };
-    let mut names = disk.power_on().list(mesh::FOLDER).unwrap_or_default();
-    names.sort_unstable();
-    let open = |name: String| {
-        let whose = mesh::journal_of(&name)?;
-        let (disk, path) = (disk.clone(), format!("{}/{name}", mesh::FOLDER));
-        let open = move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into());
-        let opened = ReplicaStore::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
-        let replica = opened.map(|(replica, _)| replica).map_err(|error| with_cause(&error));
-        Some(ReplicaEvidence { journal_id: (whose.origin, whose.incarnation), replica })
-    };
-    names.into_iter().filter_map(open).collect()
-}
-
-/// The replicas of other sites' records, likewise.
-fn open_others(world: &World, host: HostId) -> Vec<OtherSiteReplica> {
-    let Some(disk) = world.disk(host).cloned() else { return Vec::new() };
-    let folder = millpond_cluster::OTHER_SITES_FOLDER;
-    let list = |path: &str| disk.power_on().list(path).unwrap_or_default();
-    let mut all = Vec::new();
-    for site in list(folder) {
-        for name in list(&format!("{folder}/{site}")) {
-            let Some(whose) = mesh::journal_of(&name) else { continue };
-            let (disk, path) = (disk.clone(), format!("{folder}/{site}/{name}"));
-            let open = move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into());
-            let opened = ReplicaStore::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
-            let replica = opened.map(|(replica, _)| replica).map_err(|error| with_cause(&error));
-            all.push(OtherSiteReplica { site: site.clone(), journal_id: (whose.origin, whose.incarnation), replica });
-        }
-    }
-    all
-}
-
 /// The archive as it is in its store after the end.
 fn open_lake(store: &Bucket) -> LakeEvidence {
     let lake = bucket::at_once(Lake::open(store.at_rest(), LakeOptions::default()));
@@ -521,4 +486,30 @@ fn with_simulated_connectors(mut config: Config, receivers: &[String]) -> Config
     config.sinks.retain(|sink| is_simulated(&sink.target));
     (config.cloud.sinks, config.cloud.iceberg) = Default::default();
     config
+}
+
+/// The replicas in a folder of a host's disk.
+fn open_replicas(world: &World, host: HostId, folder: &str) -> Vec<ReplicaEvidence> {
+    let Some(disk) = world.disk(host) else { return Vec::new() };
+    let mut names = disk.power_on().list(folder).unwrap_or_default();
+    names.sort_unstable();
+    let open = |name: String| {
+        let whose = mesh::journal_of(&name)?;
+        let (disk, path) = (disk.clone(), format!("{folder}/{name}"));
+        let open = move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into());
+        let opened = ReplicaStore::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
+        let replica = opened.map(|(replica, _)| replica).map_err(|error| with_cause(&error));
+        Some(ReplicaEvidence { journal_id: (whose.origin, whose.incarnation), replica })
+    };
+    names.into_iter().filter_map(open).collect()
+}
+
+fn open_others(world: &World, host: HostId) -> Vec<OtherSiteReplica> {
+    let (folder, mut all) = (millpond_cluster::OTHER_SITES_FOLDER, Vec::new());
+    for site in world.disk(host).and_then(|disk| disk.power_on().list(folder).ok()).unwrap_or_default() {
+        for ReplicaEvidence { journal_id, replica } in open_replicas(world, host, &format!("{folder}/{site}")) {
+            all.push(OtherSiteReplica { site: site.clone(), journal_id, replica });
+        }
+    }
+    all
 }

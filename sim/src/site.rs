@@ -129,14 +129,14 @@ impl Node {
     }
 
     pub fn phase(&self) -> Phase {
-        self.life.lock().phase.clone()
+        self.life.state.lock().phase.clone()
     }
 
     /// Powers on the host and starts the process.
     pub fn start(&mut self, world: &mut World) {
         let env = world.boot(self.host);
         self.life = ProcessState::default();
-        self.life.lock().phase = Phase::Starting;
+        self.life.state.lock().phase = Phase::Starting;
         let (life, config) = (self.life.clone(), self.config.clone());
         let machine = (self.cores, self.options);
         let boot = (world.boots(self.host), self.lost_disks);
@@ -152,9 +152,9 @@ impl Node {
 
     /// Requests a clean shutdown.
     pub fn stop(&self, world: &World) {
-        let stop = self.life.lock().stop.take();
+        let stop = self.life.state.lock().stop.take();
         if let Some(stop) = stop {
-            self.life.lock().phase = Phase::Stopping;
+            self.life.state.lock().phase = Phase::Stopping;
             world.enter(self.host, || {
                 let _ = stop.send(());
             });
@@ -180,7 +180,7 @@ impl Node {
     /// The current content of `/metrics`, by name with labels, without a request to the node.
     pub fn metrics(&self) -> BTreeMap<String, f64> {
         let (registry, in_flight) = {
-            let state = self.life.lock();
+            let state = self.life.state.lock();
             (state.registry.clone(), state.in_flight.clone())
         };
         let mut metrics = registry.map(|registry| flatten(&registry)).unwrap_or_default();
@@ -230,7 +230,7 @@ async fn live(
     let plane = program.plane.clone();
     let (stop, mut stopped) = oneshot::channel();
     {
-        let mut state = life.lock();
+        let mut state = life.state.lock();
         state.phase = Phase::Up;
         state.registry = Some(plane.registry.clone());
         state.in_flight = Some(Arc::new(move || plane.in_flight_bytes()));

@@ -139,20 +139,20 @@ fn a_run_takes_neither_time_nor_randomness_from_the_real_world() {
 #[test]
 fn the_first_event_that_differs_is_named() {
     let mut first = Rehearsal::new(plan(SMALL), Options { seed: 3, ..Options::default() });
-    first.world().core().tracer().record();
+    first.world().core().tracer.lock().record();
     while first.step() {}
-    let record = Arc::new(first.world().core().tracer().take_record());
+    let record = Arc::new(first.world().core().tracer.lock().take_record());
     assert!(record.len() > 1000);
 
     let again = |disturb: bool| {
         let mut again = Rehearsal::new(plan(SMALL), Options { seed: 3, ..Options::default() });
-        again.world().core().tracer().compare(record.clone());
+        again.world().core().tracer.lock().compare(record.clone());
         while again.step() {
             if disturb && again.progress().0 == Instant(30_000_000_000) {
                 again.world().core().note(HostId(1), "disturbance", b"");
             }
         }
-        again.world().core().tracer().divergence().cloned()
+        again.world().core().tracer.lock().divergence().cloned()
     };
     assert!(again(false).is_none(), "{:#?}", again(false));
     let parts = again(true).expect("the disturbance is found");

@@ -79,24 +79,21 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     ]);
     let answer = args.remote.get(&format!("/v1/alerts{query}")).await?;
     let items = table::items(&answer);
-    if args.remote.json {
-        table::print_json(items)?;
-    } else {
-        let columns = [
-            Column("ID", "id"),
-            Column("STATE", "state"),
-            Column("SEVERITY", "severity"),
-            Column("RULE", "rule"),
-            Column("KEY", "key"),
-            Column("SINCE", "since@"),
-            Column("FIRED", "fired@"),
-            Column("RESOLVED", "resolved@"),
-            Column("VALUE", "value"),
-            Column("ACKNOWLEDGED", "acknowledged_by"),
-            Column("MESSAGE", "message"),
-        ];
-        table::print(&columns, items)?;
-    }
+
+    let columns = [
+        Column("ID", "id"),
+        Column("STATE", "state"),
+        Column("SEVERITY", "severity"),
+        Column("RULE", "rule"),
+        Column("KEY", "key"),
+        Column("SINCE", "since@"),
+        Column("FIRED", "fired@"),
+        Column("RESOLVED", "resolved@"),
+        Column("VALUE", "value"),
+        Column("ACKNOWLEDGED", "acknowledged_by"),
+        Column("MESSAGE", "message"),
+    ];
+    table::answer(args.remote.json, &columns, items)?;
     Ok(exit::OK)
 }
 

@@ -9,9 +9,9 @@ use millpond_core::time::Span;
 use serde_json::{Value, json};
 
 use crate::{
-    commands::{out, remote::Remote, styled},
+    commands::{out, remote::Remote},
     config,
-    exit::{self, Failure, UserError},
+    exit::{self, UserError},
     world::World,
 };
 
@@ -74,13 +74,7 @@ fn rate(text: &str) -> Result<f64, String> {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let files = if args.file.is_dir() { files::definitions(&args.file)? } else { vec![args.file.clone()] };
-    let definitions = match config::load_definitions(&World::client(), &files) {
-        Ok(definitions) => definitions,
-        Err(problems) => {
-            eprintln!("{}", problems.render(styled()));
-            return Ok(ExitCode::from(Failure::BadConfig as u8));
-        }
-    };
+    let definitions = config::load_definitions(&World::client(), &files)?;
     let texts = definitions.iter().map(|one| json!({ "kind": one.kind, "name": one.name, "text": one.text }));
     let mut wanted = json!({
         "tenant": args.tenant,

@@ -8,9 +8,9 @@ use millpond_gateway::{
 };
 
 use crate::{
-    commands::{out, styled},
+    commands::out,
     config,
-    exit::{self, Failure, UserError},
+    exit::{self, UserError},
     world::World,
 };
 
@@ -47,13 +47,7 @@ enum AuthCommand {
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let AuthCommand::Check { user, what, config, role } = args.what;
     let env = World::client();
-    let mut settings = match config::load(&env, config.as_deref(), &[]) {
-        Ok(loaded) => loaded.config.auth,
-        Err(problems) => {
-            eprintln!("{}", problems.render(styled()));
-            return Ok(ExitCode::from(Failure::BadConfig as u8));
-        }
-    };
+    let mut settings = config::load(&env, config.as_deref(), &[])?.config.auth;
     if let Some(role) = role {
         settings.users.retain(|known| known.name != user);
         let entry = UserSettings {

@@ -11,7 +11,7 @@ use millpond_payload::tables;
 
 use crate::{
     bench::{self, Format, Plan, Target, node::Launch},
-    commands::{out, styled},
+    commands::out,
     config, exit,
     world::{World, os},
 };
@@ -281,16 +281,11 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             out(if args.json { format!("{}\n", serde_json::to_string(&report)?) } else { report.to_string() })?;
             Ok(exit::OK)
         }
-        What::Sink(Sink { name, config, events }) => match config::load(&env, Some(&config), &[]) {
-            Ok(loaded) => {
-                out(format!("{:.0} events/s\n", bench::sink::run(&loaded.config, &name, events).await?))?;
-                Ok(exit::OK)
-            }
-            Err(problems) => {
-                eprintln!("{}", problems.render(styled()));
-                Ok(ExitCode::from(exit::Failure::BadConfig as u8))
-            }
-        },
+        What::Sink(Sink { name, config, events }) => {
+            let loaded = config::load(&env, Some(&config), &[])?;
+            out(format!("{:.0} events/s\n", bench::sink::run(&loaded.config, &name, events).await?))?;
+            Ok(exit::OK)
+        }
         What::Idle(args) => {
             let report = bench::idle(&env, args.node.launch()?, args.settle).await?;
             out(if args.json { format!("{}\n", serde_json::to_string(&report)?) } else { report.to_string() })?;

@@ -9,9 +9,7 @@ use super::{
     node::{identity_told, newcomer_of},
 };
 use crate::{
-    commands::styled,
     config,
-    exit::Failure,
     priority::{Priority, complain},
     world::World,
 };
@@ -45,13 +43,7 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    let loaded = match config::load(&World::client(), args.config.as_deref(), &args.set) {
-        Ok(loaded) => loaded,
-        Err(problems) => {
-            complain(Priority::Error, &format!("{}\n", problems.render(styled())));
-            return Ok(ExitCode::from(Failure::BadConfig as u8));
-        }
-    };
+    let loaded = config::load(&World::client(), args.config.as_deref(), &args.set)?;
     let data = &loaded.config.node.data;
     let env = World::new(data)?;
     if NodeIdentity::load(env.disk.as_ref()).map_err(identity_told)?.is_none() {

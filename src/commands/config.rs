@@ -2,12 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use crate::{
-    commands::{out, styled},
-    config,
-    exit::{self, Failure},
-    world::World,
-};
+use crate::{commands::out, config, exit, world::World};
 
 /// Show all configuration keys, their JSON schema, or a configuration with its defaults
 #[derive(Debug, clap::Args)]
@@ -43,13 +38,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
         What::Reference => out(config::reference_page())?,
         What::Schema => out(serde_json::to_string_pretty(&config::json_schema())? + "\n")?,
-        What::Show(show) => match config::load(&World::client(), show.config.as_deref(), &show.set) {
-            Ok(loaded) => out(toml::to_string(&loaded.config)?)?,
-            Err(problems) => {
-                eprintln!("{}", problems.render(styled()));
-                return Ok(ExitCode::from(Failure::BadConfig as u8));
-            }
-        },
+        What::Show(show) => {
+            out(toml::to_string(&config::load(&World::client(), show.config.as_deref(), &show.set)?.config)?)?
+        }
     }
     Ok(exit::OK)
 }

@@ -50,25 +50,22 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     ]);
     let answer = args.remote.get(&format!("/v1/devices{query}")).await?;
     let items = table::items(&answer);
-    if args.remote.json {
-        table::print_json(items)?;
-    } else {
-        let columns = [
-            Column("DEVICE", "device_id"),
-            Column("TYPE", "type"),
-            Column("TENANT", "tenant"),
-            Column("SITES", "sites"),
-            Column("HOME", "home"),
-            Column("REGISTERED", "registered"),
-            Column("QUARANTINED", "quarantined"),
-            Column("LAST SEEN", "last_seen@"),
-            Column("LAST EVENT", "last_time@"),
-            Column("EVENTS", "accepted"),
-            Column("DUPLICATES", "duplicates"),
-            Column("REJECTED", "rejected"),
-            Column("SKEW MS", "clock_skew_ms"),
-        ];
-        table::print(&columns, items)?;
-    }
+
+    let columns = [
+        Column("DEVICE", "device_id"),
+        Column("TYPE", "type"),
+        Column("TENANT", "tenant"),
+        Column("SITES", "sites"),
+        Column("HOME", "home"),
+        Column("REGISTERED", "registered"),
+        Column("QUARANTINED", "quarantined"),
+        Column("LAST SEEN", "last_seen@"),
+        Column("LAST EVENT", "last_time@"),
+        Column("EVENTS", "accepted"),
+        Column("DUPLICATES", "duplicates"),
+        Column("REJECTED", "rejected"),
+        Column("SKEW MS", "clock_skew_ms"),
+    ];
+    table::answer(args.remote.json, &columns, items)?;
     Ok(exit::OK)
 }

@@ -13,7 +13,7 @@ use millpond_query::ApiError;
 use crate::{
     commands::{out, styled},
     config::{self, Config, Loaded},
-    exit::{self, Failure, UserError},
+    exit::{self, UserError},
     priority::{Priority, complain},
     roles::{
         edge, log, service,
@@ -44,13 +44,7 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    let loaded = match config::load(&World::client(), args.config.as_deref(), &args.set) {
-        Ok(loaded) => loaded,
-        Err(problems) => {
-            complain(Priority::Error, &format!("{}\n", problems.render(styled())));
-            return Ok(ExitCode::from(Failure::BadConfig as u8));
-        }
-    };
+    let loaded = config::load(&World::client(), args.config.as_deref(), &args.set)?;
     let source = Source { file: args.config, sets: args.set };
     serve(loaded, source, Role::Edge).await
 }

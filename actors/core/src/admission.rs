@@ -245,6 +245,10 @@ impl Gate {
         dedup::observe(self, received, batch, devices);
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     /// Number of known devices. Their indices are `0..len`.
     pub fn len(&self) -> u32 {
         self.names.len()

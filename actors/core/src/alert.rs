@@ -158,8 +158,6 @@ pub struct AlertCounters {
     pub refused: u64,
     /// Resolved alerts that were forgotten early because of the limit.
     pub forgotten_early: u64,
-    /// Pairs of rule and key whose last notification was forgotten before the end of its quiet period.
-    pub quiet_forgotten: u64,
     /// Signals without new information.
     pub repeated: u64,
     /// Alerts that started to fire within the quiet period of a notification.

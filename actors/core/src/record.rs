@@ -37,7 +37,7 @@ impl RecordKind {
     pub const ALL: &[RecordKind] = <RecordKind as strum::VariantArray>::VARIANTS;
 
     pub fn from_u8(code: u8) -> Option<RecordKind> {
-        Self::ALL.into_iter().find(|kind| *kind as u8 == code)
+        Self::ALL.iter().copied().find(|kind| *kind as u8 == code)
     }
 
     pub fn class(self) -> Class {

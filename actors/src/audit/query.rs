@@ -34,7 +34,7 @@ struct Searched {
 impl Trail {
     /// Stores the counts of repetitions so far, and waits for the disk. False when that takes too long.
     pub async fn catch_up(&self) -> bool {
-        self.state().pending.count(self.0.env.wall());
+        self.0.state.lock().pending.count(self.0.env.wall());
         self.stored().await
     }
 
@@ -80,7 +80,7 @@ impl Trail {
                 tenant,
             })
         };
-        let mut searched: Vec<Searched> = self.state().streams.iter().filter_map(of).collect();
+        let mut searched: Vec<Searched> = self.0.state.lock().streams.iter().filter_map(of).collect();
         searched.sort_by_key(|of| Reverse(of.head.last));
         searched
     }

@@ -158,7 +158,7 @@ async fn a_full_share_deletes_only_its_own_oldest_records() {
     let floods = [run("mill", Share::Logins, 0, 10..1000), run("forge", Share::Changes, 0, 10..1000)];
     trail.accept([run("mill", Share::Changes, 0, [1])].into_iter().chain(floods.clone()).collect()).await.unwrap();
     while trail.delete_excess().await.unwrap() {}
-    assert!(trail.state().streams.bytes() < 57 << 10);
+    assert!(trail.0.state.lock().streams.bytes() < 57 << 10);
     // Deleted records are not accepted again.
     trail.accept(floods.into()).await.unwrap();
     let left = objects(&trail, AuditQuery::default()).await;

@@ -76,14 +76,14 @@ impl Trail {
     pub(super) async fn write(&self) {
         let (env, mut was_failing) = (&self.0.env, false);
         loop {
-            self.state().pending.tick(env.now(), env.wall());
+            self.0.state.lock().pending.tick(env.now(), env.wall());
             // Deletions come second, but also after a failure: they make space.
             let (stored, deleted) = (self.store_pending().await, self.delete_excess().await);
             let pause = match stored.and(deleted) {
                 Ok(true) => continue,
                 Ok(false) => {
                     was_failing = false;
-                    let state = self.state();
+                    let state = self.0.state.lock();
                     let period = state.pending.period_ends().map(|end| end.since(env.now()));
                     period.into_iter().chain(state.streams.iter().next().map(|_| EXPIRE_EVERY)).min()
                 }
@@ -104,12 +104,12 @@ impl Trail {
 
     async fn store_pending(&self) -> Result<(), ApiError> {
         let _writing = self.0.writing.lock().await;
-        let (waiting, mut edit) = (self.state().pending.waiting(), Edit::default());
+        let (waiting, mut edit) = (self.0.state.lock().pending.waiting(), Edit::default());
         let count = waiting.len();
         if count == 0 {
             return Ok(());
         }
-        self.state().waiting_since.get_or_insert(self.0.env.now());
+        self.0.state.lock().waiting_since.get_or_insert(self.0.env.now());
         for write in waiting {
             match write {
                 Write::Add(stream, position, json) => self.append(&mut edit, &stream, &self.0.node, position, json),
@@ -117,7 +117,7 @@ impl Trail {
             }
         }
         self.commit(edit).await?;
-        let mut state = self.state();
+        let mut state = self.0.state.lock();
         state.pending.committed(count);
         state.waiting_since = (state.pending.stored() < state.pending.added()).then(|| self.0.env.now());
         self.0.written.notify_waiters();
@@ -127,12 +127,12 @@ impl Trail {
     /// Whether there was something to delete.
     pub(super) async fn delete_excess(&self) -> Result<bool, ApiError> {
         let _writing = self.0.writing.lock().await;
-        if self.state().streams.iter().next().is_none() {
+        if self.0.state.lock().streams.iter().next().is_none() {
             return Ok(false);
         }
         let ages = &self.0.ages;
         let expired = Timestamp::from_millis(ages.stamp_ms()).saturating_sub(self.0.retention.max_age);
-        let excess = self.state().streams.excess(&self.0.retention, expired.saturating_sub(ages.unproven()));
+        let excess = self.0.state.lock().streams.excess(&self.0.retention, expired.saturating_sub(ages.unproven()));
         let Some((stream, excess)) = excess else { return Ok(false) };
         let (reader, of, what) = (self.0.reader.clone(), stream.clone(), excess.clone());
         let (deleted, oldest) = read(&self.0.env, move || {
@@ -171,7 +171,7 @@ impl Trail {
 
     fn head_in(&self, edit: &Edit, stream: &StreamId) -> Head {
         let edited = edit.heads.get(stream).cloned().flatten();
-        edited.or_else(|| self.state().streams.head(stream).cloned()).unwrap_or_default()
+        edited.or_else(|| self.0.state.lock().streams.head(stream).cloned()).unwrap_or_default()
     }
 
     fn append(&self, edit: &mut Edit, stream: &StreamId, node: &str, position: i64, json: Vec<u8>) {
@@ -189,7 +189,7 @@ impl Trail {
         if !self.0.writer.write_now(puts).await {
             return Err(ApiError::Failed("the node could not write to its disk".into()));
         }
-        let mut state = self.state();
+        let mut state = self.0.state.lock();
         heads.into_iter().for_each(|(stream, head)| state.streams.set(stream, head));
         state.version += u64::from(has_records);
         self.0.metrics.bytes.set(state.streams.bytes() as i64);

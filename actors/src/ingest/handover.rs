@@ -34,8 +34,8 @@ use millpond_core::{
     admission::Known,
     ids::device_hash,
     map::{FixedMap, FixedSet},
-    record::{self, Class, Hlc, Home, RecordKind},
-    time::{Span, Timestamp},
+    record::{self, Class, Home, RecordKind},
+    time::Span,
 };
 use millpond_env::Env;
 use millpond_store::{Append, Put, ReadError, Reader, Table};
@@ -302,7 +302,7 @@ mod tests {
             batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
             dead_letters: Vec::new(),
             source: Source { login: device.into(), listener: "test", sender: None },
-            received: Timestamp::MIN,
+            received: millpond_core::time::Timestamp::MIN,
             credit: None,
             receipt,
             keeper: line.map(ConnectionGuard::keeper),

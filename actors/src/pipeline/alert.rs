@@ -12,7 +12,7 @@ use bytes::Bytes;
 use millpond_api::{self as api, Publisher};
 use millpond_core::{
     alert::{Alert, AlertEffect, AlertState, Alerts, Notification},
-    record::{self, Class, Hlc, RecordKind},
+    record::{self, Class, RecordKind},
     rule::{Signal, Tally},
     time::{Span, Timestamp},
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millpond_core::{
-    record::{Hlc, RecordKind},
+    record::RecordKind,
     time::Timestamp,
     window::{Complete, Packer, Pane, WindowSpec, encode_panes},
 };

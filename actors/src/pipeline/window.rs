@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{self as api, Publisher};
 use millpond_core::{
-    record::{self, Blob, Class, Hlc, RecordKind},
+    record::{self, Blob, Class, RecordKind},
     rule::{PaneRules, Signal},
     time::{Span, Timestamp},
     window::{Change, Emit, LateEvent, Packer, Pane, Panes, WindowEffect, decode_panes},

@@ -6,12 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
     record::{Class, DropRange, DropReason, Hlc, RecordKind},
-    time::Timestamp,
 };
 use redb::{ReadableTable, WriteTransaction};
 

@@ -40,7 +40,7 @@ pub fn hash(content: &[u8]) -> String {
 
 pub struct Pieces {
     env: Env,
-    stored: Mutex<BTreeSet<String>>,
+    pub stored: Mutex<BTreeSet<String>>,
     writing: tokio::sync::Mutex<()>,
     min_free_bytes: u64,
 }

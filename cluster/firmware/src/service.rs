@@ -57,7 +57,7 @@ pub struct Service {
     node: DataPlaneHandle,
     site: Option<Arc<dyn SiteApi>>,
     publisher: Arc<dyn Publisher>,
-    state: Mutex<State>,
+    pub state: Mutex<State>,
     offers_changed: Notify,
 }
 

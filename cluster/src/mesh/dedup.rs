@@ -9,8 +9,8 @@ use millpond_actors::{DataPlaneHandle, journal::progress::JournalProgress};
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     planted::{self, Bug},
-    record::{self, Class, Hlc, LeftOut, RecordKind, Track},
-    time::{Span, Timestamp},
+    record::{self, Class, LeftOut, RecordKind, Track},
+    time::Span,
 };
 use millpond_env::Env;
 use millpond_proto::{

@@ -5,10 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::twins as api;
-use millpond_core::{
-    record::{Hlc, RecordKind},
-    time::Timestamp,
-};
+use millpond_core::record::RecordKind;
 use millpond_proto::{
     devices::check_name,
     documents::Kind,
@@ -70,7 +67,7 @@ impl Mesh {
                 let put = Put { table: Table::Twins, key: device.as_bytes().to_vec(), value: Some(row.into()) };
                 let then = Some(Then::Report { device, change, reply, _row });
                 self.journal.attempt(Job {
-                    records: vec![Append::new(RecordKind::Twin, record.into())],
+                    records: vec![Append::new(RecordKind::Twin, record)],
                     puts: vec![put],
                     then,
                 });

@@ -146,9 +146,9 @@ impl Exchange {
     /// Follows the connections until the exchange with other sites stops.
     pub fn start(self) {
         self.sites.0.env.clone().spawn(async move {
-            while !self.state.lock().stop.is_cancelled() {
+            while !self.state().stop.is_cancelled() {
                 self.connect().await;
-                let _ = self.sites.0.env.timeout(TICK, self.state.lock().stop.cancelled()).await;
+                let _ = self.sites.0.env.timeout(TICK, self.state().stop.cancelled()).await;
             }
         });
     }
@@ -168,15 +168,14 @@ impl Exchange {
             present.extend(trusted.map(|trusted| To::Cloud(trusted, upward.link.clone())));
         }
         drop(state);
-        let mut receivers = self.state.lock().receivers.lock();
+        let mut receivers = self.state().receivers.lock();
         for gone in receivers.extract_if(.., |receiver| !present.contains(&receiver.to)) {
             gone.ended.cancel();
         }
         present.retain(|to| receivers.iter().all(|receiver| receiver.to != *to));
         for to in present {
             let (wake, has, is_unsupported) = Default::default();
-            let receiver =
-                Arc::new(Receiver { to, wake, has, is_unsupported, ended: self.state.lock().stop.child_token() });
+            let receiver = Arc::new(Receiver { to, wake, has, is_unsupported, ended: self.state().stop.child_token() });
             receivers.push(receiver.clone());
             let exchange = self.clone();
             sites.env.spawn(async move {
@@ -193,14 +192,14 @@ impl Exchange {
             To::Cloud(cloud, _) => bandwidth::unhurried(cloud, span),
         };
         loop {
-            let version = self.state.lock().trail.version();
+            let version = self.state().trail.version();
             if receiver.has.load(Relaxed) < version {
                 match self.send(&receiver.to, &mut known).await {
                     Ok(()) => receiver.has.store(version, Relaxed),
                     Err(Failure::NoResponse) => env.sleep(pace(RETRY_AFTER)).await,
                     Err(Failure::Unsupported) => break,
                 }
-                self.state.lock().progress.notify_waiters();
+                self.state().progress.notify_waiters();
             }
             let _ = env.timeout(pace(TICK), receiver.wake.notified()).await;
         }
@@ -209,12 +208,12 @@ impl Exchange {
             To::Cloud(to, _) => tracing::info!(cloud = to.site, "a cloud gets no audit trail until it is upgraded"),
         }
         receiver.is_unsupported.store(true, Relaxed);
-        self.state.lock().progress.notify_waiters();
+        self.state().progress.notify_waiters();
     }
 
     /// Sends all records that the receiver lacks. `known` has the last positions that it has reported.
     async fn send(&self, to: &To, known: &mut BTreeMap<StreamId, i64>) -> Result<(), Failure> {
-        let mut heads = self.state.lock().trail.heads();
+        let mut heads = self.state().trail.heads();
         heads.retain(|(stream, head)| {
             (stream.site.is_empty() || matches!(to, To::Peer(_)))
                 && known.get(stream).is_none_or(|has| *has < head.last)
@@ -228,7 +227,7 @@ impl Exchange {
             records: Vec::new(),
         };
         let doubtful =
-            heads.iter().filter(|(stream, _)| !self.state.lock().trail.writes(stream) || !known.contains_key(stream));
+            heads.iter().filter(|(stream, _)| !self.state().trail.writes(stream) || !known.contains_key(stream));
         for some in doubtful.collect::<Vec<_>>().chunks(STREAMS_MAX) {
             let runs = some.iter().map(|(stream, _)| empty(stream, "", 0)).collect();
             let positions = self.ask(to, &Message::Store(runs)).await?;
@@ -238,7 +237,7 @@ impl Exchange {
         for (stream, head) in heads {
             let has = known.get_mut(&stream).ok_or(Failure::NoResponse)?;
             while *has < head.last {
-                let read = self.state.lock().trail.read(empty(&stream, &head.node, *has), bytes).await;
+                let read = self.state().trail.read(empty(&stream, &head.node, *has), bytes).await;
                 let run = read.map_err(|error| {
                     tracing::warn!(%error, "the audit trail could not be read");
                     Failure::NoResponse
@@ -286,10 +285,10 @@ impl Exchange {
                 if let Some(site) = site {
                     runs.iter_mut().for_each(|run| site.clone_into(&mut run.stream.site));
                 }
-                let stored = self.state.lock().trail.accept(runs).await;
+                let stored = self.state().trail.accept(runs).await;
                 stored.inspect_err(|error| tracing::warn!(site, %from, %error, "audit records were not stored")).ok()
             }
-            (Message::Collect, None) if self.state.lock().trail.catch_up().await => {
+            (Message::Collect, None) if self.state().trail.catch_up().await => {
                 let mut peers = self.connect().await;
                 peers.retain(|peer| matches!(&peer.to, To::Peer(link) if link.peer() == from));
                 self.supplied(&peers, COLLECT_TIMEOUT).await.then(Vec::new)
@@ -324,11 +323,11 @@ impl Exchange {
 
     /// Waits until one of the receivers has all records.
     async fn supplied(&self, receivers: &[Arc<Receiver>], timeout: Span) -> bool {
-        let version = self.state.lock().trail.version();
+        let version = self.state().trail.version();
         receivers.iter().for_each(|receiver| receiver.wake.notify_one());
         let supplied = async {
             loop {
-                let progress = self.state.lock().progress.notified();
+                let progress = self.state().progress.notified();
                 let has_one = receivers.iter().any(|receiver| receiver.has.load(Relaxed) >= version);
                 if has_one || receivers.iter().all(|receiver| receiver.is_unsupported.load(Relaxed)) {
                     return has_one;
@@ -343,12 +342,12 @@ impl Exchange {
 #[async_trait]
 impl AuditApi for Exchange {
     fn begin(&self, record: AuditRecord) -> Begun {
-        self.state.lock().trail.begin(record)
+        self.state().trail.begin(record)
     }
 
     fn record(&self, record: AuditRecord, begun: Option<Begun>) -> Recorded {
         let is_change = record.outcome == AuditOutcome::Done;
-        let (exchange, stored) = (self.clone(), self.state.lock().trail.record(record, begun));
+        let (exchange, stored) = (self.clone(), self.state().trail.record(record, begun));
         Box::pin(async move {
             let is_stored = stored.await;
             if is_stored && is_change && !planted::is(Bug::ShipBeforeDurable) {
@@ -359,7 +358,7 @@ impl AuditApi for Exchange {
     }
 
     async fn records(&self, asked: AuditQuery) -> Result<AuditPage, ApiError> {
-        self.state.lock().trail.page(asked, self.collect().await).await
+        self.state().trail.page(asked, self.collect().await).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! Applies the bandwidth limit that the trust file sets for a cloud. Deliveries wait here until they may be sent.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use millpond_env::{Encoding, Env, StateFile};
 pub(crate) use millpond_proto::uplink::bandwidth::{Bandwidth, at_once, lane_of, unhurried};

@@ -103,7 +103,7 @@ fn deliveries(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said:
         };
         let digests: BTreeSet<(&str, i64)> =
             told.iter().filter(|((to, _), _)| *to == receiver).filter_map(digest).collect();
-        let least = hook.min_severity.unwrap_or(Severity::Info);
+        let least = hook.selection.min_severity.unwrap_or(Severity::Info);
         let reachable = was_reachable(node, receiver, evidence);
         let mut expect = |key: String, waits: bool, alert: &Alert, is_told: bool| {
             if !is_told && !waits {

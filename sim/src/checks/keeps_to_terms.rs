@@ -10,14 +10,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher, Hash},
-    ops::ControlFlow,
 };
 
 use foldhash::fast::FixedState;
 use millpond_core::{
     alert::Alert,
     block,
-    ids::Seq,
     record::{self, Class, Home, LeftOut, RecordKind},
     rule::{Condition, RuleSpec},
     schema::Pattern,

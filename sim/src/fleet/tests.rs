@@ -40,19 +40,6 @@ fn any_spec() -> impl Strategy<Value = FleetSpec> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-impl Reading {
-    /// Appends the reading as a row of columns.
-    pub fn write_row(&self, out: &mut BatchBuilder) {
-        out.begin(&self.device);
-        out.time(self.ts);
-        out.seq(self.seq);
-        for (name, value) in self.metrics() {
-            out.cell(name, value);
-        }
-        out.end();
-    }
-}
-
     #[test]
     fn same_seed_same_rows(seed in any::<u64>(), spec in any_spec(), cut_ms in 100i64..20_000) {
         let whole = rows(seed, &spec, 60, 60_000);
@@ -177,5 +164,18 @@ fn readings_are_written_as_json_and_as_rows() {
 fn machines_of_a_mixed_fleet_add_up() {
     for machines in [0, 1, 2, 3, 7, 10, 1000, 99_999] {
         assert_eq!(FleetSpec::mixed(machines).machines(), machines as usize);
+    }
+}
+
+impl Reading {
+    /// Appends the reading as a row of columns.
+    pub fn write_row(&self, out: &mut BatchBuilder) {
+        out.begin(&self.device);
+        out.time(self.ts);
+        out.seq(self.seq);
+        for (name, value) in self.metrics() {
+            out.cell(name, value);
+        }
+        out.end();
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use millpond_core::{batch::BatchBuilder, value::Value};
+use millpond_core::value::Value;
 
 use super::kind::Reading;
 

@@ -106,12 +106,12 @@ impl DeviceConnection {
         let mut due = None;
         loop {
             let now = self.env.now();
-            if due.is_none() && !self.queue.lock().is_empty() {
+            if due.is_none() && !self.queue.waiting.lock().is_empty() {
                 due = Some(if gathers { now.after(self.spec.gather) } else { now });
             }
             if due.is_some_and(|due| due <= now) {
                 while connection.session().has_room() && self.publish_next(connection.session(), flying, tag) {}
-                if self.queue.lock().is_empty() {
+                if self.queue.waiting.lock().is_empty() {
                     due = None;
                 }
             }
@@ -162,7 +162,7 @@ impl DeviceConnection {
 
     /// A device with its own connection sends each reading separately. A gateway sends all that it has collected.
     fn next_payload(&self) -> Option<(String, Bytes, Content)> {
-        let mut waiting = self.queue.lock();
+        let mut waiting = self.queue.waiting.lock();
         let first = waiting.pop_front()?;
         let (device, first) = match first {
             Item::Malformed { topic, payload } => return Some((topic, payload.into(), Content::new())),
@@ -247,7 +247,7 @@ impl DeviceConnection {
     /// JSON lines. A malformed payload is sent separately.
     fn next_body(&self) -> Option<(Bytes, Content)> {
         let profile = self.queue.profile.get()?;
-        let mut waiting = self.queue.lock();
+        let mut waiting = self.queue.waiting.lock();
         let (mut text, mut content) = (String::new(), Content::new());
         while content.len() < READINGS_MAX
             && let Some(item) = pop_if(&mut waiting, |item| item.is_reading() || content.is_empty())

@@ -45,7 +45,7 @@ pub(super) async fn supply(
     loop {
         let super::FleetState { silenced: share, stopped: stop } = controls.state();
         let now = env.wall();
-        let full = queues.iter().any(|queue| queue.lock().len() >= spec.keep as usize);
+        let full = queues.iter().any(|queue| queue.waiting.lock().len() >= spec.keep as usize);
         if !stop && !full {
             fleet.step(now, &mut readings);
         }
@@ -108,7 +108,7 @@ fn hand_over(delivery: Delivery, fleet: &Fleet, profile: &DeviceProfile, devices
         }
     };
     let queue = &queues[machine % queues.len()];
-    queue.lock().push_back(item);
+    queue.waiting.lock().push_back(item);
     queue.more.notify_one();
 }
 

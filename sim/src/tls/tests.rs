@@ -178,7 +178,7 @@ fn talk(seed: u64) -> (Seen, u64) {
     assert!(seen.lock().closed.is_none());
     world.power_off(SERVER);
     run(&mut world, 120 * SECOND);
-    let hash = world.core().tracer().hash();
+    let hash = world.core().tracer.lock().hash();
     let seen = seen.lock().clone();
     (seen, hash)
 }

@@ -20,7 +20,7 @@ use std::{
 use millpond_core::time::Span;
 use millpond_env::Env;
 use object_store::{Error, ObjectStore, Result};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rand::{RngExt, rngs::StdRng};
 
 use self::{client::Client, objects::Objects};
@@ -125,15 +125,11 @@ impl Bucket {
     }
 
     pub fn set(&self, spec: StoreSpec) {
-        self.state().spec = spec;
+        self.0.state.lock().spec = spec;
     }
 
     pub fn stats(&self) -> StoreStats {
-        self.state().stats
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock()
+        self.0.state.lock().stats
     }
 
     /// Sends an operation. `answer` runs at `place` when the response arrives, which may be never.
@@ -146,7 +142,7 @@ impl Bucket {
         answer: impl FnOnce(Result<T>) + Send + 'static,
     ) {
         let Shared { core, network, host, .. } = &*self.0;
-        let fate = self.state().draw(writes);
+        let fate = self.0.state.lock().draw(writes);
         if !network.is_open(place.host, *host) {
             core.note(*host, "store out of reach", what.as_bytes());
             return;
@@ -174,7 +170,7 @@ impl Bucket {
         outcome: Outcome,
         effect: impl Fn(&mut Objects) -> Result<T>,
     ) -> Result<T> {
-        let mut state = self.state();
+        let mut state = self.0.state.lock();
         let (done, note) = match outcome {
             Outcome::Done => (Some(effect(&mut state.objects)), "store"),
             Outcome::Lied => (Some(effect(&mut state.objects)), "store lies"),

@@ -189,7 +189,7 @@ impl Future for Timer {
         if self.alarm.is_due() {
             return Poll::Ready(());
         }
-        *self.alarm.waker.lock() = Some(cx.waker.lock().clone());
+        *self.alarm.waker.lock() = Some(cx.waker().clone());
         if !self.set {
             self.set = true;
             self.alarm.set();

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{clock::Alarm, trace::Tracer};
@@ -38,7 +38,7 @@ pub struct Place {
 pub struct Core {
     seed: u64,
     state: Mutex<State>,
-    tracer: Mutex<Tracer>,
+    pub tracer: Mutex<Tracer>,
 }
 
 struct State {
@@ -125,12 +125,7 @@ impl Core {
     /// Records an event of a host in the trace. Every recorded event goes into the hash of the run.
     pub fn note(&self, host: HostId, kind: &'static str, detail: &[u8]) {
         let now = self.now();
-        self.tracer().note(now, host, kind, detail);
-    }
-
-    /// The lock must not be held while the world advances.
-    pub fn tracer(&self) -> MutexGuard<'_, Tracer> {
-        self.tracer.lock()
+        self.tracer.lock().note(now, host, kind, detail);
     }
 
     /// Whether this boot of the host is still running.
@@ -151,11 +146,6 @@ impl Core {
         let mut state = self.state.lock();
         let share = state.yield_share;
         share > 0.0 && state.yields.random_bool(share)
-    }
-
-    /// The time of the next event.
-    pub(crate) fn peek(&self) -> Option<Instant> {
-        self.state.lock().heap.peek().map(|Reverse(item)| item.at)
     }
 
     /// Pops the next event, if it is due by `until`, and advances the time to it.

@@ -74,7 +74,7 @@ impl Future for UntilIdle<'_> {
         if !self.begun {
             self.begun = true;
             self.idle.parked.store(false, Ordering::Relaxed);
-            *self.idle.waker.lock() = Some(cx.waker.lock().clone());
+            *self.idle.waker.lock() = Some(cx.waker().clone());
             return Poll::Pending;
         }
         if self.idle.parked.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }

@@ -122,7 +122,7 @@ struct Stepper {
 
 impl Stepper {
     fn new(rehearsal: Rehearsal) -> Stepper {
-        rehearsal.world().core().tracer().keep(EVENTS);
+        rehearsal.world().core().tracer.lock().keep(EVENTS);
         Stepper { last: State::of(&rehearsal), mark: None, rehearsal }
     }
 
@@ -224,11 +224,11 @@ impl Stepper {
     }
 
     fn noted(&self) -> u64 {
-        self.rehearsal.world().core().tracer().noted()
+        self.rehearsal.world().core().tracer.lock().noted()
     }
 
     fn kept(&self) -> Vec<TraceEvent> {
-        self.rehearsal.world().core().tracer().tail().cloned().collect()
+        self.rehearsal.world().core().tracer.lock().tail().cloned().collect()
     }
 
     fn place(&self) -> String {

@@ -55,8 +55,8 @@ pub fn rehearse(
     let mut rehearsal = Rehearsal::new(plan, options);
     match tracing {
         Tracing::Hash => {}
-        Tracing::Record => rehearsal.world().core().tracer().record(),
-        Tracing::Compare(notes) => rehearsal.world().core().tracer().compare(notes),
+        Tracing::Record => rehearsal.world().core().tracer.lock().record(),
+        Tracing::Compare(notes) => rehearsal.world().core().tracer.lock().compare(notes),
     }
     let mut steps = 0_u64;
     while rehearsal.step() {
@@ -65,7 +65,7 @@ pub fn rehearse(
             return None;
         }
     }
-    let notes = rehearsal.world().core().tracer().take_record();
+    let notes = rehearsal.world().core().tracer.lock().take_record();
     let Outcome { report, evidence } = rehearsal.finish();
     let injections = evidence.injections.clone();
     drop(evidence);

@@ -37,6 +37,11 @@ impl Format {
         }
     }
 
+    pub fn allows_arrays(self, items_per_message: Option<u16>, check: &mut Problems) {
+        let is_valid = self == Format::Json || items_per_message.is_none();
+        check.that(is_valid, "items_per_message", "needs the format `json`", "");
+    }
+
     pub fn problems(self, sink: &SinkSpec, check: &mut Problems) {
         if self == Format::LineProtocol {
             sink.selection.only_events(check);

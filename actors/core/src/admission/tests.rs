@@ -70,10 +70,6 @@ fn reason(gate: &mut Gate, events: &[Event]) -> (Reason, String) {
 }
 
 impl Gate {
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Up to `limit` devices in the order of their names, from `after` (exclusive) on.
     pub fn devices_by_name(&self, after: Option<&str>, limit: usize) -> Vec<Device<'_>> {
         let later = |name: &str| after.is_none_or(|after| name > after);

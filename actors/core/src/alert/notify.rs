@@ -26,7 +26,6 @@ pub(super) struct Voice {
     ends: BTreeSet<(Timestamp, String)>,
     storms: BTreeMap<Arc<str>, Storm>,
     quiet_longest: Span,
-    forgotten: u64,
 }
 
 #[derive(Debug)]
@@ -69,7 +68,6 @@ impl Voice {
             ends: BTreeSet::new(),
             storms: BTreeMap::new(),
             quiet_longest,
-            forgotten: 0,
         }
     }
 
@@ -78,9 +76,7 @@ impl Voice {
         self.told.insert(subject.clone(), Told { at, repeats: 0, is_over: false, is_restless });
         self.told_order.push_back((at, subject.clone()));
         while self.told.len() > ALERT_KEYS_MAX || self.told_order.len() > 2 * ALERT_KEYS_MAX {
-            if self.forget_oldest() {
-                self.forgotten += 1;
-            }
+            self.forget_oldest();
         }
     }
 
@@ -166,18 +162,13 @@ impl Voice {
         digests.chain(waiting).chain(ends).min().unwrap_or(Timestamp::MAX)
     }
 
-    pub fn forgotten(&self) -> u64 {
-        self.forgotten
-    }
-
     /// Drops the oldest entry of `told_order` and its data, unless the subject was reported again since.
-    fn forget_oldest(&mut self) -> bool {
-        let Some((at, subject)) = self.told_order.pop_front() else { return false };
-        let current = self.told.get(&subject).is_some_and(|told| told.at == at);
-        if current {
+    fn forget_oldest(&mut self) {
+        if let Some((at, subject)) = self.told_order.pop_front()
+            && self.told.get(&subject).is_some_and(|told| told.at == at)
+        {
             self.told.remove(&subject);
         }
-        current
     }
 }
 

@@ -68,7 +68,7 @@ use Phase::{Cleared, Firing, Pending, Withdrawn};
 
 impl Alerts {
     pub fn counters(&self) -> AlertCounters {
-        AlertCounters { quiet_forgotten: self.voice.forgotten(), ..self.counters.clone() }
+        self.counters.clone()
     }
 }
 

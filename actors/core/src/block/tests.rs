@@ -103,19 +103,6 @@ fn encoded(batch: &Batch) -> Vec<u8> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-impl Batch {
-    /// Joins the rows of all batches, which must have the same shape, in order; `None` without a batch.
-    ///
-    /// # Panics
-    /// When the shapes differ.
-    pub fn concat(batches: impl IntoIterator<Item = Batch>) -> Option<Batch> {
-        let mut batches = batches.into_iter();
-        let mut all = batches.next()?;
-        batches.for_each(|batch| all.append(&batch));
-        Some(all)
-    }
-}
-
     #[test]
     fn any_batch_comes_back_bit_by_bit(batch in batches()) {
         let block = encoded(&batch);
@@ -346,4 +333,17 @@ fn a_decoder_shares_shapes() {
     let (_, block, _) = golden().swap_remove(0);
     let (one, two) = (decoder.decode(block).unwrap(), decoder.decode(block).unwrap());
     assert!(Arc::ptr_eq(&one.shape, &two.shape));
+}
+
+impl Batch {
+    /// Joins the rows of all batches, which must have the same shape, in order; `None` without a batch.
+    ///
+    /// # Panics
+    /// When the shapes differ.
+    pub fn concat(batches: impl IntoIterator<Item = Batch>) -> Option<Batch> {
+        let mut batches = batches.into_iter();
+        let mut all = batches.next()?;
+        batches.for_each(|batch| all.append(&batch));
+        Some(all)
+    }
 }

@@ -2,11 +2,13 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use super::{Head, Layer, Pairs, Part, Resolution, Segment, Summary, encoded};
+use super::{Head, Layer, Pairs, Part, Resolution, Segment, Summary};
 use crate::{
     batch::{Batch, Column, ColumnValues, Metric, Shape},
+    block,
     limits::{BLOCK_NAME_BYTES_MAX, CELLS_PER_BATCH_MAX, EVENTS_PER_BATCH_MAX},
     map::FixedMap,
+    record::Blob,
     schema::{Importance, Importances},
     time::Timestamp,
     value::{Quality, ValueType},
@@ -176,7 +178,7 @@ impl Steps {
                 let longest = rows.iter().map(|row| row.0.len()).max().unwrap_or_default();
                 let most = (CELLS_PER_BATCH_MAX / columns.len()).min(BLOCK_NAME_BYTES_MAX / longest.max(1));
                 for rows in rows.chunks(most.clamp(1, EVENTS_PER_BATCH_MAX)) {
-                    let block = |value: fn(&Cell) -> f64| encoded(&table.batch(rows, &columns, value));
+                    let block = |value: fn(&Cell) -> f64| Blob(block::encoded(&table.batch(rows, &columns, value)));
                     extremes.0.push((block(|cell| cell.min), block(|cell| cell.max)));
                     totals.0.push((block(Cell::decimal_sum), block(|cell| cell.count as f64)));
                 }

@@ -29,7 +29,7 @@ pub struct Session {
     /// The identifier of the login that can use the session, or its name in a session from before version 0.3.0.
     pub login: Arc<str>,
     pub client_id: Arc<str>,
-    outbox: Mutex<Outbox>,
+    pub(super) outbox: Mutex<Outbox>,
 }
 
 /// Wakes the one task that serves a connection.

@@ -189,28 +189,6 @@ fn read(merged: &mut Merged, journals: &[Vec<Append>], picks: &[(usize, usize)])
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
-impl Merged {
-    /// Processes a record of a node of a site, and returns the panes that it changes. A record that was processed
-    /// before changes nothing.
-    pub fn take(
-        &mut self,
-        tenant: &str,
-        site: &str,
-        journal_id: (Origin, Incarnation),
-        seq: Seq,
-        kind: RecordKind,
-        payload: &[u8],
-    ) -> Vec<Pane> {
-        self.learn(tenant, site, journal_id, seq, kind, payload);
-        self.news()
-    }
-
-    pub fn counters(&self) -> Counters {
-        self.counters
-    }
-
-}
-
     #[test]
     fn any_order_of_the_journals_ends_with_the_panes_of_all_of_them(
         journals in any_journals(),
@@ -395,4 +373,25 @@ fn an_end_beyond_the_clock_closes_nothing() {
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 0, 1, closed("d", 1_000_000)).len(), 1);
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 1, 1, closed("d", 10)).len(), 1);
     assert_eq!(merged.counters().late, 0);
+}
+
+impl Merged {
+    /// Processes a record of a node of a site, and returns the panes that it changes. A record that was processed
+    /// before changes nothing.
+    pub fn take(
+        &mut self,
+        tenant: &str,
+        site: &str,
+        journal_id: (Origin, Incarnation),
+        seq: Seq,
+        kind: RecordKind,
+        payload: &[u8],
+    ) -> Vec<Pane> {
+        self.learn(tenant, site, journal_id, seq, kind, payload);
+        self.news()
+    }
+
+    pub fn counters(&self) -> Counters {
+        self.counters
+    }
 }

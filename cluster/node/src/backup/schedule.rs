@@ -14,7 +14,7 @@ use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Encoding, Env, StateFile, StateFileError, catalog::Register};
 use millpond_query::ApiError;
 use millpond_store::{ReadError, Reader};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge};
 use tokio_util::sync::CancellationToken;
 
@@ -118,7 +118,7 @@ impl Backups {
     /// Why an operator must look at the backups, if so.
     pub fn problem(&self) -> Option<String> {
         let target = self.settings.target.as_ref()?.display().to_string();
-        let state = self.state();
+        let state = self.state.lock();
         let last = state.last.as_ref().filter(|last| last.target == target).map(|last| Timestamp::from_millis(last.at));
         let age = self.env.wall().since(last.unwrap_or(self.started));
         if age <= Span(self.settings.every.0.saturating_mul(2)) && (last.is_some() || state.error.is_none()) {
@@ -135,7 +135,7 @@ impl Backups {
     }
 
     fn is_due(&self, target: &str) -> bool {
-        let (now, state) = (self.env.wall(), self.state());
+        let (now, state) = (self.env.wall(), self.state.lock());
         let Some(last) = state.last.as_ref().filter(|last| last.target == target) else { return true };
         let last = Timestamp::from_millis(last.at);
         // A time in the future shows that the clock was wrong.
@@ -164,7 +164,7 @@ impl Backups {
 
     /// Marks that a backup is running, unless there is one.
     fn claim(&self) -> Result<(), ApiError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.running.is_some() {
             return Err(ApiError::Invalid("a backup is already running; `GET /v1/backup` shows its progress".into()));
         }
@@ -174,7 +174,7 @@ impl Backups {
 
     /// Makes a backup after [`claim`](Self::claim). Returns whether it is complete.
     async fn make(&self, wanted: Wanted) -> bool {
-        let progress = self.state().running.clone().unwrap_or_default();
+        let progress = self.state.lock().running.clone().unwrap_or_default();
         let mut journals = vec![(STORE_FILE.to_owned(), self.own.clone())];
         journals.extend(self.of_sites.iter().flat_map(|replicas| replicas.journals()));
         let (disk, node, now) = (self.env.disk.clone(), self.node.clone(), self.env.wall());
@@ -194,7 +194,7 @@ impl Backups {
             Ok::<_, BackupError>(last)
         };
         let done = self.env.unblock(work).await;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.running = None;
         match done {
             Some(Ok(last)) => {
@@ -212,10 +212,6 @@ impl Backups {
                 false
             }
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 
@@ -254,7 +250,7 @@ struct Api(Arc<Backups>);
 #[async_trait]
 impl BackupApi for Api {
     fn state(&self) -> BackupState {
-        let state = self.0.state();
+        let state = self.0.state.lock();
         let progress = state.running.clone().unwrap_or_default();
         BackupState {
             done_bytes: progress.done(),

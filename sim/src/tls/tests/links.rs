@@ -205,7 +205,7 @@ fn lanes(seed: u64) -> u64 {
     assert_eq!(forgotten.lock().take(), Some(Err("the other side abandoned the stream".to_owned())));
     assert!(!a.datagram(&stage, 1101));
     assert_eq!((a.node.lock().seen.len(), b.node.lock().seen.len()), (1, 1));
-    stage.world.core().tracer().hash()
+    stage.world.core().tracer.lock().hash()
 }
 
 #[test]

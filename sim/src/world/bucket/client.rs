@@ -41,7 +41,7 @@ impl Client {
         writes: bool,
         effect: impl Fn(&mut Objects) -> Result<T> + Send + Sync + 'static,
     ) -> Result<T> {
-        let Some((env, place)) = &self.user else { return effect(&mut self.bucket.state().objects) };
+        let Some((env, place)) = &self.user else { return effect(&mut self.bucket.0.state.lock().objects) };
         let (reply, answer) = oneshot::channel();
         self.bucket.send(*place, what, writes, effect, move |said| drop(reply.send(said)));
         let answered = async {
@@ -52,7 +52,7 @@ impl Client {
             }
         };
         env.timeout(TIMEOUT, answered).await.unwrap_or_else(|_| {
-            self.bucket.state().stats.unanswered += 1;
+            self.bucket.0.state.lock().stats.unanswered += 1;
             Err(broken("it does not answer"))
         })
     }

@@ -47,6 +47,7 @@ impl File {
     }
 
     /// The number of unsynced operations.
+    #[cfg(test)]
     pub fn unsynced(&self) -> usize {
         self.log.ops().len()
     }

@@ -210,6 +210,7 @@ impl State {
         self.stats.peak_used = self.stats.peak_used.max(used);
     }
 
+    #[cfg(test)]
     pub fn unsynced(&self) -> usize {
         self.files.values().map(File::unsynced).sum()
     }

@@ -236,7 +236,7 @@ fn the_same_seed_tears_the_same_whatever_a_sync_takes() {
         }
         let spent = disk.end_job();
         let torn = after_power_loss(&disk, "device");
-        (torn, core.tracer().hash(), spent)
+        (torn, core.tracer.lock().hash(), spent)
     };
     assert_eq!(run(1, 5000), run(1, 5000));
     let ((one, hash, spent), (other, other_hash, other_spent)) = (run(1, 5000), run(1, 90_000));
@@ -251,7 +251,7 @@ fn the_trace_knows_which_bytes_were_written() {
         let core = Core::new(1, 0.0);
         let disk = Disk::new(core.clone(), HostId(0), "test", DiskSpec::default());
         disk.power_on().open("device").unwrap().write(0, &[byte; 5000]).unwrap();
-        core.tracer().hash()
+        core.tracer.lock().hash()
     };
     assert!(hash(1) == hash(1) && hash(1) != hash(2));
 }

@@ -108,10 +108,6 @@ impl Links {
         self.link(from, to).0.spec = Some(spec);
     }
 
-    pub fn spec(&mut self, from: HostId, to: HostId) -> LinkSpec {
-        self.link(from, to).1
-    }
-
     /// The link stays cut until it is healed as often as it was cut.
     pub fn cut(&mut self, from: HostId, to: HostId) {
         if from != to {

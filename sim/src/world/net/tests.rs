@@ -116,7 +116,7 @@ fn stream<F, G>(
 fn pattern(bytes: usize) -> Vec<u8> {
     (0..bytes as u64).map(|n| (n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8).collect()
 }
-impl Network {
+impl super::Network {
     pub fn heal_both(&self, a: HostId, b: HostId) {
         self.heal(a, b);
         self.heal(b, a);

@@ -43,12 +43,7 @@ impl Kind for Settings {
         check.built("kind", feature!("mqtt"));
         check.address("target", &sink.target, MQTT, &sink.login);
         self.format.problems(sink, check);
-        check.that(
-            self.format == Format::Json || self.items_per_message.is_none(),
-            "items_per_message",
-            "needs the format `json`",
-            "",
-        );
+        self.format.allows_arrays(self.items_per_message, check);
         check.topic(&self.topic, |topic| !topic.contains(['+', '#']));
     }
 

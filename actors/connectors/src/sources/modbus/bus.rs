@@ -57,24 +57,14 @@ impl Unanswered {
 }
 
 /// The device has responded, but perhaps to an earlier request. It has no more requests to answer now.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the response may belong to an earlier request that timed out")]
 struct Late;
 
-impl std::fmt::Display for Late {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the response may belong to an earlier request that timed out")
-    }
-}
-
 /// The device does not have the requested registers.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the device responded with \"illegal {0}\"")]
 pub struct Illegal(&'static str);
-
-impl std::fmt::Display for Illegal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the device responded with \"illegal {}\"", self.0)
-    }
-}
 
 pub enum Port {
     Network(Address, ModbusProto),

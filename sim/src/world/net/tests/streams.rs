@@ -33,7 +33,7 @@ fn echo(seed: u64, spec: LinkSpec, bytes: usize, write: usize) -> (Vec<u8>, u64,
     pair.run(3600 * SECOND);
     assert_eq!(pair.world.network().open_streams(), 0);
     let (all, at) = back.take().expect("everything came back");
-    (all, at, pair.world.core().tracer().hash())
+    (all, at, pair.world.core().tracer.lock().hash())
 }
 
 #[test]
