@@ -149,7 +149,7 @@ impl World {
             clock: Arc::new(HostClock::new(self.core.clone(), place, host.drifting.clone(), behind.clone())),
             net: self.network.net(place),
             disk: disk.as_ref().map_or_else(disk::none, Disk::power_on),
-            entropy: Arc::new(SeededEntropy { core: self.core.clone(), place }),
+            entropy: Arc::new(SeededEntropy { core: self.core.clone(), place, calls: Default::default() }),
             spawner: Arc::new(RuntimeSpawner(runtime.handle())),
             blocking: Arc::new(HostBlocking::new(self.core.clone(), place, disk, behind)),
             trace: Arc::new(HostTrace { core: self.core.clone(), place, mishaps: host.mishaps.clone() }),

@@ -1,7 +1,7 @@
 //! Tasks, blocking work, randomness and the trace of one host during one boot.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     fmt,
     future::Future,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -31,16 +31,19 @@ impl Spawner for RuntimeSpawner {
     }
 }
 
-/// Randomness by (seed, host, boot, purpose).
+/// Randomness by (seed, host, boot, purpose). As in the program, each call returns another seed.
 #[derive(Debug)]
 pub struct SeededEntropy {
     pub core: Arc<Core>,
     pub place: Place,
+    pub calls: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Entropy for SeededEntropy {
     fn seed(&self, purpose: &str) -> [u8; 32] {
-        seed_of(self.core.seed(), &format!("host/{}/{}/{purpose}", self.place.host.0, self.place.boot))
+        let earlier = *self.calls.lock().entry(purpose.to_owned()).and_modify(|calls| *calls += 1).or_default();
+        let again = if earlier == 0 { String::new() } else { format!("#{earlier}") };
+        seed_of(self.core.seed(), &format!("host/{}/{}/{purpose}{again}", self.place.host.0, self.place.boot))
     }
 }
 
