@@ -19,15 +19,15 @@ pub struct Cli {
 
 /// The commands by task, as the help lists them.
 const GROUPS: [(&str, &[&str]); 9] = [
-    ("Run a node", &["demo", "setup", "edge", "cloud", "validate", "reload", "config"]),
-    ("Connect devices", &["device", "twin", "firmware", "browse", "clients", "topics", "deadletter"]),
-    ("Read and import data", &["query", "tap", "windows", "sql", "export", "import"]),
-    ("Rules and alerts", &["rules", "alerts", "notify", "replay"]),
-    ("Sites and the cloud", &["site", "node", "uplinks", "ledger", "apply", "rollout", "lake"]),
-    ("Logins and security", &["token", "hash-password", "certificate", "auth", "audit", "seal", "open"]),
-    ("Maintain and repair", &["doctor", "explain", "budget", "backup", "restore", "journal", "support"]),
-    ("Simulate and measure", &["sim", "bench"]),
-    ("This program", &["completions", "version"]),
+    ("Commands", &["demo", "setup", "edge", "cloud", "validate", "reload", "config"]),
+    ("Commands to connect devices", &["device", "twin", "firmware", "browse", "clients", "topics", "deadletter"]),
+    ("Commands to read and import data", &["query", "tap", "windows", "sql", "export", "import"]),
+    ("Commands for rules and alerts", &["rules", "alerts", "notify", "replay"]),
+    ("Commands for sites and the cloud", &["site", "node", "uplinks", "ledger", "apply", "rollout", "lake"]),
+    ("Commands for logins and security", &["token", "hash-password", "certificate", "auth", "audit", "seal", "open"]),
+    ("Commands to maintain and repair", &["doctor", "explain", "budget", "backup", "restore", "journal", "support"]),
+    ("Commands to simulate and measure", &["sim", "bench"]),
+    ("Other commands", &["completions", "version"]),
 ];
 
 const AFTER_HELP: &str = "Start here:
