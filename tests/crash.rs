@@ -78,9 +78,9 @@ fn event(device: usize, seq: u64) -> String {
 type NodeAddresses = Arc<Mutex<Option<(std::net::SocketAddr, std::net::SocketAddr)>>>;
 
 /// Publishes all events of a device, and resends unacknowledged ones. Records the acknowledged ones in `acked`.
-fn publish_mqtt(device: usize, doors: &NodeAddresses, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
+fn publish_mqtt(device: usize, addresses: &NodeAddresses, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
-        let Some((mqtt, _)) = *doors.lock().expect("not poisoned") else {
+        let Some((mqtt, _)) = *addresses.lock().expect("not poisoned") else {
             std::thread::sleep(Duration::from_millis(2));
             continue;
         };
@@ -109,7 +109,7 @@ fn publish_mqtt(device: usize, doors: &NodeAddresses, acked: &Mutex<BTreeSet<u64
     }
 }
 
-fn publish_http(device: usize, doors: &NodeAddresses, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
+fn publish_http(device: usize, addresses: &NodeAddresses, acked: &Mutex<BTreeSet<u64>>, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         let todo: Vec<u64> = {
             let acked = acked.lock().expect("not poisoned");
@@ -118,7 +118,7 @@ fn publish_http(device: usize, doors: &NodeAddresses, acked: &Mutex<BTreeSet<u64
         if todo.is_empty() {
             return;
         }
-        let Some((_, http)) = *doors.lock().expect("not poisoned") else {
+        let Some((_, http)) = *addresses.lock().expect("not poisoned") else {
             std::thread::sleep(Duration::from_millis(2));
             continue;
         };
@@ -201,16 +201,17 @@ const WINDOWS: [&str; 4] = ["tumbling", "sliding", "node", "sessions"];
 fn kill_9_at_any_moment_loses_nothing_acknowledged_and_doubles_nothing() {
     let (folder, data) = (folder(), folder());
     let config = write(folder.path(), "edge.toml", CONFIG);
-    let doors: NodeAddresses = Arc::default();
+    let addresses: NodeAddresses = Arc::default();
     let stop = Arc::new(AtomicBool::new(false));
     let running = Arc::new(AtomicUsize::new(DEVICES));
     let acked: Vec<Arc<Mutex<BTreeSet<u64>>>> = (0..DEVICES).map(|_| Arc::default()).collect();
     let publishers: Vec<_> = (0..DEVICES)
         .map(|device| {
-            let (doors, acked, stop, running) = (doors.clone(), acked[device].clone(), stop.clone(), running.clone());
+            let (addresses, acked, stop, running) =
+                (addresses.clone(), acked[device].clone(), stop.clone(), running.clone());
             std::thread::spawn(move || {
                 let publish = if device < DEVICES - HTTP_DEVICES { publish_mqtt } else { publish_http };
-                publish(device, &doors, &acked, &stop);
+                publish(device, &addresses, &acked, &stop);
                 running.fetch_sub(1, Ordering::Relaxed);
             })
         })
@@ -220,18 +221,20 @@ fn kill_9_at_any_moment_loses_nothing_acknowledged_and_doubles_nothing() {
     let mut random = 0x9e37_79b9_7f4a_7c15_u64 ^ u64::from(std::process::id());
     println!("seed {random:#x}");
     let mut kills = 0;
-    while kills < ROUNDS {
+    let during = || acked.iter().map(|acked| acked.lock().expect("not poisoned").len()).sum::<usize>();
+    // A busy machine needs more rounds.
+    while kills < ROUNDS || during() <= 1000 && kills < 10 * ROUNDS {
         let node = Node::start(data.path(), Some(&config), &[]);
-        *doors.lock().expect("not poisoned") = Some((node.mqtt, node.http));
+        *addresses.lock().expect("not poisoned") = Some((node.mqtt, node.http));
         random ^= random << 13;
         random ^= random >> 7;
         random ^= random << 17;
         std::thread::sleep(Duration::from_millis(20 + random % 130));
-        *doors.lock().expect("not poisoned") = None;
+        *addresses.lock().expect("not poisoned") = None;
         node.kill();
         kills += 1;
     }
-    let during: usize = acked.iter().map(|acked| acked.lock().expect("not poisoned").len()).sum();
+    let during = during();
     assert!(during > 1000, "only {during} events were acknowledged between the kills: too quiet to prove anything");
 
     let node = Node::start(data.path(), Some(&config), &[]);
@@ -243,7 +246,7 @@ fn kill_9_at_any_moment_loses_nothing_acknowledged_and_doubles_nothing() {
             assert!(there.contains(&all[*seq as usize].0), "dev-{device} lost event {seq}");
         }
     }
-    *doors.lock().expect("not poisoned") = Some((node.mqtt, node.http));
+    *addresses.lock().expect("not poisoned") = Some((node.mqtt, node.http));
     publishers.into_iter().for_each(|publisher| publisher.join().expect("a publisher"));
     settled(&node);
     for device in 0..DEVICES {

@@ -61,7 +61,7 @@ mod tests {
     fn every_code_in_the_code_has_a_page_and_every_page_its_code() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut used = BTreeSet::new();
-        for dir in ["src", "actors"] {
+        for dir in ["src", "actors", "cluster/node"] {
             collect(&root.join(dir), &mut used);
         }
         let pages: BTreeSet<String> = PAGES.iter().map(|(code, _)| (*code).to_owned()).collect();

@@ -319,4 +319,4 @@ class Access(Case):
         node.send(range(1))
         command = [MILLPOND, "devices", "--url", f"https://localhost:{port}", "--data", node.data]
         assert "press-0" in run(*command, "--authority", self.folder / "tls/authority.pem")
-        self.assertRaisesRegex(AssertionError, "(?s)handshake.*--authority", run, *command)
+        self.assertRaisesRegex(AssertionError, "(?s)TLS connection.*--authority", run, *command)

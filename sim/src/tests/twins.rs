@@ -126,7 +126,7 @@ async fn device(env: Env, node: &str, name: &str, heard: Arc<Mutex<Vec<(String, 
         in_flight: 16,
         ..Options::default()
     };
-    let mut connection = Connection::open(&env, options).await.expect("a door");
+    let mut connection = Connection::open(&env, options).await.expect("a listener");
     connection.session().subscribe(&["twin/delta", "commands/+"].map(|topic| format!("devices/{name}/{topic}")));
     let telemetry: Arc<str> = format!("devices/{name}/telemetry").into();
     let reported: Arc<str> = format!("devices/{name}/twin/reported").into();

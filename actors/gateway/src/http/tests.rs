@@ -108,7 +108,7 @@ impl Opened {
             "{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n",
             body.len()
         );
-        stream.write_all(head.as_bytes()).await.expect("a door that reads");
+        stream.write_all(head.as_bytes()).await.expect("a listener that reads");
         // A listener that refuses a request because of its head may not read the body.
         let _ = stream.write_all(body).await;
         let mut answer = Vec::new();

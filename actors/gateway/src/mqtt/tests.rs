@@ -1,4 +1,4 @@
-#![expect(clippy::disallowed_methods, reason = "the door is started on the runtime of the test")]
+#![expect(clippy::disallowed_methods, reason = "the listener is started on the runtime of the test")]
 
 mod client;
 pub(crate) mod node;
@@ -54,8 +54,8 @@ async fn publishes_of_one_read_share_a_submission() {
     for id in 1..=100 {
         encode(Version::V311, &message("devices/a/telemetry", id, false, r#"{"t":1}"#), &mut out);
     }
-    client.stream.write_all(&out[..1000]).await.expect("the door reads");
-    client.stream.write_all(&out[1000..]).await.expect("the door reads");
+    client.stream.write_all(&out[..1000]).await.expect("the listener reads");
+    client.stream.write_all(&out[1000..]).await.expect("the listener reads");
     for id in 1..=100 {
         assert_eq!(client.acknowledged().await, (id, 0));
     }
@@ -313,7 +313,7 @@ async fn what_breaks_the_protocol_ends_the_connection_with_its_reason() {
         Served::start(MqttSettings { anonymous: true, packet_bytes_max: 1024, ..MqttSettings::default() }, Vec::new());
     let check = async |bytes: &[u8], reason: u8| {
         let mut client = served.connect(Version::V5, "c").await;
-        client.stream.write_all(bytes).await.expect("the door reads");
+        client.stream.write_all(bytes).await.expect("the listener reads");
         assert_eq!(client.next().await, disconnect(reason), "{bytes:?}");
         assert_eq!(client.try_next().await, None);
     };
@@ -326,10 +326,10 @@ async fn what_breaks_the_protocol_ends_the_connection_with_its_reason() {
     check(&[0x20, 3, 0, 0, 0], 0x82).await;
     // A CONNECT of a future version, and something that is not MQTT.
     let mut client = served.dial(Version::V5);
-    client.stream.write_all(b"\x10\x0d\0\x04MQTT\x06\x02\0\0\0\0\0").await.expect("the door reads");
+    client.stream.write_all(b"\x10\x0d\0\x04MQTT\x06\x02\0\0\0\0\0").await.expect("the listener reads");
     assert!(matches!(client.next().await, Packet::ConnAck(ConnAck { code: 0x84, .. })));
     let mut client = served.dial(Version::V311);
-    client.stream.write_all(b"GET / HTTP/1.1\r\n").await.expect("the door reads");
+    client.stream.write_all(b"GET / HTTP/1.1\r\n").await.expect("the listener reads");
     assert_eq!(client.try_next().await, None);
 }
 

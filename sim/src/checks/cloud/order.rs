@@ -24,8 +24,8 @@ struct StoredResults<'a>(BTreeMap<Name<'a>, Vec<u64>>);
 
 /// Returns how many results were published for the first time.
 pub fn check(cloud: &NodeEvidence, said: &mut Findings) -> u64 {
-    let shelf = match StoredResults::read(cloud) {
-        Ok(shelf) => shelf,
+    let stored = match StoredResults::read(cloud) {
+        Ok(stored) => stored,
         Err(why) => {
             said.say(why);
             return 0;
@@ -50,13 +50,13 @@ pub fn check(cloud: &NodeEvidence, said: &mut Findings) -> u64 {
             let known = ever.get(&name).copied().unwrap_or_default();
             match now.get(&name).copied() {
                 Some(last) if record.seq <= last => tallies.again.add(|| words(given, record.seq)),
-                Some(last) => shelf.left_out(name, last, record.seq, &mut tallies.left_out),
-                None => shelf.left_out(name, known.min(record.seq), record.seq, &mut tallies.left_out),
+                Some(last) => stored.left_out(name, last, record.seq, &mut tallies.left_out),
+                None => stored.left_out(name, known.min(record.seq), record.seq, &mut tallies.left_out),
             }
             for (of, through) in &record.of {
                 let of_name = (name.0, *of);
                 let told = ever.get(&of_name).copied().unwrap_or_default();
-                if *of != given.journal_id && shelf.last(of_name, *through) > told {
+                if *of != given.journal_id && stored.last(of_name, *through) > told {
                     tallies.early.add(|| format!("{}, of {} through {through}", words(given, record.seq), short(*of)));
                 }
             }
@@ -67,7 +67,7 @@ pub fn check(cloud: &NodeEvidence, said: &mut Findings) -> u64 {
             }
         }
     }
-    for (name, results) in &shelf.0 {
+    for (name, results) in &stored.0 {
         let told = ever.get(name).copied().unwrap_or_default();
         let untold = results.iter().filter(|seq| **seq > told).count();
         if untold > 0 {

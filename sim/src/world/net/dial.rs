@@ -107,8 +107,8 @@ impl Shared {
             drop(state);
             return self.knock_again(dial);
         };
-        let listening = state.machine(to).listeners.get(&port).filter(|door| hears(door.address, from == to));
-        let Some(waiting) = listening.map(|door| door.backlog.len()) else {
+        let listening = state.machine(to).listeners.get(&port).filter(|listener| hears(listener.address, from == to));
+        let Some(waiting) = listening.map(|listener| listener.backlog.len()) else {
             state.machine(from).hang_up(dial.local.port());
             state.stats.refused += 1;
             drop(state);
@@ -123,10 +123,10 @@ impl Shared {
         let id = state.next_id();
         let ends = [End::new(dial.from, dial.local, dial.remote), End::new(place, dial.remote, dial.local)];
         state.connections.insert(id, Connection::new(ends));
-        let door = state.machine(to).listeners.get_mut(&port);
-        let waker = door.and_then(|door| {
-            door.backlog.push_back(id);
-            door.waker.take()
+        let listener = state.machine(to).listeners.get_mut(&port);
+        let waker = listener.and_then(|listener| {
+            listener.backlog.push_back(id);
+            listener.waker.take()
         });
         drop(state);
         self.core.note(to, "connect", &id.to_le_bytes());
@@ -179,11 +179,12 @@ impl Listener for HostListener {
         let (id, peer) = std::future::poll_fn(|cx| {
             let mut state = self.shared.state.lock();
             let machine = state.live(self.place)?;
-            let Some(door) = machine.listeners.get_mut(&self.addr.port()).filter(|door| door.id == self.id) else {
+            let Some(listener) = machine.listeners.get_mut(&self.addr.port()).filter(|listener| listener.id == self.id)
+            else {
                 return Poll::Ready(Err(io::Error::from(io::ErrorKind::NotConnected)));
             };
-            let Some(id) = door.backlog.pop_front() else {
-                remember(&mut door.waker, cx);
+            let Some(id) = listener.backlog.pop_front() else {
+                remember(&mut listener.waker, cx);
                 return Poll::Pending;
             };
             let peer = state.connections.get(&id).map(|connection| connection.ends[1].peer);
@@ -204,12 +205,12 @@ impl Drop for HostListener {
         let mut state = self.shared.state.lock();
         let Ok(machine) = state.live(self.place) else { return };
         let port = self.addr.port();
-        if machine.listeners.get(&port).is_none_or(|door| door.id != self.id) {
+        if machine.listeners.get(&port).is_none_or(|listener| listener.id != self.id) {
             return;
         }
-        let door = machine.listeners.remove(&port);
+        let listener = machine.listeners.remove(&port);
         drop(state);
-        for id in door.into_iter().flat_map(|door| door.backlog) {
+        for id in listener.into_iter().flat_map(|listener| listener.backlog) {
             self.shared.close(id, 1);
         }
     }

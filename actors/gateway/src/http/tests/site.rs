@@ -65,7 +65,7 @@ async fn a_node_of_no_site_says_so() {
     let answer = server.get("/v1/devices/lonely/twin", "otto").await;
     assert_eq!((answer.status, field(&answer.json(), "code")), (409, "MP0219"));
     let answer = call(&server, "PATCH", "/v1/devices/press/twin/desired", "otto", "[1]").await;
-    assert_eq!(answer, (400, String::new()), "a patch is an object");
+    assert_eq!(answer, (400, "twin press".to_owned()), "a patch is an object; only the audit trail reads the twin");
 }
 
 #[tokio::test]

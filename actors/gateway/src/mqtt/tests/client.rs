@@ -79,7 +79,7 @@ impl Served {
     /// A connection on which nothing was sent yet.
     pub(super) fn dial(&self, version: Version) -> Client {
         let (ours, theirs) = duplex(1 << 20);
-        self.server.send(theirs).expect("the door is open");
+        self.server.send(theirs).expect("the listener is open");
         Client { version, stream: ours, buffer: BytesMut::new() }
     }
 
@@ -121,7 +121,7 @@ impl Client {
     pub(super) async fn send(&mut self, packet: &Packet) {
         let mut out = BytesMut::new();
         encode(self.version, packet, &mut out);
-        self.stream.write_all(&out).await.expect("the door reads");
+        self.stream.write_all(&out).await.expect("the listener reads");
     }
 
     pub(super) async fn publish(&mut self, topic: &str, id: u16, retain: bool, payload: &str) {
