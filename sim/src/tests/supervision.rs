@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use millpond_client::{
+    mqtt::{self, Connection},
+    node::HttpClient,
+};
+use millpond_core::time::Span;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -9,10 +14,9 @@ use super::{plan, run};
 use crate::{
     evidence::{NodeEvidence, Sample},
     rehearsal::{Options, Outcome, Rehearsal},
+    site::USER,
     witness::Answer,
 };
-use millpond_client::node::HttpClient;
-use millpond_core::time::Span;
 
 /// Three nodes, of which one delivers to a cloud and one fetches from it. The fault is appended.
 const SITE: &str = r#"
@@ -129,25 +133,38 @@ fleet = [{ node = "north", devices = 2 }]
     let seen: Arc<Mutex<Vec<Value>>> = Arc::default();
     let (noted, floor) = (seen.clone(), rehearsal.floor().clone());
     rehearsal.start_client(|env, nodes| {
-        let (inside, token) = (env.clone(), Some(&*nodes[0].token));
-        let client = HttpClient::new(env.clone(), "http://north:8080", token).expect("an address");
+        let (inside, password) = (env.clone(), nodes[0].token.to_string());
+        let client = HttpClient::new(env.clone(), "http://north:8080", Some(&password)).expect("an address");
         env.spawn(async move {
             let presence = async |path: &str| {
                 let device = client.get(path).await.expect("a device");
                 noted.lock().push(json!([device["connected"], device["sessions"]]));
             };
-            inside.sleep(Span::from_secs(22)).await;
-            let path = floor.with_witness(|witness| format!("/v1/devices/{}", witness.devices[0].name));
+            inside.sleep(Span::from_secs(5)).await;
+            let name = floor.with_witness(|witness| witness.devices[0].name.to_string());
+            let (path, user, password) = (format!("/v1/devices/{name}"), Some(USER.to_owned()), Some(password));
+            let options = mqtt::Options {
+                host: "north".into(),
+                port: 1883,
+                client_id: name,
+                user,
+                password,
+                ..Default::default()
+            };
+            let connection = Connection::open(&inside, options.clone()).await.expect("a listener");
+            inside.sleep(Span::from_secs(17)).await;
             presence(&path).await;
-            floor.storm("floor");
-            inside.sleep(Span::from_secs(12)).await;
+            drop(connection);
+            inside.sleep(Span::from_secs(1)).await;
+            presence(&path).await;
+            let _connection = Connection::open(&inside, options).await.expect("a listener");
             presence(&path).await;
             let deleted = client.ask("DELETE", &path, None).await.expect("it is deleted");
             noted.lock().push(deleted["deleted"].clone());
         });
     });
     assert_restarted(&rehearsal.run(), "directory", "the directory of devices restarted");
-    assert_eq!(*seen.lock(), [json!([true, 1]), json!([true, 2]), json!(true)]);
+    assert_eq!(*seen.lock(), [json!([true, 1]), json!([false, 1]), json!([true, 2]), json!(true)]);
 }
 
 #[test]
