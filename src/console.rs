@@ -1,6 +1,6 @@
 //! The files of the web console. Their sources are in `src/console/`; `npm run build` there rebuilds them.
 
-use millpond_gateway::http::Page;
+use millpond_http::Page;
 
 pub const PAGES: [Page; 3] = [
     Page {

@@ -15,7 +15,7 @@ const FEATURES: &str = "millpond-test-features";
 
 /// The crates from the lowest to the highest, each with those that it may depend on besides `core`. `*` stands for all
 /// before it.
-const ARROWS: [(&str, &str); 19] = [
+const ARROWS: [(&str, &str); 20] = [
     ("core", ""),
     ("store", ""),
     ("proto", ""),
@@ -26,6 +26,7 @@ const ARROWS: [(&str, &str); 19] = [
     ("client", "env"),
     ("api", "payload query"),
     ("gateway", "env payload query client api"),
+    ("http", "env payload query client api gateway"),
     ("actors", "env payload query client api store"),
     // Sinks read the journal of the data plane, whose supervisor restarts them.
     ("connectors", "env payload query client api store gateway lake actors"),
@@ -50,7 +51,7 @@ const OWNERS: [(&str, &str); 17] = [
     ("datafusion", "sql"),
     ("object_store", "lake sim"),
     ("zstd", "lake firmware"),
-    ("axum", "gateway"),
+    ("axum", "http"),
     ("sonic-rs", "payload"),
     ("quinn", "cluster sim"),
     ("rustls", "cluster lake node sim"),

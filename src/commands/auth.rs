@@ -2,10 +2,8 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use millpond_gateway::{
-    auth::{Auth, Login, UserSettings},
-    http,
-};
+use millpond_gateway::auth::{Auth, Login, UserSettings};
+use millpond_http as http;
 
 use crate::{
     commands::out,

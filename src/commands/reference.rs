@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use millpond_env::catalog::Catalog;
-use millpond_gateway::http::route_tables;
+use millpond_http::route_tables;
 use millpond_sim::promise::Promise;
 
 use crate::{commands::out, config, exit};

@@ -18,7 +18,8 @@ use crate::{
 };
 
 /// Modules by their names in released versions, and where they are now.
-const MOVED: [(&str, &str); 18] = [
+const MOVED: [(&str, &str); 19] = [
+    ("gateway::http", "http"),
     ("gateway::payload", "payload"),
     ("gateway::tap", "payload::tap"),
     ("gateway::webhook", "client"),

@@ -1,11 +1,10 @@
-//! The listeners of a node. They accept connections, decode what devices and users send, and pass it to the
-//! [`backend::Backend`].
+//! What the listeners of a node share: ports, logins and the broker; and the MQTT listener. They know the node only
+//! through [`millpond_api::Services`].
 
 pub mod auth;
 pub mod broker;
-pub mod http;
 pub mod listeners;
 pub mod mqtt;
-#[cfg(test)]
-mod testing;
+#[cfg(feature = "testing")]
+pub mod testing;
 pub mod untaken;

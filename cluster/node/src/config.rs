@@ -24,7 +24,8 @@ use millpond_core::{
     time::Span,
     window::WindowSpec,
 };
-use millpond_gateway::{auth::AuthSettings, http::HttpSettings, mqtt::MqttSettings};
+use millpond_gateway::{auth::AuthSettings, mqtt::MqttSettings};
+use millpond_http::HttpSettings;
 use millpond_query::budget::MemorySettings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -40,7 +40,8 @@ use millpond_cluster::{
 use millpond_connectors::{Connectors, models::Runtime};
 use millpond_core::{ids::Incarnation, problem::SpecProblem};
 use millpond_env::{Disk, Env, catalog::Register};
-use millpond_gateway::{auth::Auth, broker::Broker, http, listeners::TlsError, mqtt};
+use millpond_gateway::{auth::Auth, broker::Broker, listeners::TlsError, mqtt};
+use millpond_http as http;
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::Registry;
 use rustls::crypto::CryptoProvider;

@@ -8,10 +8,10 @@ use millpond_env::Env;
 use millpond_gateway::{
     auth::Auth,
     broker::Broker,
-    http,
     listeners::{ListenerSettings, Listeners},
     mqtt,
 };
+use millpond_http as http;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 

@@ -10,7 +10,7 @@ use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
 use millpond_api::devices::Fields;
 use millpond_client::http::query_string;
-use millpond_gateway::http::put_csv_text;
+use millpond_http::put_csv_text;
 use millpond_payload::tables::{Form, Problem};
 use serde_json::{Value, json};
 

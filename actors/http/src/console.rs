@@ -1,0 +1,115 @@
+//! The web console: its files are part of the program, and need no login. The pages log in by themselves.
+
+use std::{io::Write, sync::Arc};
+
+use axum::{
+    extract::{Path, State},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use flate2::{Compression, write::GzEncoder};
+use hyper::{HeaderMap, StatusCode, header};
+
+use crate::{
+    Server,
+    login::Access,
+    problem::{Code, Problem},
+    routes::{Answer, Route},
+    status,
+};
+
+/// Pages may only load what this node serves, and no page of another server may show them in a frame.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+                      img-src 'self' data:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
+
+/// A file of the console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Page {
+    /// `index.html` is the page at `/`; the others are below `/console/`.
+    pub name: &'static str,
+    pub media_type: &'static str,
+    pub content: &'static [u8],
+}
+
+/// The files as they are sent.
+#[derive(Debug)]
+pub(super) struct Console(Vec<Packed>);
+
+#[derive(Debug)]
+struct Packed {
+    page: Page,
+    gzip: Vec<u8>,
+    tag: String,
+}
+
+impl Console {
+    pub fn new(pages: &[Page]) -> Console {
+        let pack = |page: &Page| {
+            let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
+            // Writing to memory cannot fail.
+            let _ = gzip.write_all(page.content);
+            let gzip = gzip.finish().unwrap_or_default();
+            Packed { page: *page, gzip, tag: format!("\"{}\"", &blake3::hash(page.content).to_hex()[..16]) }
+        };
+        Console(pages.iter().map(pack).collect())
+    }
+
+    fn answer(&self, name: &str, headers: &HeaderMap) -> Option<Response> {
+        let Packed { page, gzip, tag } = self.0.iter().find(|packed| packed.page.name == name)?;
+        let common = [
+            (header::CONTENT_SECURITY_POLICY, POLICY),
+            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            (header::REFERRER_POLICY, "no-referrer"),
+            // Names do not change with the program's version, so browsers ask each time.
+            (header::CACHE_CONTROL, "no-cache"),
+            (header::VARY, "accept, accept-encoding"),
+            (header::CONTENT_TYPE, page.media_type),
+        ];
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let tag = [(header::ETAG, tag.clone())];
+        if text(header::IF_NONE_MATCH).split(',').any(|known| known.trim().trim_start_matches("W/") == tag[0].1) {
+            return Some((StatusCode::NOT_MODIFIED, common, tag).into_response());
+        }
+        let is_packed = text(header::ACCEPT_ENCODING).split(',').any(|one| one.trim().starts_with("gzip"));
+        Some(match is_packed {
+            true => (common, tag, [(header::CONTENT_ENCODING, "gzip")], gzip.clone()).into_response(),
+            false => (common, tag, page.content).into_response(),
+        })
+    }
+}
+
+pub(super) fn own_routes() -> Vec<Route> {
+    vec![
+        Route::new(
+            "get",
+            "/",
+            Access::Open,
+            get(first_page),
+            "Returns the web console to browsers. Other clients learn where to find the API.",
+            Answer::Media("text/html"),
+        ),
+        Route::new(
+            "get",
+            "/console/{file}",
+            Access::Open,
+            get(file),
+            "Returns a file of the web console.",
+            Answer::Media("application/octet-stream"),
+        ),
+    ]
+}
+
+async fn first_page(State(server): State<Arc<Server>>, headers: HeaderMap) -> Response {
+    let accepts = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let page = accepts.contains("text/html").then(|| server.console.answer("index.html", &headers)).flatten();
+    page.unwrap_or_else(|| status::WELCOME.into_response())
+}
+
+async fn file(
+    State(server): State<Arc<Server>>,
+    Path(file): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let missing = || Problem::new(Code::NotFound).because("the console has no such file");
+    server.console.answer(&file, &headers).ok_or_else(missing)
+}

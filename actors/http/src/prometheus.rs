@@ -1,0 +1,482 @@
+//! Prometheus' own query API over the metrics of devices, so that Grafana's Prometheus data source can read a node.
+//!
+//! A metric of a device is a series with the labels `__name__` and `device`. Expressions can also use its labels `type`
+//! (the device type) and `site` (on a cloud node), which the result only has when an aggregation names them. The metric
+//! `ALERTS` has the alerts, as in Prometheus.
+//!
+//! At a time t an expression uses the values in `[t − range, t)`, where Prometheus uses `(t − range, t]`. A selector
+//! without a function takes the newest value of the last five minutes, or of one step when that is longer.
+//!
+//! `plan` parses an expression, `read` gets the values from the node, `window` applies functions over ranges, and `eval`
+//! the rest. A query over many devices is evaluated in several parts of its time, so that it needs little memory.
+
+mod devices;
+mod read;
+mod response;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use axum::{
+    body::Body,
+    extract::{Extension, Path, Request, State},
+    response::Response,
+};
+use millpond_core::{
+    map::FixedMap,
+    time::{Span, Timestamp},
+};
+use millpond_query::{
+    ApiError, DEFAULT_TENANT, Query, QueryAggregate,
+    budget::Meter,
+    promql::{
+        eval::{self, Evaluation, LabelSet},
+        plan::{self, Across, DEVICE, NAME, Node, Plan, SITE, Selector, TYPE},
+        window::is_absent,
+    },
+    warnings::Warnings,
+};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use self::{
+    devices::Devices,
+    read::{LINE_BYTES, Range},
+    response::{Answer, Matrix, Refused, bad, point},
+};
+use crate::{Server, body, login::Who, params::parse_time};
+
+/// Maximum number of points of one series, as in Prometheus.
+const POINTS_MAX: i64 = 11_000;
+/// Maximum number of series in a result, and of their points.
+const SERIES_MAX: usize = 1000;
+const RESULT_POINTS_MAX: usize = 1_100_000;
+/// For more devices than these, it is not checked one by one whether they have a metric.
+const CHECKED_MAX: usize = 100;
+/// The range in which a series must have values to be listed, when the request names none.
+const LISTED_RANGE: Span = Span::from_secs(86_400);
+/// Most series have values shortly before the end of the range, so this part is queried first.
+const NEWEST_RANGE: Span = Span::from_secs(3600);
+
+/// Name and value of each parameter; a name may occur several times.
+struct Asked(Vec<(String, String)>);
+
+impl Asked {
+    /// Reads the parameters of the query string and of a form in the body.
+    async fn of(server: &Server, request: Request<Body>) -> Result<Asked, Refused> {
+        let (parts, body) = request.into_parts();
+        let read = body::read(server, body).await.map_err(|_| bad("the body cannot be read"))?;
+        let query = parts.uri.query().unwrap_or_default().as_bytes();
+        let pairs = serde_urlencoded::from_bytes(&[query, b"&", read.trim_ascii()].concat());
+        pairs.map(Asked).map_err(|_| bad("the parameters cannot be read"))
+    }
+
+    fn one(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(known, value)| known == name && !value.is_empty()).map(|(_, value)| value.as_str())
+    }
+
+    fn time(&self, name: &str) -> Result<Option<Timestamp>, Refused> {
+        let parse = |text| parse_time(text).ok_or_else(|| bad(format!("`{name}` is not a time: {text}")));
+        self.one(name).map(parse).transpose()
+    }
+}
+
+/// The node, and the tenant whose devices are queried.
+struct Asking<'a> {
+    server: &'a Server,
+    tenant: &'a str,
+    /// What the reads so far may lack.
+    warnings: Mutex<Warnings>,
+    meter: Meter,
+}
+
+impl<'a> Asking<'a> {
+    fn new(server: &'a Server, who: &'a Who) -> Result<Asking<'a>, Refused> {
+        let tenant = who.login.tenant.as_deref().unwrap_or(DEFAULT_TENANT);
+        Ok(Asking { server, tenant, warnings: Mutex::default(), meter: server.meter(who)? })
+    }
+
+    fn warn(&self, warnings: Warnings) {
+        self.warnings.lock().add(warnings);
+    }
+
+    fn warnings(&self) -> Warnings {
+        self.warnings.lock().clone()
+    }
+
+    fn respond(&self, answer: Answer) -> Result<Response, Refused> {
+        Ok(response::success(&answer?, &self.warnings()))
+    }
+
+    async fn metric_names(&self) -> Result<Vec<String>, Refused> {
+        Ok(self.server.node.queries.metric_names(Some(self.tenant)).await?)
+    }
+
+    /// Those of the `devices` that have numbers of a metric between two times.
+    async fn with_values(
+        &self,
+        metric: &str,
+        devices: Vec<String>,
+        (start, end): (Timestamp, Timestamp),
+    ) -> Result<Vec<String>, Refused> {
+        let newest = end.saturating_sub(NEWEST_RANGE).max(start);
+        let mut found = Vec::new();
+        for device in devices {
+            if self.has_values(metric, &device, newest, end).await?
+                || newest > start && self.has_values(metric, &device, start, newest).await?
+            {
+                found.push(device);
+            }
+        }
+        Ok(found)
+    }
+
+    async fn has_values(&self, metric: &str, device: &str, start: Timestamp, end: Timestamp) -> Result<bool, Refused> {
+        let query = Query {
+            many: None,
+            tenant: Some(self.tenant.to_owned()),
+            device_id: device.to_owned(),
+            metric: metric.to_owned(),
+            start,
+            end,
+            aggregate: Some(QueryAggregate::Count),
+            step: None,
+            limit: 1,
+            page_bytes: None,
+            meter: self.meter.part(),
+        };
+        match self.server.node.queries.query(query).await {
+            Ok(answer) => {
+                self.warn(answer.warnings);
+                Ok(!answer.points.is_empty())
+            }
+            Err(ApiError::NotFound(_)) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn plan(&self, asked: &Asked) -> Result<Plan, Refused> {
+        let text = asked.one("query").ok_or_else(|| bad("the parameter `query` is missing"))?;
+        self.parse(vec![text.to_owned()], plan::parse).await?.pop().ok_or_else(|| bad("the expression is invalid"))
+    }
+
+    async fn selectors(&self, asked: &Asked) -> Result<Vec<Selector>, Refused> {
+        let matches = asked.0.iter().filter(|(name, _)| name == "match[]" || name == "match");
+        self.parse(matches.map(|(_, text)| text.clone()).collect(), plan::selector).await
+    }
+
+    /// Parses the expressions of a request off the executor, because a long choice of devices takes a while.
+    async fn parse<T: Send + 'static>(
+        &self,
+        texts: Vec<String>,
+        parse: fn(&str) -> Result<T, String>,
+    ) -> Result<Vec<T>, Refused> {
+        let (broker, meter) = (self.server.broker.clone(), self.meter.clone());
+        let parsed = self.server.env.unblock(move || {
+            let (limit, mut all) = (&broker.budgets.regex, 0);
+            let one = |text: &String| {
+                let bytes = plan::regex_bytes(text, limit.bytes() - all).map_err(bad)?;
+                all = all.saturating_add(bytes);
+                limit.check(all)?;
+                meter.add(bytes)?;
+                parse(text).map_err(bad)
+            };
+            texts.iter().map(one).collect()
+        });
+        parsed.await.unwrap_or_else(|| Err(bad("the expression cannot be parsed")))
+    }
+}
+
+pub(super) async fn query(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+    request: Request<Body>,
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
+    asking.respond(instant(&asking, request).await)
+}
+
+pub(super) async fn query_range(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+    request: Request<Body>,
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
+    let series = range(&asking, request).await?;
+    response::matrix(series, &asking.warnings(), asking.meter.clone()).await
+}
+
+pub(super) async fn labels(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
+    asking.respond(label_names(&asking).await)
+}
+
+pub(super) async fn label_values(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+    Path(label): Path<String>,
+    request: Request<Body>,
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
+    asking.respond(values_of(&asking, &label, request).await)
+}
+
+pub(super) async fn series(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+    request: Request<Body>,
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
+    asking.respond(all_series(&asking, request).await)
+}
+
+pub(super) async fn metadata(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+) -> Result<Response, Refused> {
+    let asking = Asking::new(&server, &who)?;
+    asking.respond(described(&asking).await)
+}
+
+/// All metrics, each with one entry for each unit that schemas name or that came with its values.
+async fn described(asking: &Asking<'_>) -> Answer {
+    let names = asking.metric_names().await?;
+    let units = asking.server.node.queries.metric_units(Some(asking.tenant)).await?;
+    let gauge = |name: String| {
+        let entry = |unit: &str| json!({ "type": "gauge", "help": "", "unit": unit });
+        let entries = match units.get(&name).filter(|units| !units.is_empty()) {
+            Some(units) => units.iter().map(|unit| entry(unit)).collect(),
+            None => json!([entry("")]),
+        };
+        (name, entries)
+    };
+    Ok(Value::Object(names.into_iter().map(gauge).collect()))
+}
+
+pub(super) async fn build_info(State(_): State<Arc<Server>>) -> Response {
+    let version = env!("CARGO_PKG_VERSION");
+    let build = json!({
+        "application": "Millpond", "version": version, "revision": "", "branch": "", "buildUser": "", "buildDate": "", "goVersion": "",
+    });
+    response::success(&build, &Warnings::default())
+}
+
+async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
+    let asked = Asked::of(asking.server, request).await?;
+    let at = asked.time("time")?.unwrap_or_else(|| asking.server.env.wall());
+    let plan = asking.plan(&asked).await?;
+    let order = match &plan.root {
+        Node::Aggregate(aggregate) => Some(aggregate.across),
+        _ => None,
+    };
+    let found = evaluate(asking, plan, Range { first: at, step: Span::ZERO, count: 1 }).await?;
+    let mut lines = match found {
+        Evaluated::Scalar(values) => {
+            return Ok(json!({ "resultType": "scalar", "result": values.first().map(|value| point(at, *value)) }));
+        }
+        Evaluated::Series(lines) => lines,
+    };
+    let value = |points: &[(Timestamp, f64)]| points.first().map_or(f64::NAN, |(_, value)| *value);
+    match order {
+        Some(Across::Top(_)) => lines.sort_by(|(_, a), (_, b)| value(b).total_cmp(&value(a))),
+        Some(Across::Bottom(_)) => lines.sort_by(|(_, a), (_, b)| value(a).total_cmp(&value(b))),
+        _ => {}
+    }
+    let result = lines.iter().map(|(labels, points)| json!({ "metric": labels, "value": point(at, value(points)) }));
+    Ok(json!({ "resultType": "vector", "result": result.collect::<Vec<_>>() }))
+}
+
+async fn range(asking: &Asking<'_>, request: Request<Body>) -> Result<Matrix, Refused> {
+    let asked = Asked::of(asking.server, request).await?;
+    let need = |name: &str, at: Option<Timestamp>| at.ok_or_else(|| bad(format!("the parameter `{name}` is missing")));
+    let (start, end) = (need("start", asked.time("start")?)?, need("end", asked.time("end")?)?);
+    let step =
+        asked.one("step").and_then(step_of).ok_or_else(|| bad("`step` must be seconds, or a duration such as 15s"))?;
+    if end < start {
+        return Err(bad("`end` is before `start`"));
+    }
+    let steps = end.since(start).0 / step.0;
+    if steps >= POINTS_MAX {
+        let why = "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution (?step=XX)";
+        return Err(bad(why));
+    }
+    let range = Range { first: start, step, count: steps as usize + 1 };
+    let plan = asking.plan(&asked).await?;
+    Ok(match evaluate(asking, plan, range).await? {
+        Evaluated::Scalar(values) => {
+            let points = values.into_iter().enumerate().map(|(number, value)| (range.at(number), value)).collect();
+            vec![(LabelSet::new(), points)]
+        }
+        Evaluated::Series(lines) => lines,
+    })
+}
+
+/// The result of an expression.
+enum Evaluated {
+    /// A number for each time.
+    Scalar(Vec<f64>),
+    Series(Matrix),
+}
+
+async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<Evaluated, Refused> {
+    let devices = Arc::new(Devices::of(asking, &plan).await?);
+    let mut chosen = Vec::new();
+    for leaf in &plan.leaves {
+        chosen.push(devices.chosen(asking, &leaf.selector).await?);
+    }
+    read::combine(asking, &mut plan, &mut chosen, range).await?;
+    let plan = Arc::new(plan);
+    let (mut scalar, mut points, mut done) = (Vec::new(), 0, 0);
+    let mut places: FixedMap<LabelSet, usize> = FixedMap::default();
+    let (mut series, mut gauge) = (Matrix::new(), asking.meter.gauge());
+    let mut part = Range { count: read::first_count(&chosen, range.count).min(range.count), ..range };
+    let (mut leaves, mut _held) = read::leaves(asking, &plan, &chosen, range, part).await?;
+    while part.count > 0 {
+        done += part.count;
+        let found = leaves.iter().map(read::Values::per_time).sum();
+        let count = read::next_count(found, part.count).min(range.count - done);
+        let next = Range { first: range.at(done), count, ..range };
+        let (of, devices) = (plan.clone(), devices.clone());
+        let value = asking.server.env.unblock(move || {
+            let leaves = of.leaves.iter().zip(leaves).map(|(leaf, values)| values.lines(leaf, &devices)).collect();
+            let times = (0..part.count).map(|number| part.at(number).as_millis() as f64 / 1e3).collect();
+            Evaluation { leaves, times }.value(&of.root)
+        });
+        // The next values are read while these are evaluated.
+        let (value, more) = tokio::join!(value, read::leaves(asking, &plan, &chosen, range, next));
+        let value = value.ok_or_else(|| Refused::from(ApiError::Failed("the evaluation failed".into())))?;
+        match value.map_err(bad)? {
+            eval::Value::Scalar(values) => scalar.extend(values),
+            eval::Value::Vector(lines) => {
+                for line in lines {
+                    let labels = line.shown();
+                    let place = *places.entry(labels.clone()).or_insert(series.len());
+                    if place == series.len() {
+                        series.push((labels, Vec::new()));
+                    }
+                    let values = line.values.iter().enumerate().filter(|(_, value)| !is_absent(**value));
+                    let held = series[place].1.len();
+                    series[place].1.extend(values.map(|(number, value)| (part.at(number), *value)));
+                    points += series[place].1.len() - held;
+                    gauge.reach(series.len() * 2 * LINE_BYTES + points * size_of::<(Timestamp, f64)>())?;
+                    if series.len() > SERIES_MAX || points > RESULT_POINTS_MAX {
+                        return Err(bad(format!(
+                            "the result has more than {SERIES_MAX} series or {RESULT_POINTS_MAX} points: aggregate it, \
+                             for example with avg by (type) (…) or topk(10, …), or restrict the label device"
+                        )));
+                    }
+                }
+            }
+        }
+        (part, (leaves, _held)) = (next, more?);
+    }
+    series.retain(|(_, points)| !points.is_empty());
+    let is_scalar = series.is_empty() && !scalar.is_empty();
+    Ok(if is_scalar { Evaluated::Scalar(scalar) } else { Evaluated::Series(series) })
+}
+
+async fn all_series(asking: &Asking<'_>, request: Request<Body>) -> Answer {
+    let asked = Asked::of(asking.server, request).await?;
+    let selectors = asking.selectors(&asked).await?;
+    if selectors.is_empty() {
+        return Err(bad("no match[] parameter provided"));
+    }
+    let range = listed_range(asking, &asked)?;
+    let mut all = BTreeSet::new();
+    for selector in &selectors {
+        let found = matched(asking, selector, range).await?;
+        asking.meter.add(found.len() * (LINE_BYTES + 2 * selector.metric.len()))?;
+        all.extend(found.into_iter().map(|device| (selector.metric.clone(), device)));
+    }
+    Ok(all.into_iter().map(|(metric, device)| json!({ "__name__": metric, "device": device })).collect())
+}
+
+fn listed_range(asking: &Asking<'_>, asked: &Asked) -> Result<(Timestamp, Timestamp), Refused> {
+    let end = asked.time("end")?.unwrap_or_else(|| asking.server.env.wall());
+    Ok((asked.time("start")?.unwrap_or_else(|| end.saturating_sub(LISTED_RANGE)), end))
+}
+
+/// The devices that a selector matches. Of more than [`CHECKED_MAX`], it is not checked which of these have the metric.
+async fn matched(
+    asking: &Asking<'_>,
+    selector: &Selector,
+    range: (Timestamp, Timestamp),
+) -> Result<Vec<String>, Refused> {
+    let known = Devices::all(asking, selector.matchers.iter().any(|matcher| matcher.name == SITE)).await?;
+    let devices = known.matching(asking, selector).await?;
+    match devices.len() <= CHECKED_MAX {
+        true => asking.with_values(&selector.metric, devices, range).await,
+        false => Ok(devices),
+    }
+}
+
+/// The labels: those of every series, and those that some devices have.
+async fn label_names(asking: &Asking<'_>) -> Answer {
+    let known = Devices::all(asking, true).await?;
+    let mut names = vec![NAME, DEVICE];
+    names.extend([TYPE, SITE].into_iter().filter(|label| !known.values_of(label).is_empty()));
+    Ok(json!(names))
+}
+
+/// The values of a label; with selectors, only those of the series that they match.
+async fn values_of(asking: &Asking<'_>, label: &str, request: Request<Body>) -> Answer {
+    let asked = Asked::of(asking.server, request).await?;
+    let selectors = asking.selectors(&asked).await?;
+    if selectors.is_empty() {
+        return Ok(match label {
+            NAME => json!(asking.metric_names().await?),
+            DEVICE => json!(devices::all_devices(asking).await?),
+            _ => json!(Devices::all(asking, true).await?.values_of(label)),
+        });
+    }
+    let range = listed_range(asking, &asked)?;
+    let (mut devices, mut metrics) = (BTreeSet::new(), BTreeSet::new());
+    for selector in &selectors {
+        let found = matched(asking, selector, range).await?;
+        if !found.is_empty() {
+            metrics.insert(selector.metric.clone());
+        }
+        devices.extend(found);
+    }
+    Ok(match label {
+        NAME => {
+            let mut names = asking.metric_names().await?;
+            names.retain(|name| metrics.contains(name));
+            json!(names)
+        }
+        DEVICE => {
+            let mut names = devices::all_devices(asking).await?;
+            names.retain(|name| devices.contains(name));
+            json!(names)
+        }
+        _ => {
+            let known = Devices::all(asking, label == SITE).await?;
+            json!(devices.iter().filter_map(|device| known.label(device, label)).collect::<BTreeSet<_>>())
+        }
+    })
+}
+
+fn step_of(text: &str) -> Option<Span> {
+    let length = match text.parse::<f64>() {
+        Ok(seconds) if seconds.is_finite() && seconds < 1e9 => Some(Span((seconds * 1e3).round() as i64 * 1_000_000)),
+        Ok(_) => None,
+        Err(_) => plan::length(text),
+    };
+    length.filter(|step| *step >= Span::from_millis(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_is_seconds_or_a_length_of_time() {
+        assert_eq!(
+            [step_of("15"), step_of("0.5"), step_of("1m")],
+            [15_000, 500, 60_000].map(|ms| Some(Span::from_millis(ms)))
+        );
+        assert_eq!([step_of("0"), step_of("-1"), step_of("soon"), step_of("1e300")], [None; 4]);
+    }
+}

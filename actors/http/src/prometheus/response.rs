@@ -1,0 +1,105 @@
+//! Responses in the format of Prometheus.
+
+use axum::response::{IntoResponse, Response};
+use futures_util::stream;
+use hyper::{StatusCode, header};
+use millpond_core::time::Timestamp;
+use millpond_query::{
+    ApiError,
+    budget::{Exceeded, Meter},
+    promql::eval::LabelSet,
+    warnings::Warnings,
+};
+use serde_json::{Value, json};
+
+use crate::pieces::{self, put_json};
+
+const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
+
+pub struct Refused {
+    status: StatusCode,
+    kind: &'static str,
+    error: String,
+}
+
+pub type Answer = Result<Value, Refused>;
+
+/// Series with their points.
+pub type Matrix = Vec<(LabelSet, Vec<(Timestamp, f64)>)>;
+
+pub fn bad(error: impl Into<String>) -> Refused {
+    Refused { status: StatusCode::BAD_REQUEST, kind: "bad_data", error: error.into() }
+}
+
+impl From<ApiError> for Refused {
+    fn from(error: ApiError) -> Refused {
+        let (status, kind) = match error {
+            ApiError::Unavailable | ApiError::Busy(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            ApiError::Invalid(_) => (StatusCode::BAD_REQUEST, "bad_data"),
+            ApiError::NotFound(_) => (StatusCode::NOT_FOUND, "not_found"),
+            ApiError::NoSite | ApiError::TooLarge(_) | ApiError::Failed(_) => {
+                (StatusCode::UNPROCESSABLE_ENTITY, "execution")
+            }
+        };
+        Refused { status, kind, error: error.to_string() }
+    }
+}
+
+impl From<Exceeded> for Refused {
+    fn from(exceeded: Exceeded) -> Refused {
+        ApiError::from(exceeded).into()
+    }
+}
+
+impl IntoResponse for Refused {
+    fn into_response(self) -> Response {
+        let body = json!({ "status": "error", "errorType": self.kind, "error": self.error });
+        let retry = (self.status == StatusCode::SERVICE_UNAVAILABLE).then_some([(header::RETRY_AFTER, "1")]);
+        (self.status, JSON, retry, body.to_string()).into_response()
+    }
+}
+
+pub fn success(data: &Value, warnings: &Warnings) -> Response {
+    let mut body = br#"{"data":"#.to_vec();
+    put_json(&mut body, data);
+    body.extend(end(warnings));
+    (JSON, body).into_response()
+}
+
+/// The result of a query over a range. Its text is made series by series.
+pub async fn matrix(series: Matrix, warnings: &Warnings, meter: Meter) -> Result<Response, Refused> {
+    let series = series.into_iter().enumerate().map(|(number, (labels, points))| {
+        let mut text = if number == 0 { &br#"{"metric":"#[..] } else { br#",{"metric":"# }.to_vec();
+        put_json(&mut text, &labels);
+        text.extend(br#","values":["#);
+        for (number, (at, value)) in points.into_iter().enumerate() {
+            text.extend((number > 0).then_some(b','));
+            put_json(&mut text, &point(at, value));
+        }
+        text.extend(b"]}");
+        text
+    });
+    let (head, tail) = (br#"{"data":{"result":["#.to_vec(), br#"],"resultType":"matrix"}"#.to_vec());
+    let all = [head].into_iter().chain(series).chain([tail, end(warnings)]).map(Ok);
+    Ok((JSON, pieces::body(stream::iter(all), meter, |_| String::new()).await?).into_response())
+}
+
+/// The time in seconds, and the value as text.
+pub fn point(at: Timestamp, value: f64) -> (f64, String) {
+    let text = match value {
+        v if v == f64::INFINITY => "+Inf".to_owned(),
+        v if v == f64::NEG_INFINITY => "-Inf".to_owned(),
+        v => v.to_string(),
+    };
+    (at.as_millis() as f64 / 1e3, text)
+}
+
+fn end(warnings: &Warnings) -> Vec<u8> {
+    let mut text = br#","status":"success""#.to_vec();
+    if !warnings.is_empty() {
+        text.extend(br#","warnings":"#);
+        put_json(&mut text, &warnings.iter().map(|warning| warning.message.as_str()).collect::<Vec<_>>());
+    }
+    text.push(b'}');
+    text
+}

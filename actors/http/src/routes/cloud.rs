@@ -1,0 +1,67 @@
+//! Routes: what a cloud node has received from the sites that deliver to it.
+
+use millpond_api::cloud::SqlQuery;
+use serde::Deserialize;
+
+use crate::{
+    Access::{Admin, Viewer},
+    JsonBody, Param, Route, endpoint, endpoint_with_body,
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct OfTenant {
+    pub tenant: Option<String>,
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    const WHOSE: Param =
+        Param { name: "tenant", required: false, about: "The tenant of the device. Default: `default`." };
+    let routes = [
+        endpoint("get", "/v1/cloud/sites", Viewer, "Lists the sites that deliver to this cloud.", |call| async move {
+            Ok(call.cloud()?.sites(call.who.tenant(None)?.as_deref()).await?)
+        }),
+        endpoint(
+            "get",
+            "/v1/cloud/sites/{site}/ledger",
+            Viewer,
+            "Shows where the records of a site are.",
+            |call| async move { Ok(call.cloud()?.site_ledger(call.who.tenant(None)?.as_deref(), call.path("site")).await?) },
+        ),
+        endpoint("get", "/v1/cloud/lake", Viewer, "Lists the files of the archive.", |call| async move {
+            Ok(call.cloud()?.archive(call.who.tenant(None)?.as_deref()).await?)
+        }),
+        endpoint(
+            "delete",
+            "/v1/cloud/devices/{device}/events",
+            Admin,
+            "Deletes all events of a device that were received until now.",
+            |call| async move {
+                let asked: OfTenant = call.params()?;
+                let tenant = call.who.tenant(asked.tenant)?;
+                Ok(call.cloud()?.forget_device(tenant.as_deref(), call.path("device")).await?)
+            },
+        )
+        .params(const { &[WHOSE] }),
+        endpoint_with_body(
+            "post",
+            "/v1/sql",
+            Viewer,
+            "Runs an SQL query over the readings of all sites. Needs the build feature `sql`.",
+            |call, JsonBody(query): JsonBody<SqlQuery>| async move {
+                let tenant = call.who.tenant(query.tenant)?;
+                Ok(call.cloud()?.sql(SqlQuery { tenant, ..query }, call.meter()?).await?)
+            },
+        )
+        .changes_nothing(),
+    ];
+    let mut routes: Vec<Route> = routes.into_iter().map(Route::of_tenants).collect();
+    routes.push(endpoint(
+        "post",
+        "/v1/cloud/archive",
+        Admin,
+        "Immediately archives all events for which deduplication is final, and merges and deletes files that are due.",
+        |call| async move { Ok(call.cloud()?.archive_now().await?) },
+    ));
+    routes
+}

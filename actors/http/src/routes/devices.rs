@@ -1,0 +1,155 @@
+//! Routes: devices.
+
+use std::collections::BTreeMap;
+
+use millpond_api::{
+    Services,
+    devices::{Deleted, DeviceFilter, DeviceQuery, Devices, Latest, LatestValue},
+};
+use millpond_core::{
+    limits::QUERY_POINTS_MAX,
+    time::{Span, Timestamp},
+};
+use millpond_query::{ApiError, NEWEST_VALUES, NEWEST_WITHIN, Query, budget::Meter, warnings::Listed};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::{
+    Access::{Admin, Viewer},
+    Call, JsonBody, LIMIT, Route, TENANT, endpoint, endpoint_with_body, limit, only, param,
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DevicesOf {
+    after: Option<String>,
+    search: Option<String>,
+    #[serde(rename = "type")]
+    device_type: Option<String>,
+    silent: Option<Span>,
+    limit: Option<usize>,
+    tenant: Option<String>,
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        endpoint("get", "/v1/devices", Viewer, "Lists the known devices, by name.", |call| async move {
+            let DevicesOf { after, search, device_type, silent, limit: lines, tenant } = call.params()?;
+            let silent_since = silent.map(|silent| call.wall().saturating_sub(silent));
+            let only = DeviceFilter::new(search.as_deref(), device_type, silent_since);
+            let asked = DeviceQuery { after, only, tenant: call.who.tenant(tenant)?, limit: limit(lines) };
+            let Listed { items: devices, warnings } = call.node().devices.devices(asked).await?;
+            Ok(Devices { devices, warnings })
+        })
+        .params(
+            const {
+                &[
+                    param("after", "Only names after this one."),
+                    param("search", "Only names that contain this text, in any case."),
+                    param("type", "Only devices of this type."),
+                    param("silent", "Only devices that have sent nothing for this time, such as 10m."),
+                    LIMIT,
+                    TENANT,
+                ]
+            },
+        )
+        .of_tenants(),
+        endpoint("get", "/v1/devices/{device}", Viewer, "Returns the state of a device.", |call| async move {
+            Ok(call.node().devices.device(call.path("device")).await?)
+        }),
+        endpoint(
+            "get",
+            "/v1/devices/{device}/values",
+            Viewer,
+            "Returns the newest value of each metric of a device.",
+            |call| async move { Ok(latest(call.node(), call.path("device"), call.meter()?).await?) },
+        ),
+        endpoint_with_body(
+            "put",
+            "/v1/devices/{device}",
+            Admin,
+            "Replaces the registry entry of a device. A deleted device becomes a new one.",
+            |call, JsonBody(fields)| async move { Ok(call.site()?.register_device(call.path("device"), fields).await?) },
+        ).state(entry),
+        endpoint(
+            "delete",
+            "/v1/devices/{device}",
+            Admin,
+            "Deletes a device, and revokes its token and certificates: in a site from the registry, otherwise until it sends again.",
+            |call| async move {
+                let deleted = delete(call.node(), call.path("device")).await?;
+                call.auth().revoke_certificates(&deleted.device_id, Vec::new()).await?;
+                Ok(deleted)
+            },
+        ).state(entry),
+        endpoint(
+            "post",
+            "/v1/devices/{device}/quarantine",
+            Admin,
+            "Puts a device into quarantine: its events become dead letters.",
+            |call| async move { Ok(call.node().devices.quarantine(call.path("device"), true).await?) },
+        ).state(quarantine).after(|device| only(device, &["quarantined"])),
+        endpoint(
+            "post",
+            "/v1/devices/{device}/release",
+            Admin,
+            "Releases a device from quarantine.",
+            |call| async move { Ok(call.node().devices.quarantine(call.path("device"), false).await?) },
+        ).state(quarantine).after(|device| only(device, &["quarantined"])),
+    ]
+}
+
+/// The registry entry. Without a site, what the node knows of the device.
+async fn entry(call: Call, _: Value) -> Result<Value, ApiError> {
+    let fields = match call.node().site() {
+        Ok(site) => site.registry_entry(call.path("device")).await?,
+        Err(_) => call.node().devices.device(call.path("device")).await?.0,
+    };
+    Ok(if fields.is_empty() { Value::Null } else { fields.into() })
+}
+
+async fn quarantine(call: Call, _: Value) -> Result<Value, ApiError> {
+    Ok(only(call.node().devices.device(call.path("device")).await?.0.into(), &["quarantined"]))
+}
+
+async fn delete(node: &Services, device: &str) -> Result<Deleted, ApiError> {
+    let had_firmware = node.firmware.forget(device).await?;
+    match node.devices.delete_device(device).await {
+        Err(ApiError::NotFound(_)) if had_firmware => Ok(Deleted { device_id: device.to_owned(), deleted: true }),
+        deleted => deleted,
+    }
+}
+
+async fn latest(node: &Services, device: &str, meter: Meter) -> Result<Latest, ApiError> {
+    let known = node.devices.device(device).await?.0;
+    // Only the device's home node knows the time of its last event. Without that node, all times are searched.
+    let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
+    let end = last.map(|last| Timestamp::from_millis(last.saturating_add(1)));
+    let query = Query {
+        many: None,
+        device_id: device.to_owned(),
+        metric: NEWEST_VALUES.to_owned(),
+        tenant: None,
+        start: end.map_or(Timestamp(0), |end| end.saturating_sub(NEWEST_WITHIN)),
+        end: end.unwrap_or(Timestamp(i64::MAX)),
+        aggregate: None,
+        step: None,
+        limit: QUERY_POINTS_MAX,
+        page_bytes: None,
+        meter,
+    };
+    let (answer, conventions) = (node.queries.query(query).await?, node.ingest.conventions());
+    let newest_ms = answer.points.last().map(|(time, _)| *time);
+    let oldest_ms = newest_ms.unwrap_or_default() - NEWEST_WITHIN.as_millis() as f64;
+    let mut values = BTreeMap::new();
+    for (time, event) in answer.points.iter().filter(|(time, _)| *time >= oldest_ms) {
+        for (metric, value) in event["metrics"].as_object().into_iter().flatten() {
+            // A value that came with a unit was converted into that of the schema, if that is possible.
+            let unit = event["units"][metric].as_str().or_else(|| conventions.unit_of(device, metric));
+            let unit = unit.filter(|unit| !unit.is_empty()).map(str::to_owned);
+            values.insert(metric, LatestValue { metric: metric.clone(), value: value.clone(), time: *time, unit });
+        }
+    }
+    let (time, values) = (last.or(newest_ms.map(|ms| ms as i64)), values.into_values().collect());
+    Ok(Latest { device_id: device.to_owned(), time, values, warnings: answer.warnings })
+}

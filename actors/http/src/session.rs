@@ -1,0 +1,186 @@
+//! Logins of browsers: a page posts a name and a password once, and gets a cookie that it cannot read.
+
+use std::sync::Arc;
+
+use axum::{
+    Extension, Json,
+    body::Body,
+    extract::State,
+    response::{IntoResponse, Response},
+    routing::{delete, get, post},
+};
+use hyper::{HeaderMap, StatusCode, header};
+use millpond_gateway::{
+    auth::{Login, Role, SESSION_LASTS},
+    listeners::Caller,
+};
+use schemars::{JsonSchema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Server, body,
+    login::{Access, Who, refused},
+    problem::{Code, Problem},
+    routes::{Answer, Route, routes},
+};
+
+const COOKIE: &str = "millpond_session";
+
+/// What a page may offer, and the route that does it.
+const ABILITIES: [(&str, &str, &str); 12] = [
+    ("acknowledge", "post", "/v1/alerts/{alert}/acknowledge"),
+    ("audit", "get", "/v1/audit"),
+    ("command", "post", "/v1/devices/{device}/commands"),
+    ("define", "put", "/v1/site/definitions/{kind}/{name}"),
+    ("desired", "patch", "/v1/devices/{device}/twin/desired"),
+    ("firmware", "post", "/v1/ota/rollout"),
+    ("firmware_undo", "post", "/v1/ota/rollout/{id}/undo"),
+    ("mute", "post", "/v1/mutes"),
+    ("quarantine", "post", "/v1/devices/{device}/quarantine"),
+    ("replay", "post", "/v1/dead-letters/replay"),
+    ("rollout", "put", "/v1/cloud/heads"),
+    ("undo", "post", "/v1/cloud/rollouts/{number}/undo"),
+];
+
+/// The present login.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Session {
+    user: Arc<str>,
+    role: Role,
+    tenant: Option<Arc<str>>,
+    /// The listener accepts requests without a login, and this one has none.
+    anonymous: bool,
+    /// What the login may do besides reading, such as `acknowledge` and `command`.
+    can: Vec<&'static str>,
+    node: Node,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Node {
+    name: String,
+    version: &'static str,
+    is_site: bool,
+    is_cloud: bool,
+}
+
+/// A name and a password, or a token.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Credentials {
+    user: Option<String>,
+    password: Option<String>,
+    token: Option<String>,
+}
+
+pub(super) fn own_routes() -> Vec<Route> {
+    let answer = || Answer::Type(SchemaGenerator::subschema_for::<Session>);
+    vec![
+        Route::new(
+            "get",
+            "/v1/session",
+            Access::Anyone,
+            get(show),
+            "Returns the login of this request and what it may do.",
+            answer(),
+        )
+        .of_tenants(),
+        Route::new(
+            "post",
+            "/v1/session",
+            Access::Open,
+            post(log_in),
+            "Logs a browser in, with a user name and password or a token, by a cookie.",
+            answer(),
+        )
+        .json_body::<Credentials>(),
+        Route::new(
+            "delete",
+            "/v1/session",
+            Access::Open,
+            delete(log_out),
+            "Logs a browser out, and ends its session at the node.",
+            Answer::Media("text/plain"),
+        ),
+    ]
+}
+
+/// The session in a request's cookies.
+pub(super) fn cookie(headers: &HeaderMap) -> Option<&str> {
+    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
+    let mut named = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
+    named.find(|(name, _)| *name == COOKIE).map(|(_, value)| value)
+}
+
+async fn show(
+    State(server): State<Arc<Server>>,
+    Extension(who): Extension<Who>,
+    Extension(caller): Extension<Caller>,
+) -> Response {
+    let renewed = server.auth.renew_session(&who.login).await;
+    let session = session(&server, &who).await;
+    match renewed {
+        Some(renewed) => ([(header::SET_COOKIE, set_cookie(&caller, &renewed))], Json(session)).into_response(),
+        None => Json(session).into_response(),
+    }
+}
+
+async fn log_in(
+    State(server): State<Arc<Server>>,
+    Extension(caller): Extension<Caller>,
+    sent: Body,
+) -> Result<Response, Problem> {
+    let sent = body::read(&server, sent).await?;
+    let Credentials { user, password, token } =
+        serde_json::from_slice(&sent).map_err(|error| Problem::new(Code::BadRequestBody).because(error.to_string()))?;
+    // A token is also a password, so a page needs only one field for both.
+    let (user, secret) = (user.unwrap_or_default(), password.or(token).unwrap_or_default());
+    let login = match user.trim() {
+        "" => server.auth.token(secret.trim(), caller.peer.ip()).await,
+        name => server.auth.password(name, secret.as_bytes(), caller.peer.ip()).await,
+    };
+    let login = login.map_err(refused)?;
+    let kept = server.auth.begin_session(&login).await.map_err(refused)?;
+    let session = session(&server, &Who { login: login.clone(), anonymous: false }).await;
+    // The audit trail takes the login from the response.
+    Ok(([(header::SET_COOKIE, set_cookie(&caller, &kept))], Extension(login), Json(session)).into_response())
+}
+
+async fn log_out(State(server): State<Arc<Server>>, headers: HeaderMap) -> Result<Response, Problem> {
+    let login = match cookie(&headers) {
+        Some(cookie) => server.auth.end_session(cookie).await?,
+        None => None,
+    };
+    let ended = format!("{COOKIE}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
+    Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, ended)], login.map(Extension), ()).into_response())
+}
+
+fn set_cookie(caller: &Caller, session: &str) -> String {
+    let secure = if caller.secure { "; Secure" } else { "" };
+    let seconds = SESSION_LASTS.0 / 1_000_000_000;
+    format!("{COOKIE}={session}; Path=/; HttpOnly; SameSite=Strict; Max-Age={seconds}{secure}")
+}
+
+async fn session(server: &Server, who: &Who) -> Session {
+    let Login { name, role, tenant, .. } = &who.login;
+    let routes = routes();
+    let is_allowed = |method: &str, path: &str| {
+        let route = routes.iter().find(|route| route.method == method && route.path == path);
+        route.is_some_and(|route| {
+            who.may(route.access) && who.login.may_call(method, path) && (route.of_tenants || tenant.is_none())
+        })
+    };
+    let can = ABILITIES.iter().filter(|(_, method, path)| is_allowed(method, path)).map(|(ability, ..)| *ability);
+    Session {
+        user: name.clone(),
+        role: if who.anonymous { Role::Admin } else { *role },
+        tenant: tenant.clone(),
+        anonymous: who.anonymous,
+        can: can.collect(),
+        node: Node {
+            name: server.node.status.name(),
+            version: env!("CARGO_PKG_VERSION"),
+            is_site: server.node.site().is_ok(),
+            is_cloud: server.node.cloud().is_ok(),
+        },
+    }
+}

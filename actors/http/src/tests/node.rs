@@ -1,0 +1,398 @@
+//! A node in memory: it stores submissions and returns what the tests set.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use millpond_api::{
+    Services,
+    alerts::{Alert, AlertAction, AlertApi, AlertQuery},
+    audit::Author,
+    configuration::{ConfigurationApi, Reloaded},
+    dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, Replay, Replayed},
+    devices::{Deleted, Device, DeviceApi, DeviceQuery},
+    ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
+    journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi},
+    notifications::NewAlert,
+    overview::{Activity, Health, StatusApi},
+    queries::QueryApi,
+    rules::Preview,
+    windows::{LateEvent, Pane, PaneQuery, WindowApi},
+};
+use millpond_core::{alert, dead_letter, rule::Severity, time::Timestamp};
+use millpond_payload::Conventions;
+use millpond_query::{
+    ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
+    series::{Series, SeriesQuery, TypePatterns},
+    totals::{Totals, TotalsQuery},
+    warnings::{Listed, Warnings},
+};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::site_node::MemorySite;
+
+pub(super) const CREDIT: usize = 4 << 20;
+
+#[derive(Debug)]
+pub(super) struct MemoryBackend {
+    credit: Arc<Semaphore>,
+    seen: Arc<Mutex<Seen>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    /// (device, rows) of each run.
+    pub runs: Vec<(String, usize)>,
+    /// Number of batches that came with their original block.
+    pub blocks: usize,
+    /// Of the last submission.
+    pub credit: usize,
+    pub logins: Vec<String>,
+    pub dead_letters: Vec<dead_letter::DeadLetter>,
+    pub queries: Vec<Query>,
+    /// The received queries and actions.
+    pub calls: Vec<String>,
+    /// Sent instead of the real result.
+    pub receipt: Option<Receipt>,
+    /// Submissions get no result, and are kept here.
+    pub held: Option<Vec<Submission>>,
+    pub not_ready: bool,
+}
+
+impl MemoryBackend {
+    pub fn new() -> Arc<MemoryBackend> {
+        Arc::new(MemoryBackend { credit: Arc::new(Semaphore::new(CREDIT)), seen: Arc::default() })
+    }
+
+    pub fn seen(&self) -> parking_lot::MutexGuard<'_, Seen> {
+        self.seen.lock()
+    }
+
+    pub fn services(self: &Arc<Self>) -> Arc<Services> {
+        let site = Arc::new(MemorySite(self.seen.clone()));
+        Arc::new(Services {
+            queries: self.clone(),
+            devices: self.clone(),
+            windows: self.clone(),
+            alerts: self.clone(),
+            dead_letters: self.clone(),
+            journal: self.clone(),
+            status: self.clone(),
+            configuration: self.clone(),
+            definitions: site.clone(),
+            site: Some(site.clone()),
+            cloud: Some(site),
+            ..millpond_gateway::testing::services(self.clone())
+        })
+    }
+
+    pub fn credit_left(&self) -> usize {
+        self.credit.available_permits()
+    }
+
+    fn called(&self, call: impl Into<String>) {
+        self.seen().calls.push(call.into());
+    }
+}
+
+fn named(device: &str) -> Device {
+    let name = ("device_id".to_owned(), json!(device));
+    Device([name].into_iter().collect())
+}
+
+fn alert(id: &str) -> alert::Alert {
+    alert::Alert {
+        id: id.to_owned(),
+        rule: "hot".into(),
+        key: "press".into(),
+        severity: Severity::Warning,
+        state: alert::AlertState::Firing,
+        since: Timestamp(0),
+        fired: None,
+        resolved: None,
+        resolved_by: None,
+        cleared: None,
+        acknowledged: None,
+        metric: "t".into(),
+        value: 1.0,
+        peak: 1.0,
+        message: String::new(),
+        facts: BTreeMap::new(),
+        repeats: 0,
+        notified: None,
+        digested: false,
+        end_due: None,
+        changed: Timestamp(0),
+    }
+}
+
+/// The receipt of a test that refuses submissions.
+pub(super) fn refused(refusal: Refusal) -> Option<Receipt> {
+    Some(Receipt::Refused(refusal))
+}
+
+pub(super) fn stored(accepted: u64, duplicates: u64, rejected: u64) -> Option<Receipt> {
+    Some(Receipt::Stored { accepted, duplicates, rejected })
+}
+
+pub(super) fn field<'a>(document: &'a Value, key: &str) -> &'a str {
+    document[key].as_str().unwrap_or_default()
+}
+
+#[async_trait]
+impl IngestApi for MemoryBackend {
+    async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.credit.clone().acquire_many_owned(bytes as u32).await.ok()
+    }
+
+    async fn credit_for(&self, _: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.credit(bytes).await
+    }
+
+    fn is_critical(&self, _: &str) -> bool {
+        false
+    }
+
+    fn conventions(&self) -> Arc<Conventions> {
+        Arc::default()
+    }
+
+    fn submit(&self, submission: Submission) {
+        let mut seen = self.seen();
+        if let Some(held) = &mut seen.held {
+            return held.push(submission);
+        }
+        seen.credit = submission.credit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let receipt = seen.receipt.clone();
+        let rejected = submission.dead_letters.len() as u64;
+        if !matches!(receipt, Some(Receipt::Refused(_))) {
+            for inbound in &submission.batches {
+                let batch = &inbound.batch;
+                let runs = batch.runs().iter().map(|run| (batch.device(run).to_owned(), run.rows().len()));
+                seen.runs.extend(runs);
+                seen.blocks += usize::from(inbound.block.is_some());
+            }
+            seen.dead_letters.extend(submission.dead_letters);
+        }
+        seen.logins.push(submission.source.login.to_string());
+        let accepted = submission.batches.iter().map(|inbound| inbound.batch.rows() as u64).sum();
+        let stored = Receipt::Stored { accepted, duplicates: 0, rejected };
+        let _ = submission.receipt.send(receipt.unwrap_or(stored));
+    }
+
+    fn presence(&self, _: &str, _: bool) {}
+
+    fn listens(&self, _: &str, _: bool) {}
+}
+
+#[async_trait]
+impl QueryApi for MemoryBackend {
+    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
+        let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
+        let truncated = query.limit < 2;
+        self.seen().queries.push(query);
+        match device_id.as_str() {
+            "nobody" => Err(ApiError::NotFound("no device is named `nobody`".into())),
+            "steady" => {
+                let query = self.seen().queries.last().cloned().ok_or(ApiError::Unavailable)?;
+                let step = query.step.map_or(i64::MAX, |step| step.0);
+                let times = (0..)
+                    .map(|n| query.start.0.saturating_add(step.saturating_mul(n)))
+                    .take_while(|at| *at < query.end.0);
+                let value = if query.aggregate == Some(QueryAggregate::Count) { 2.0 } else { 3.0 };
+                let points = times.take(1000).map(|at| (at as f64 / 1e6, json!(value))).collect();
+                Ok(QueryAnswer {
+                    device_id,
+                    metric,
+                    points,
+                    truncated,
+                    next: None,
+                    summarized: Vec::new(),
+                    warnings: Warnings::default(),
+                })
+            }
+            "long" => {
+                let points =
+                    (0..1000).map(|at| (f64::from(at), if at == 400 { json!(9.0) } else { json!(1.0) })).collect();
+                Ok(QueryAnswer {
+                    device_id,
+                    metric,
+                    points,
+                    truncated,
+                    next: None,
+                    summarized: Vec::new(),
+                    warnings: Warnings::default(),
+                })
+            }
+            "broken" => Err(ApiError::Failed("the store is gone".into())),
+            _ => {
+                let points = vec![(1_000.0, json!(20.5)), (1_000.5, json!("x"))];
+                Ok(QueryAnswer {
+                    device_id,
+                    metric,
+                    points,
+                    truncated,
+                    next: None,
+                    summarized: Vec::new(),
+                    warnings: Warnings::default(),
+                })
+            }
+        }
+    }
+
+    async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn totals(&self, _: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError> {
+        Ok(None)
+    }
+
+    fn device_types(&self) -> Vec<TypePatterns> {
+        Vec::new()
+    }
+
+    async fn metric_names(&self, _: Option<&str>) -> Result<Vec<String>, ApiError> {
+        Ok(vec!["temperature".into()])
+    }
+
+    async fn metric_units(&self, _: Option<&str>) -> Result<MetricUnits, ApiError> {
+        Ok(BTreeMap::from([("temperature".into(), ["Cel".into()].into())]))
+    }
+
+    async fn preview_rule(&self, _: &str, _: Timestamp, _: Timestamp) -> Result<Preview, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl DeviceApi for MemoryBackend {
+    async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
+        let DeviceQuery { after, tenant, limit, .. } = asked;
+        self.called(match tenant {
+            None => format!("devices {after:?} {limit}"),
+            Some(tenant) => format!("devices {after:?} {limit} of {tenant}"),
+        });
+        Ok(Listed::complete(vec![named("a")]))
+    }
+
+    async fn device(&self, device: &str) -> Result<Device, ApiError> {
+        Ok(named(device))
+    }
+
+    async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
+        self.called(format!("delete {device}"));
+        Ok(Deleted { device_id: device.into(), deleted: true })
+    }
+
+    async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError> {
+        self.called(format!("quarantine {device} {on}"));
+        Ok(named(device))
+    }
+}
+
+#[async_trait]
+impl WindowApi for MemoryBackend {
+    async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
+        let PaneQuery { window, key, tenant, start, end, limit, .. } = asked;
+        let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
+        let (start, end) = (start.map(|at| at.0), end.map(|at| at.0));
+        self.called(format!("window {window} {key:?} {start:?} {end:?} {limit}{tenant}"));
+        Ok(Listed::complete(vec![]))
+    }
+
+    async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, ApiError> {
+        self.called(format!("late {name} {limit}"));
+        Ok(vec![])
+    }
+}
+
+#[async_trait]
+impl AlertApi for MemoryBackend {
+    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError> {
+        let AlertQuery { state, rule, tenant, limit, .. } = asked;
+        let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
+        self.called(format!("alerts {state:?} {rule:?} {limit}{tenant}"));
+        Ok(vec![])
+    }
+
+    async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, ApiError> {
+        self.called(format!("{action:?} {id} by {by}"));
+        Ok(Alert::from(&alert(id)))
+    }
+
+    async fn note_alert(&self, _: &str, _: &str, _: &str) -> Result<(), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn report_alert(&self, _: NewAlert, _: &str) -> Result<Alert, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl DeadLetterApi for MemoryBackend {
+    async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError> {
+        let DeadLetterQuery { reason, device, after, limit, .. } = asked;
+        self.called(format!("dead letters {reason:?} {device:?} {after:?} {limit}"));
+        Ok(vec![])
+    }
+
+    async fn replay_dead_letters(
+        &self,
+        wanted: Replay,
+        _: millpond_api::dead_letters::MaySend<'_>,
+    ) -> Result<Replayed, ApiError> {
+        let Replay { ids, reason } = wanted;
+        self.called(format!("replay {ids:?} {reason:?}"));
+        Ok(Replayed { events: 0, remaining: 0, replayed: 0, tried: 0 })
+    }
+}
+
+#[async_trait]
+impl JournalApi for MemoryBackend {
+    async fn journal(&self) -> Result<Journal, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
+        self.called(format!("drops {limit}"));
+        Ok(vec![])
+    }
+
+    async fn budget(&self, _: BudgetChange) -> Result<Budget, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl StatusApi for MemoryBackend {
+    async fn health(&self) -> Health {
+        let ready = !self.seen().not_ready;
+        Health { status: if ready { "ok" } else { "failing" }, ready, reasons: vec![] }
+    }
+
+    fn name(&self) -> String {
+        String::new()
+    }
+
+    async fn activity(&self) -> Result<Activity, ApiError> {
+        Ok(Activity::default())
+    }
+
+    fn metrics(&self) -> String {
+        "# none\n".into()
+    }
+}
+
+#[async_trait]
+impl ConfigurationApi for MemoryBackend {
+    async fn reload(&self, _: Author) -> Result<Reloaded, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String> {
+        vec![format!("the first problem of {kind} {name}"), format!("the second one of {text:?}")]
+    }
+}
