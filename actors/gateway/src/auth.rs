@@ -14,7 +14,7 @@
 //! 3. A client cannot widen a pattern by choosing its name: `%c` and `%u` stand for text, not for wildcards or further
 //!    levels.
 
-pub(crate) mod claims;
+pub mod claims;
 mod directory;
 mod grants;
 mod jwt;
@@ -40,7 +40,7 @@ use std::{
 use directory::Directory;
 pub use jwt::JwtSettings;
 pub use leases::{Change, Lease};
-pub(crate) use login::author;
+pub use login::author;
 pub use login::{Credential, Login, LoginKind};
 use millpond_api::{SiteApi, audit::AuditApi, certificates::ClientCertificate};
 use millpond_core::{
@@ -65,7 +65,7 @@ use self::grants::Grants;
 const SITE_WAIT: Span = Span::from_secs(5);
 
 /// The topic on which events of a device are published.
-pub(crate) fn telemetry_of(device: &str) -> String {
+pub fn telemetry_of(device: &str) -> String {
     format!("devices/{device}/telemetry")
 }
 

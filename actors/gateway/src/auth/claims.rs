@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::auth::{Credential, hash_token};
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Stored {
+pub struct Stored {
     /// Of the token, or of the code until it is claimed.
     pub hash: String,
     pub is_claimed: bool,
@@ -29,11 +29,11 @@ pub(crate) async fn expiry(site: &dyn SiteApi, device: &str, token_hash: &str) -
     Ok(stored.map(|stored| stored.expires))
 }
 
-pub(crate) fn is_secret(text: &str) -> bool {
+pub fn is_secret(text: &str) -> bool {
     (32..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
-pub(crate) async fn stored(site: &dyn SiteApi, device: &str) -> Result<Option<Stored>, ApiError> {
+pub async fn stored(site: &dyn SiteApi, device: &str) -> Result<Option<Stored>, ApiError> {
     let login = site.registry_entry(device).await?.remove(LOGIN);
     Ok(login.and_then(|login| serde_json::from_str::<Stored>(login.as_str()?).ok()))
 }

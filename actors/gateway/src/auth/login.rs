@@ -187,7 +187,7 @@ pub(super) fn fingerprint(parts: &[&[u8]]) -> u64 {
 }
 
 /// The author of a request over HTTP, for the audit trail.
-pub(crate) fn author(login: Option<&Login>, address: Option<IpAddr>) -> Author {
+pub fn author(login: Option<&Login>, address: Option<IpAddr>) -> Author {
     Author {
         login: login.map(|login| login.name.to_string()).unwrap_or_default(),
         kind: login.map(|login| login.kind().name()).unwrap_or_default().to_owned(),

@@ -93,7 +93,7 @@ fn every_statement_of_the_standard_has_a_test() {
         include_str!("standard/delivery.rs"),
         include_str!("standard/publish.rs"),
         include_str!("standard/subscribe.rs"),
-        include_str!("../../http/tests/websocket.rs"),
+        include_str!("../../../../http/src/tests/websocket.rs"),
     ]
     .concat();
     assert_eq!(untested(&STATEMENTS, &[&OF_CLIENTS[..], &OF_OTHER_SERVERS].concat(), &tests), [""; 0]);

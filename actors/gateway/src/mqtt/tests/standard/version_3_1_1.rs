@@ -54,7 +54,7 @@ const OF_OTHERS: [&str; 14] = [
 
 #[test]
 fn every_statement_has_a_test() {
-    let tests = [include_str!("version_3_1_1.rs"), include_str!("../../../http/tests/websocket.rs")];
+    let tests = [include_str!("version_3_1_1.rs"), include_str!("../../../../../http/src/tests/websocket.rs")];
     // The list above names a statement without testing it.
     let tests = tests.map(|text| text.rsplit("every_statement_has_a_test").next().unwrap_or_default());
     assert_eq!(untested(&STATEMENTS, &OF_OTHERS, &tests.concat()), [""; 0]);
