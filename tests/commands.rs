@@ -25,8 +25,10 @@ fn an_earlier_name_gives_the_same_output_and_exit_code() {
         ("members", "node list", Some("north")),
         ("sites", "site list", None),
     ] {
-        let output = [earlier, present].map(output);
-        assert_eq!(output[0], output[1], "{earlier}");
+        // The site may register the device between the two commands.
+        let output = node.wait_for(&format!("the same output of `{earlier}` and `{present}`"), |_| {
+            Some([earlier, present].map(output)).filter(|[earlier, present]| earlier == present)
+        });
         assert_eq!(output[0].status.code(), Some(if expected.is_some() { 0 } else { 1 }), "{:?}", output[0]);
         assert!(String::from_utf8_lossy(&output[0].stdout).contains(expected.unwrap_or_default()), "{earlier}");
     }
