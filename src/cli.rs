@@ -227,7 +227,7 @@ mod tests {
         let help = with_groups(Cli::command()).render_help().to_string();
         let listed = help.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         assert_eq!(Vec::from_iter(listed.filter(|name| command.find_subcommand(name).is_some())), grouped);
-        assert!(help.contains("\nConnect devices:\n  device "), "{help}");
+        assert!(help.contains("\nCommands to connect devices:\n  device "), "{help}");
         visible.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(visible, grouped);
