@@ -9,6 +9,7 @@ fn an_earlier_name_gives_the_same_output_and_exit_code() {
     let folder = folder();
     let (place, node) = Place::found("plant", "north", &write(folder.path(), "edge.toml", ""), &[]);
     assert_eq!(node.post("/v1/telemetry", "application/json", r#"{"device":"press-1","speed":1}"#), Some(200));
+    node.wait_for("the registration", |node| (node.get("/v1/devices/press-1")["registered"] == true).then_some(()));
     let output = |command: &str| {
         let url = format!("--url=http://{}", node.http);
         Command::new(MILLPOND)
@@ -25,10 +26,8 @@ fn an_earlier_name_gives_the_same_output_and_exit_code() {
         ("members", "node list", Some("north")),
         ("sites", "site list", None),
     ] {
-        // The site may register the device between the two commands.
-        let output = node.wait_for(&format!("the same output of `{earlier}` and `{present}`"), |_| {
-            Some([earlier, present].map(output)).filter(|[earlier, present]| earlier == present)
-        });
+        let output = [earlier, present].map(output);
+        assert_eq!(output[0], output[1], "{earlier}");
         assert_eq!(output[0].status.code(), Some(if expected.is_some() { 0 } else { 1 }), "{:?}", output[0]);
         assert!(String::from_utf8_lossy(&output[0].stdout).contains(expected.unwrap_or_default()), "{earlier}");
     }
