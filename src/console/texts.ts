@@ -124,7 +124,14 @@ export const t = {
       records === '0' ? 'all delivered' : `${records} records left${duration ? `, ${duration}` : ''}`,
     devices: (devices: string) => `${devices} devices`,
   },
+  duties: {
+    title: 'Duties',
+    kinds: { source: 'Source', sink: 'Sink', firmware: 'Firmware', fetch: 'Other site' } as Record<string, string>,
+    noHolder: 'no node',
+    others: (nodes: string) => `Can take over: ${nodes}`,
+  },
   letters: {
+    node: (node: string) => `received by ${node}`,
     title: (letters: string) => `Rejected input: ${letters}`,
     help: 'The node stored these messages as dead letters, because it could not accept them. Fix the cause, then resubmit them.',
     noDevice: 'unknown device',
@@ -149,7 +156,7 @@ export const t = {
     title: 'Topics that are not stored',
     help: 'Devices publish on these topics, but no entry of the configuration stores the messages.',
     rate: (perMinute: string) => `${perMinute} per minute`,
-    entry: 'Add this to the configuration of the node, and restart it:',
+    entry: 'Save this in a file, and add it to the site with “millpond config apply FILE”:',
   },
   first: {
     title: 'Send the first event',

@@ -23,7 +23,7 @@ export interface Session {
   role: string;
   anonymous: boolean;
   can: Action[];
-  node: { name: string; version: string; is_site: boolean; is_cloud: boolean };
+  node: { name: string; version: string; is_cloud: boolean };
 }
 
 export interface AuditRecord {
@@ -59,6 +59,15 @@ export interface Overview {
   dead_letters: number;
   unread_topics: number;
   disk: { used_bytes: number; quota_bytes: number };
+  duties: Duty[];
+}
+
+/** Work that one node does for the site. */
+export interface Duty {
+  kind: string;
+  name: string;
+  holder: string | null;
+  candidates: string[];
 }
 
 /** Fields are missing when the responding node does not know them. */
@@ -168,6 +177,7 @@ export interface Journal {
 
 export interface DeadLetter {
   id: number;
+  node: string;
   code: string;
   reason: string;
   detail: string;

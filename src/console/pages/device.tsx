@@ -16,7 +16,7 @@ import { Ago, Badge, Card, Empty, Loading, Problem, Time } from '../parts/basics
 import { DeviceState } from '../parts/device-state';
 import { Icon } from '../parts/icon';
 import { go, href, route } from '../router';
-import { can, session } from '../session';
+import { can } from '../session';
 import { t } from '../texts';
 import type { Alert, Device } from '../types';
 
@@ -84,12 +84,10 @@ export function DevicePage({ device }: { device: string }) {
           </Card>
         </div>
       </div>
-      {session.value?.node.is_site && (
-        <div class="columns">
-          <Twin device={device} />
-          <Commands device={device} />
-        </div>
-      )}
+      <div class="columns">
+        <Twin device={device} />
+        <Commands device={device} />
+      </div>
       <Messages live={live} />
     </>
   );

@@ -14,7 +14,7 @@ import { Sites } from '../parts/sites';
 import { href } from '../router';
 import { session } from '../session';
 import { t } from '../texts';
-import type { Alert, Journal, Member, Overview as State, Uplink } from '../types';
+import type { Alert, Duty, Journal, Member, Overview as State, Uplink } from '../types';
 
 const ALERTS_SHOWN = 5;
 
@@ -38,8 +38,9 @@ export function Overview() {
       <Pinned />
       <div class="columns">
         <OpenAlerts />
-        {session.value?.node.is_site && <Nodes />}
+        <Nodes />
       </div>
+      {state.duties.length > 0 && <Duties duties={state.duties} />}
       {session.value?.node.is_cloud && <Sites />}
       {state.dead_letters + state.unread_topics > 0 && (
         <NotUnderstood letters={state.dead_letters} topics={state.unread_topics} />
@@ -159,6 +160,29 @@ function Nodes() {
             </small>
           </li>
         ))}
+      </ul>
+    </Card>
+  );
+}
+
+/** Which node does what for the site. Duties that no node does come first. */
+function Duties({ duties }: { duties: Duty[] }) {
+  const sorted = [...duties].sort((a, b) => Number(a.holder !== null) - Number(b.holder !== null));
+  return (
+    <Card title={t.duties.title}>
+      <ul class="rows">
+        {sorted.map(({ kind, name, holder, candidates }) => {
+          const others = candidates.filter((node) => node !== holder);
+          return (
+            <li key={`${kind} ${name}`}>
+              <Badge tone={holder ? 'ok' : 'warning'}>{t.duties.kinds[kind] ?? kind}</Badge>
+              <Name text={name} />
+              <small class="name end" title={others.length > 0 ? t.duties.others(others.join(', ')) : undefined}>
+                {holder ?? t.duties.noHolder}
+              </small>
+            </li>
+          );
+        })}
       </ul>
     </Card>
   );

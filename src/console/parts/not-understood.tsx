@@ -25,7 +25,7 @@ function DeadLetters({ total }: { total: number }) {
   const { run, isBusy, error } = useAction();
   const groups = new Map<string, DeadLetter[]>();
   for (const letter of data?.dead_letters ?? []) {
-    const key = `${letter.reason} ${letter.device_id} ${letter.detail}`;
+    const key = `${letter.node} ${letter.reason} ${letter.device_id} ${letter.detail}`;
     groups.set(key, [...(groups.get(key) ?? []), letter]);
   }
   const replay = (reason: string) =>
@@ -47,7 +47,8 @@ function DeadLetters({ total }: { total: number }) {
                 <Name text={`${last.device_id || t.letters.noDevice}: ${last.detail}`} />
               </summary>
               <p>
-                {t.letters.reasons[last.reason] ?? last.reason} ({last.code}) · <Ago at={last.received} />
+                {t.letters.reasons[last.reason] ?? last.reason} ({last.code}) · {t.letters.node(last.node)} ·{' '}
+                <Ago at={last.received} />
               </p>
               <pre class="payload">{last.payload ?? last.decoded}</pre>
               {can('replay') && (
