@@ -87,7 +87,7 @@ groups:
         expr: millpond_site_troubles{kind="certificate"} > 0
         for: 1h
         annotations:
-          summary: "{{ $labels.instance }} cannot renew its certificate; is the founder of the site up?"
+          summary: "{{ $labels.instance }} cannot renew its certificate; is a node with the site's authority up?"
       - alert: MillpondDataDamaged
         expr: millpond_site_troubles{kind="damage"} > 0 or ignoring (kind) increase(millpond_site_repairs_total[1d]) > 0
         annotations:
