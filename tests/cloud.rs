@@ -133,12 +133,12 @@ fn what_a_site_acknowledged_arrives_in_the_cloud() {
     [north, above].into_iter().for_each(Node::terminate);
 }
 
-/// A site of two nodes, each with its own uplink.
+/// A site of two nodes, which reach the cloud over one line.
 struct Plant {
     name: &'static str,
     places: [Place; 2],
     nodes: Vec<Option<Node>>,
-    lines: [Relay; 2],
+    line: Relay,
 }
 
 impl Plant {
@@ -149,11 +149,11 @@ impl Plant {
         has_members(&north, 2);
         let certificate = |data: &Path| data.join("identity/site.crt").display().to_string();
         trust(&[&certificate(&first.data())], cloud.0);
-        let lines = [Relay::to(cloud.1), Relay::to(cloud.1)];
-        for (place, line) in [&first, &second].into_iter().zip(&lines) {
-            trust(&[&certificate(cloud.0), "--uplink", &line.addr.to_string()], &place.data());
-        }
-        Plant { name, places: [first, second], nodes: vec![Some(north), Some(south)], lines }
+        let line = Relay::to(cloud.1);
+        // The trust holds for both nodes.
+        trust(&[&certificate(cloud.0), "--uplink", &line.addr.to_string()], &first.data());
+        south.wait_for("the uplink", |node| (node.metric("millpond_uplink_connected") == 1.0).then_some(()));
+        Plant { name, places: [first, second], nodes: vec![Some(north), Some(south)], line }
     }
 
     fn doors(&self) -> Vec<SocketAddr> {
@@ -240,24 +240,22 @@ fn three_sites_lose_nothing_whatever_is_cut_or_killed() {
         }
         let plant = &mut plants[(step / 6) % 3];
         match step % 6 {
-            0 => plant.lines[0].cut(true),
-            1 => plant.lines[1].cut(true),
+            0 | 1 | 4 => plant.line.cut(true),
             2 => {
-                plant.lines.iter().for_each(|line| line.cut(false));
+                plant.line.cut(false);
                 above.kill();
                 above = start(&listen);
             }
             3 => plant.nodes[1].take().into_iter().for_each(Node::kill),
-            4 => plant.lines[0].cut(true),
             _ => {
                 plant.nodes[1] = Some(plant.places[1].start(&config, &[]));
-                plant.lines[0].cut(false);
+                plant.line.cut(false);
             }
         }
         step += 1;
     }
     for plant in &mut plants {
-        plant.lines.iter().for_each(|line| line.cut(false));
+        plant.line.cut(false);
         for (place, node) in plant.places.iter().zip(&mut plant.nodes) {
             node.get_or_insert_with(|| place.start(&config, &[]));
         }

@@ -155,6 +155,10 @@ python_tests! {
         only_what_is_selected_leaves_and_masked_values_do_not,
         an_export_has_more_values_than_a_response,
     }
+    one_site, "needs Python with tests/requirements.txt, PostgreSQL and openssl" {
+        the_guide_makes_a_site_with_a_cloud_in_eight_commands,
+        every_node_is_destroyed_and_replaced_and_nothing_is_lost,
+    }
     opcua, "needs Python with tests/requirements.txt" {
         the_history_closes_the_gaps,
         a_trusted_server_is_read_and_called_with_encryption,

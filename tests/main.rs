@@ -22,6 +22,7 @@ mod mqtt;
 mod mqtt_power_cut;
 mod netns;
 mod notifications;
+mod one_site;
 mod queries;
 mod recorded;
 mod replay;

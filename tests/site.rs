@@ -168,7 +168,7 @@ fn a_stranger_gets_nowhere() {
     again.args(["node", "join", &token, "--name", "fifth", "--data"]).arg(&data).stderr(Stdio::null());
     assert!(!again.status().expect("it runs").success(), "an invitation was used twice");
 
-    // All nodes disconnect from a node that the founder revokes, including those that learn of it from a peer.
+    // All nodes disconnect from a node that north revokes, including those that learn of it from a peer.
     let east = fourth.start(&config, &[]);
     [&first, &second, &third, &east].into_iter().for_each(|node| has_members(node, 4));
     let revoked = Command::new(MILLPOND)
@@ -179,7 +179,7 @@ fn a_stranger_gets_nowhere() {
     assert!(revoked.expect("it runs").success());
     [&first, &second, &third].into_iter().for_each(|node| has_members(node, 3));
     east.wait_for("no links", |node| (node.metric("millpond_site_links") == 0.0).then_some(()));
-    // A node that was down meanwhile learns it from its peers, while the founder is down.
+    // A node that was down meanwhile learns it from its peers, while north is down.
     east.kill();
     first.terminate();
     let east = fourth.start(&config, &[]);

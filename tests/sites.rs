@@ -120,18 +120,14 @@ fn a_node_that_another_site_has_revoked_is_not_believed() {
     let certificate = |place: &Place| place.data().join("identity/site.crt").display().to_string();
     let door = north.site.expect("it is in a site").to_string();
     assert!(site(&["trust", &certificate(&bakery), "--classes", "raw"], &mill).status.success());
-    for place in [&bakery, &mixer] {
-        assert!(site(&["trust", &certificate(&mill), "--address", &door], place).status.success());
-    }
+    assert!(site(&["trust", &certificate(&mill), "--address", &door], &bakery).status.success());
+    third.wait_for("the trust", |_| mixer.data().join("identity/trusted/mill.toml").exists().then_some(()));
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1")), Some(200));
-    for node in [&oven, &third] {
-        node.wait_for("the mill's events", |node| {
-            (node.metric("millpond_other_site_taken_records_total") > 0.0).then_some(())
-        });
-    }
+    // One of the two nodes fetches for its site.
+    oven.wait_for("the mill's events", |oven| (values(oven, "press-1", "&site=mill") == 60).then_some(()));
     let revoked = Command::new(MILLPOND).args(["node", "revoke", &mixer.origin, "--data"]).arg(bakery.data()).output();
     assert!(revoked.expect("it runs").status.success());
-    // The oven notifies the mill, which closes the connection and accepts no new one.
+    // Apart, each node fetches. The oven notifies the mill, which then accepts no connection of the mixer.
     third.wait_for("a refusal", |_| {
         let words = mixer.words();
         (words.contains("a node of another site was not reached") && words.contains("revoked")).then_some(())

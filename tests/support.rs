@@ -26,7 +26,7 @@ pub struct Node {
     _out: BufReader<ChildStdout>,
     pub mqtt: SocketAddr,
     pub http: SocketAddr,
-    /// The address on which it listens for its peers, if it belongs to a site.
+    /// The address on which it listens for its peers, unless it was alone at its start.
     pub site: Option<SocketAddr>,
 }
 

@@ -47,7 +47,7 @@ class Survivors(Case):
         for node in (south, west):
             until("the copies", lambda node=node: node.metric("site_records_lacking_copies") == 0)  # type: ignore[misc]
             states = {member["name"]: member["state"] for member in node.call("/v1/site/members")["members"]}
-            assert states["north"] == "down" and "north is down" in str(node.call("/healthz")["reasons"])
+            assert states["north"] == "down" and "`millpond node remove north`" in str(node.call("/healthz")["reasons"])
             assert node.call("/v1/overview")["status"] == "degraded"
         assert south.alerts() + west.alerts() == [("millpond-node-down", "north", "firing")]
 
