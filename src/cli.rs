@@ -4,7 +4,11 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::{commands, exit, world::onnx::worker};
+use crate::{
+    commands::{self, entries},
+    exit,
+    world::onnx::worker,
+};
 
 /// An edge data mesh in one program.
 ///
@@ -18,8 +22,9 @@ pub struct Cli {
 }
 
 /// The commands by task, as the help lists them.
-const GROUPS: [(&str, &[&str]); 9] = [
+const GROUPS: [(&str, &[&str]); 10] = [
     ("Commands", &["demo", "setup", "edge", "cloud", "validate", "reload", "config"]),
+    ("Commands to configure the site", &["user", "role", "topic", "source", "sink", "model", "receiver", "duties"]),
     ("Commands to connect devices", &["device", "twin", "firmware", "browse", "clients", "topics", "deadletter"]),
     ("Commands to read and import data", &["query", "tap", "windows", "sql", "export", "import"]),
     ("Commands for rules and alerts", &["rules", "alerts", "notify", "replay"]),
@@ -44,6 +49,7 @@ const EXAMPLES: &str = "Start here:
   millpond validate edge.toml           show all problems of a configuration file
   millpond import 2025.csv --dry-run    show what a node could store of last year's log
   millpond query press-1 temperature    show what a device measured
+  millpond user add anna --role viewer  add a user to all nodes of the site
   millpond node list                    show the nodes of the site
   millpond twin set press-1 speed=5     set the desired state of a device
   millpond sim run crash_storm          simulate power losses every few seconds
@@ -70,6 +76,28 @@ enum Command {
     Validate(commands::validate::Args),
     Reload(commands::reload::Args),
     Config(commands::config::Args),
+    /// Add, change or remove users, who can log in at every node of the site
+    #[command(after_help = entries::help::USER)]
+    User(entries::Args<entries::Login>),
+    /// Add, change or remove roles, which say what users may do
+    #[command(after_help = entries::help::ROLE)]
+    Role(entries::Args),
+    /// Add, change or remove mappings from MQTT topics to events
+    #[command(after_help = entries::help::TOPIC)]
+    Topic(entries::Args),
+    /// Add, change or remove sources: equipment and servers that the site reads
+    #[command(after_help = entries::help::SOURCE)]
+    Source(entries::Args),
+    /// Add, change or remove sinks: databases and brokers to which the site forwards
+    #[command(after_help = entries::help::SINK)]
+    Sink(entries::Args),
+    /// Add, change or remove models that score events
+    #[command(after_help = entries::help::MODEL)]
+    Model(entries::Args),
+    /// Add, change or remove receivers of notifications: webhooks and mail
+    #[command(after_help = entries::help::RECEIVER)]
+    Receiver(entries::Args),
+    Duties(commands::duties::Args),
     Query(commands::query::Args),
     Sql(commands::sql::Args),
     Device(commands::device::Args),
@@ -164,6 +192,14 @@ impl Cli {
             Command::Validate(args) => commands::validate::run(args).await,
             Command::Reload(args) => commands::reload::run(args).await,
             Command::Config(args) => commands::config::run(args).await,
+            Command::User(args) => entries::run("user", args).await,
+            Command::Role(args) => entries::run("role", args).await,
+            Command::Topic(args) => entries::run("topic", args).await,
+            Command::Source(args) => entries::run("source", args).await,
+            Command::Sink(args) => entries::run("sink", args).await,
+            Command::Model(args) => entries::run("model", args).await,
+            Command::Receiver(args) => entries::run("receiver", args).await,
+            Command::Duties(args) => commands::duties::run(args).await,
             Command::Query(args) => commands::query::run(args).await,
             Command::Sql(args) => commands::sql::run(args).await,
             Command::Devices(args) => commands::devices::run(args).await,

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use crate::support::{MILLPOND, Node, folder, run};
+use crate::support::{MILLPOND, Node, folder};
 
 const PORTS: [&str; 4] = ["--set", "mqtt.listen=127.0.0.1:0", "--set", "http.listen=127.0.0.1:0"];
 
@@ -42,7 +42,7 @@ fn setup_makes_a_node_with_a_login_that_it_shows_once() {
     let (user, password) = (word("User ").expect("a user"), word("Password ").expect("a password"));
     let config = home.path().join("conf/edge.toml");
     let text = std::fs::read_to_string(&config).expect("a configuration");
-    assert!(!text.contains(password) && text.contains("name = \"press-hall\""), "{text}");
+    assert!(!text.contains("password_hash") && text.contains("name = \"press-hall\""), "{text}");
     assert_eq!(std::fs::metadata(&config).expect("its mode").permissions().mode() & 0o077, 0);
 
     // A second call neither replaces the configuration nor shows a password.
@@ -53,8 +53,61 @@ fn setup_makes_a_node_with_a_login_that_it_shows_once() {
     let node = Node::launch(edge(home.path()));
     assert_eq!((login(&node, user, password), login(&node, user, "secret")), (200, 401));
     // Commands on this machine need no login.
-    let url = format!("http://{}", node.http);
-    run(Command::new(MILLPOND).args(["devices", "--url", &url, "--data"]).arg(home.path().join("data")));
+    assert!(ask(&node, home.path(), &["devices"]).status.success());
+}
+
+fn ask(node: &Node, home: &Path, arguments: &[&str]) -> Output {
+    let mut command = Command::new(MILLPOND);
+    command.args(arguments).args(["--url", &format!("http://{}", node.http), "--data"]).arg(home.join("data"));
+    command.output().expect("it runs")
+}
+
+#[test]
+fn users_are_added_exported_and_removed_while_the_node_runs() {
+    let home = folder();
+    assert!(setup(home.path(), &["--local"]).status.success());
+    let node = Node::launch(edge(home.path()));
+    let printed = |arguments: &[&str]| {
+        let done = ask(&node, home.path(), arguments);
+        assert!(done.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&done.stderr));
+        String::from_utf8(done.stdout).expect("text")
+    };
+    let password = printed(&["user", "add", "anna", "--role", "operator"]);
+    assert!(!ask(&node, home.path(), &["user", "add", "anna"]).status.success());
+    printed(&["user", "set", "anna", "role=viewer"]);
+
+    // An export has no secrets, and applying it keeps them.
+    let (exported, file) = (printed(&["config", "export"]), home.path().join("site.toml"));
+    assert!(
+        exported.contains("viewer") && exported.contains("per-minute") && !exported.contains("argon2"),
+        "{exported}"
+    );
+    std::fs::write(&file, exported).expect("written");
+    printed(&["config", "apply", file.to_str().expect("text"), "--prune"]);
+    assert_eq!(login(&node, "anna", password.trim()), 200);
+
+    printed(&["user", "remove", "anna"]);
+    assert_eq!(login(&node, "anna", password.trim()), 401);
+}
+
+#[test]
+fn a_node_that_joins_gets_no_user_and_the_command_can_be_repeated() {
+    let (first, second) = (folder(), folder());
+    assert!(setup(first.path(), &["--local", "--name", "north"]).status.success());
+    let mut command = edge(first.path());
+    command.args(["--set", "site.listen=127.0.0.1:0"]);
+    let _north = Node::launch(command);
+    let mut invite = Command::new(MILLPOND);
+    let invited = invite.args(["node", "invite", "--data"]).arg(first.path().join("data")).output().expect("it runs");
+    assert!(invited.status.success(), "{}", String::from_utf8_lossy(&invited.stderr));
+    let invitation = String::from_utf8_lossy(&invited.stdout);
+
+    assert_eq!(setup(second.path(), &["--cloud", invitation.trim()]).status.code(), Some(65));
+    for _ in 0..2 {
+        let joined = setup(second.path(), &["--name", "south", "--join", invitation.trim()]);
+        assert!(joined.status.success(), "{}", String::from_utf8_lossy(&joined.stderr));
+        assert!(!String::from_utf8_lossy(&joined.stdout).contains("Password"));
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::{
     exit,
 };
 
-/// Show how long the node keeps events and their summaries at the present rate
+/// Show how long each node keeps events and their summaries at the present rate
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond budget
@@ -34,18 +34,27 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let changes = [("raw_bytes", args.raw_bytes), ("summary_bytes", args.summary_bytes)];
     let changes: Vec<String> = changes.iter().filter_map(|(key, bytes)| Some(format!("{key}={}", (*bytes)?))).collect();
     let answer = args.remote.get(&format!("/v1/budget?{}", changes.join("&"))).await?;
-    let rows = table::items(&answer);
+    let peers = table::items(&answer["peers"]);
+    let mut rows = Vec::new();
+    for budget in [&answer].into_iter().chain(peers) {
+        for mut row in table::items(&budget["resolutions"]).iter().cloned() {
+            row["node"] = budget["node"].clone();
+            rows.push(row);
+        }
+    }
     if args.remote.json {
-        table::print_json(rows)?;
+        table::print_json(&rows)?;
         return Ok(exit::OK);
     }
     let rounded = |number: &Value, unit: f64| number.as_f64().map(|number| (number / unit * 10.0).round() / 10.0);
     let shown = |row: &Value| {
         let (used, per_day) = (rounded(&row["bytes"], 1e6), rounded(&row["bytes_per_day"], 1e6));
         let (resolution, importance, days) = (&row["resolution"], &row["importance"], rounded(&row["days"], 1.0));
-        json!({ "resolution": resolution, "importance": importance, "used": used, "per_day": per_day, "days": days })
+        let node = (!peers.is_empty()).then_some(&row["node"]);
+        json!({ "node": node, "resolution": resolution, "importance": importance, "used": used, "per_day": per_day, "days": days })
     };
     let columns = [
+        Column("NODE", "node"),
         Column("RESOLUTION", "resolution"),
         Column("IMPORTANCE", "importance"),
         Column("MB", "used"),

@@ -3,18 +3,19 @@
 use std::process::ExitCode;
 
 use millpond_client::http::query_string;
+use millpond_query::warnings::Warnings;
 use serde_json::{Value, json};
 
 use crate::{
     commands::{
         out,
-        remote::Remote,
+        remote::{Remote, warn},
         table::{self, Column},
     },
     exit,
 };
 
-/// Show the MQTT clients of the node, with their subscriptions and waiting messages
+/// Show the MQTT clients of the site, with their subscriptions and waiting messages
 ///
 /// The list includes clients that are away and whose sessions wait for them.
 #[derive(Debug, clap::Args)]
@@ -40,9 +41,9 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// End the connections of a client, or of a login, at this node
+    /// End the connections of a client, or of a login, at all nodes
     ///
-    /// They can reconnect. To keep them out, remove the user and reload, or use `device replace` or `certificate revoke`: these end the connections too.
+    /// They can reconnect. To keep them out, use `user remove`, `device replace` or `certificate revoke`: these end the connections too.
     #[command(after_help = "Examples:
   millpond clients disconnect press-1
   millpond clients disconnect --user contractor --end-sessions")]
@@ -67,6 +68,7 @@ struct Disconnect {
 async fn disconnect(Disconnect { client, user, end_sessions, remote }: Disconnect) -> anyhow::Result<ExitCode> {
     let wanted = json!({ "client": client, "user": user, "end_sessions": end_sessions });
     let ended = remote.post("/v1/clients/disconnect", &wanted).await?;
+    Warnings::in_json(&ended).iter().for_each(|warning| warn(&warning.message));
     if remote.json {
         out(format!("{ended}\n"))?;
     } else {
@@ -88,6 +90,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         let columns = [
             Column("CLIENT", "client"),
             Column("USER", "user"),
+            Column("NODE", "node"),
             Column("CONNECTED", "connected"),
             Column("ADDRESS", "address"),
             Column("SUBSCRIPTIONS", "subscriptions"),

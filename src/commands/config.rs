@@ -1,11 +1,26 @@
 //! `millpond config`.
 
+mod site;
+
 use std::{path::PathBuf, process::ExitCode};
 
-use crate::{commands::out, config, exit, world::World};
+use crate::{
+    commands::{entries, out, remote::Remote},
+    config, exit,
+    world::World,
+};
 
-/// Show all configuration keys, their JSON schema, or a configuration with its defaults
+/// List, export or change the configuration of the site; show the keys of a node's file
+///
+/// The nodes of a site share users, roles, topics, sources, sinks, models, receivers, trust and definitions. An entry of the site replaces one with
+/// the same name in a node's file.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  millpond config list
+  millpond config export > site.toml
+  millpond config apply site.toml --prune --dry-run
+  millpond config set ingest.time_zone Europe/Berlin
+  millpond config reference")]
 pub struct Args {
     #[command(subcommand)]
     what: What,
@@ -13,6 +28,48 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
+    /// Show the entries of the site and of its nodes' files
+    List {
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Print the entries of the site as a configuration file, without secrets
+    Export {
+        /// Include the entries of the nodes' files
+        #[arg(long)]
+        files: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Write the entries of a file to the site: all of them, or none
+    Apply {
+        /// A configuration file; keys that configure a single node are skipped
+        file: PathBuf,
+        /// Also remove the entries of the site that the file does not have
+        #[arg(long)]
+        prune: bool,
+        /// Only check the file, and show what would change
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Change a setting of the site
+    Set {
+        /// `ingest.time_zone` or `site.authorities`
+        key: String,
+        /// TOML, or else text
+        value: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Remove a setting of the site, so that the nodes' files apply
+    Unset {
+        /// Name of the setting
+        key: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
     /// Print the reference page in Markdown
     Reference,
     /// Print the JSON schema of the file, for editors
@@ -36,6 +93,11 @@ struct Show {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
+        What::List { remote } => entries::list(&remote, None).await?,
+        What::Export { files, remote } => site::export(&remote, files).await?,
+        What::Apply { file, prune, dry_run, remote } => site::apply(&remote, &file, prune, dry_run).await?,
+        What::Set { key, value, remote } => site::set(&remote, key, Some(&value)).await?,
+        What::Unset { key, remote } => site::set(&remote, key, None).await?,
         What::Reference => out(config::reference_page())?,
         What::Schema => out(serde_json::to_string_pretty(&config::json_schema())? + "\n")?,
         What::Show(show) => {

@@ -95,6 +95,7 @@ async fn show(args: List) -> anyhow::Result<ExitCode> {
         Column("CODE", "code"),
         Column("REASON", "reason"),
         Column("DEVICE", "device_id"),
+        Column("NODE", "node"),
         Column("DOOR", "door"),
         Column("LOGIN", "login"),
         Column("DETAIL", "detail"),

@@ -135,11 +135,25 @@ enum What {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Put a device into quarantine: its events become dead letters, at every node
+    Quarantine {
+        /// Name of the device
+        device: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Release a device from quarantine
+    Release {
+        /// Name of the device
+        device: String,
+        #[command(flatten)]
+        remote: Remote,
+    },
     /// Delete a device from the registry, permanently and on every node
     ///
     /// Its token and its certificates are revoked.
-    /// Nodes that are offline delete the device when they reconnect; changes that they make to it until then do not restore it. A node that belongs
-    /// to no site lists the device again when it publishes again. The events of the device stay until retention deletes them.
+    /// Nodes that are offline delete the device when they reconnect; changes that they make to it until then do not restore it.
+    /// The events of the device stay until retention deletes them.
     Delete {
         /// Name of the device
         device: String,
@@ -191,6 +205,12 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             let body = body.map(|body| serde_json::from_str(&body).unwrap_or(Value::String(body)));
             let command = json!({ "id": id, "name": command, "body": body, "deadline_s": deadline });
             show(&remote, &remote.post(&path(&device, "/commands"), &command).await?)?;
+        }
+        What::Quarantine { device, remote } => {
+            show(&remote, &remote.ask("POST", &path(&device, "/quarantine"), None).await?)?
+        }
+        What::Release { device, remote } => {
+            show(&remote, &remote.ask("POST", &path(&device, "/release"), None).await?)?
         }
         What::Sent { device, id, remote } => {
             let id = id.map_or(String::new(), |id| format!("/{}", escape(&id)));

@@ -7,11 +7,12 @@ use millpond_api::{
     Services,
     audit::{AuditOutcome, AuditRecord, Author, RELOAD},
 };
+use millpond_cluster::identity::Guests;
 use millpond_node::{Addresses, must_restart};
 use millpond_query::ApiError;
 
 use crate::{
-    commands::{out, styled},
+    commands::{node::invitation::Invitation, out, styled},
     config::{self, Config, Loaded},
     exit::{self, UserError},
     priority::{Priority, complain},
@@ -46,7 +47,7 @@ pub struct Args {
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let loaded = config::load(&World::client(), args.config.as_deref(), &args.set)?;
     let source = Source { file: args.config, sets: args.set };
-    serve(loaded, source, Role::Edge).await
+    serve(loaded, source, Role::Edge, false).await
 }
 
 /// Where the configuration comes from.
@@ -80,11 +81,11 @@ pub enum Role {
     Cloud,
 }
 
-/// Runs a node until it gets a signal to stop.
+/// Runs a node until it gets a signal to stop. One that `invites` prints a ticket for a site when it is ready.
 ///
 /// # Errors
 /// When it does not start, or ends by itself.
-pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result<ExitCode> {
+pub async fn serve(loaded: Loaded, source: Source, role: Role, invites: bool) -> anyhow::Result<ExitCode> {
     if !loaded.warnings.list.is_empty() {
         complain(Priority::Warning, &format!("{}\n", loaded.warnings.render(styled())));
     }
@@ -118,6 +119,9 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role) -> anyhow::Result
     out(edge::ready_line(&edge, &config) + "\n")?;
     let (Addresses { mqtt, http, .. }, incarnation) = (&edge.addresses, edge.plane.opened.incarnation.0);
     tracing::info!(node = %config.node.name, %mqtt, %http, incarnation, "ready");
+    if invites && let Err(error) = Invitation::default().issue(&config.node.data, Guests::Site).await {
+        tracing::error!(error = format!("{error:#}"), "no ticket was created; `millpond site invite` tries again");
+    }
     let _trimming = edge::trim_memory(&edge.plane.env);
     service::tell("READY=1");
     let watchdog = service::watchdog();

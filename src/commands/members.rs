@@ -13,8 +13,8 @@ use crate::{
 /// Show the nodes of the site, with their state, latency and clock
 ///
 /// STATE is the view of the queried node: `up`, `suspected` (the node did not respond, and its peers are checking it) or `down`. When a node is down,
-/// the nodes that hold its replicas take over. It stays in the list until `millpond node revoke` removes it.
-/// CLOCK MS is how far a node's wall clock is ahead of that of the queried node.
+/// the nodes that hold its replicas take over. It stays in the list until `millpond node remove` removes it.
+/// CLOCK MS is how far a node's wall clock is ahead of that of the queried node. A node with AUTHORITY can invite and revoke others.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond node list
@@ -37,6 +37,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Column("RTT MS", "rtt_ms"),
         Column("CLOCK MS", "clock_ahead_ms"),
         Column("DEVICES", "devices"),
+        Column("AUTHORITY", "authority"),
         Column("ORIGIN", "origin"),
     ];
     table::answer(args.remote.json, &columns, items)?;

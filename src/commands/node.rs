@@ -1,5 +1,7 @@
 //! `millpond node`: the membership of a node in a site.
 
+pub mod invitation;
+
 use std::{
     io,
     net::SocketAddr,
@@ -8,33 +10,35 @@ use std::{
 };
 
 use millpond_actors::{STORE_FILE, stopped_journal};
+use millpond_client::http::escape;
 use millpond_cluster::identity::{
-    self, BadToken, EnrolError, IdentityError, Newcomer, NodeIdentity, REVOKED_MAX, Refusal, Token, files, is_name,
+    self, EnrolError, Guests, IdentityError, Newcomer, NodeIdentity, REVOKED_MAX, Refusal, Token, USES_MAX, files,
+    is_name,
 };
 use millpond_core::{
     ids::{Incarnation, Origin},
-    time::{Span, Timestamp},
+    time::Timestamp,
 };
 use millpond_env::Env;
 use millpond_store::inspect;
 use rand::RngExt;
 
 use crate::{
-    commands::out,
+    commands::{out, places::Places, remote::Remote, table},
     exit::{self, Failure, UserError},
     roles::edge::store_error,
     world::World,
 };
 
-/// Join or leave a site; list, invite or revoke its nodes
+/// Join or leave a site; list, invite or remove its nodes
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  millpond node invite --address 10.0.0.5:7800             on the founder, while it runs
-  millpond node join mpj1-... --name oven-2                on the new node, before it starts
-  millpond node show
-  millpond node revoke 858d9d89833a51e66bc86cb907c13fbe    on the founder
+  millpond node invite --nodes 2               on a node of the site, while it runs
+  millpond node join mpj1-... --name oven-2    on each new node, before it starts
+  millpond node list
+  millpond node remove oven-2                  when it is down, and will not return
 
-The founder is the node on which `millpond site init` created the site.")]
+The first three nodes of a site have the key of its authority, with which they invite and revoke others. `millpond node list` shows them.")]
 pub struct Args {
     #[command(subcommand)]
     what: What,
@@ -43,15 +47,13 @@ pub struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum What {
     List(super::members::Args),
-    /// Print an invitation: one line with which a single node can join, once
+    /// Print an invitation: one line with which new nodes can join
     Invite {
-        /// Address at which the new node reaches this one (`site.listen`); may be repeated. Default: the address that the running node listens on or
-        /// advertises
-        #[arg(long = "address", value_name = "IP:PORT")]
-        addresses: Vec<SocketAddr>,
-        /// How long the invitation is valid
-        #[arg(long, default_value = "1h", value_name = "SPAN")]
-        expires: Span,
+        /// Number of nodes that can join with it
+        #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(USES_MAX)))]
+        nodes: u8,
+        #[command(flatten)]
+        invitation: invitation::Invitation,
         #[command(flatten)]
         place: Place,
     },
@@ -69,6 +71,15 @@ enum What {
     Leave {
         #[command(flatten)]
         place: Place,
+    },
+    /// Remove a node that is down from the site, and revoke it
+    ///
+    /// Its records stay in the replicas. Sinks no longer wait for those that no other node has.
+    Remove {
+        /// Name or origin of the node, as `millpond node list` prints it
+        node: String,
+        #[command(flatten)]
+        remote: Remote,
     },
     /// Revoke a node: close its connections, stop renewing its certificate, and remove it from the site
     ///
@@ -91,17 +102,28 @@ enum What {
 }
 
 #[derive(Debug, clap::Args)]
-struct Place {
+pub struct Place {
     /// Data directory of the node
-    #[arg(long, default_value = "millpond-data", value_name = "DIR")]
-    data: PathBuf,
+    ///
+    /// Default: ./millpond-data, or the directory of `millpond setup` if only that exists.
+    #[arg(long, default_value_os_t = Places::default_data(), hide_default_value = true, value_name = "DIR")]
+    pub data: PathBuf,
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
         What::List(args) => return super::members::run(args).await,
-        What::Invite { addresses, expires, place } => invite(&place.data, addresses, expires)?,
-        What::Join { token, name, place } => join(&place.data, &token, name).await?,
+        What::Invite { nodes, invitation, place } => invitation.issue(&place.data, Guests::Nodes(nodes)).await?,
+        What::Join { token, name, place } => {
+            let me = join(&place.data, &invitation::read(&token, false)?, name).await?;
+            out(format!("{}\n", me.origin))?;
+            eprintln!(
+                "{} joined site {}, with the origin above. Its certificate is valid until {}.",
+                me.node, me.site, me.expires
+            );
+            eprintln!("Next: start the node. It finds its peers automatically.");
+        }
+        What::Remove { node, remote } => remove(&remote, &node).await?,
         What::Leave { place } => leave(&place.data)?,
         What::Revoke { origin, place } => revoke(&place.data, origin)?,
         What::Show { json, place } => show(&place.data, json)?,
@@ -109,71 +131,53 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     Ok(exit::OK)
 }
 
-fn invite(data: &Path, mut addresses: Vec<SocketAddr>, expires: Span) -> anyhow::Result<()> {
-    let (env, me) = member(data)?;
-    if !me.founder {
-        let told =
-            UserError::new(format!("this node is not the founder of site {}", me.site)).failure(Failure::NoInput);
-        return Err(told
-            .code("MP0602")
-            .hint("run this command on the founder, which has identity/authority.key")
-            .into());
-    }
-    if addresses.is_empty() {
-        let running = files::address(env.disk.as_ref()).map_err(identity_told)?;
-        addresses.extend(running.filter(|addr| !addr.ip().is_unspecified()));
-    }
-    if addresses.is_empty() {
-        let told =
-            UserError::new("the address at which other nodes reach this one is unknown").failure(Failure::BadInput);
-        return Err(told
-            .hint("give it with --address IP:PORT, or as `advertise` in the section [site] of the configuration")
-            .into());
-    }
-    if addresses.len() > identity::ADDRESSES_MAX || addresses.iter().any(|addr| addr.ip().is_unspecified()) {
-        let told = UserError::new("an invitation needs 1 to 16 addresses at which other nodes reach this one");
-        return Err(told.hint("for example --address 10.0.0.5:7800, not 0.0.0.0").into());
-    }
-    let until = env.wall().saturating_add(expires);
-    let token = identity::invite(&env, &mut env.rng("invitation"), &me, addresses, until).map_err(identity_told)?;
-    eprintln!("This invitation admits one node to site {} until {until}. Run on that node:", me.site);
-    eprintln!("  millpond node join --name NAME TOKEN");
-    out(format!("{token}\n"))
-}
-
-pub async fn join(data: &Path, token: &str, name: String) -> anyhow::Result<()> {
-    let token: Token = token.parse().map_err(|error: BadToken| {
-        let told = UserError::new("the invitation is malformed").code("MP0603").failure(Failure::BadInput);
-        told.hint("copy the whole line that `millpond node invite` printed").because(error)
-    })?;
+pub async fn join(data: &Path, token: &Token, name: String) -> anyhow::Result<NodeIdentity> {
     let env = World::new(data)?;
     let newcomer = newcomer_of(&env, data, name)?;
-    let joined = identity::accept(&env, &identity::provider(), &token, &newcomer).await;
-    let me = joined.map_err(|error| enrol_told(error, &token))?;
-    out(format!("{}\n", me.origin))?;
-    eprintln!(
-        "{} joined site {}, with the origin above. Its certificate is valid until {}.",
-        me.node, me.site, me.expires
-    );
-    eprintln!("Next: start the node. It finds its peers automatically.");
-    Ok(())
+    identity::accept(&env, &identity::provider(), token, &newcomer).await.map_err(|error| enrol_told(error, token))
+}
+
+async fn remove(remote: &Remote, node: &str) -> anyhow::Result<()> {
+    let removed = remote.ask("DELETE", &format!("/v1/site/members/{}", escape(node)), None).await?;
+    eprintln!("{} is removed from the site, and revoked.", table::show(&removed["name"]));
+    if remote.json { out(format!("{removed}\n")) } else { Ok(()) }
+}
+
+/// Where to run a command that needs the key of the authority.
+fn at_an_authority(env: &Env) -> String {
+    let known = files::load_known(env.disk.as_ref()).unwrap_or_default();
+    let revoked = files::all_revoked(env.disk.as_ref()).unwrap_or_default();
+    let names =
+        Vec::from_iter(known.in_office(&revoked).filter_map(|origin| Some(known.members.get(&origin)?.node.as_str())));
+    match names.is_empty() {
+        true => "on a node that has identity/authority.key".to_owned(),
+        false => format!("on {}", names.join(" or ")),
+    }
 }
 
 fn leave(data: &Path) -> anyhow::Result<()> {
     let (env, me) = member(data)?;
-    if me.founder {
-        let told =
-            UserError::new(format!("this node is the founder of site {}, and has the key of its authority", me.site));
-        return Err(told.hint("to abandon the whole site, remove the directory `identity` yourself").into());
+    let known = files::load_known(env.disk.as_ref()).map_err(identity_told)?;
+    let revoked = files::all_revoked(env.disk.as_ref()).map_err(identity_told)?;
+    let has_peers =
+        !me.has_authority || known.members.keys().any(|origin| *origin != me.origin && !revoked.contains(origin));
+    if me.has_authority && has_peers && known.in_office(&revoked).all(|origin| origin == me.origin) {
+        let told = UserError::new(format!("only this node has the key of the authority of site {}", me.site));
+        return Err(told
+            .hint("run it until `millpond node list` shows another node with the authority")
+            .hint("to abandon the whole site, remove the directory `identity` yourself")
+            .into());
     }
     // A running node would continue with the identity that it read at its start.
     newcomer_of(&env, data, me.node.clone())?;
     files::leave(env.disk.as_ref()).map_err(identity_told)?;
     eprintln!("{} left site {}. Its journal is unchanged.", me.node, me.site);
-    eprintln!(
-        "Its peers report it as down. Unless it joins again, run `millpond node revoke {}` on the founder.",
-        me.origin
-    );
+    if has_peers {
+        eprintln!(
+            "Its peers report it as down. Unless it joins again, run `millpond node remove {}` on one of them.",
+            me.origin
+        );
+    }
     Ok(())
 }
 
@@ -184,7 +188,7 @@ fn revoke(data: &Path, origin: Origin) -> anyhow::Result<()> {
     }
     let disk = env.disk.as_ref();
     let all = files::all_revoked(disk).map_err(identity_told)?;
-    if me.founder && all.len() >= REVOKED_MAX && !all.contains(&origin) {
+    if me.has_authority && all.len() >= REVOKED_MAX && !all.contains(&origin) {
         return Err(UserError::new(format!("{REVOKED_MAX} nodes are revoked, the maximum of a site"))
             .hint("found the site again with `millpond site init`, and let its nodes join the new one")
             .into());
@@ -192,11 +196,11 @@ fn revoke(data: &Path, origin: Origin) -> anyhow::Result<()> {
     let mut revoked = files::read_revoked(disk).map_err(identity_told)?;
     revoked.insert(origin);
     files::save_revoked(disk, &revoked).map_err(identity_told)?;
-    if me.founder {
+    if me.has_authority {
         eprintln!("{origin} is revoked. The running node applies this within seconds, and informs its peers.");
     } else {
         eprintln!("{origin} is revoked on this node only, which applies this within seconds.");
-        eprintln!("To revoke it on the whole site, run `millpond node revoke {origin}` on the founder.");
+        eprintln!("To revoke it on the whole site, run `millpond node revoke {origin}` {}.", at_an_authority(&env));
     }
     Ok(())
 }
@@ -206,7 +210,7 @@ fn show(data: &Path, json: bool) -> anyhow::Result<()> {
     let authority = hex::encode(me.authority());
     if json {
         let shown = serde_json::json!({
-            "origin": me.origin.to_string(), "node": me.node, "site": me.site, "founder": me.founder,
+            "origin": me.origin.to_string(), "node": me.node, "site": me.site, "founder": me.has_authority,
             "incarnation": me.incarnation.0, "authority": authority, "expires": me.expires.to_string(),
             "revoked": me.revoked.iter().map(Origin::to_string).collect::<Vec<_>>(),
         });
@@ -215,8 +219,8 @@ fn show(data: &Path, json: bool) -> anyhow::Result<()> {
     let mut text = format!("origin       {}\nnode         {}\nsite         {}\n", me.origin, me.node, me.site);
     text.push_str(&format!("incarnation  {}\nauthority    {authority}\n", me.incarnation.0));
     text.push_str(&format!("expires      {}, renewed from {}\n", me.expires, me.renew_at()));
-    if me.founder {
-        text.push_str("founder      yes, new nodes join through this one\n");
+    if me.has_authority {
+        text.push_str("can invite   yes, it has the key of the authority\n");
     }
     for origin in &me.revoked {
         text.push_str(&format!("revoked      {origin}\n"));
@@ -225,12 +229,12 @@ fn show(data: &Path, json: bool) -> anyhow::Result<()> {
 }
 
 /// The identity in a data directory. Nothing is created.
-fn member(data: &Path) -> anyhow::Result<(Env, NodeIdentity)> {
+pub fn member(data: &Path) -> anyhow::Result<(Env, NodeIdentity)> {
     let none = || {
         let told = UserError::new(format!("the node in {} does not belong to a site", data.display()));
         told.code("MP0602")
             .failure(Failure::NoInput)
-            .hint("create one with `millpond site init NAME --node NAME`, or join one with `millpond node join TOKEN --name NAME`")
+            .hint("start the node once, create a site with `millpond site init NAME --node NAME`, or join one with `millpond node join TOKEN --name NAME`")
     };
     if !data.is_dir() {
         return Err(none().into());
@@ -262,13 +266,15 @@ pub fn identity_told(error: IdentityError) -> anyhow::Error {
         IdentityError::Exists { .. } => UserError::new("this node already belongs to a site")
             .code("MP0604")
             .hint("`millpond node show` shows the site; `millpond node leave` leaves it"),
+        IdentityError::NameTaken { site } => UserError::new("the other site cannot be trusted")
+            .hint(format!("if that site was created again, first run millpond site distrust {site}")),
         IdentityError::Disk { error, .. } if error.kind() == io::ErrorKind::StorageFull => told.code("MP0401"),
         _ => told.code("MP0601").failure(Failure::BadInput).hint("restore the directory `identity` from a copy"),
     };
     told.because(error).into()
 }
 
-fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
+pub fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
     let addresses: Vec<String> = token.addrs.iter().map(SocketAddr::to_string).collect();
     let refused = |hint: &str| {
         let told = UserError::new("the invitation was refused").code("MP0603");
@@ -276,9 +282,11 @@ fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
     };
     let told = match error {
         EnrolError::Files(error) => return identity_told(error),
-        EnrolError::Refused(Refusal::Expired { .. } | Refusal::UnknownInvitation) => {
-            refused("create a new one on the founder: millpond node invite")
-        }
+        EnrolError::Refused(Refusal::Expired { .. } | Refusal::UnknownInvitation) => refused(if token.is_for_site {
+            "create a new one at the cloud: millpond site invite"
+        } else {
+            "create a new one at the site: millpond node invite"
+        }),
         EnrolError::Refused(Refusal::OriginTaken { .. }) => {
             refused("was the data directory copied from another node? Each node needs its own")
         }

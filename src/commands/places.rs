@@ -26,6 +26,12 @@ impl Places {
         Some(Places { config: home.join(".config/millpond/edge.toml"), data: home.join(".local/share/millpond") })
     }
 
+    /// The data directory of a command without `--data`: `millpond-data`, unless only that of `setup` exists.
+    pub fn default_data() -> PathBuf {
+        let here = PathBuf::from("millpond-data");
+        Places::of_user().map(|places| places.data).filter(|data| !here.exists() && data.is_dir()).unwrap_or(here)
+    }
+
     /// Reads a file from the first of these data directories that has it: `data`, the user's, the system's.
     pub fn read_data(data: &Path, file: &str) -> Option<Vec<u8>> {
         let others = Places::of_user().into_iter().chain([Places::of_system()]).map(|places| places.data);

@@ -7,7 +7,7 @@ use millpond_node::backup::{self, manifest};
 
 use crate::{
     commands::backup::{backup_told, folder, none, restore_told, with_bar},
-    exit,
+    config, exit,
     world::World,
 };
 
@@ -25,7 +25,7 @@ pub struct Args {
     /// Data directory to create
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// Restore a copy that can run beside the original: it belongs to no site, has its own administrator's token, and sends no notifications or commands
+    /// Restore a copy that can run beside the original: it is not in the site of the original, has its own administrator's token, and sends no notifications or commands
     /// that the original still has to send
     #[arg(long)]
     as_new: bool,
@@ -54,8 +54,14 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             "Next: start the copy with other ports: millpond edge --set node.data={data} --set mqtt.listen=127.0.0.1:0 --set http.listen=127.0.0.1:0"
         );
     } else {
+        // A backup can have further files, such as certificates.
+        let mut files = Vec::from_iter(restored.configuration.iter().map(|file| args.data.join(file)));
+        files.sort_by_key(|file| file.extension().is_none_or(|extension| extension != "toml"));
+        let loads = files.iter().find(|file| config::load(&env, Some(file), &[]).is_ok());
+        let file = loads.or(files.first().filter(|file| file.extension().is_some_and(|extension| extension == "toml")));
+        let config = file.map(|file| format!(" --config {}", file.display())).unwrap_or_default();
         eprintln!(
-            "Next: make sure that the old node does not run any more, then start this one: millpond edge --set node.data={data}"
+            "Next: make sure that the old node does not run any more, then start this one: millpond edge{config} --set node.data={data}"
         );
     }
     Ok(exit::OK)

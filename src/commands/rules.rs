@@ -32,7 +32,7 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// Show the rules of the site
+    /// Show the rules of the site, and those in the node's file
     List {
         #[command(flatten)]
         remote: Remote,
@@ -86,7 +86,12 @@ async fn list(remote: &Remote) -> anyhow::Result<()> {
     if remote.json {
         return out(format!("{answer}\n"));
     }
-    let rows: Vec<Value> = table::items(&answer).iter().map(row).collect();
+    let shared = table::items(&answer["texts"]);
+    // A rule of the site replaces the one with its name in the file.
+    let configured =
+        table::items(&answer["configured"]).iter().filter(|own| shared.iter().all(|text| text["name"] != own["name"]));
+    let rows =
+        Vec::from_iter(shared.iter().map(|text| row(text, "site")).chain(configured.map(|text| row(text, "file"))));
     let columns = [
         Column("RULE", "name"),
         Column("TYPE", "rule.when.type"),
@@ -94,16 +99,17 @@ async fn list(remote: &Remote) -> anyhow::Result<()> {
         Column("WINDOW", "rule.when.window"),
         Column("FOR", "rule.for"),
         Column("SEVERITY", "rule.severity"),
+        Column("FROM", "from"),
     ];
     table::print(&columns, &rows)?;
     eprintln!("head: {}", answer["head"].as_str().unwrap_or_default());
     Ok(())
 }
 
-fn row(text: &Value) -> Value {
+fn row(text: &Value, from: &str) -> Value {
     let source = text["text"].as_str().unwrap_or_default();
     let rule = serde_json::from_str(source).ok().or_else(|| toml::from_str::<Value>(source).ok());
-    json!({ "name": text["name"], "rule": rule })
+    json!({ "name": text["name"], "rule": rule, "from": from })
 }
 
 /// Name and definition of each rule of a configuration.
@@ -128,7 +134,7 @@ mod tests {
         let rules = rules.expect("good");
         assert_eq!(rules.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["hot", "cold"]);
         assert!(rules[0].1.contains("type = \"threshold\""), "{}", rules[0].1);
-        assert_eq!(row(&json!({"name": "hot", "text": rules[0].1}))["rule"]["when"]["type"], "threshold");
+        assert_eq!(row(&json!({"name": "hot", "text": rules[0].1}), "site")["rule"]["when"]["type"], "threshold");
         assert!(rules_in("").is_err());
         assert!(rules_in("[[rules]]\nfor = 1").is_err());
     }

@@ -2,13 +2,18 @@
 
 use std::{
     io::{IsTerminal, Read},
+    path::Path,
     process::ExitCode,
 };
 
 use millpond_gateway::auth;
-use rand::Rng;
+use rand::{Rng, RngExt};
 
-use crate::{commands::out, exit, exit::UserError, world::World};
+use crate::{
+    commands::out,
+    exit::{self, Failure, UserError},
+    world::{World, os},
+};
 
 /// The minimum of NIST SP 800-63B-4 for a password without a second factor.
 const PASSWORD_CHARS_ADVISED: usize = 15;
@@ -57,11 +62,8 @@ pub async fn hash_password(_: HashPassword) -> anyhow::Result<ExitCode> {
         stdin.read_to_string(&mut text)?;
     }
     let password = text.trim_end_matches(['\r', '\n']);
-    let mut salt = [0; 16];
-    World::client().rng("salt of a password").fill_bytes(&mut salt);
-    let hash = auth::hash_password(password.as_bytes(), salt).map_err(|error| {
-        UserError::new(error.to_string()).hint("pass the password on stdin: millpond hash-password < FILE")
-    })?;
+    let hash =
+        hash_of(password).map_err(|told| told.hint("pass the password on stdin: millpond hash-password < FILE"))?;
     let length = password.chars().count();
     if length < PASSWORD_CHARS_ADVISED {
         eprintln!(
@@ -70,6 +72,29 @@ pub async fn hash_password(_: HashPassword) -> anyhow::Result<ExitCode> {
     }
     out(hash + "\n")?;
     Ok(exit::OK)
+}
+
+/// The value for `password_hash`, with a new salt.
+pub fn hash_of(password: &str) -> Result<String, UserError> {
+    let mut salt = [0; 16];
+    World::client().rng("salt of a password").fill_bytes(&mut salt);
+    auth::hash_password(password.as_bytes(), salt).map_err(|error| UserError::new(error.to_string()))
+}
+
+pub fn read_password(file: &Path) -> Result<String, UserError> {
+    let bytes = os::read(file).map_err(|error| {
+        UserError::new(format!("cannot read {}", file.display())).failure(Failure::NoInput).because(error)
+    })?;
+    Ok(String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// A password that people can type: 79 random bits, without characters that look alike.
+pub fn new_password() -> String {
+    const CHARACTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
+    let mut rng = World::client().rng("password");
+    let mut group =
+        || (0..4).map(|_| char::from(CHARACTERS[rng.random_range(0..CHARACTERS.len())])).collect::<String>();
+    [group(), group(), group(), group()].join("-")
 }
 
 pub async fn token(args: Token) -> anyhow::Result<ExitCode> {

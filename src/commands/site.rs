@@ -2,26 +2,30 @@
 
 mod trust;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::Path, process::ExitCode};
 
-use millpond_cluster::identity::{self, Newcomer, is_file_name};
+use millpond_cluster::identity::{self, Guests, NodeIdentity, Token, is_file_name};
 
-use super::node::{identity_told, newcomer_of};
+use super::node::{
+    Place, enrol_told, identity_told,
+    invitation::{self, Invitation},
+    member, newcomer_of,
+};
 use crate::{
     commands::out,
     exit::{self, UserError},
     world::World,
 };
 
-/// Create a site, share records with another one, or list the sites of a cloud
+/// Create a site, connect it to a cloud or another site, or list the sites of a cloud
 ///
-/// The nodes of a site authenticate each other with certificates of one authority. The key of the authority stays on the founder, the node on which
-/// the site was created, and new nodes join through it. Store a copy of DATA_DIR/identity in a safe place: without the key, no further node can join.
+/// The nodes of a site authenticate each other with certificates of one authority. The first three nodes have the key of the authority, and new nodes
+/// join through them. While there is only one, store a copy of DATA_DIR/identity in a safe place: without the key, no further node can join.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond site init plant-7 --node press-hall
-  millpond node invite --address 10.0.0.5:7800              on the founder, for the next node
-  millpond node join mpj1-... --name oven-2                 on the next node
+  millpond site invite                                      on a cloud node, prints a ticket
+  millpond site connect mpj1-...                            on any node of the site
   millpond site trust plant-8.crt --classes alert,pane --devices 'press-*'
   millpond site trust plant-8.crt --address 10.1.0.5:7800   changes only the address
   millpond site trust plant-8.crt --devices '*'             shares all devices from now on
@@ -41,16 +45,29 @@ enum What {
         /// Name of this node
         #[arg(long, value_name = "NAME")]
         node: String,
-        /// Data directory of the node, created if it is missing
-        #[arg(long, default_value = "millpond-data", value_name = "DIR")]
-        data: PathBuf,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// On a cloud node: print a ticket with which one site can connect, once
+    Invite {
+        #[command(flatten)]
+        invitation: Invitation,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// Connect this site to a cloud: each trusts the other, and all nodes of the site deliver to it
+    Connect {
+        /// The line that `millpond site invite` or `millpond cloud --invite` printed
+        ticket: String,
+        #[command(flatten)]
+        place: Place,
     },
     /// Share records with another site, and fetch records from it
     ///
     /// For a site that is already trusted, the command changes only the options that you give. To share more with it, name what you add: --devices
     /// '*' for all devices, --classes alert,state,pane,raw for all classes, --mask none to mask nothing.
     Trust(trust::Trust),
-    /// Show the trusted sites, and what this node shares with each
+    /// Show the trusted sites, and what this site shares with each
     Trusts(trust::Trusts),
     /// Stop sharing records with another site, and fetching them
     Distrust(trust::Distrust),
@@ -59,14 +76,8 @@ enum What {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
-        What::Init { site, node, data } => {
-            if !is_file_name(&site) {
-                let told = UserError::new(format!("{site:?} is not a valid name for a site"));
-                return Err(told.hint("up to 64 letters, digits, `-`, `_` and `.`, for example plant-7").into());
-            }
-            let env = World::new(&data)?;
-            let newcomer: Newcomer = newcomer_of(&env, &data, node)?;
-            let identity = identity::found(&env, &site, &newcomer).map_err(identity_told)?;
+        What::Init { site, node, place: Place { data } } => {
+            let identity = found(&data, &site, node)?;
             out(format!("{}\n", identity.origin))?;
             eprintln!("Created site {site}. Its first node is {}, with the origin above.", identity.node);
             eprintln!(
@@ -75,10 +86,40 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             );
             eprintln!("Next: start the node, then run `millpond node invite` for each further node.");
         }
+        What::Invite { invitation, place } => invitation.issue(&place.data, Guests::Site).await?,
+        What::Connect { ticket, place } => connect(&place.data, &invitation::read(&ticket, true)?).await?,
         What::List(args) => return super::sites::run(args).await,
         What::Trust(args) => trust::trust(args)?,
         What::Trusts(args) => trust::trusts(&args)?,
         What::Distrust(args) => trust::distrust(&args)?,
     }
     Ok(exit::OK)
+}
+
+pub fn found(data: &Path, site: &str, node: String) -> anyhow::Result<NodeIdentity> {
+    if !is_file_name(site) {
+        let told = UserError::new(format!("{site:?} is not a valid name for a site"));
+        return Err(told.hint("up to 64 letters, digits, `-`, `_` and `.`, for example plant-7").into());
+    }
+    let env = World::new(data)?;
+    identity::found(&env, site, &newcomer_of(&env, data, node)?).map_err(identity_told)
+}
+
+pub async fn connect(data: &Path, ticket: &Token) -> anyhow::Result<()> {
+    let (env, me) = member(data)?;
+    if ticket.authority == me.authority() {
+        let told = UserError::new(format!("the ticket is from this node's own site {}", me.site));
+        return Err(told
+            .hint("run this command on a node of the other site, or name its directory with --data")
+            .into());
+    }
+    let connected = identity::connect(&env, &identity::provider(), ticket, &me).await;
+    let cloud = connected.map_err(|error| enrol_told(error, ticket))?;
+    eprintln!(
+        "Site {} delivers to {} at {}; `millpond uplinks` shows the progress.",
+        me.site,
+        cloud.site,
+        cloud.uplink.join(", ")
+    );
+    Ok(())
 }

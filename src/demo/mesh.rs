@@ -114,7 +114,7 @@ async fn start_site(
 ) -> anyhow::Result<Vec<ChildNode>> {
     let uplink = vec![line.addr().to_string()];
     let me = founder.found()?;
-    founder.trust(cloud, &Class::ALL, uplink.clone())?;
+    founder.trust(cloud, &Class::ALL, uplink)?;
     let mut nodes = vec![founder.start(env, Role::Edge, config::site(tokens)).await?];
     for name in NAMES[nodes_of(site)][1..].iter().copied() {
         let place = Place { name, ..founder.clone() };
@@ -124,13 +124,12 @@ async fn start_site(
             let founder_env = founder.world()?;
             let until = env.wall().saturating_add(INVITED_FOR);
             let mut rng = env.rng("demo.invitation");
-            let token = identity::invite(&founder_env, &mut rng, &me, vec![addr], until)?;
+            let token = identity::invite(&founder_env, &mut rng, &me, vec![addr], until, identity::Guests::Nodes(1))?;
             let (provider, newcomer) = (identity::provider(), newcomer(&newcomer_env, name));
             identity::accept(&newcomer_env, &provider, &token, &newcomer)
                 .await
                 .with_context(|| format!("{name} cannot join the site"))?;
         }
-        place.trust(cloud, &Class::ALL, uplink.clone())?;
         nodes.push(place.start(env, Role::Edge, config::site(tokens)).await?);
     }
     Ok(nodes)

@@ -100,9 +100,9 @@ fn identity(subject: &Subject, data: &Path, report: &mut Report) {
     match NodeIdentity::load(subject.env.disk.as_ref()) {
         Ok(None) => {}
         Ok(Some(me)) => {
-            // The node renews it by itself when it reaches the founder.
+            // The node renews it by itself when it reaches a node with the authority.
             let late = Span(me.expires.since(me.renew_at()).0 / 2);
-            let why = "Other nodes then refuse the connection. The founder of the site must be reachable to renew it.";
+            let why = "Other nodes then refuse the connection. A node with the key of the site's authority must be reachable to renew it.";
             expiring(subject, "the node's certificate", me.expires, late, why, "millpond node list", report);
         }
         Err(error) => {

@@ -6,6 +6,7 @@ use millpond_core::problem::is_name;
 
 use super::Args;
 use crate::{
+    commands::secrets,
     exit::{Failure, UserError},
     world::os,
 };
@@ -14,7 +15,8 @@ use crate::{
 pub struct Answers {
     pub name: String,
     pub local: bool,
-    pub user: String,
+    /// `None` for a node that joins a site.
+    pub user: Option<String>,
     /// `None` for a random one.
     pub password: Option<String>,
     pub invitation: Option<String>,
@@ -35,28 +37,30 @@ impl Answers {
             return Err(told.hint("1 to 64 letters, digits, `-` and `_`").into());
         }
         let local = args.local || asks && ask("May other machines connect? (yes/no)", "yes")?.starts_with(['n', 'N']);
+        let filled = |text: Option<String>| text.filter(|text| !text.is_empty());
+        let is_first =
+            args.site.is_some() || args.cloud.is_some() || args.user.is_some() || args.password_file.is_some();
+        let invitation = filled(match &args.join {
+            Some(invitation) => Some(invitation.clone()),
+            None if asks && !is_first => {
+                Some(ask("Invitation to a site, from `millpond node invite` (empty for none)", "")?)
+            }
+            None => None,
+        });
+        if invitation.is_some() {
+            return Ok(Answers { name, local, user: None, password: None, invitation });
+        }
         let user = given(&args.user, "Name of the first user, an administrator", "admin".to_owned())?;
         if user.is_empty() || user.len() > 128 || user.contains(|c: char| "/+#%".contains(c) || c.is_control()) {
             let told = UserError::new(format!("{user:?} is not a valid name for a user")).failure(Failure::BadInput);
             return Err(told.hint("1 to 128 bytes without / + # %").into());
         }
         let password = match &args.password_file {
-            Some(file) => {
-                let bytes = os::read(file).map_err(|error| {
-                    UserError::new(format!("cannot read {}", file.display())).failure(Failure::NoInput).because(error)
-                })?;
-                Some(String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned())
-            }
+            Some(file) => Some(secrets::read_password(file)?),
             None if asks => Some(ask("Password (it is shown; empty for a random one)", "")?),
             None => None,
         };
-        let invitation = match &args.join {
-            Some(invitation) => Some(invitation.clone()),
-            None if asks => Some(ask("Invitation to a site, from `millpond node invite` (empty for none)", "")?),
-            None => None,
-        };
-        let filled = |text: Option<String>| text.filter(|text| !text.is_empty());
-        Ok(Answers { name, local, user, password: filled(password), invitation: filled(invitation) })
+        Ok(Answers { name, local, user: Some(user), password: filled(password), invitation })
     }
 }
 

@@ -2,15 +2,18 @@
 
 use std::{fmt::Write, net::IpAddr, path::Path};
 
+use millpond_node::config::entries::{self, Entry};
+use serde_json::json;
+
 use super::{answers::Answers, console};
 
 /// The configuration, with comments for users who edit it.
-pub fn configuration(answers: &Answers, data: &Path, password_hash: &str, token_hash: &str) -> String {
+pub fn configuration(answers: &Answers, data: &Path, token_hash: &str) -> String {
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
     let host = if answers.local { "127.0.0.1" } else { "0.0.0.0" };
-    let (name, data, user) = (quoted(&answers.name), quoted(&data.to_string_lossy()), quoted(&answers.user));
+    let (name, data) = (quoted(&answers.name), quoted(&data.to_string_lossy()));
     // Names of users are unique.
-    let commands = if answers.user == "local" { "local-commands" } else { "local" };
+    let commands = if answers.user.as_deref() == Some("local") { "local-commands" } else { "local" };
     format!(
         r#"# Configuration of a Millpond node. `millpond config reference` explains every key, and `millpond validate FILE` checks this file.
 
@@ -25,37 +28,29 @@ listen = "{host}:1883"
 [http]
 listen = "{host}:8080"
 
-# `millpond hash-password` creates a new password.
-[[auth.users]]
-name = {user}
-role = "admin"
-password_hash = "{password_hash}"
-
 # Commands on this machine log in with the token in the file admin.token of the data directory.
 [[auth.users]]
 name = "{commands}"
 role = "admin"
 token_hash = "{token_hash}"
 
-# Add a user for each device: `millpond token new press-1` prints the lines.
-
-# Results for each device and minute. Windows, rules and device types can also be changed in the web console.
-[[windows]]
-name = "per-minute"
-size = "1m"
-
-# An example of an alert:
+# Users, sources, sinks, windows and rules belong to the site, and hold for all its nodes. Change them in the web console, or with commands:
 #
-# [[rules]]
-# name = "too-hot"
-# when = {{ type = "threshold", metric = "temperature", op = ">", value = 80.0 }}
-# for = "10s"
-# severity = "critical"
+#   millpond user add press-1 --new-token
+#   millpond config list
 "#
     )
 }
 
-/// The user's next steps. `password` is shown only when it is new.
+/// What a new site starts with: an administrator, and results for each device and minute.
+pub fn entries(user: &str, password_hash: &str) -> Vec<Entry> {
+    entries::of_tree(&json!({
+        "auth": { "users": [{ "name": user, "role": "admin", "password_hash": password_hash }] },
+        "windows": [{ "name": "per-minute", "size": "1m" }],
+    }))
+}
+
+/// Where and how to log in. `password` is shown only when it is new.
 pub fn summary(answers: &Answers, config: &Path, addresses: &[IpAddr], password: Option<&str>) -> String {
     let mut text = format!("Configuration  {}\n", config.display());
     let mut consoles: Vec<String> = addresses.iter().take(3).map(|address| console(Some(address))).collect();
@@ -63,11 +58,11 @@ pub fn summary(answers: &Answers, config: &Path, addresses: &[IpAddr], password:
         consoles.push(console(None));
     }
     let _ = writeln!(text, "Web console    {}", consoles.join("  "));
-    let _ = writeln!(text, "User           {}", answers.user);
+    let Some(user) = &answers.user else { return text + "Log in with the users of the site.\n" };
+    let _ = writeln!(text, "User           {user}");
     if let Some(password) = password {
         let _ = writeln!(text, "Password       {password}   (not shown again)");
     }
-    let _ = write!(text, "\nStart the node:\n  millpond edge --config {}\n", config.display());
     text
 }
 
@@ -80,15 +75,15 @@ mod tests {
     async fn the_configuration_is_valid_whatever_the_names_are() {
         for (user, local) in [("admin", true), ("local", false), ("Ann \"Q\" \\ 'x'", false)] {
             let name = "press-hall".to_owned();
-            let answers = Answers { name, local, user: user.into(), password: None, invitation: None };
-            let hash = millpond_gateway::auth::hash_password(b"secret", [7; 16]).unwrap();
+            let answers = Answers { name, local, user: Some(user.into()), password: None, invitation: None };
             let token = millpond_gateway::auth::hash_token("token");
-            let text = configuration(&answers, Path::new("/tmp/a \"b\""), &hash, &token);
+            let text = configuration(&answers, Path::new("/tmp/a \"b\""), &token);
             let loaded = config::load_text(&World::client(), "edge.toml", &text, &[]).unwrap_or_else(|problems| {
                 panic!("{}", problems.render(false));
             });
             assert_eq!(loaded.warnings.list.len(), 0, "{}", loaded.warnings.render(false));
-            assert_eq!(loaded.config.auth.users[0].name, user);
+            assert_ne!(loaded.config.auth.users[0].name, user);
+            assert!(entries(user, "hash").iter().any(|entry| entry.kind == "users" && entry.name == user));
             assert_eq!(loaded.config.mqtt.listen.ip().is_loopback(), local);
         }
     }

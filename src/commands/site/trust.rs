@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::{
     commands::{
         node::identity_told,
+        places::Places,
         table::{self, Column},
     },
     exit::{Failure, UserError},
@@ -22,12 +23,12 @@ pub struct Trust {
     /// Certificate of the other site: a copy of its DATA_DIR/identity/site.crt
     #[arg(value_name = "FILE")]
     certificate: PathBuf,
-    /// Classes of records that this node shares with the other site: alert, state, pane, raw
+    /// Classes of records that this site shares with the other site: alert, state, pane, raw
     ///
     /// Default for a new site: alert,pane; with --uplink all classes.
     #[arg(long, value_name = "CLASS,…", value_delimiter = ',', alias = "exchange")]
     classes: Vec<String>,
-    /// Devices whose records this node shares; `*` stands for any run of characters
+    /// Devices whose records this site shares; `*` stands for any run of characters
     ///
     /// Default for a new site: all devices. For a site that is already trusted, --devices '*' extends sharing to all devices.
     #[arg(long, value_name = "PATTERN,…", value_delimiter = ',')]
@@ -38,7 +39,7 @@ pub struct Trust {
     /// @DEVICE,… the mask applies to all devices. `none` removes all masks. Example: --mask round/1:temperature@press-*
     #[arg(long, value_name = "MASK")]
     mask: Vec<String>,
-    /// Node of the other site from which this node fetches records, as host:port; may be repeated; `none` stops fetching
+    /// Node of the other site from which this site fetches records, as host:port; may be repeated; `none` stops fetching
     #[arg(long, value_name = "ADDRESS")]
     address: Vec<String>,
     /// Classes of records to fetch, among those that the other site shares
@@ -46,7 +47,7 @@ pub struct Trust {
     /// Default for a new site: all classes.
     #[arg(long, value_name = "CLASS,…", value_delimiter = ',', visible_alias = "fetch")]
     take: Vec<String>,
-    /// Cloud node to which this node delivers the records of its site, as host:port; may be repeated, then the first reachable one is used; `none`
+    /// Cloud node to which this site delivers its records, as host:port; may be repeated, then the first reachable one is used; `none`
     /// stops the delivery
     #[arg(long, value_name = "ADDRESS")]
     uplink: Vec<String>,
@@ -54,7 +55,9 @@ pub struct Trust {
     #[arg(long, requires = "uplink")]
     spread: bool,
     /// Data directory of the node
-    #[arg(long, default_value = "millpond-data", value_name = "DIR")]
+    ///
+    /// Default: ./millpond-data, or the directory of `millpond setup` if only that exists.
+    #[arg(long, default_value_os_t = Places::default_data(), hide_default_value = true, value_name = "DIR")]
     data: PathBuf,
 }
 
@@ -64,7 +67,9 @@ pub struct Trusts {
     #[arg(long)]
     json: bool,
     /// Data directory of the node
-    #[arg(long, default_value = "millpond-data", value_name = "DIR")]
+    ///
+    /// Default: ./millpond-data, or the directory of `millpond setup` if only that exists.
+    #[arg(long, default_value_os_t = Places::default_data(), hide_default_value = true, value_name = "DIR")]
     data: PathBuf,
 }
 
@@ -74,7 +79,9 @@ pub struct Distrust {
     #[arg(value_name = "NAME")]
     site: String,
     /// Data directory of the node
-    #[arg(long, default_value = "millpond-data", value_name = "DIR")]
+    ///
+    /// Default: ./millpond-data, or the directory of `millpond setup` if only that exists.
+    #[arg(long, default_value_os_t = Places::default_data(), hide_default_value = true, value_name = "DIR")]
     data: PathBuf,
 }
 
@@ -211,7 +218,7 @@ fn changes(before: &Trusted, after: &Trusted) -> Vec<String> {
 fn tell(trusted: &Trusted, data: &Path) {
     let Trusted { site, terms, addresses, uplink, .. } = trusted;
     eprintln!(
-        "This node shares with site {site}: {} of the devices {}.",
+        "This site shares with site {site}: {} of the devices {}.",
         names(&terms.classes),
         terms.devices.join(", ")
     );
@@ -230,9 +237,7 @@ fn tell(trusted: &Trusted, data: &Path) {
         "The other site must also trust this one: send it a copy of {}.",
         data.join("identity/site.crt").display()
     );
-    eprintln!(
-        "A running node applies the change within a few seconds. Other nodes of this site have their own trust files."
-    );
+    eprintln!("A running node applies the change within a few seconds. It then holds for all nodes of this site.");
 }
 
 pub fn trusts(args: &Trusts) -> anyhow::Result<()> {
@@ -285,7 +290,7 @@ pub fn distrust(args: &Distrust) -> anyhow::Result<()> {
         return Err(told.hint("`millpond site trusts` shows the trusted sites").into());
     }
     let copies = args.data.join(millpond_cluster::OTHER_SITES_FOLDER).join(&args.site);
-    eprintln!("This node no longer trusts site {}.", args.site);
+    eprintln!("This site no longer trusts site {}.", args.site);
     eprintln!("The records fetched from it stay in {} until you remove that directory.", copies.display());
     Ok(())
 }
