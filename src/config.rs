@@ -12,7 +12,6 @@ mod tree;
 
 use std::path::{Path, PathBuf};
 
-use millpond_env::Env;
 use millpond_node::config::schema;
 pub use millpond_node::config::{Config, LogFormat, LogSettings};
 use millpond_payload::tables;
@@ -33,8 +32,8 @@ pub struct Loaded {
 ///
 /// # Errors
 /// All problems of the file and of the `--set` values, including warnings.
-pub fn load(env: &Env, file: Option<&Path>, sets: &[String]) -> Result<Loaded, Problems> {
-    load_with(env, file, sets, |_, _, _| {})
+pub fn load(file: Option<&Path>, sets: &[String]) -> Result<Loaded, Problems> {
+    load_with(file, sets, |_, _, _| {})
 }
 
 /// The same for `validate`, which also checks against the data directory. A starting node checks against its store
@@ -42,21 +41,21 @@ pub fn load(env: &Env, file: Option<&Path>, sets: &[String]) -> Result<Loaded, P
 ///
 /// # Errors
 /// As for [`load`].
-pub fn validate(env: &Env, file: &Path, sets: &[String]) -> Result<Loaded, Problems> {
-    load_with(env, Some(file), sets, stored::schemas)
+pub fn validate(file: &Path, sets: &[String]) -> Result<Loaded, Problems> {
+    load_with(Some(file), sets, stored::schemas)
 }
 
 /// Further checks of a configuration.
 type Checks = fn(&Config, &Tree, &mut Vec<Problem>);
 
-fn load_with(env: &Env, file: Option<&Path>, sets: &[String], more: Checks) -> Result<Loaded, Problems> {
+fn load_with(file: Option<&Path>, sets: &[String], more: Checks) -> Result<Loaded, Problems> {
     let text = match file {
         None => None,
         Some(path) => Some(read_text(path)?),
     };
     let name = file.map_or("defaults".to_owned(), |path| path.display().to_string());
     let (tree, problems) = parse(&name, text.as_deref().unwrap_or_default(), sets);
-    read(env, tree, problems, more)
+    read(tree, problems, more)
 }
 
 /// Reads a file that must be UTF-8, as TOML is. A byte order mark is skipped.
@@ -70,9 +69,9 @@ pub fn read_text(path: &Path) -> Result<String, Problems> {
 
 /// Like [`load`], on text that is called `name` in messages.
 #[cfg(test)]
-pub fn load_text(env: &Env, name: &str, text: &str, sets: &[String]) -> Result<Loaded, Problems> {
+pub fn load_text(name: &str, text: &str, sets: &[String]) -> Result<Loaded, Problems> {
     let (tree, problems) = parse(name, text, sets);
-    read(env, tree, problems, |_, _, _| {})
+    read(tree, problems, |_, _, _| {})
 }
 
 fn parse(name: &str, text: &str, sets: &[String]) -> (Tree, Vec<Problem>) {
@@ -96,14 +95,14 @@ pub struct Layer {
 ///
 /// # Errors
 /// As for [`load`]; each problem is shown in the text that it comes from.
-pub fn load_layers(env: &Env, layers: Vec<Layer>) -> Result<(Loaded, toml::Table), Problems> {
+pub fn load_layers(layers: Vec<Layer>) -> Result<(Loaded, toml::Table), Problems> {
     let mut problems = Vec::new();
     let mut tree = Tree::new(Source { name: "defaults".to_owned(), text: String::new() }, &mut problems);
     for layer in layers {
         tree.lay(Source { name: layer.name, text: layer.text }, &layer.within, &mut problems);
     }
     let written = toml::Table::try_from(tree.root.to_json());
-    let loaded = read(env, tree, problems, |_, _, _| {})?;
+    let loaded = read(tree, problems, |_, _, _| {})?;
     let unwritten = |error: toml::ser::Error| Problems {
         sources: Vec::new(),
         list: vec![Problem::error("MP0304", error.to_string())],
@@ -124,7 +123,7 @@ pub struct Definition {
 ///
 /// # Errors
 /// As for [`load`]; each problem is shown in the file that it comes from.
-pub fn load_definitions(env: &Env, files: &[PathBuf]) -> Result<Vec<Definition>, Problems> {
+pub fn load_definitions(files: &[PathBuf]) -> Result<Vec<Definition>, Problems> {
     let mut problems = Vec::new();
     let mut tree = Tree { sources: Vec::new(), root: tree::Node { place: None, kind: tree::Kind::Table(Vec::new()) } };
     for path in files {
@@ -153,7 +152,7 @@ pub fn load_definitions(env: &Env, files: &[PathBuf]) -> Result<Vec<Definition>,
         }
     }
     // Warnings are about a node's listeners, which definitions do not have.
-    read(env, tree, problems, |_, _, _| {}).map(|_| written)
+    read(tree, problems, |_, _, _| {}).map(|_| written)
 }
 
 /// Line and column, from 1, of a dotted key (`fault[2].node`) in a text, or of its nearest parent.
@@ -164,7 +163,7 @@ pub fn locate(text: &str, dotted: &str) -> Option<(usize, usize)> {
     Some((1 + before.matches('\n').count(), 1 + line.chars().count()))
 }
 
-fn read(env: &Env, mut tree: Tree, mut problems: Vec<Problem>, more: Checks) -> Result<Loaded, Problems> {
+fn read(mut tree: Tree, mut problems: Vec<Problem>, more: Checks) -> Result<Loaded, Problems> {
     let mut config = None;
     if problems.is_empty() {
         schema::check(&json_schema(), "", &mut tree.root, &tree.sources, &mut problems);
@@ -172,7 +171,7 @@ fn read(env: &Env, mut tree: Tree, mut problems: Vec<Problem>, more: Checks) -> 
     if problems.is_empty() {
         match Config::from_json(tree.root.to_json()) {
             Ok(read) => {
-                meaning::check(env, &read, &tree, &mut problems);
+                meaning::check(&read, &tree, &mut problems);
                 more(&read, &tree, &mut problems);
                 config = Some(read);
             }

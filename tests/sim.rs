@@ -9,8 +9,9 @@ use std::{
 use crate::support::MILLPOND;
 
 /// The scenarios whose nodes form sites.
-const SITES: [&str; 30] = [
+const SITES: [&str; 31] = [
     "webhook_sink",
+    "like_one_node",
     "firmware_rollout",
     "critical_lane",
     "wrong_clocks",

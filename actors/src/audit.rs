@@ -141,7 +141,7 @@ impl Trail {
         let trail = Trail(Arc::new(Inner {
             env: env.clone(),
             node: settings.name.clone(),
-            site: settings.membership.as_ref().map(|membership| membership.site.clone()),
+            site: settings.site().map(str::to_owned),
             retention: settings.retention.audit,
             sites,
             reader: running.reader.clone(),

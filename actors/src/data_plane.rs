@@ -30,8 +30,10 @@ use ractor::{Actor, ActorRef};
 use rand::RngExt;
 use tokio::sync::oneshot;
 
+pub use self::handle::DataPlaneHandle;
 use self::root::{Root, RootMsg};
 use crate::{
+    duties::DutyBoard,
     ingest::{acks::PendingAcks, handover::Handover, ingress::Ingress},
     journal::{
         Journal, JournalMsg,
@@ -48,8 +50,6 @@ use crate::{
     supervision::Supervisor,
 };
 
-pub use self::handle::DataPlaneHandle;
-
 /// Name of the store's file in the data directory.
 pub const STORE_FILE: &str = "millpond.redb";
 /// Name of the file with the newest small commits, which the store moves to [`STORE_FILE`] from time to time.
@@ -65,7 +65,7 @@ pub struct OpenJournal {
     recovered: Recovered,
     journal: ActorRef<JournalMsg>,
     registry: Registry,
-    opened: Opened,
+    pub opened: Opened,
 }
 
 /// A running data plane.
@@ -102,8 +102,8 @@ impl OpenJournal {
         registry: Registry,
     ) -> Result<OpenJournal, StartError> {
         let (mut store, opened) = open_store(&env, &settings).await?;
-        if let Some(membership) = settings.membership.as_ref().filter(|membership| membership.origin != opened.origin) {
-            return Err(StartError::Foreign { certificate: membership.origin, journal: opened.origin });
+        if let Some((certificate, _)) = settings.enrolled().filter(|(origin, _)| *origin != opened.origin) {
+            return Err(StartError::Foreign { certificate, journal: opened.origin });
         }
         let reader = store.reader();
         let problems = note_schemas(&env, &mut store, &mut settings)?;
@@ -111,9 +111,9 @@ impl OpenJournal {
         let ages = Arc::new(Ages::resume(env.clone(), &reader, metrics.clock.clone()).map_err(tree)?);
         let health = Arc::new(HealthState::new(env.now()));
         health.set_schema_problems(&problems);
-        let (ack, settled) = match &settings.membership {
-            Some(membership) => (membership.ack, Saved::read(&reader).map_err(tree)?.settled()),
-            None => (Ack::Local, Seq(u64::MAX)),
+        let (ack, settled) = match settings.membership.as_ref().filter(|membership| membership.enrolled.is_some()) {
+            Some(membership) => (membership.ack, Some(Saved::read(&reader).map_err(tree)?.settled())),
+            None => (Ack::Local, None),
         };
         let checkpoints = Arc::new(CheckpointGate::default());
         let awaits_site_definitions = settings.membership.is_some() && !opened.created;
@@ -144,6 +144,11 @@ impl OpenJournal {
             Actor::spawn(None, Journal, root::journal_arguments(&args, &recovered)).await.map_err(tree)?;
         let writer = JournalWriter::new(journal.clone());
         Ok(OpenJournal { reader, writer, ages, args, recovered, journal, registry, opened })
+    }
+
+    /// The settings, which can still be changed before windows and alerts run.
+    pub fn settings(&self) -> &Current {
+        &self.args.current
     }
 
     /// Starts the supervision tree.
@@ -178,6 +183,7 @@ impl OpenJournal {
         let refs = refs.await.map_err(|_| tree(ROOT_STOPPED))?;
         let (handover, store) = (Arc::new(Handover::new(refs.journal.clone())), Arc::downgrade(&store));
         let handle = DataPlaneHandle {
+            duties: Arc::new(DutyBoard::new(progress.is_alone())),
             env,
             settings,
             registry,
@@ -254,11 +260,10 @@ fn tree(error: impl ToString) -> StartError {
 async fn open_store(env: &Env, settings: &Settings) -> Result<(Store, Opened), OpenError> {
     let (device, log) = (device(&env.disk, STORE_FILE), device(&env.disk, LOG_FILE));
     let mut options = Options { cache_bytes: settings.store.cache_bytes as usize, ..Options::default() };
-    if let Some(membership) = &settings.membership {
-        options.fresh_incarnation = membership.founds;
+    if let Some((_, founds)) = settings.enrolled() {
+        options.fresh_incarnation = founds;
     }
-    let fresh =
-        settings.membership.as_ref().map_or_else(|| Origin(env.rng("origin").random()), |membership| membership.origin);
+    let fresh = settings.enrolled().map_or_else(|| Origin(env.rng("origin").random()), |(origin, _)| origin);
     let gone = || OpenError::Device(io::Error::other("opening was interrupted"));
     env.unblock(move || Store::open_with_log(device, log, options, fresh)).await.unwrap_or_else(|| Err(gone()))
 }

@@ -315,8 +315,7 @@ impl State {
             self.retained_at = now;
             let mut retention = self.ages.spare(crate::retention_of(&self.settings.retention));
             // Records that no other node has are not deleted because of their age. Quotas and a full disk still apply.
-            let copied = self.settings.membership.as_ref().is_none_or(|membership| membership.replicas == 0)
-                || self.acks.confirmed() >= self.retained_head;
+            let copied = !self.has_replicas() || self.acks.confirmed() >= self.retained_head;
             if !copied {
                 retention.rules.iter_mut().for_each(|rule| rule.max_age_ms = i64::MAX);
             }
@@ -344,10 +343,13 @@ impl State {
         }));
     }
 
+    fn has_replicas(&self) -> bool {
+        !self.progress.is_alone() && self.settings.membership.as_ref().is_some_and(|membership| membership.replicas > 0)
+    }
+
     /// By track, the last record that the cloud or the replicas have.
     fn elsewhere(&self) -> [Seq; 2] {
-        let has_replicas = self.settings.membership.as_ref().is_some_and(|membership| membership.replicas > 0);
-        let replicated = if has_replicas { self.acks.confirmed() } else { Seq(0) };
+        let replicated = if self.has_replicas() { self.acks.confirmed() } else { Seq(0) };
         self.progress.delivered().map(|delivered| delivered.max(replicated))
     }
 

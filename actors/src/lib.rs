@@ -2,6 +2,7 @@
 //! decisions. An actor owns such a struct, passes input to it and carries out its effects.
 
 pub mod audit;
+pub mod duties;
 pub mod ingest;
 pub mod monitoring;
 pub mod panes;

@@ -72,7 +72,7 @@ pub enum NotifierMsg {
     /// The outbox may have new notifications.
     Wake,
     /// An attempt has ended.
-    Tried { hook: usize, key: Vec<u8>, outcome: Outcome },
+    Tried { queue: String, key: Vec<u8>, outcome: Outcome },
 }
 
 pub struct Notifier {
@@ -84,7 +84,7 @@ pub struct Notifier {
 #[derive(Clone)]
 pub struct Arguments {
     pub env: Env,
-    pub settings: Arc<Settings>,
+
     pub current: Current,
     pub reader: Reader,
 
@@ -97,6 +97,8 @@ struct State {
     args: Arguments,
     sender: Sender,
     jitter: StdRng,
+    /// The settings whose receivers have the `lines`.
+    settings: Arc<Settings>,
     /// One queue per receiver: one that is down does not delay the others.
     lines: Vec<ReceiverQueue>,
 }
@@ -114,6 +116,12 @@ struct ReceiverQueue {
     status: Status,
     /// Notifications that the receiver refused, each with its own delay.
     refused: BTreeMap<Vec<u8>, Pause>,
+}
+
+impl ReceiverQueue {
+    fn read(reader: &Reader, Receiver { queue, .. }: &Receiver) -> ReceiverQueue {
+        ReceiverQueue { untold: untold(reader, queue), status: Status::read(reader, queue), ..ReceiverQueue::default() }
+    }
 }
 
 /// Whether a notification can be sent now.
@@ -147,20 +155,17 @@ impl Pause {
 impl Child for Notifier {
     async fn run(&mut self, env: Env) {
         let args = Arguments { env: env.clone(), ..self.args.clone() };
-        let line = |Receiver { queue, .. }: &Receiver| ReceiverQueue {
-            untold: untold(&args.reader, queue),
-            status: Status::read(&args.reader, queue),
-            ..ReceiverQueue::default()
-        };
-        let lines = args.settings.webhooks.iter().map(line).collect();
+        let settings = args.current.now();
+        let lines = settings.webhooks.iter().map(|receiver| ReceiverQueue::read(&args.reader, receiver)).collect();
         let reader = Some(args.reader.clone());
         let sender = Sender { env: args.env.clone(), settings: args.current.clone(), reader };
-        let mut state = State { jitter: env.rng("notifier"), args, sender, lines };
+        let mut state = State { jitter: env.rng("notifier"), args, sender, settings, lines };
         loop {
             let message = env.timeout(TICK, self.messages.recv()).await;
             env.schedule_point().await;
+            state.follow_receivers();
             match message.ok().flatten() {
-                Some(NotifierMsg::Tried { hook, key, outcome }) => state.tried(hook, key, outcome),
+                Some(NotifierMsg::Tried { queue, key, outcome }) => state.tried(&queue, key, outcome),
                 Some(NotifierMsg::Wake) => state.lines.iter_mut().for_each(|line| line.rest = Mono::default()),
                 None => {}
             }
@@ -172,19 +177,35 @@ impl Child for Notifier {
 }
 
 impl State {
+    /// A receiver that stays keeps its line. Its pause ends, because its address may have been corrected.
+    fn follow_receivers(&mut self) {
+        let settings = self.args.current.now();
+        if Arc::ptr_eq(&settings, &self.settings) {
+            return;
+        }
+        let queues = self.settings.webhooks.iter().map(|receiver| &receiver.queue);
+        let mut before: BTreeMap<_, _> = queues.zip(std::mem::take(&mut self.lines)).collect();
+        let line = |receiver: &Receiver| match before.remove(&receiver.queue) {
+            Some(line) => ReceiverQueue { pause: Pause::default(), rest: Mono::default(), ..line },
+            None => ReceiverQueue::read(&self.args.reader, receiver),
+        };
+        self.lines = settings.webhooks.iter().map(line).collect();
+        self.settings = settings;
+    }
+
     /// Starts the next attempt for a receiver if it is due.
     fn advance(&mut self, hook: usize, me: &Address<NotifierMsg>) {
         let line = &self.lines[hook];
         if line.trying || self.args.env.now() < line.pause.until.max(line.rest) {
             return;
         }
-        let receiver = self.args.settings.webhooks[hook].clone();
+        let receiver = self.settings.webhooks[hook].clone();
         let Some((key, notification)) = self.next(hook, &receiver) else { return };
         self.lines[hook].trying = true;
         let (sender, me) = (self.sender.clone(), me.clone());
         self.args.env.spawn(async move {
             let outcome = sender.send(&receiver, &notification).await;
-            me.cast(NotifierMsg::Tried { hook, key, outcome });
+            me.cast(NotifierMsg::Tried { queue: receiver.queue, key, outcome });
         });
     }
 
@@ -290,9 +311,10 @@ impl State {
         }
     }
 
-    fn tried(&mut self, hook: usize, key: Vec<u8>, outcome: Outcome) {
+    fn tried(&mut self, queue: &str, key: Vec<u8>, outcome: Outcome) {
+        let Some(hook) = self.settings.webhooks.iter().position(|receiver| receiver.queue == queue) else { return };
         let (now, wall) = (self.args.env.now(), self.args.env.wall());
-        let Receiver { name, queue, .. } = &self.args.settings.webhooks[hook];
+        let Receiver { name, queue, .. } = &self.settings.webhooks[hook];
         let line = &mut self.lines[hook];
         line.trying = false;
         let (Failure { detail, retry_after, .. }, is_refused) = match outcome {

@@ -44,11 +44,11 @@ pub struct Settings {
     pub store: StoreSettings,
     pub retention: RetentionSettings,
     pub checkpoint: CheckpointSettings,
-    /// Requirements of the site; `None` for a node without a site.
+    /// Requirements of the site; `None` for a data plane that runs without a mesh.
     pub membership: Option<Membership>,
 }
 
-/// The present settings: a site may change rules, windows and schemas while the node runs.
+/// The present settings: a site may change definitions, receivers and the time zone while the node runs.
 #[derive(Clone, Debug)]
 pub struct Current(Arc<RwLock<(Arc<Settings>, Arc<Conventions>, Arc<Importances>)>>);
 
@@ -71,14 +71,40 @@ impl Current {
         self.0.read().2.clone()
     }
 
-    pub(crate) fn set(&self, settings: Arc<Settings>) {
+    /// Changes what the data plane can use without being rebuilt.
+    pub fn configure(&self, receivers: Vec<Receiver>, time_zone: Option<String>) {
+        self.change(|settings| (settings.webhooks, settings.ingest.time_zone) = (receivers, time_zone));
+    }
+
+    pub(crate) fn define(&self, from: &Settings) {
+        let Settings { device_types, schemas, windows, rules, .. } = from.clone();
+        self.change(|settings| *settings = Settings { device_types, schemas, windows, rules, ..settings.clone() });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Settings)) {
         let mut current = self.0.write();
+        let mut settings = (*current.0).clone();
+        change(&mut settings);
+        let settings = Arc::new(settings);
         let conventions = settings.conventions().remembering(&current.1);
         *current = (settings.clone(), Arc::new(conventions), Arc::new(settings.importances()));
     }
 }
 
 impl Settings {
+    /// The name of the site, unless the node is alone.
+    pub fn site(&self) -> Option<&str> {
+        self.membership
+            .as_ref()
+            .filter(|membership| membership.enrolled.is_some())
+            .map(|membership| membership.site.as_str())
+    }
+
+    /// The origin and the first incarnation that the journal must have, unless the node is alone.
+    pub(crate) fn enrolled(&self) -> Option<(Origin, Incarnation)> {
+        self.membership.as_ref()?.enrolled
+    }
+
     pub fn importances(&self) -> Importances {
         Importances::new(&self.device_types, &self.schemas)
     }
@@ -96,9 +122,9 @@ pub struct Membership {
     pub ack: Ack,
     /// Number of other nodes that should have each record.
     pub replicas: u32,
-    /// The origin in the node's certificate, and the first incarnation of a store that is created now.
-    pub origin: Origin,
-    pub founds: Incarnation,
+    /// The origin in the node's certificate, and the first incarnation of a store that is created now. `None` while the
+    /// node is alone: it has opened no port for peers, and its certificate follows its journal.
+    pub enrolled: Option<(Origin, Incarnation)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -15,19 +15,7 @@ use millpond_core::{
     ids::{Incarnation, Origin},
     time::{Span, Timestamp},
 };
-use rustls::{
-    RootCertStore,
-    crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer},
-};
-
-pub(crate) use self::trusted::{load_revoked_of, save_revoked_of};
-pub use self::{
-    enrollment_server::{EnrolError, EnrollmentServer, Newcomer, accept, found, invite, renew, renew_founder},
-    files::IdentityError,
-    trusted::{load_trusted, remove_trusted, save_trusted},
-};
-use crate::quic::Identity;
+use millpond_proto::shared::sealing::Secret;
 pub use millpond_proto::{
     identity::*,
     sites::{
@@ -35,6 +23,21 @@ pub use millpond_proto::{
         policy::SharingPolicy,
     },
 };
+use rustls::{
+    RootCertStore,
+    crypto::{CryptoProvider, ring},
+    pki_types::{CertificateDer, PrivateKeyDer},
+};
+
+pub(crate) use self::trusted::{Mirrored, load_revoked_of, mirror_trusted, save_revoked_of};
+pub use self::{
+    enrollment_server::{
+        EnrolError, EnrollmentServer, Guests, Newcomer, accept, connect, found, found_alone, invite, renew, renew_own,
+    },
+    files::IdentityError,
+    trusted::{load_trusted, remove_trusted, save_trusted},
+};
+use crate::quic::Identity;
 
 /// The cryptography for production. A simulation provides its own, with random numbers from its seed.
 pub fn provider() -> Arc<CryptoProvider> {
@@ -61,7 +64,7 @@ pub struct NodeIdentity {
     /// The validity of the certificate, from the day on which it was issued.
     pub valid: Span,
     /// Whether this node has the authority's key, so that other nodes can enroll through it.
-    pub founder: bool,
+    pub has_authority: bool,
 }
 
 impl NodeIdentity {
@@ -93,7 +96,7 @@ impl NodeIdentity {
             roots: Arc::new(roots),
             revoked: BTreeSet::new(),
             first_seeds: Vec::new(),
-            founder: false,
+            has_authority: false,
         })
     }
 
@@ -110,6 +113,11 @@ impl NodeIdentity {
     /// SHA-256 of the certificate of the site's authority.
     pub fn authority(&self) -> [u8; 32] {
         self.chain.last().map(|authority| fingerprint(authority)).unwrap_or_default()
+    }
+
+    /// The key with which this node seals shared entries.
+    pub fn sealing_key(&self) -> Secret {
+        Secret::of_node(self.key.secret_der())
     }
 
     pub fn tls(&self) -> Identity {

@@ -20,14 +20,18 @@
 
 mod actor;
 mod alerts;
+mod alone;
 mod api;
+mod authority;
 mod commands;
 mod credentials;
 mod dedup;
 mod definitions;
 mod devices;
 mod documents;
+mod duties;
 mod effects;
+mod entries;
 mod failover;
 mod journal_writer;
 mod links;
@@ -37,7 +41,9 @@ mod outdated;
 mod panes;
 mod peer;
 pub(crate) mod peer_requests;
+mod promises;
 mod query_plan;
+mod questions;
 pub(crate) mod record_reader;
 pub mod replicas;
 mod replication;
@@ -52,11 +58,12 @@ mod twins;
 use std::{net::SocketAddr, sync::Arc};
 
 use millpond_actors::DataPlaneHandle;
-use millpond_api::{Publisher, audit::AuditApi};
+use millpond_api::{Publisher, audit::AuditApi, peers::Peer};
 use millpond_core::{definitions::DefinitionSet, time::Span};
 use millpond_env::{Env, catalog::Register};
+use millpond_proto::{documents::Kind, identity::Known};
 use millpond_query::budget::Budgets;
-use ractor::{Actor, ActorRef};
+use ractor::{Actor, ActorRef, ActorStatus};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::oneshot;
 
@@ -67,17 +74,18 @@ pub(crate) use self::{
 };
 pub use self::{
     api::MeshApi,
+    entries::Stored,
     replicas::{FOLDER, Open, journal_of},
 };
 use crate::{
-    identity::{IdentityError, NodeIdentity, files},
+    identity::{IdentityError, NodeIdentity},
     rehearsal::RehearsalOptions,
     settings::SiteSettings,
     sites::{self, FirmwareLinks, Sites},
     transport::{Event, OpenError, Options, Transport},
 };
 
-/// Registers all metrics of a node of a site, for the reference page.
+/// Registers all metrics of the mesh, for the reference page.
 ///
 /// # Errors
 /// When a name is registered twice.
@@ -92,7 +100,8 @@ const GOODBYE: Span = Span::from_secs(2);
 
 /// The running mesh of a node.
 pub struct MeshHandle {
-    pub addr: SocketAddr,
+    /// `None` when the node has started alone.
+    pub addr: Option<SocketAddr>,
     pub api: Arc<MeshApi>,
     actor: ActorRef<MeshMsg>,
     transport: Transport,
@@ -103,6 +112,9 @@ pub struct MeshHandle {
 /// What the mesh gets from the rest of its node.
 pub struct Parts {
     pub identity: Arc<NodeIdentity>,
+    pub known: Known,
+    /// A node that is alone starts also when its disk is too full for its identity.
+    pub has_saved_identity: bool,
     pub provider: Arc<CryptoProvider>,
     pub options: RehearsalOptions,
     /// The definitions of this node, below those of the site.
@@ -112,7 +124,7 @@ pub struct Parts {
     pub sites: sites::Parts,
 }
 
-/// Why a node that belongs to a site could not start its mesh.
+/// Why a node could not start its mesh.
 #[derive(Debug, thiserror::Error)]
 pub enum MeshError {
     #[error("the UDP port for the nodes of the site could not be opened")]
@@ -130,7 +142,7 @@ pub enum MeshError {
 }
 
 impl MeshHandle {
-    /// Opens the port and connects to the node's data plane.
+    /// Opens the port, unless the node is alone, and gives the data plane the site's definitions.
     ///
     /// # Errors
     /// See [`MeshError`].
@@ -139,24 +151,29 @@ impl MeshHandle {
         config: &SiteSettings,
         parts: Parts,
     ) -> Result<MeshHandle, MeshError> {
-        let Parts { identity, provider, options, definitions, publisher, budgets, sites } = parts;
+        let Parts { identity, known, has_saved_identity, provider, options, definitions, publisher, budgets, sites } =
+            parts;
         let env = running.env.clone();
         let port = Options { listen: config.listen, identity: identity.clone(), provider: provider.clone() };
-        let (transport, mut events) =
-            Transport::open_on(&env, port, links::network(config, &running.registry)?).await?;
+        let (transport, mut events) = Transport::dormant(&env, port, links::network(config, &running.registry)?)?;
         transport.set_dialect(options.dialect);
-        let advertised = links::advertised(config, transport.local_addr());
-        let disk = env.disk.clone();
-        let kept = env.unblock(move || files::save_address(disk.as_ref(), advertised)).await;
-        kept.unwrap_or(Ok(()))?;
+        transport.set_admitted(known.admitted(&identity.revoked));
+        let mut config = config.clone();
+        if running.progress.is_alone() {
+            config.seeds.clear();
+        } else {
+            alone::open_port(&env, &transport, &config).await?;
+        }
         let listing = env.clone();
         let found = env.unblock(move || replicas::Replicas::found(&listing)).await;
         let found =
             found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into())).map_err(MeshError::Replicas)?;
-        let copies = SharedReplicas::default();
+        let (copies, published) = (SharedReplicas::default(), Arc::<entries::Published>::default());
         let arguments = Arguments {
             env: env.clone(),
-            config: Arc::new(config.clone()),
+            config: Arc::new(config),
+            known,
+            published: published.clone(),
             node: running.clone(),
             transport: transport.clone(),
             shared: copies.clone(),
@@ -190,13 +207,33 @@ impl MeshHandle {
         env.spawn(async move {
             loop {
                 progress.moved().await;
-                if to.cast(MeshMsg::Journal).is_err() {
+                // A node that is alone has no one to push records to.
+                let is_running = if progress.is_alone() {
+                    to.get_status() <= ActorStatus::Running
+                } else {
+                    to.cast(MeshMsg::Journal).is_ok()
+                };
+                if !is_running {
                     return;
                 }
             }
         });
-        let api = Arc::new(MeshApi::new(env.clone(), actor.clone(), copies, sites.clone()));
-        Ok(MeshHandle { addr: transport.local_addr(), api, actor, transport, sites, env })
+        let me = Peer { origin: running.opened.origin, name: running.settings.now().name.clone() };
+        let (node, of_api) = (running.clone(), sites.clone());
+        let api = Arc::new(MeshApi {
+            env: env.clone(),
+            node,
+            me,
+            has_saved_identity,
+            actor: actor.clone(),
+            copies,
+            published,
+            sites: of_api,
+        });
+        // If this takes too long, the listeners open with the definitions of the configuration.
+        let _ = api.call(|mesh, reply| mesh.answer_when_saved((Kind::Rules, ""), Ok(()), reply)).await;
+        let addr = (!running.progress.is_alone()).then(|| transport.local_addr());
+        Ok(MeshHandle { addr, api, actor, transport, sites, env })
     }
 
     pub fn firmware_links(&self) -> FirmwareLinks {

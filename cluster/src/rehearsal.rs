@@ -13,7 +13,7 @@ use crate::identity::VALID;
 pub struct RehearsalOptions {
     /// Number of operations after which a document starts its next epoch.
     pub document_operations: u64,
-    /// Validity of the certificates that the founding node issues.
+    /// Validity of the certificates that this node issues.
     pub certificate_life: Span,
     /// The versions of the protocol that the node supports.
     pub dialect: Dialect,

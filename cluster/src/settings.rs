@@ -11,8 +11,8 @@ use millpond_store::Retention;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Connections to the other nodes of the site. The section takes effect once the node is enrolled (`millpond site
-/// init`, `millpond node join`).
+/// Connections to the other nodes of the site. A node opens its port for them once it has invited one, joined a site or
+/// trusted another site, or after `millpond site init`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct SiteSettings {
@@ -27,6 +27,10 @@ pub struct SiteSettings {
     /// announce themselves on the local network, and announces this one too. The node also remembers every peer it has
     /// connected to. Default: empty.
     pub seeds: Vec<String>,
+    /// Names of the nodes that get the key of the site's authority, with which they can invite, renew and revoke. A node
+    /// that has the key keeps it. Default: empty, which means the first three, and the next one when one is removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub authorities: Vec<String>,
     /// Number of other nodes that hold a replica of this node's events, from 0 to 8. Alerts, state and panes are
     /// replicated to all nodes. Default: 1.
     #[schemars(range(max = 8))]
@@ -75,6 +79,7 @@ impl Default for SiteSettings {
             listen: ([0, 0, 0, 0], 7800).into(),
             advertise: None,
             seeds: Vec::new(),
+            authorities: Vec::new(),
             replicas: 1,
             ack: Ack::Local,
             replica_max_bytes: 1 << 30,

@@ -7,7 +7,7 @@
 //!                                                                             queries ──► results from these replicas
 //! ```
 //!
-//! Each node whose trust file has addresses fetches for itself. The other nodes of its site forward queries to it.
+//! Fetching from a site is a duty of one node. The other nodes of its site forward queries to it.
 //! Nothing of another site enters the mesh, or this site's windows, rules and documents. The replicas are in their own
 //! folder per site, and are read only for queries that name the site.
 //!
@@ -214,6 +214,11 @@ impl Sites {
             journals: upward.journals.iter().map(journal).collect(),
         };
         Uplinks { uplinks: self.0.state.lock().upward.iter().map(uplink).collect() }
+    }
+
+    /// Why changes of the trusted sites are not in effect, if they are not.
+    pub fn problem(&self) -> Option<String> {
+        self.0.state.lock().wrong.as_ref().map(|why| format!("changes of the trusted sites are not in effect: {why}"))
     }
 
     /// Applies changed trust files. Files that cannot be read change nothing.

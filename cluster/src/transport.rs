@@ -15,6 +15,7 @@
 
 mod config;
 mod dial;
+mod dormant;
 mod express;
 mod frame;
 mod handshake;
@@ -45,7 +46,7 @@ use millpond_core::{
 };
 use millpond_env::{Env, Marks};
 pub use millpond_proto::wire::Dialect;
-use millpond_proto::{paths::Paths, wire};
+use millpond_proto::{identity::Subject, paths::Paths, wire};
 use parking_lot::Mutex;
 use quinn::{ClientConfig, ConnectError, Connecting, Connection, Endpoint, Incoming, VarInt};
 use rand::RngExt;
@@ -54,6 +55,7 @@ use tokio::sync::mpsc;
 
 use self::{
     config::Configs,
+    dormant::Dormant,
     handshake::{Mark, Welcomed},
     lanes::Lanes,
 };
@@ -172,6 +174,7 @@ pub(crate) struct Shared {
     endpoint: Endpoint,
     /// Has the marks for alerts, if there are any.
     express: Option<Endpoint>,
+    sockets: Vec<Arc<Dormant>>,
     paths: Paths,
     provider: Arc<CryptoProvider>,
     events: mpsc::Sender<Event>,
@@ -191,6 +194,7 @@ struct State {
     client: ClientConfig,
     peers: Arc<Peers>,
     revoked: BTreeSet<Origin>,
+    admitted: Option<BTreeMap<Origin, [u8; 32]>>,
     dialect: Dialect,
     links: BTreeMap<Origin, Link>,
     strangers: usize,
@@ -203,14 +207,15 @@ impl Transport {
     /// # Errors
     /// When the address is in use, or the identity is invalid.
     pub async fn open(env: &Env, options: Options) -> Result<(Transport, mpsc::Receiver<Event>), OpenError> {
-        Transport::open_on(env, options, Network::default()).await
+        let opened = Transport::dormant(env, options, Network::default())?;
+        opened.0.wake().await.map(|()| opened)
     }
 
-    /// The same with redundant networks or marks.
+    /// A transport with redundant networks or marks, which has no port until [`wake`](Self::wake) is called.
     ///
     /// # Errors
-    /// As for [`open`](Self::open).
-    pub async fn open_on(
+    /// When the identity is invalid.
+    pub fn dormant(
         env: &Env,
         options: Options,
         network: Network,
@@ -218,12 +223,13 @@ impl Transport {
         let Options { listen, identity, provider } = options;
         let Configs { server, client, peers } = config::configs(env, "link", &provider, &identity, &[])?;
         let failed = |error| OpenError::Listen(error, listen);
-        let socket = paths::bind(env, listen, &network, Marks::default()).await.map_err(failed)?;
-        let endpoint = quic::endpoint(env, "link", socket, Some((server, &identity.tls()))).map_err(failed)?;
+        let mut sockets = vec![Arc::new(Dormant::new(listen, network.clone(), Marks::default()))];
+        let endpoint =
+            quic::endpoint(env, "link", sockets[0].clone(), Some((server, &identity.tls()))).map_err(failed)?;
         let mut express = None;
         if network.alert_marks != Marks::default() {
-            let socket = paths::bind(env, SocketAddr::new(listen.ip(), 0), &network, network.alert_marks).await;
-            express = Some(socket.and_then(|socket| quic::endpoint(env, "express", socket, None)).map_err(failed)?);
+            sockets.push(Arc::new(Dormant::new(SocketAddr::new(listen.ip(), 0), network.clone(), network.alert_marks)));
+            express = Some(quic::endpoint(env, "express", sockets[1].clone(), None).map_err(failed)?);
         }
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let state = State {
@@ -232,6 +238,7 @@ impl Transport {
             peers,
             others: Vec::new(),
             revoked: identity.revoked.clone(),
+            admitted: None,
             dialect: Dialect::Own,
             identity,
             links: BTreeMap::new(),
@@ -242,6 +249,7 @@ impl Transport {
             env: env.clone(),
             endpoint,
             express,
+            sockets,
             paths: network.paths,
             provider,
             events,
@@ -254,6 +262,22 @@ impl Transport {
         });
         env.spawn(accept(shared.clone()));
         Ok((Transport { shared }, receiver))
+    }
+
+    /// Opens the port.
+    ///
+    /// # Errors
+    /// When the address is in use.
+    pub async fn wake(&self) -> Result<(), OpenError> {
+        for socket in &self.shared.sockets {
+            socket.wake(&self.shared.env).await.map_err(|error| OpenError::Listen(error, self.local_addr()))?;
+        }
+        Ok(())
+    }
+
+    /// Accepts only peers with these keys, or with `None` each one that has a valid certificate.
+    pub fn set_admitted(&self, keys: Option<BTreeMap<Origin, [u8; 32]>>) {
+        self.shared.state.lock().admitted = keys;
     }
 
     /// # Panics
@@ -422,6 +446,10 @@ impl Shared {
         }
         if state.revoked.contains(&peer) && !planted::is(Bug::SkipIdentityCheck) {
             return Err("revoked");
+        }
+        let key = || Some(Subject::read(chain.first()?).ok()?.public_key);
+        if state.admitted.as_ref().is_some_and(|keys| keys.get(&peer).copied() != key()) {
+            return Err("no node of the site is known to have admitted it");
         }
         Ok(peer)
     }

@@ -138,8 +138,12 @@ impl Floor {
             addresses.iter().flat_map(|(node, of)| of.config.sources.http.iter().map(move |source| (node, source)))
         {
             self.with_witness(|witness| {
-                let device = witness.add(&source.name, node, "");
-                witness.polled.insert(source.url.clone(), device);
+                if let Some(device) = witness.polled.get(&source.url) {
+                    witness.polls.entry(*device).or_default();
+                } else {
+                    let device = witness.add(&source.name, node, "");
+                    witness.polled.insert(source.url.clone(), device);
+                }
             });
         }
         for spec in &scenario.subscribers {

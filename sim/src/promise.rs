@@ -45,6 +45,7 @@ pub enum Promise {
     PollsContinue,
     SinksGetAll,
     FirmwareInWaves,
+    LikeOneNode,
 }
 
 impl Promise {
@@ -160,6 +161,11 @@ impl Promise {
             Promise::FirmwareInWaves => {
                 "all devices of a `[[firmware]]` run the new version in the end; if it is `faulty`, only devices of the \
                  first wave install it, and they return to the old one"
+            }
+            Promise::LikeOneNode => {
+                "a site's queries, panes and sinks are those of one node that never failed, as `no_silent_gaps`, \
+                 `panes_agree` and `sinks_get_all` define it; of an HTTP source that several nodes have, no time slot \
+                 counts twice, and no reading is more than 10 s overdue while a node that reaches the device is up"
             }
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \

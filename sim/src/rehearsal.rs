@@ -423,7 +423,7 @@ fn carried(world: &World, scenario: &Scenario, nodes: &[Node], node: &Node, spec
         let there = nodes.iter().find(|other| other.name == cloud.name)?;
         Some((trust.site.clone(), world.network().carried(node.host, there.host)))
     };
-    spec.trusts.iter().filter(|trust| trust.uplink).filter_map(line).collect()
+    scenario.trusts_of(&spec.name).into_iter().filter(|trust| trust.uplink).filter_map(line).collect()
 }
 
 /// Each site has its own authority.

@@ -127,7 +127,7 @@ pub struct NodeSpec {
     /// The node is a cloud node: it accepts deliveries from the sites that it trusts. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cloud: bool,
-    /// Other sites with which the node exchanges records. Default: none.
+    /// Other sites with which the node exchanges records. Its peers adopt them. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trusts: Vec<TrustSpec>,
 }
@@ -504,6 +504,19 @@ impl Scenario {
             move |site: &str| self.nodes.iter().any(|node| node.site.as_deref() == Some(site) && delivers(node));
         let all = self.nodes.iter().filter_map(|node| Some((&*node.name, node.site.as_deref()?)));
         all.filter(move |(_, site)| is_of(site))
+    }
+
+    /// The trust entries that hold at a node: its own, and those of its peers about further sites.
+    pub fn trusts_of(&self, name: &str) -> Vec<&TrustSpec> {
+        let Some(node) = self.nodes.iter().find(|node| node.name == name) else { return Vec::new() };
+        let mut all: Vec<&TrustSpec> = node.trusts.iter().collect();
+        let peers = self.nodes.iter().filter(|peer| peer.site.is_some() && peer.site == node.site);
+        for trust in peers.flat_map(|peer| &peer.trusts) {
+            if all.iter().all(|known| known.site != trust.site) {
+                all.push(trust);
+            }
+        }
+        all
     }
 
     /// The cloud node of a site, which accepts deliveries from other sites.

@@ -41,6 +41,9 @@ pub struct Witness {
     pub asked_in_the_end: BTreeMap<String, serde_json::Value>,
     /// The devices that sources poll, by address.
     pub polled: BTreeMap<String, u32>,
+    /// When a device that several nodes poll has responded. It sends only the number of the response, from 1, so it has
+    /// no [`Device::readings`].
+    pub polls: BTreeMap<u32, Vec<Instant>>,
     /// By address of a webhook sink: the keys under which its receiver accepted each reading (device, sequence number).
     pub forwarded: BTreeMap<String, BTreeMap<(u32, u64), BTreeSet<String>>>,
     /// By `[[firmware]]` of the scenario and device: the versions that it has installed, in order.
@@ -160,6 +163,8 @@ pub struct Queried {
     pub answered: Instant,
     /// The sequence numbers in the response; `None` when the query failed.
     pub readings: Option<RangeSet>,
+    /// How many of its events repeat a sequence number.
+    pub repeated: usize,
     /// What the response names as missing.
     pub warnings: Vec<String>,
 }

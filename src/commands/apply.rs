@@ -12,7 +12,6 @@ use crate::{
     commands::{out, remote::Remote},
     config,
     exit::{self, UserError},
-    world::World,
 };
 
 /// Roll out definitions to the sites of a cloud, starting with a canary
@@ -74,7 +73,7 @@ fn rate(text: &str) -> Result<f64, String> {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let files = if args.file.is_dir() { files::definitions(&args.file)? } else { vec![args.file.clone()] };
-    let definitions = config::load_definitions(&World::client(), &files)?;
+    let definitions = config::load_definitions(&files)?;
     let texts = definitions.iter().map(|one| json!({ "kind": one.kind, "name": one.name, "text": one.text }));
     let mut wanted = json!({
         "tenant": args.tenant,

@@ -45,7 +45,7 @@ enum AuthCommand {
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let AuthCommand::Check { user, what, config, role } = args.what;
     let env = World::client();
-    let mut settings = config::load(&env, config.as_deref(), &[])?.config.auth;
+    let mut settings = config::load(config.as_deref(), &[])?.config.auth;
     if let Some(role) = role {
         settings.users.retain(|known| known.name != user);
         let entry = UserSettings {

@@ -282,7 +282,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             Ok(exit::OK)
         }
         What::Sink(Sink { name, config, events }) => {
-            let loaded = config::load(&env, Some(&config), &[])?;
+            let loaded = config::load(Some(&config), &[])?;
             out(format!("{:.0} events/s\n", bench::sink::run(&loaded.config, &name, events).await?))?;
             Ok(exit::OK)
         }

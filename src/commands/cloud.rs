@@ -47,7 +47,7 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    let loaded = config::load(&World::client(), args.config.as_deref(), &args.set)?;
+    let loaded = config::load(args.config.as_deref(), &args.set)?;
     let data = &loaded.config.node.data;
     let env = World::new(data)?;
     let is_alone = files::is_alone(env.disk.as_ref()).map_err(identity_told)?;

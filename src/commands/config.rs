@@ -7,7 +7,6 @@ use std::{path::PathBuf, process::ExitCode};
 use crate::{
     commands::{entries, out, remote::Remote},
     config, exit,
-    world::World,
 };
 
 /// List, export or change the configuration of the site; show the keys of a node's file
@@ -100,9 +99,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         What::Unset { key, remote } => site::set(&remote, key, None).await?,
         What::Reference => out(config::reference_page())?,
         What::Schema => out(serde_json::to_string_pretty(&config::json_schema())? + "\n")?,
-        What::Show(show) => {
-            out(toml::to_string(&config::load(&World::client(), show.config.as_deref(), &show.set)?.config)?)?
-        }
+        What::Show(show) => out(toml::to_string(&config::load(show.config.as_deref(), &show.set)?.config)?)?,
     }
     Ok(exit::OK)
 }

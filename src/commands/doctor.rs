@@ -93,8 +93,8 @@ fn subject(args: &Args, report: &mut Report) -> anyhow::Result<Subject> {
     let mut config = None;
     if config_file.is_some() || !args.set.is_empty() {
         let loaded = match &config_file {
-            Some(file) => config::validate(&World::client(), file, &args.set),
-            None => config::load(&World::client(), None, &args.set),
+            Some(file) => config::validate(file, &args.set),
+            None => config::load(None, &args.set),
         };
         match loaded {
             Ok(loaded) => config = Some(loaded.config),

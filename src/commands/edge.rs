@@ -45,7 +45,7 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    let loaded = config::load(&World::client(), args.config.as_deref(), &args.set)?;
+    let loaded = config::load(args.config.as_deref(), &args.set)?;
     let source = Source { file: args.config, sets: args.set };
     serve(loaded, source, Role::Edge, false).await
 }
@@ -59,7 +59,7 @@ pub struct Source {
 
 impl Source {
     fn read(&self) -> Result<Config, ApiError> {
-        match config::load(&World::client(), self.file.as_deref(), &self.sets) {
+        match config::load(self.file.as_deref(), &self.sets) {
             Ok(loaded) => Ok(loaded.config),
             Err(problems) => {
                 complain(Priority::Error, &format!("{}\n", problems.render(styled())));

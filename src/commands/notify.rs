@@ -81,7 +81,7 @@ async fn list(remote: &Remote) -> anyhow::Result<ExitCode> {
 
 async fn test_here(name: &str, file: &std::path::Path) -> anyhow::Result<Vec<Value>> {
     let env = World::client();
-    let loaded = config::load(&env, Some(file), &[]).map_err(|problems| {
+    let loaded = config::load(Some(file), &[]).map_err(|problems| {
         UserError::new(problems.render(styled())).failure(Failure::BadConfig).hint("correct the file and try again")
     })?;
     let settings = Current::new(loaded.config.settings(1).into());

@@ -57,7 +57,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         // A backup can have further files, such as certificates.
         let mut files = Vec::from_iter(restored.configuration.iter().map(|file| args.data.join(file)));
         files.sort_by_key(|file| file.extension().is_none_or(|extension| extension != "toml"));
-        let loads = files.iter().find(|file| config::load(&env, Some(file), &[]).is_ok());
+        let loads = files.iter().find(|file| config::load(Some(file), &[]).is_ok());
         let file = loads.or(files.first().filter(|file| file.extension().is_some_and(|extension| extension == "toml")));
         let config = file.map(|file| format!(" --config {}", file.display())).unwrap_or_default();
         eprintln!(

@@ -86,7 +86,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let places = places(&args)?;
     if places.config.exists() {
         if args.join.is_some() || args.site.is_some() || args.cloud.is_some() {
-            let node = config::load(&World::client(), Some(&places.config), &args.set)?.config.node;
+            let node = config::load(Some(&places.config), &args.set)?.config.node;
             let (data, name) = (args.data.clone().unwrap_or(node.data), args.name.clone().unwrap_or(node.name));
             enter_site(&args, &data, name, args.join.as_deref()).await?;
         }
@@ -98,7 +98,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     if !args.start {
         return Ok(exit::OK);
     }
-    let loaded = config::load(&World::client(), Some(&places.config), &args.set)?;
+    let loaded = config::load(Some(&places.config), &args.set)?;
     edge::serve(loaded, Source { file: Some(places.config), sets: args.set }, Role::Edge, false).await
 }
 

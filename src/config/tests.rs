@@ -1,11 +1,4 @@
 use super::*;
-use crate::world::World;
-
-fn load_text(name: &str, text: &str, sets: &[String]) -> Result<Loaded, Problems> {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let _inside = runtime.enter();
-    super::load_text(&World::client(), name, text, sets)
-}
 
 fn problems(text: &str, sets: &[&str]) -> Problems {
     let sets: Vec<String> = sets.iter().map(|set| (*set).to_owned()).collect();
@@ -237,8 +230,6 @@ fn what_was_a_switch_may_still_be_one() {
 
 #[test]
 fn schemas_that_the_node_would_refuse_are_found() {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let _inside = runtime.enter();
     let folder = tempfile::tempdir().expect("a folder");
     let stored = r#"[{ "name": "press", "version": 1, "metrics": { "force": { "type": "f64", "max": 100.0 } } }]"#;
     os::write(&folder.path().join("schemas.json"), stored.as_bytes()).expect("written");
@@ -250,8 +241,8 @@ fn schemas_that_the_node_would_refuse_are_found() {
         let data = format!("node.data={}", folder.path().display());
         let sets = [data];
         // A node that starts does not depend on the file.
-        assert!(load(&World::client(), Some(&file), &sets).is_ok());
-        validate(&World::client(), &file, &sets).map(drop)
+        assert!(load(Some(&file), &sets).is_ok());
+        validate(&file, &sets).map(drop)
     };
     assert!(check(1, 100.0).is_ok() && check(2, 200.0).is_ok());
     for (version, max) in [(1, 50.0), (2, 50.0)] {

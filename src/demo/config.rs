@@ -88,11 +88,11 @@ fn push_user(text: &mut String, name: &str, role: &str, token: &str, more: &str)
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn the_configurations_have_no_problems() {
+    #[test]
+    fn the_configurations_have_no_problems() {
         let tokens = Tokens { fleet: "a".repeat(32), view: "b".repeat(32) };
         let load = |text: &str| {
-            let loaded = crate::config::load_text(&crate::world::World::client(), "demo", text, &[]);
+            let loaded = crate::config::load_text("demo", text, &[]);
             loaded.map_err(|problems| format!("{problems:?}")).unwrap()
         };
         load(&cloud(&tokens));

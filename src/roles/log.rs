@@ -27,7 +27,7 @@ const MOVED: [(&str, &str); 19] = [
     ("actors::edge", "node"),
     ("actors::backend", "actors::data_plane"),
     ("actors::backup", "node::backup"),
-    ("actors::local_definitions", "node::local_definitions"),
+    ("actors::local_definitions", "node::carried"),
     ("actors::root", "actors::data_plane::root"),
     ("actors::handover", "actors::ingest::handover"),
     ("actors::shard", "actors::pipeline::shard"),

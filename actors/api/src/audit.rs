@@ -19,6 +19,8 @@ pub const LOG_IN: &str = "login";
 pub const PUBLISH: &str = "publish";
 /// The operation of a configuration that the node read again.
 pub const RELOAD: &str = "reload";
+/// One of several changes of the site's configuration.
+pub const APPLY: &str = "apply";
 /// The operation of a definition that a cloud has rolled out.
 pub const ROLLOUT: &str = "rollout";
 

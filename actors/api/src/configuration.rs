@@ -1,9 +1,10 @@
-//! Reading the configuration file again.
+//! The configuration of the site, and the file of this node.
 
 use async_trait::async_trait;
-use millpond_query::ApiError;
+use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::audit::Author;
 
@@ -16,9 +17,90 @@ pub struct Reloaded {
     pub needs_restart: Vec<String>,
 }
 
-/// The node's configuration.
+/// What stands for a secret in responses. In a request it keeps the secret that the entry has.
+pub const SECRET: &str = "(secret)";
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Entries {
+    pub entries: Vec<Entry>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+/// A user, a source, a sink, or the like.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Entry {
+    pub kind: String,
+    pub name: String,
+    pub from: Provenance,
+    /// For an entry of a file: the nodes whose files have it.
+    pub nodes: Vec<String>,
+    /// Its keys, as in a configuration file. Secrets are replaced by `(secret)`.
+    pub value: Value,
+    /// Why it is not in effect.
+    pub problem: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Provenance {
+    Site,
+    File,
+}
+
+/// Changes of the site's configuration, which are made together or not at all.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Changes {
+    pub changes: Vec<Change>,
+    /// Also removes all entries of the site that `changes` does not have. Default: false.
+    pub prune: bool,
+    /// Only checks the changes. Default: false.
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Change {
+    pub kind: String,
+    pub name: String,
+    /// The keys of the entry; `null` removes it.
+    pub value: Option<Value>,
+}
+
+/// Entries as `KIND/NAME`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Applied {
+    pub added: Vec<String>,
+    pub changed: Vec<String>,
+    pub removed: Vec<String>,
+    /// Nodes that do not apply the changes yet.
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+/// What the nodes of a site tell each other about logins.
+#[async_trait]
+pub trait NoteApi: Send + Sync {
+    /// What the other nodes have noted under a kind and a name.
+    fn notes(&self, kind: &str, name: &str) -> Vec<String>;
+
+    /// Replaces the note of this node. Returns when it is on disk.
+    async fn note(&self, kind: &str, name: &str, text: String) -> Result<(), ApiError>;
+}
+
+/// The configuration of the site and of this node.
 #[async_trait]
 pub trait ConfigurationApi: Send + Sync {
+    /// The entries of the site and of the nodes' files.
+    async fn entries(&self, kind: Option<&str>) -> Result<Entries, ApiError>;
+
+    /// The entry that applies at this node.
+    async fn entry(&self, kind: &str, name: &str) -> Result<Entry, ApiError>;
+
+    /// Returns when the changes are on disk, and in effect at this node. With `by`, each gets a record in the audit trail.
+    async fn change(&self, changes: Changes, by: Option<Author>) -> Result<Applied, ApiError>;
+
     /// Reads the configuration file again.
     async fn reload(&self, by: Author) -> Result<Reloaded, ApiError>;
 

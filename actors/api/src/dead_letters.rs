@@ -3,9 +3,12 @@
 //! Fields are in alphabetical order, which is the order in the responses.
 
 use async_trait::async_trait;
-use millpond_core::dead_letter::{self, PayloadFormat, Reason};
+use millpond_core::{
+    dead_letter::{self, PayloadFormat, Reason},
+    time::Timestamp,
+};
 use millpond_payload::shown;
-use millpond_query::{ApiError, budget::Meter};
+use millpond_query::{ApiError, budget::Meter, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
@@ -13,14 +16,16 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error};
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct DeadLetters {
     pub dead_letters: Vec<DeadLetter>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DeadLetter {
     /// Length of the stored payload.
     pub bytes: usize,
     /// The error code of the reason.
-    pub code: &'static str,
+    pub code: String,
     /// Only present for binary formats: one JSON object per event and line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decoded: Option<String>,
@@ -32,15 +37,18 @@ pub struct DeadLetter {
     pub listener: String,
     /// How the payload is stored. Events that were rejected after decoding are a block.
     pub format: PayloadFormat,
+    /// Unique in the site.
     pub id: u64,
     pub login: String,
+    /// The node that received it.
+    pub node: String,
     /// What was sent; `null` for binary formats.
     pub payload: Option<String>,
     pub reason: Reason,
     /// Epoch milliseconds.
     pub received: i64,
     /// Only present when the payload has more events than are shown.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
 }
 
@@ -59,7 +67,7 @@ pub struct Replay {
 pub type MaySend<'a> = &'a (dyn Fn(&dead_letter::DeadLetter, &str) -> bool + Sync);
 
 /// Numbers of dead letters, and of their events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Replayed {
     /// Events that were accepted.
     pub events: u64,
@@ -85,7 +93,7 @@ impl DeadLetter {
         };
         DeadLetter {
             bytes: letter.payload.len(),
-            code: letter.reason.code(),
+            code: letter.reason.code().to_owned(),
             decoded,
             detail: letter.detail.clone(),
             device_id: letter.device.clone(),
@@ -93,6 +101,7 @@ impl DeadLetter {
             format: letter.format,
             id,
             login: letter.login.clone(),
+            node: String::new(),
             payload,
             reason: letter.reason,
             received: letter.received.as_millis(),
@@ -113,6 +122,8 @@ pub struct DeadLetterQuery {
     pub device: Option<String>,
     /// Only those with a higher identifier.
     pub after: Option<u64>,
+    /// Only those that were received at this time or later.
+    pub since: Option<Timestamp>,
     pub limit: usize,
     pub meter: Meter,
 }

@@ -47,7 +47,7 @@ pub struct ClassUsage {
 }
 
 /// How long the node keeps its events at the present rate.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Budget {
     /// The limits that the estimate assumes.
     pub raw_bytes: u64,
@@ -56,7 +56,7 @@ pub struct Budget {
     pub summary_bytes: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ResolutionBudget {
     /// The present size, without that of coarser resolutions.
     pub bytes: u64,
@@ -65,13 +65,13 @@ pub struct ResolutionBudget {
     /// How long the node will keep this resolution.
     pub days: Option<f64>,
     /// `critical`, `normal` or `low`; `null` for `raw`.
-    pub importance: Option<&'static str>,
+    pub importance: Option<String>,
     /// `raw`, `1s`, `1m` or `extremes`.
-    pub resolution: &'static str,
+    pub resolution: String,
 }
 
 /// Limits that replace those of the configuration in an estimate.
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BudgetChange {
     pub raw_bytes: Option<u64>,

@@ -12,6 +12,7 @@ pub mod configuration;
 pub mod dead_letters;
 pub mod definitions;
 pub mod devices;
+pub mod duties;
 pub mod firmware;
 pub mod ingest;
 pub mod journal;
@@ -19,6 +20,7 @@ pub mod members;
 pub mod notifications;
 pub mod other_sites;
 pub mod overview;
+pub mod peers;
 pub mod queries;
 pub mod rollouts;
 pub mod rules;
@@ -42,32 +44,27 @@ pub struct Services {
     pub dead_letters: Arc<dyn dead_letters::DeadLetterApi>,
     pub journal: Arc<dyn journal::JournalApi>,
     pub status: Arc<dyn overview::StatusApi>,
-    /// Those of the site, or of a node without one.
+
     pub definitions: Arc<dyn definitions::DefinitionApi>,
     pub configuration: Arc<dyn configuration::ConfigurationApi>,
     pub audit: Arc<dyn audit::AuditApi>,
     pub backups: Arc<dyn backup::BackupApi>,
     pub firmware: Arc<dyn firmware::FirmwareApi>,
-    pub site: Option<Arc<dyn SiteApi>>,
+    pub duties: Arc<dyn duties::DutyApi>,
+    pub peers: Arc<dyn peers::PeerApi>,
+    pub site: Arc<dyn SiteApi>,
     pub cloud: Option<Arc<dyn cloud::CloudApi>>,
 }
 
 impl Services {
     /// # Errors
-    /// On a node without a site.
-    pub fn site(&self) -> Result<&dyn SiteApi, ApiError> {
-        self.site.as_deref().ok_or(ApiError::NoSite)
-    }
-
-    /// # Errors
     /// On a node that is not part of a cloud.
     pub fn cloud(&self) -> Result<&dyn cloud::CloudApi, ApiError> {
-        self.site()?;
         self.cloud.as_deref().ok_or_else(|| ApiError::NotFound("this node does not belong to a cloud".into()))
     }
 }
 
-/// The operations that only a node of a site has.
+/// The operations on what the nodes of a site have in common.
 pub trait SiteApi:
     commands::CommandApi
     + definitions::ConflictApi

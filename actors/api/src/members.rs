@@ -10,6 +10,9 @@ use serde::Serialize;
 pub trait MemberApi: Send + Sync {
     async fn members(&self) -> Result<Members, ApiError>;
 
+    /// Revokes a node that is down, by its name or origin.
+    async fn remove_member(&self, node: &str) -> Result<Member, ApiError>;
+
     async fn ledger(&self) -> Result<Ledger, ApiError>;
 }
 
@@ -33,6 +36,8 @@ pub struct Member {
     pub address: String,
     /// Number of devices whose home node this is.
     pub devices: usize,
+    /// It has the key of the site's authority, so that it can invite, renew and revoke.
+    pub authority: bool,
     /// Missing for the node that responds.
     #[serde(flatten)]
     pub connection: Option<Connection>,

@@ -5,6 +5,8 @@ use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::duties::Duty;
+
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Overview {
     /// `ok`, `degraded` or `failing`.
@@ -17,10 +19,13 @@ pub struct Overview {
     pub events: u64,
     pub devices: DeviceCount,
     pub alerts: AlertCount,
+    /// Of all nodes that respond.
     pub dead_letters: u64,
-    /// MQTT topics whose messages are not stored.
+    /// MQTT topics whose messages are not stored, at any of them.
     pub unread_topics: usize,
     pub disk: DiskUse,
+    /// Which node does what for the site.
+    pub duties: Vec<Duty>,
     /// `null` when the operating system reports nothing.
     pub clock: Option<ClockSynchronization>,
 }

@@ -2,10 +2,10 @@
 
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The alerts that a rule would have raised. Times are in epoch milliseconds.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Preview {
     pub alerts: Vec<PreviewedAlert>,
     /// Number of events or panes that were read.
@@ -18,7 +18,7 @@ pub struct Preview {
     pub warnings: Warnings,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PreviewedAlert {
     /// The device, or the key of the pane.
     pub key: String,

@@ -5,6 +5,7 @@
 //! sources/modbus, opcua, … ─ intake ─ journal ─ sinks/reader ─ selection ─ format ─ load ─ sinks/kafka, file, …
 //! ```
 //!
+//! A source is a duty, which one node of the site does. A sink runs on each node, for its journal and for those of lost nodes.
 //! Each connector is a task that [`supervisor`] restarts. All I/O goes through `Env`, except that of the OPC UA library.
 // What connectors share is unused when some of them are not built. Tests have all.
 #![cfg_attr(not(test), allow(dead_code, unused_imports, unused_variables))]
@@ -21,22 +22,26 @@ pub mod sources;
 mod sparkplug;
 mod supervisor;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use anyhow::{Result, anyhow};
 pub use iceberg::IcebergSettings;
 pub use login::Login;
 pub use metrics::Metrics;
-use millpond_actors::{DataPlaneHandle, settings::Current, supervision::Supervisor};
+use millpond_actors::{
+    DataPlaneHandle, duties::DutyBoard, journal::progress::JournalProgress, settings::Current, supervision::Supervisor,
+};
 use millpond_api::{Services, tenants::SiteOfCloud};
 use millpond_core::{problem::SpecProblem, time::Span};
 use millpond_env::Env;
 use millpond_gateway::{auth::Auth, broker::Broker};
 use millpond_lake::Lake;
-use millpond_query::feed::Feed;
-pub use supervisor::Connectors;
+use millpond_query::feed::{Feed, SiteFeeds};
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::{models::ModelSettings, problems::Problems, sinks::SinkSpec, sources::Sources};
+use crate::supervisor::{Plan, Started};
 
 /// What connectors use of the configuration, where the keys are described.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +52,9 @@ pub struct Settings {
     pub sources: Sources,
     pub sinks: Vec<SinkSpec>,
     pub models: Vec<ModelSettings>,
+    /// The names of the sources, and of the sinks, that are entries of the site and not of a file.
+    pub shared_sources: BTreeSet<String>,
+    pub shared_sinks: BTreeSet<String>,
     pub cloud_sinks: Vec<SinkSpec>,
     pub cloud_sites: Vec<SiteOfCloud>,
     pub iceberg: IcebergSettings,
@@ -57,6 +65,9 @@ pub struct Parts {
     pub services: Arc<Services>,
     pub broker: Arc<Broker>,
     pub auth: Arc<Auth>,
+    pub feeds: Arc<dyn SiteFeeds>,
+    /// Later settings, of which sources, sinks and models apply.
+    pub changes: mpsc::UnboundedReceiver<Settings>,
     pub cloud: Option<Cloud>,
     /// Without it, no models run.
     pub runtime: Option<Arc<dyn models::Runtime>>,
@@ -72,6 +83,11 @@ struct Node {
     definitions: Current,
     metrics: Metrics,
     supervisor: Supervisor,
+    duties: Arc<DutyBoard>,
+    progress: Arc<JournalProgress>,
+    site_name: String,
+    #[cfg(feature = "modbus")]
+    buses: sources::modbus::bus::Buses,
 }
 
 impl Node {
@@ -81,6 +97,7 @@ impl Node {
 }
 
 /// What a cloud node has in addition.
+#[derive(Clone)]
 pub struct Cloud {
     pub sites: Arc<dyn Feed>,
     pub lake: Lake,
@@ -101,11 +118,12 @@ pub fn problems(settings: &Settings) -> Vec<SpecProblem> {
 /// Starts the connectors of a configuration without [`problems()`]. It does not wait for other systems.
 ///
 /// # Errors
-/// When the file of a sink cannot be opened.
+/// When a sink of the node's file cannot open its own file.
 pub fn start(running: &DataPlaneHandle, config: &Settings, parts: Parts) -> Result<Connectors> {
-    let (Parts { services, broker, auth, cloud, runtime }, of_node) = (parts, running.settings.now());
+    let (Parts { services, broker, auth, feeds, mut changes, cloud, runtime }, of_node) =
+        (parts, running.settings.now());
     let site = of_node.membership.as_ref().map_or(&config.node, |membership| &membership.site);
-    let mut connectors = Connectors::new(Arc::new(Node {
+    let node = Arc::new(Node {
         env: running.env.clone(),
         settings: config.clone(),
         services,
@@ -114,23 +132,82 @@ pub fn start(running: &DataPlaneHandle, config: &Settings, parts: Parts) -> Resu
         definitions: running.settings.clone(),
         supervisor: running.supervisor.clone(),
         metrics: Metrics::new(&running.registry)?,
-    }));
-    for settings in &config.sinks {
-        sinks::start(&mut connectors, settings, running.feed(site), sinks::Scope::Own)?;
-    }
-    for (settings, runtime) in config.models.iter().zip(runtime.iter().cycle()) {
-        models::start(&mut connectors, settings, running.feed(site), runtime.clone())?;
-    }
-    if let Some(cloud) = cloud {
-        for settings in &config.cloud_sinks {
-            sinks::start(&mut connectors, settings, cloud.sites.clone(), sinks::Scope::Sites)?;
+        duties: running.duties.clone(),
+        progress: running.progress.clone(),
+        site_name: site.clone(),
+        #[cfg(feature = "modbus")]
+        buses: Default::default(),
+    });
+    let of_file = config.sinks.iter().filter(|sink| !config.shared_sinks.contains(&sink.name));
+    of_file
+        .chain(config.cloud_sinks.iter().filter(|_| cloud.is_some()))
+        .try_for_each(|sink| sinks::try_to_open(&node, sink))?;
+    let planner = Planner { node: node.clone(), own: running.feed(site), feeds, cloud, runtime };
+    let (stop, (end, ended)) = (CancellationToken::new(), oneshot::channel());
+    let (mut started, stopped) = (Started::new(node.clone(), stop.clone()), stop.clone());
+    started.start(planner.plans(config));
+    running.env.spawn(async move {
+        while let Some(Some(settings)) = stopped.run_until_cancelled(changes.recv()).await {
+            let plans = planner.plans(&settings);
+            started.keep_only(&plans).await;
+            started.start(plans);
         }
-        #[cfg(feature = "iceberg")]
-        iceberg::publisher::start(&mut connectors, cloud);
+        stopped.cancelled().await;
+        started.keep_only(&[]).await;
+        drop(end);
+    });
+    Ok(Connectors { node, stop: stop.drop_guard(), ended })
+}
+
+/// The running connectors of a node. They end when this is dropped.
+pub struct Connectors {
+    node: Arc<Node>,
+    stop: DropGuard,
+    ended: oneshot::Receiver<()>,
+}
+
+impl Connectors {
+    /// Sinks repeat an unfinished delivery after the next start.
+    pub async fn stop(self) {
+        drop(self.stop);
+        let _ = self.ended.await;
     }
-    sources::start(&mut connectors, &config.sources);
-    connectors.end_alerts_of_removed();
-    Ok(connectors)
+}
+
+/// Turns settings into connectors.
+struct Planner {
+    node: Arc<Node>,
+    own: Arc<dyn Feed>,
+    feeds: Arc<dyn SiteFeeds>,
+    cloud: Option<Cloud>,
+    runtime: Option<Arc<dyn models::Runtime>>,
+}
+
+impl Planner {
+    fn plans(&self, config: &Settings) -> Vec<Plan> {
+        let (node, mut plans) = (&self.node, Vec::new());
+        for sink in &config.sinks {
+            let (own, feeds, of_sink) = (self.own.clone(), self.feeds.clone(), sink.clone());
+            let is_shared = config.shared_sinks.contains(&sink.name);
+            let feed = move || {
+                if of_sink.is_of_box() { own.clone() } else { feeds.feed(&of_sink.name, of_sink.tracks(), is_shared) }
+            };
+            plans.push(sinks::plan(node, sink, feed, sinks::Scope::Own));
+        }
+        for (settings, runtime) in config.models.iter().zip(self.runtime.iter().cycle()) {
+            plans.push(models::plan(node, settings, self.own.clone(), runtime.clone()));
+        }
+        if let Some(cloud) = &self.cloud {
+            for sink in &node.settings.cloud_sinks {
+                let sites = cloud.sites.clone();
+                plans.push(sinks::plan(node, sink, move || sites.clone(), sinks::Scope::Sites));
+            }
+            #[cfg(feature = "iceberg")]
+            plans.push(iceberg::publisher::plan(node, cloud));
+        }
+        plans.extend(sources::plans(node, config));
+        plans
+    }
 }
 
 async fn within<T>(env: &Env, limit: Span, work: impl Future<Output = Result<T>>) -> Result<T> {

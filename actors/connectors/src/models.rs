@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use self::{rows::Row, updates::Updates};
 use crate::{
-    Connectors, Node,
+    Node,
     problems::Problems,
     sinks::{
         Scope, cursors, format,
@@ -23,7 +23,7 @@ use crate::{
         selection::{Selection, SelectionSettings, all},
     },
     sources::intake::Intake,
-    supervisor::{Connector, Role, Status},
+    supervisor::{Connector, Plan, Role, Status},
     unblock, within,
 };
 
@@ -122,18 +122,13 @@ pub enum Values {
     Texts(Vec<String>),
 }
 
-pub(crate) fn start(
-    connectors: &mut Connectors,
-    settings: &ModelSettings,
-    feed: Arc<dyn Feed>,
-    runtime: Arc<dyn Runtime>,
-) -> Result<()> {
+pub(crate) fn plan(node: &Arc<Node>, settings: &ModelSettings, feed: Arc<dyn Feed>, runtime: Arc<dyn Runtime>) -> Plan {
     let name = format!("model.{}", settings.name);
-    let model = Model { node: connectors.node.clone(), name: name.clone(), settings: settings.clone(), feed, runtime };
-    connectors.start(Role::Source, &name, Box::new(model));
-    Ok(())
+    let model = Model { node: node.clone(), name: name.clone(), settings: settings.clone(), feed, runtime };
+    Plan::new(Role::Source, &name, serde_json::json!(settings), move || model.clone())
 }
 
+#[derive(Clone)]
 struct Model {
     node: Arc<Node>,
     /// `model.NAME`.

@@ -32,7 +32,7 @@ use anyhow::{Context, Result};
 use async_trait::async_trait;
 use millpond_core::{
     planted::{self, Bug},
-    record::Class,
+    record::{Class, Track},
     time::Span,
 };
 use millpond_query::feed::{Feed, Ready};
@@ -47,10 +47,10 @@ use self::{
     selection::{Selection, SelectionSettings},
 };
 use crate::{
-    Connectors, Node,
+    Node,
     login::Login,
     problems::Problems,
-    supervisor::{Connector, Role, Status},
+    supervisor::{Connector, Plan, Role, Status},
     unblock,
 };
 
@@ -120,6 +120,17 @@ impl SinkSpec {
             SinkSettings::Prometheus(settings) => settings,
             SinkSettings::S3(settings) => settings,
         }
+    }
+
+    /// Its destination is on the box, so no other node can continue for it.
+    pub(crate) fn is_of_box(&self) -> bool {
+        matches!(self.settings, SinkSettings::File(_))
+    }
+
+    /// Whether it forwards results, and events.
+    pub(crate) fn tracks(&self) -> [bool; 2] {
+        let classes = self.selection.classes.as_deref().unwrap_or(self.kind().defaults().classes);
+        Track::ALL.map(|track| classes.iter().any(|class| class.track() == track))
     }
 
     pub(crate) fn problems(&self, check: &mut Problems) {
@@ -233,16 +244,29 @@ impl Setup {
     }
 }
 
-pub(crate) fn start(connectors: &mut Connectors, spec: &SinkSpec, feed: Arc<dyn Feed>, scope: Scope) -> Result<()> {
-    let (name, setup) = (&spec.name, Setup { node: connectors.node.clone(), spec: Arc::new(spec.clone()) });
-    setup.open().with_context(|| format!("the sink {name} could not be opened"))?;
+/// # Errors
+/// When the file of the sink cannot be opened.
+pub(crate) fn try_to_open(node: &Arc<Node>, spec: &SinkSpec) -> Result<()> {
+    let setup = Setup { node: node.clone(), spec: Arc::new(spec.clone()) };
+    setup.open().map(drop).with_context(|| format!("the sink {} could not be opened", spec.name))
+}
+
+pub(crate) fn plan(
+    node: &Arc<Node>,
+    spec: &SinkSpec,
+    feed: impl Fn() -> Arc<dyn Feed> + Send + Sync + 'static,
+    scope: Scope,
+) -> Plan {
+    let (setup, metrics) = (Setup { node: node.clone(), spec: Arc::new(spec.clone()) }, &node.metrics);
     // Prometheus misses the first increase of a counter that appears with it.
-    let metrics = &setup.node.metrics;
     for counter in [&metrics.sink_records, &metrics.sink_items, &metrics.sink_rejected, &metrics.sink_lost] {
-        counter.with_label_values(&[name]);
+        counter.with_label_values(&[&spec.name]);
     }
-    connectors.start(Role::Sink, name, Box::new(Forwarder { setup, feed, scope }));
-    Ok(())
+    Plan::new(Role::Sink, &spec.name, serde_json::json!(spec), move || Forwarder {
+        setup: setup.clone(),
+        feed: feed(),
+        scope,
+    })
 }
 
 struct Forwarder {
@@ -259,6 +283,7 @@ impl Connector for Forwarder {
         let (bytes, wait) = (self.setup.batch_bytes(), spec.batch_wait.unwrap_or(defaults.batch_wait));
         let mut sink = self.setup.open()?;
         let (mut saved, planned) = (cursors::load(env, &path).await?, sink.planned().await?);
+        self.feed.saved(&saved);
         let selection = Selection::new(&spec.selection, defaults.classes);
         let mut reader = Reader::new(node, &spec.name, selection, sink.encoding(), self.scope, saved.clone());
         (reader, _) = self.read(reader, cursors::limit(self.feed.journals().await, &planned), usize::MAX).await?;
@@ -301,7 +326,10 @@ impl Connector for Forwarder {
             // A disk that is full must not make the sink repeat the load.
             while reached != saved {
                 match cursors::save(env, &path, &reached).await {
-                    Ok(()) => saved = reached.clone(),
+                    Ok(()) => {
+                        saved = reached.clone();
+                        self.feed.saved(&saved);
+                    }
                     Err(error) => status.failed(&format!("{error:#}")).await,
                 }
             }
@@ -311,8 +339,9 @@ impl Connector for Forwarder {
 }
 
 impl Forwarder {
-    async fn read_on(&self, reader: Reader, saved: &Cursors, bytes: usize) -> Result<(Reader, bool)> {
+    async fn read_on(&self, mut reader: Reader, saved: &Cursors, bytes: usize) -> Result<(Reader, bool)> {
         let journals = self.feed.journals().await;
+        cursors::skip_done(&mut reader.cursors, &journals);
         self.report(&reader, &journals, saved);
         self.read(reader, journals, bytes).await
     }

@@ -8,14 +8,21 @@ pub(crate) mod intake;
 pub mod modbus;
 mod mqtt;
 pub mod opcua;
+mod rhythm;
 mod sparkplug;
 
-use millpond_core::time::Span;
+use std::sync::Arc;
+
+use millpond_core::{duty::Duty, ids::device_hash};
 use millpond_env::Mono;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Connectors, problems::Problems, supervisor::Role::Source};
+use crate::{
+    Node, Settings,
+    problems::Problems,
+    supervisor::{Connector, Plan, Role::Source},
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -48,47 +55,50 @@ impl Sources {
     }
 }
 
-pub(crate) fn start(connectors: &mut Connectors, sources: &Sources) {
-    let node = connectors.node.clone();
+pub(crate) fn plans(node: &Arc<Node>, config: &Settings) -> Vec<Plan> {
+    let (sources, mut plans) = (&config.sources, Vec::new());
+    // The session at the broker follows the duty.
+    let client_id = |name: &String, given: &Option<String>| {
+        let of_site = || config.shared_sources.contains(name).then(|| format!("millpond-{}-{name}", node.site_name));
+        given.clone().or_else(of_site)
+    };
     #[cfg(feature = "modbus")]
-    {
-        let mut buses = std::collections::BTreeMap::<_, modbus::bus::SharedBus>::new();
-        for of in &sources.modbus {
-            let bus = buses.entry(&of.url).or_default().clone();
-            connectors.start(Source, &of.name, Box::new(modbus::poller::Modbus::new(&node, of, bus)));
-        }
+    for of in &sources.modbus {
+        let mut plan = as_duty(node, &of.name, of, |node, of| modbus::poller::Modbus::new(&node, &of));
+        let (group, is_of_box) = (device_hash(&of.url), modbus::is_serial(&of.url));
+        plan.duty = plan.duty.map(|duty| Duty { group, is_of_box, ..duty });
+        plans.push(plan);
     }
     #[cfg(feature = "opcua")]
-    for of in &sources.opcua {
-        connectors.start(Source, &of.name, Box::new(opcua::subscriber::Opcua(node.clone(), of.clone())));
-    }
+    plans.extend(sources.opcua.iter().map(|of| as_duty(node, &of.name, of, opcua::subscriber::Opcua)));
     #[cfg(feature = "sparkplug")]
-    for of in &sources.sparkplug {
-        connectors.start(Source, &of.name, Box::new(sparkplug::application::Sparkplug(node.clone(), of.clone())));
-    }
+    plans.extend(sources.sparkplug.iter().map(|of| as_duty(node, &of.name, of, sparkplug::application::Sparkplug)));
     #[cfg(feature = "mqtt")]
     for of in &sources.mqtt {
-        connectors.start(Source, &of.name, Box::new(mqtt::subscriber::Subscriber(node.clone(), of.clone())));
+        let settings = mqtt::Settings { client_id: client_id(&of.name, &of.client_id), ..of.clone() };
+        plans.push(as_duty(node, &of.name, &settings, mqtt::subscriber::Subscriber));
     }
     #[cfg(feature = "http-sources")]
     for (all, is_prometheus) in [(&sources.prometheus, true), (&sources.http, false)] {
-        for of in all {
-            connectors.start(
-                Source,
-                &of.name,
-                Box::new(http::poller::Poller { node: node.clone(), settings: of.clone(), is_prometheus }),
-            );
-        }
+        let open = |node, (settings, is_prometheus)| http::poller::Poller { node, settings, is_prometheus };
+        plans.extend(all.iter().map(|of| as_duty(node, &of.name, &(of.clone(), is_prometheus), open)));
     }
+    // It is a listener, which each node has.
     #[cfg(feature = "coap")]
-    for of in &sources.coap {
-        connectors.start(Source, &of.name, Box::new(coap::server::Coap(node.clone(), of.clone())));
-    }
+    plans.extend(sources.coap.iter().map(|of| Plan { duty: None, ..as_duty(node, &of.name, of, coap::server::Coap) }));
+    plans
 }
 
-/// The first time after `now` in the rhythm of `due`. Missed times are skipped.
-fn next_due(due: Mono, every: Span, now: Mono) -> Mono {
-    due.after(Span((now.since(due).0 / every.0 + 1) * every.0))
+/// Nodes with the same settings for a name are candidates for one duty.
+fn as_duty<S: Clone + Serialize + Send + Sync + 'static, C: Connector>(
+    node: &Arc<Node>,
+    name: &str,
+    settings: &S,
+    open: fn(Arc<Node>, S) -> C,
+) -> Plan {
+    let (node, settings, text) = (node.clone(), settings.clone(), serde_json::json!(settings));
+    let duty = Duty { variant: device_hash(&text.to_string()), ..Duty::new(Duty::SOURCE, name) };
+    Plan { duty: Some(duty), ..Plan::new(Source, name, text, move || open(node.clone(), settings.clone())) }
 }
 
 /// Passes bytes to the decoders of sources, for fuzzing.

@@ -1,17 +1,26 @@
 //! Runs connectors under the node's supervisor, measures their outages, and raises one alert for each.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    convert::Infallible,
+    sync::Arc,
+};
 
 use anyhow::Result;
 use async_trait::async_trait;
-use millpond_actors::supervision::{Branch, Child};
+use millpond_actors::{
+    duties::Offer,
+    supervision::{Branch, Child},
+};
 use millpond_api::built_in_alerts;
 use millpond_core::{
+    duty::Duty,
     planted::{self, Bug},
     time::Span,
 };
 use millpond_env::{Env, Mono};
-use prometheus::{IntCounter, IntGauge};
+use millpond_query::Json;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -26,7 +35,7 @@ pub(crate) trait Connector: Send + 'static {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible>;
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     Source,
     Sink,
@@ -41,33 +50,91 @@ impl Role {
         self.branch().name()
     }
 
+    /// Whether connectors work, and how often they have failed.
+    fn metrics(self, node: &Node) -> (&IntGaugeVec, &IntCounterVec) {
+        match self {
+            Role::Source => (&node.metrics.source_up, &node.metrics.source_failures),
+            Role::Sink => (&node.metrics.sink_up, &node.metrics.sink_failures),
+        }
+    }
+
     fn rule(self) -> String {
         format!("millpond-{}-down", self.name())
     }
 }
 
-/// The running connectors of a node. They end when this is dropped.
-pub struct Connectors {
-    pub(crate) node: Arc<Node>,
-    stop: CancellationToken,
-    started: Vec<(Role, String, oneshot::Receiver<()>)>,
+/// A connector that the node should have.
+pub(crate) struct Plan {
+    pub role: Role,
+    pub name: String,
+    /// A connector is replaced when these change.
+    pub settings: Json,
+    /// With a duty, it runs only while this node holds that.
+    pub duty: Option<Duty>,
+    pub open: Box<dyn Fn() -> Box<dyn Connector> + Send + Sync>,
 }
 
-impl Connectors {
-    pub(crate) fn new(node: Arc<Node>) -> Connectors {
-        Connectors { node, stop: CancellationToken::new(), started: Vec::new() }
+impl Plan {
+    pub fn new<C: Connector>(
+        role: Role,
+        name: &str,
+        settings: Json,
+        open: impl Fn() -> C + Send + Sync + 'static,
+    ) -> Plan {
+        Plan { role, name: name.to_owned(), settings, duty: None, open: Box::new(move || Box::new(open())) }
+    }
+}
+
+/// The connectors that have started.
+pub(crate) struct Started {
+    node: Arc<Node>,
+    stop: CancellationToken,
+    all: BTreeMap<(Role, String), Running>,
+}
+
+struct Running {
+    settings: Json,
+    stop: CancellationToken,
+    ended: oneshot::Receiver<()>,
+}
+
+impl Started {
+    /// All connectors end with `stop`.
+    pub fn new(node: Arc<Node>, stop: CancellationToken) -> Started {
+        Started { node, stop, all: BTreeMap::new() }
     }
 
-    pub(crate) fn start(&mut self, role: Role, name: &str, connector: Box<dyn Connector>) {
-        let child = Supervised { connector, status: Status::new(&self.node, role, name) };
-        let ended = self.node.supervisor.spawn(role.branch(), name, &self.stop, child);
-        self.started.push((role, name.to_owned(), ended));
+    /// Stops the connectors that the plans do not have in this form.
+    pub async fn keep_only(&mut self, plans: &[Plan]) {
+        let wanted: BTreeMap<_, _> =
+            plans.iter().map(|plan| ((plan.role, plan.name.clone()), &plan.settings)).collect();
+        let all = std::mem::take(&mut self.all).into_iter();
+        let (kept, ending): (BTreeMap<_, _>, _) =
+            all.partition(|(key, running)| wanted.get(key) == Some(&&running.settings));
+        self.all = kept;
+        ending.values().for_each(|running| running.stop.cancel());
+        for ((role, name), running) in ending {
+            let _ = running.ended.await;
+            if !self.stop.is_cancelled() {
+                tracing::info!(name, "the {} has stopped, because it was changed or removed", role.name());
+                let _ = role.metrics(&self.node).0.remove_label_values(&[&name]);
+                let _ = self.node.metrics.sink_waiting.remove_label_values(&[&name]);
+            }
+        }
     }
 
-    /// Ends the alerts of connectors that are no longer configured.
-    pub(crate) fn end_alerts_of_removed(&self) {
-        let known: Vec<(Role, String)> = self.started.iter().map(|(role, name, _)| (*role, name.clone())).collect();
-        let node = self.node.clone();
+    /// Starts those that do not run yet, and ends the alerts of connectors that are no longer configured.
+    pub fn start(&mut self, plans: Vec<Plan>) {
+        for Plan { role, name, settings, duty, open } in plans {
+            if let Entry::Vacant(place) = self.all.entry((role, name.clone())) {
+                let offer = duty.map(|duty| Arc::new(self.node.duties.offer(duty)));
+                let (child, stop) =
+                    (Supervised { open, status: Status::new(&self.node, role, &name, offer) }, self.stop.child_token());
+                let ended = self.node.supervisor.spawn(role.branch(), &name, &stop, child);
+                place.insert(Running { settings, stop, ended });
+            }
+        }
+        let (node, known): (_, BTreeSet<_>) = (self.node.clone(), self.all.keys().cloned().collect());
         self.node.env.spawn(async move {
             for role in [Role::Source, Role::Sink] {
                 let is_removed = |name: &str| !known.contains(&(role, name.to_owned()));
@@ -75,41 +142,42 @@ impl Connectors {
             }
         });
     }
-
-    /// Sinks repeat an unfinished delivery after the next start.
-    pub async fn stop(mut self) {
-        self.stop.cancel();
-        for (.., ended) in self.started.drain(..) {
-            let _ = ended.await;
-        }
-    }
-}
-
-impl Drop for Connectors {
-    fn drop(&mut self) {
-        self.stop.cancel();
-    }
 }
 
 struct Supervised {
-    connector: Box<dyn Connector>,
+    open: Box<dyn Fn() -> Box<dyn Connector> + Send + Sync>,
     status: Status,
 }
 
 #[async_trait]
 impl Child for Supervised {
     async fn run(&mut self, _: Env) {
+        let Some(offer) = self.status.offer.clone() else { return self.work().await };
         loop {
-            let Err(error) = self.connector.run(&mut self.status).await;
-            self.status.failed(&format!("{error:#}")).await;
-            if planted::is(Bug::NeverRestartConnector) {
-                return;
+            if !offer.is_held() {
+                self.status.stand_by().await;
             }
+            offer.work(self.work()).await;
         }
     }
 
     async fn panicked(&mut self) {
         self.status.report("internal error").await;
+    }
+}
+
+impl Supervised {
+    /// When it is dropped, so is the connector with its connections.
+    async fn work(&mut self) {
+        let (mut connector, status) = ((self.open)(), &mut self.status);
+        status.up = status.role.metrics(&status.node).0.with_label_values(&[&status.name]);
+        loop {
+            let Err(error) = connector.run(status).await;
+            status.failed(&format!("{error:#}")).await;
+            if planted::is(Bug::NeverRestartConnector) {
+                std::future::pending::<()>().await;
+            }
+        }
     }
 }
 
@@ -120,6 +188,7 @@ pub(crate) struct Status {
     name: String,
     up: IntGauge,
     failures: IntCounter,
+    offer: Option<Arc<Offer>>,
     outage: Option<Outage>,
     /// An alert may fire, possibly since before the node started.
     may_fire: bool,
@@ -130,16 +199,15 @@ struct Outage {
 
     why: String,
     is_reported: bool,
+    /// Another node was asked to try the duty.
+    is_passed: bool,
 }
 
 impl Status {
-    fn new(node: &Arc<Node>, role: Role, name: &str) -> Status {
-        let (up, failures) = match role {
-            Role::Source => (&node.metrics.source_up, &node.metrics.source_failures),
-            Role::Sink => (&node.metrics.sink_up, &node.metrics.sink_failures),
-        };
+    fn new(node: &Arc<Node>, role: Role, name: &str, offer: Option<Arc<Offer>>) -> Status {
+        let (up, failures) = role.metrics(node);
         let (up, failures) = (up.with_label_values(&[name]), failures.with_label_values(&[name]));
-        Status { node: node.clone(), role, name: name.to_owned(), up, failures, outage: None, may_fire: true }
+        Status { node: node.clone(), role, name: name.to_owned(), up, failures, offer, outage: None, may_fire: true }
     }
 
     pub async fn up(&mut self) {
@@ -148,6 +216,18 @@ impl Status {
             self.node.supervisor.works(self.role.branch(), &self.name);
             tracing::info!(name = self.name, "the {} works again", self.role.name());
         }
+        self.end_alert().await;
+    }
+
+    /// Another node has the duty. This one shows no state of the connector.
+    async fn stand_by(&mut self) {
+        let _ = self.role.metrics(&self.node).0.remove_label_values(&[&self.name]);
+        self.outage = None;
+        self.node.supervisor.works(self.role.branch(), &self.name);
+        self.end_alert().await;
+    }
+
+    async fn end_alert(&mut self) {
         if self.may_fire {
             let (rule, own) = (self.role.rule(), self.name.as_str());
             self.may_fire =
@@ -165,12 +245,18 @@ impl Status {
         self.up.set(0);
         self.failures.inc();
         let (now, role, name) = (self.node.env.now(), self.role.name(), &self.name);
-        let outage = self.outage.get_or_insert(Outage { since: now, why: String::new(), is_reported: false });
+        let outage =
+            self.outage.get_or_insert(Outage { since: now, why: String::new(), is_reported: false, is_passed: false });
         if outage.why != why {
             tracing::warn!(name, why, "the {role} failed; retrying");
             why.clone_into(&mut outage.why);
         }
         if !outage.is_reported && now.since(outage.since) >= ALERT_AFTER {
+            // The cause may be this box, or its network. Each candidate tries once, and the last one raises the alert.
+            if !std::mem::replace(&mut outage.is_passed, true) && self.offer.as_ref().is_some_and(|offer| offer.pass())
+            {
+                return tracing::info!(name, "another node tries the {role}");
+            }
             let (rule, message) = (self.role.rule(), format!("the {role} {name} is down: {why}"));
             self.may_fire = true;
             outage.is_reported =

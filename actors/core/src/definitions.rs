@@ -1,4 +1,7 @@
-//! Windows, rules, schemas and device types that apply together, and what is wrong with them.
+//! Windows, rules, schemas and device types that apply together, and what is wrong with them. Definitions are checked
+//! here whichever way they come: from a file, over HTTP, from a peer or from a cloud.
+
+use std::collections::BTreeSet;
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
@@ -8,8 +11,9 @@ use crate::{
     expr::Expr,
     problem::SpecProblem,
     rule::{self, RuleSpec},
-    schema::{DeviceTypeSpec, SchemaSpec},
+    schema::{DeviceTypeSpec, SchemaSpec, compatible},
     window::WindowSpec,
+    zone,
 };
 
 /// The kinds of definitions. Each can refer to earlier ones.
@@ -90,66 +94,119 @@ impl DefinitionSet {
 
     /// Adds several definitions and returns all problems.
     pub fn together(mut self, texts: &[Named<'_>]) -> Vec<String> {
+        let unreadable = self.add_all(texts);
+        if unreadable.is_empty() {
+            self.problems().iter().map(|problem| self.by_name(problem)).collect()
+        } else {
+            unreadable
+        }
+    }
+
+    /// Adds the definitions that can be read, and returns the problems of the others.
+    pub fn add_all(&mut self, texts: &[Named<'_>]) -> Vec<String> {
+        let add = |(kind, name, text): &Named<'_>| {
+            self.add(*kind, name, text).err().map(|problem| format!("{} {name}: {problem}", kind.name()))
+        };
+        texts.iter().filter_map(add).collect()
+    }
+
+    /// Adds the definitions that fit. Also returns the problems of the others.
+    pub fn with_fitting(&self, texts: &[Named<'_>]) -> (DefinitionSet, Vec<String>) {
+        let (mut texts, mut found) = (texts.to_vec(), Vec::new());
+        loop {
+            let (mut set, before) = (self.clone(), texts.len());
+            let unreadable = set.add_all(&texts);
+            for problem in set.obstacles() {
+                let culprit = set.locate(&problem);
+                found.push(set.by_name(&problem));
+                texts.retain(|(kind, name, _)| culprit != Some((*kind, *name)));
+            }
+            if texts.len() == before {
+                found.extend(unreadable);
+                return (set, found);
+            }
+        }
+    }
+
+    /// All problems, each with its place in a configuration.
+    pub fn problems(&self) -> Vec<SpecProblem> {
+        let of_types = self.device_types.iter().enumerate();
+        let zones = of_types.map(|(at, of)| (format!("device_types[{at}].time_zone"), &of.time_zone));
+        let zones = std::iter::once(("ingest.time_zone".to_owned(), &self.ingest.time_zone)).chain(zones);
+        zones.filter_map(|(place, name)| zone::problem(&place, name.as_deref()?)).chain(self.obstacles()).collect()
+    }
+
+    /// What a change from `before` to these definitions breaks. Problems that `before` has too are omitted, because
+    /// concurrent edits at other nodes can cause them.
+    pub fn problems_after(&self, before: &DefinitionSet) -> Vec<String> {
+        let known: BTreeSet<String> = before.problems().iter().map(|problem| before.by_name(problem)).collect();
+        let found = self.problems().into_iter().map(|problem| self.by_name(&problem));
+        let incompatible = self.incompatible(&before.schemas).into_iter();
+        let incompatible = incompatible.map(|problem| format!("MP0310: {}", self.by_name(&problem)));
+        found.filter(|problem| !known.contains(problem)).chain(incompatible).collect()
+    }
+
+    /// Changes of schemas that would break devices, or readers of old events.
+    pub fn incompatible(&self, before: &[SchemaSpec]) -> Vec<SpecProblem> {
+        const HINT: &str =
+            "raise the schema's version and only add optional metrics or widen ranges, or rename the schema";
         let mut found = Vec::new();
-        for (kind, name, text) in texts {
-            if let Err(problem) = self.add(*kind, name, text) {
-                found.push(format!("{} {name}: {problem}", kind.name()));
+        for (at, schema) in self.schemas.iter().enumerate() {
+            let changed = before.iter().find(|before| before.name == schema.name && *before != schema);
+            for problem in changed.map(|before| compatible(before, schema)).unwrap_or_default() {
+                found.push(SpecProblem::new(format!("schemas[{at}].{}", problem.place), problem.message).hint(HINT));
             }
         }
-        if !found.is_empty() {
-            return found;
-        }
-        found.extend(self.problems(DefinitionKind::Rules, ""));
-        found.extend(self.problems(DefinitionKind::Schemas, ""));
-        for window in &self.windows {
-            let of_window = self.problems(DefinitionKind::Windows, &window.name);
-            found.extend(of_window.into_iter().map(|problem| format!("windows {}: {problem}", window.name)));
-        }
-        found.into_iter().map(|problem| self.by_name(problem)).collect()
+        found
     }
 
-    /// Problems of a definition, and of definitions that refer to it.
-    pub fn problems(&self, kind: DefinitionKind, name: &str) -> Vec<String> {
+    /// The problems with which a data plane cannot run.
+    fn obstacles(&self) -> Vec<SpecProblem> {
         let types: Vec<String> = self.device_types.iter().map(|kind| kind.name.clone()).collect();
-        let found: Vec<SpecProblem> = match kind {
-            DefinitionKind::Rules => rule::problems(&self.rules, &types, &self.windows),
-            DefinitionKind::Windows => {
-                let window = self.windows.iter().find(|window| window.name == name);
-                let mut found: Vec<SpecProblem> = window.map(|window| window.problems_with(&types)).unwrap_or_default();
-                if let Some(Err(error)) = window.and_then(|window| window.filter.as_deref()).map(Expr::compile) {
-                    found.push(SpecProblem::new("filter", error.to_string()));
-                }
-                found
+        let gate = Gate::new(self.ingest.clone(), self.device_types.clone(), self.schemas.clone());
+        let mut found = gate.err().unwrap_or_default();
+        for (at, window) in self.windows.iter().enumerate() {
+            let place = |field: &str| format!("windows[{at}].{field}");
+            for problem in window.problems_with(&types) {
+                found.push(SpecProblem { place: place(&problem.place), ..problem });
             }
-            DefinitionKind::Schemas | DefinitionKind::DeviceTypes => {
-                Gate::new(self.ingest.clone(), self.device_types.clone(), self.schemas.clone())
-                    .err()
-                    .unwrap_or_default()
+            if let Some(first) = self.windows[..at].iter().position(|other| other.name == window.name) {
+                found.push(SpecProblem::new(
+                    place("name"),
+                    format!("windows[{first}] already has the name `{}`", window.name),
+                ));
             }
-        };
-        found.into_iter().map(|problem| format!("{}: {}", problem.place, problem.message)).collect()
+            if let Some(Err(error)) = window.filter.as_deref().map(Expr::compile) {
+                found.push(SpecProblem::new(place("filter"), error.to_string()));
+            }
+        }
+        found.extend(rule::problems(&self.rules, &types, &self.windows));
+        found
     }
 
-    /// Replaces the index in a problem by the name: `rules[3].when` becomes `rules hot, when`.
-    fn by_name(&self, problem: String) -> String {
-        let named = || {
-            let (section, rest) = problem.split_once('[')?;
-            let (at, rest) = rest.split_once(']')?;
-            let at: usize = at.parse().ok()?;
-            let name = match section {
-                "rules" => &self.rules.get(at)?.name,
-                "schemas" => &self.schemas.get(at)?.name,
-                "device_types" => &self.device_types.get(at)?.name,
-                _ => return None,
-            };
-            let rest = rest.strip_prefix('.').map_or(rest.to_owned(), |rest| format!(", {rest}"));
-            Some(format!("{section} {name}{rest}"))
+    /// The definition that has a problem.
+    fn locate<'a>(&'a self, problem: &'a SpecProblem) -> Option<(DefinitionKind, &'a str)> {
+        let (section, at, _) = problem.entry()?;
+        let kind = DefinitionKind::named(section)?;
+        let name = match kind {
+            DefinitionKind::Rules => &self.rules.get(at)?.name,
+            DefinitionKind::Windows => &self.windows.get(at)?.name,
+            DefinitionKind::Schemas => &self.schemas.get(at)?.name,
+            DefinitionKind::DeviceTypes => &self.device_types.get(at)?.name,
         };
-        named().unwrap_or_else(|| problem.clone())
+        Some((kind, name))
+    }
+
+    fn by_name(&self, problem: &SpecProblem) -> String {
+        self.locate(problem).map_or_else(|| problem.to_string(), |(kind, name)| problem.of_entry(kind.name(), name))
     }
 }
 
-fn parse(text: &str) -> Result<Json, String> {
+/// Reads the text of a definition, which is TOML or JSON.
+///
+/// # Errors
+/// When it is neither.
+pub fn parse(text: &str) -> Result<Json, String> {
     if text.trim_start().starts_with('{') {
         return serde_json::from_str(text).map_err(|error| format!("the definition is not JSON: {error}"));
     }

@@ -22,6 +22,22 @@ impl SpecProblem {
         self.hint = Some(hint.into());
         self
     }
+
+    /// The list, the index in it and the rest of the place: `auth.users[2].role` gives `auth.users`, 2 and `role`.
+    pub fn entry(&self) -> Option<(&str, usize, &str)> {
+        let (list, rest) = self.place.split_once('[')?;
+        let (at, rest) = rest.split_once(']')?;
+        Some((list, at.parse().ok()?, rest.trim_start_matches('.')))
+    }
+
+    /// As text, for an entry that is in no file: `rules[3].when` becomes `rules hot, when`.
+    pub fn of_entry(&self, kind: &str, name: &str) -> String {
+        let place = match self.entry().map_or("", |(.., within)| within) {
+            "" => format!("{kind} {name}"),
+            within => format!("{kind} {name}, {within}"),
+        };
+        SpecProblem { place, ..self.clone() }.to_string()
+    }
 }
 
 impl fmt::Display for SpecProblem {

@@ -40,9 +40,8 @@ use std::{
 use directory::Directory;
 pub use jwt::JwtSettings;
 pub use leases::{Change, Lease};
-pub use login::author;
-pub use login::{Credential, Login, LoginKind};
-use millpond_api::{SiteApi, audit::AuditApi, certificates::ClientCertificate};
+pub use login::{Credential, Login, LoginKind, author};
+use millpond_api::{SiteApi, audit::AuditApi, certificates::ClientCertificate, configuration::NoteApi};
 use millpond_core::{
     limits,
     problem::SpecProblem,
@@ -78,6 +77,8 @@ pub struct Auth {
     keys: jwt::KeySet,
     /// It has the tokens that devices have claimed, and revoked certificates.
     site: Option<Arc<dyn SiteApi>>,
+    /// The keys of the other nodes' cookies, and the sessions that have ended there.
+    notes: Option<Arc<dyn NoteApi>>,
     /// Gets the failed logins.
     audit: Option<Arc<dyn AuditApi>>,
     sessions: session::Sessions,
@@ -110,6 +111,7 @@ impl Auth {
             extra,
             keys: jwt::KeySet::default(),
             site: None,
+            notes: None,
             audit: None,
             sessions: session::Sessions::default(),
             revocations: revocations::Revocations::default(),
@@ -124,6 +126,11 @@ impl Auth {
             refused: AtomicU64::new(0),
             env: env.clone(),
         })
+    }
+
+    /// The problems of settings.
+    pub fn problems(settings: &AuthSettings) -> Vec<SpecProblem> {
+        Directory::new(settings, &[]).err().unwrap_or_default()
     }
 
     /// Replaces the settings, reads the keys of the issuer again, and ends what is forbidden now.
@@ -144,8 +151,8 @@ impl Auth {
     }
 
     /// The users of a running node.
-    pub fn of_node(self, site: Option<Arc<dyn SiteApi>>, audit: Arc<dyn AuditApi>) -> Auth {
-        Auth { site, audit: Some(audit), ..self }
+    pub fn of_node(self, site: Arc<dyn SiteApi>, notes: Arc<dyn NoteApi>, audit: Arc<dyn AuditApi>) -> Auth {
+        Auth { site: Some(site), notes: Some(notes), audit: Some(audit), ..self }
     }
 
     /// The login of a user by name and password; users with a token send it as the password. A JSON Web Token is also a
@@ -300,7 +307,7 @@ impl Auth {
             Credential::Claimed { device: name, token_hash } => {
                 let login = device(LoginKind::Claimed, name).ok().filter(|_| directory.user(name).is_none());
                 let login = login.ok_or(Reason::Wrong)?;
-                let expires = self.ask_site(async { claims::expiry(self.site()?, name, token_hash).await }).await?;
+                let expires = self.ask_site(|site| claims::expiry(site, name, token_hash)).await?;
                 (login, expires.flatten().ok_or(Reason::Wrong)?)
             }
         };
@@ -376,21 +383,26 @@ impl Auth {
         right
     }
 
-    fn site(&self) -> Result<&dyn SiteApi, ApiError> {
-        self.site.as_deref().ok_or(ApiError::NoSite)
+    /// `None` when the users are not those of a running node.
+    async fn ask_site<'a, T, F: Future<Output = Result<T, ApiError>>>(
+        &'a self,
+        request: impl FnOnce(&'a dyn SiteApi) -> F,
+    ) -> Result<Option<T>, Reason> {
+        let Some(site) = self.site.as_deref() else { return Ok(None) };
+        self.env.timeout(SITE_WAIT, request(site)).await.ok().and_then(Result::ok).map(Some).ok_or(Reason::Unavailable)
     }
 
-    /// `None` on a node without a site.
-    async fn ask_site<T>(&self, request: impl Future<Output = Result<T, ApiError>>) -> Result<Option<T>, Reason> {
-        match self.env.timeout(SITE_WAIT, request).await.unwrap_or(Err(ApiError::Unavailable)) {
-            Ok(response) => Ok(Some(response)),
-            Err(ApiError::NoSite) => Ok(None),
-            Err(_) => Err(Reason::Unavailable),
-        }
+    fn notes(&self, kind: &str, name: &str) -> Vec<String> {
+        self.notes.as_ref().map(|notes| notes.notes(kind, name)).unwrap_or_default()
+    }
+
+    async fn note(&self, kind: &str, name: &str, text: String) -> Result<(), ApiError> {
+        let Some(notes) = &self.notes else { return Ok(()) };
+        notes.note(kind, name, text).await
     }
 
     async fn site_version(&self) -> Result<u64, Reason> {
-        Ok(self.ask_site(async { self.site()?.logins_version().await }).await?.unwrap_or_default())
+        Ok(self.ask_site(|site| site.logins_version()).await?.unwrap_or_default())
     }
 
     fn directory(&self) -> Arc<Directory> {

@@ -57,7 +57,11 @@ use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tree::{Level, Subscriber};
 
-use crate::{auth::Credential, untaken::Untaken};
+use crate::{
+    auth::Credential,
+    mqtt::{TopicSettings, Topics},
+    untaken::Untaken,
+};
 
 /// Retained messages fetched at once for a new subscription.
 const REPLAY_PAGE: usize = 64;
@@ -174,8 +178,10 @@ pub struct Broker {
     retained: Mutex<Retained>,
     /// Subscriptions of all sessions. While it is 0, publishing looks nothing up.
     subscriptions: AtomicUsize,
-    /// Changes with every change of the tree.
+    /// Changes with every change of the tree, and of the topics.
     generation: AtomicU64,
+    /// The topics whose messages are events.
+    pub(crate) topics: RwLock<Topics>,
     /// Messages that match no subscription and no entry of `[[mqtt.topics]]`.
     pub untaken: Untaken,
     /// The budgets of the node. The listeners find theirs here, too.
@@ -208,6 +214,7 @@ impl Broker {
             retained: Mutex::default(),
             subscriptions: AtomicUsize::new(0),
             generation: AtomicU64::new(0),
+            topics: RwLock::default(),
             untaken: Untaken::default(),
             counts: Counts::new(),
             storage: None,
@@ -336,6 +343,12 @@ impl Broker {
     fn count_subscriptions(&self, change: isize) {
         let before = self.subscriptions.fetch_add(change as usize, Ordering::AcqRel);
         self.counts.subscriptions.set(before.wrapping_add(change as usize) as i64);
+    }
+
+    /// Sets the topics whose messages are events, also for open connections.
+    pub fn set_topics(&self, topics: &[TopicSettings]) {
+        *self.topics.write() = Topics::new(topics);
+        self.generation.fetch_add(1, Ordering::AcqRel);
     }
 }
 

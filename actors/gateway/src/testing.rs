@@ -5,33 +5,44 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
-    Services,
+    Services, SiteApi,
     alerts::{Alert, AlertAction, AlertApi, AlertQuery},
     audit::{AuditApi, AuditPage, AuditQuery, AuditRecord, Author, Begun, Recorded},
     backup::{BackupApi, BackupState, NewBackup},
-    configuration::{ConfigurationApi, Reloaded},
+    commands::{CommandApi, CommandStatus, Commands, NewCommand},
+    configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, MaySend, Replay, Replayed},
-    definitions::{Changed, Definition, DefinitionApi, Definitions},
-    devices::{Deleted, Device, DeviceApi, DeviceQuery},
+    definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
+    devices::{Deleted, Device, DeviceApi, DeviceQuery, Fields, RegistryApi, Revocation},
+    duties::{Duties, DutyApi},
     firmware::{
         Firmware, FirmwareApi, FirmwareImage, FirmwareReport, FirmwareRollout, NewFirmwareRollout, NewImage, Offered,
         Piece,
     },
     ingest::IngestApi,
     journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi},
+    members::{Ledger, Member, MemberApi, Members},
     notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
+    other_sites::{OtherSiteApi, Question, Uplinks},
     overview::{Activity, Health, StatusApi},
+    peers::{self, Peer, PeerApi},
     queries::QueryApi,
     rules::Preview,
+    twins::{Reported, Twin, TwinApi},
     windows::{LateEvent, Pane, PaneQuery, WindowApi},
 };
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    ids::Origin,
+    time::{Span, Timestamp},
+};
 use millpond_query::{
-    ApiError, MetricUnits, Query, QueryAnswer,
+    ApiError, Json, MetricUnits, Query, QueryAnswer,
     series::{Series, SeriesQuery, TypePatterns},
     totals::{Totals, TotalsQuery},
     warnings::Listed,
 };
+use serde_json::Value;
+use tokio::sync::mpsc;
 
 struct Unavailable;
 
@@ -52,7 +63,9 @@ pub fn services(ingest: Arc<dyn IngestApi>) -> Services {
         audit: none(),
         backups: none(),
         firmware: none(),
-        site: None,
+        duties: none(),
+        peers: none(),
+        site: none(),
         cloud: None,
     }
 }
@@ -226,6 +239,18 @@ impl DefinitionApi for Unavailable {
 
 #[async_trait]
 impl ConfigurationApi for Unavailable {
+    async fn entries(&self, _: Option<&str>) -> Result<Entries, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn entry(&self, _: &str, _: &str) -> Result<Entry, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn change(&self, _: Changes, _: Option<Author>) -> Result<Applied, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
     async fn reload(&self, _: Author) -> Result<Reloaded, ApiError> {
         Err(ApiError::Unavailable)
     }
@@ -301,5 +326,131 @@ impl FirmwareApi for Unavailable {
 
     async fn read(&self, _: &str, _: u64) -> Result<(u64, Bytes), ApiError> {
         Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl CommandApi for Unavailable {
+    async fn send_command(&self, _: &str, _: NewCommand) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn commands(&self, _: &str, _: usize) -> Result<Commands, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn command_status(&self, _: &str, _: &str) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn answer_command(&self, _: &str, _: &str, _: Value) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl ConflictApi for Unavailable {
+    async fn conflicts(&self) -> Result<Conflicts, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn resolve_conflict(&self, _: Choice) -> Result<Resolved, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl RegistryApi for Unavailable {
+    async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn registry_entry(&self, _: &str) -> Result<Fields, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn set_login(&self, _: &str, _: Option<Value>, _: Value) -> Result<Device, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn revoke_certificates(&self, _: &str, _: Revocation) -> Result<(), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn revoked_certificates(&self, _: &str) -> Result<Option<Revocation>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn logins_version(&self) -> Result<u64, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl MemberApi for Unavailable {
+    async fn remove_member(&self, _: &str) -> Result<Member, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn members(&self) -> Result<Members, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn ledger(&self) -> Result<Ledger, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl OtherSiteApi for Unavailable {
+    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl TwinApi for Unavailable {
+    async fn twin(&self, _: &str) -> Result<Twin, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn set_desired(&self, _: &Arc<str>, _: &str, _: Value) -> Result<Twin, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn report_state(&self, _: &Arc<str>, _: &str, _: Value) -> Result<Reported, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+impl SiteApi for Unavailable {}
+
+#[async_trait]
+impl DutyApi for Unavailable {
+    async fn duties(&self) -> Result<Duties, ApiError> {
+        Ok(Duties::default())
+    }
+
+    async fn begin_write(&self, _: &str, _: &str, _: u64, _: Timestamp) -> Result<(), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl PeerApi for Unavailable {
+    fn me(&self) -> Peer {
+        Peer { origin: Origin([0; 16]), name: "edge".into() }
+    }
+
+    async fn ask_peers(&self, _: &str, _: Value, _: Span) -> Vec<(Peer, Result<Value, ApiError>)> {
+        Vec::new()
+    }
+
+    fn questions(&self, _: &'static str) -> mpsc::UnboundedReceiver<peers::Question> {
+        mpsc::unbounded_channel().1
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use millpond_core::time::Timestamp;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::mqtt::entry_for;
 
@@ -29,7 +29,7 @@ struct Seen {
 }
 
 /// A topic in the list.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UntakenTopic {
     /// The configuration entry that would store the messages, in TOML.
     pub entry: String,

@@ -238,7 +238,7 @@ impl Audited {
         let Some((read, call)) = self.recording.read.as_ref().zip(call) else { return Value::Null };
         match self.server.env.timeout(READ_TIMEOUT, read(call.clone(), body.clone())).await {
             Ok(Ok(value)) => value,
-            Ok(Err(ApiError::NotFound(_) | ApiError::NoSite)) => Value::Null,
+            Ok(Err(ApiError::NotFound(_))) => Value::Null,
             _ => "(could not be read)".into(),
         }
     }

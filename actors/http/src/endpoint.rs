@@ -15,7 +15,6 @@ use futures_util::{
 use hyper::{Uri, http::request::Parts};
 use millpond_api::{Services, SiteApi, audit::Author, cloud::CloudApi};
 use millpond_core::time::Timestamp;
-use millpond_env::Mono;
 use millpond_gateway::{broker::Broker, listeners::Caller};
 use millpond_query::budget::{Budget, Charge};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -75,10 +74,6 @@ impl Call {
         self.server.polls.try_acquire().ok()
     }
 
-    pub fn now(&self) -> Mono {
-        self.server.env.now()
-    }
-
     pub fn wall(&self) -> Timestamp {
         self.server.env.wall()
     }
@@ -98,8 +93,12 @@ impl Call {
     }
 
     /// The site of this node.
-    pub fn site(&self) -> Result<&dyn SiteApi, Problem> {
-        Ok(self.node().site()?)
+    pub fn site(&self) -> &dyn SiteApi {
+        &*self.node().site
+    }
+
+    pub fn server(&self) -> &Server {
+        &self.server
     }
 
     /// The operations of a cloud node.

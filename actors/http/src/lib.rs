@@ -16,6 +16,7 @@ mod metrics;
 mod openapi;
 mod origin;
 mod params;
+mod peers;
 mod pieces;
 pub mod problem;
 mod prometheus;
@@ -92,6 +93,7 @@ pub(crate) struct Server {
     console: console::Console,
     metrics: HttpMetrics,
     turns: audited::Turns,
+    peer_taps: tap::PeerTaps,
     /// Permits for long polls and for downloads of firmware, so that a fleet leaves connections for others.
     pub polls: Arc<Semaphore>,
     pub downloads: Arc<Semaphore>,
@@ -125,6 +127,7 @@ pub async fn serve(
     let turns = audited::Turns::default();
     let server = Arc::new(Server {
         turns,
+        peer_taps: tap::PeerTaps::default(),
         polls,
         downloads,
         env,
@@ -138,6 +141,7 @@ pub async fn serve(
         metrics,
         stop,
     });
+    server.env.spawn(peers::serve(server.clone()));
     // Cancelled when the grace period is over: the remaining connections are closed.
     let cut = CancellationToken::new();
     accept(&server, listeners, &connections, &cut).await;

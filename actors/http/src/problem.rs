@@ -32,7 +32,6 @@ pub enum Code {
     Failed,
     BadRequestBody,
     TooManyWatchers,
-    NoSite,
     DiskFailed,
     TooManyConnections,
     NotConfirmed,
@@ -144,12 +143,7 @@ impl Code {
             Code::TooManyWatchers => {
                 ("MP0218", 503, "too many clients are reading live events", "close another connection to /v1/tap")
             }
-            Code::NoSite => (
-                "MP0219",
-                409,
-                "this node does not belong to a site",
-                "found one with `millpond site init NAME --node NAME`, or join one: `millpond node join --name NAME`",
-            ),
+
             Code::DiskFailed => (
                 "MP0220",
                 503,
@@ -259,7 +253,7 @@ impl From<ApiError> for Problem {
             ApiError::NotFound(_) => Code::NotFound,
             ApiError::Invalid(_) => Code::BadParameter,
             ApiError::Unavailable => Code::Unavailable,
-            ApiError::NoSite => Code::NoSite,
+
             ApiError::Busy(_) => Code::ShareReached,
             ApiError::TooLarge(_) => Code::NeedsTooMuch,
             ApiError::Failed(_) => Code::Failed,

@@ -5,11 +5,11 @@ mod audit;
 mod backup;
 mod certificates;
 mod claims;
-mod clients;
+pub(crate) mod clients;
 mod cloud;
 mod commands;
 mod configuration;
-mod dead_letters;
+pub(crate) mod dead_letters;
 mod definitions;
 mod devices;
 mod download;
@@ -18,7 +18,7 @@ mod journal;
 mod members;
 mod notifications;
 mod other_sites;
-mod overview;
+pub(crate) mod overview;
 mod rollouts;
 mod rules;
 mod topics;
@@ -245,7 +245,7 @@ fn data() -> Vec<Route> {
             "/v1/tap",
             Viewer,
             get(tap::tap),
-            "Streams events as they are committed, one JSON object per line.",
+            "Streams the events of all nodes as they are committed, one JSON object per line.",
             "application/x-ndjson",
         )
         .params(

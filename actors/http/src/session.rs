@@ -59,6 +59,7 @@ pub(super) struct Session {
 struct Node {
     name: String,
     version: &'static str,
+    /// Always true; earlier versions had nodes without a site.
     is_site: bool,
     is_cloud: bool,
 }
@@ -179,7 +180,7 @@ async fn session(server: &Server, who: &Who) -> Session {
         node: Node {
             name: server.node.status.name(),
             version: env!("CARGO_PKG_VERSION"),
-            is_site: server.node.site().is_ok(),
+            is_site: true,
             is_cloud: server.node.cloud().is_ok(),
         },
     }

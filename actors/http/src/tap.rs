@@ -1,6 +1,9 @@
 //! `GET /v1/tap`: live events, one JSON object per line.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+};
 
 use axum::{
     body::Body,
@@ -8,24 +11,43 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use hyper::header;
-use millpond_core::time::Span;
+use millpond_core::{
+    expr::ExprError,
+    time::{Mono, Span},
+};
 use millpond_payload::tap::{Subscription, TapFilter};
-use serde::Deserialize;
+use millpond_query::ApiError;
+use parking_lot::Mutex;
+use rand::RngExt;
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
 
 use crate::{
     Server,
     params::Params,
+    peers::View,
     problem::{Code, Problem},
 };
 
 /// After this time without an event an empty line is sent, so that the node notices when a client has disconnected.
 const HEARTBEAT: Span = Span::from_secs(15);
 
-#[derive(Deserialize)]
+/// How often the other nodes are asked for their events, and how long one may take.
+const POLL: Span = Span::from_millis(100);
+const POLL_PATIENCE: Span = Span::from_secs(1);
+/// The reader of a peer ends when that has not asked for this long.
+const ABANDONED: Span = Span::from_secs(5);
+/// A peer gets about this many bytes at once.
+const POLLED_BYTES: usize = 1 << 20;
+
+/// The readers of other nodes, with the time of their last question.
+pub(crate) type PeerTaps = Mutex<BTreeMap<u64, (Subscription, Mono)>>;
+
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Watch {
+pub(crate) struct Watch {
     #[serde(alias = "device_id")]
     device: Option<String>,
     metric: Option<String>,
@@ -34,29 +56,94 @@ pub(super) struct Watch {
 }
 
 pub(super) async fn tap(State(server): State<Arc<Server>>, Params(watch): Params<Watch>) -> Result<Response, Problem> {
-    let filter = TapFilter::new(watch.device, watch.metric, watch.condition.as_deref()).map_err(|error| {
+    let filter = watch.filter().map_err(|error| {
         let place = error.column.map_or(String::new(), |column| format!(" at character {column}"));
         Problem::new(Code::BadParameter).because(format!("`where`{place}: {error}"))
     })?;
     let subscription = server.tap.subscribe(filter).ok_or_else(|| Problem::new(Code::TooManyWatchers))?;
-    let lines = stream::unfold((server, subscription), |(server, mut subscription)| async move {
-        let lines = next(&server, &mut subscription).await?;
-        Some((Ok::<Bytes, std::convert::Infallible>(lines), (server, subscription)))
+    let (reader, (sender, of_peers)) = (server.env.rng("reader of a tap").random(), mpsc::channel(4));
+    // The first question begins the reader at each peer, so that no later event is missed.
+    poll_peers(&server, reader, &watch, &sender).await;
+    let polling = server.clone();
+    server.env.spawn(async move {
+        while polling.env.timeout(POLL, sender.closed()).await.is_err() {
+            poll_peers(&polling, reader, &watch, &sender).await;
+        }
     });
+    let lines =
+        stream::unfold((server, subscription, of_peers), |(server, mut subscription, mut of_peers)| async move {
+            let lines = next(&server, &mut subscription, &mut of_peers).await?;
+            Some((Ok::<Bytes, std::convert::Infallible>(lines), (server, subscription, of_peers)))
+        });
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
 }
 
 /// The next lines; `None` when the listener closes.
-async fn next(server: &Server, subscription: &mut Subscription) -> Option<Bytes> {
+async fn next(
+    server: &Server,
+    subscription: &mut Subscription,
+    of_peers: &mut mpsc::Receiver<String>,
+) -> Option<Bytes> {
     let mut lines = Vec::new();
     let mut heartbeat = server.env.sleep(HEARTBEAT);
     while lines.is_empty() {
         tokio::select! {
-            biased;
-            () = server.stop.cancelled() => return None,
-            dropped = subscription.next(&mut lines) => server.metrics.tap_dropped.inc_by(dropped),
-            () = &mut heartbeat => lines.push(b'\n'),
-        }
+                    biased;
+                    () = server.stop.cancelled() => return None,
+                    Some(polled) = of_peers.recv() => lines = polled.into(),
+        dropped = subscription.next(&mut lines) => server.metrics.tap_dropped.inc_by(dropped),
+                    () = &mut heartbeat => lines.push(b'\n'),
+                }
     }
     Some(lines.into())
+}
+
+impl Watch {
+    fn filter(&self) -> Result<TapFilter, ExprError> {
+        TapFilter::new(self.device.clone(), self.metric.clone(), self.condition.as_deref())
+    }
+}
+
+async fn poll_peers(server: &Server, reader: u64, watch: &Watch, lines: &mpsc::Sender<String>) {
+    let answers = server.ask_peers::<String>(View::Tap { reader, watch: watch.clone() }, POLL_PATIENCE).await;
+    let polled: String = answers.given.into_iter().map(|(_, polled)| polled).collect();
+    if !polled.is_empty() {
+        let _ = lines.send(polled).await;
+    }
+}
+
+/// The lines for the reader of a peer since its last question.
+pub(crate) fn for_peer(server: &Arc<Server>, reader: u64, watch: Watch) -> Result<String, ApiError> {
+    let (now, mut taps, mut lines) = (server.env.now(), server.peer_taps.lock(), Vec::new());
+    let (subscription, asked_at) = match taps.entry(reader) {
+        Entry::Occupied(known) => known.into_mut(),
+        Entry::Vacant(place) => {
+            let filter = watch.filter().map_err(|error| ApiError::Invalid(error.to_string()))?;
+            let subscription =
+                server.tap.subscribe(filter).ok_or_else(|| ApiError::Busy("it has too many readers".into()))?;
+            server.env.spawn(end_when_abandoned(server.clone(), reader));
+            place.insert((subscription, now))
+        }
+    };
+    *asked_at = now;
+    while lines.len() < POLLED_BYTES
+        && let Some(dropped) = subscription.next(&mut lines).now_or_never()
+    {
+        server.metrics.tap_dropped.inc_by(dropped);
+    }
+    Ok(String::from_utf8_lossy(&lines).into_owned())
+}
+
+async fn end_when_abandoned(server: Arc<Server>, reader: u64) {
+    while server.env.timeout(ABANDONED, server.stop.cancelled()).await.is_err() {
+        if server
+            .peer_taps
+            .lock()
+            .get(&reader)
+            .is_none_or(|(_, asked_at)| server.env.now().since(*asked_at) >= ABANDONED)
+        {
+            break;
+        }
+    }
+    server.peer_taps.lock().remove(&reader);
 }

@@ -11,9 +11,7 @@ pub enum ApiError {
     Invalid(String),
     #[error("the node is starting or stopping")]
     Unavailable,
-    /// The request needs a node of a site.
-    #[error("this node does not belong to a site")]
-    NoSite,
+
     /// The login has reached its share of a budget. A retry may succeed.
     #[error("{0}")]
     Busy(String),

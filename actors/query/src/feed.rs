@@ -15,10 +15,16 @@ pub trait Feed: Send + Sync + 'static {
 
     /// Reports which events a sink no longer needs.
     fn forwarded(&self, _sink: &str, _through: Forwarded) {}
+
+    /// Reports the cursors that a sink has saved.
+    fn saved(&self, _cursors: &Cursors) {}
 }
 
 /// By journal, the last record of events that a sink has delivered or does not select.
 pub type Forwarded = BTreeMap<(Origin, Incarnation), Seq>;
+
+/// By journal the last records that were processed: of results, and of events.
+pub type Cursors = BTreeMap<(Origin, Incarnation), [Seq; 2]>;
 
 /// By device, the time up to which its events were deleted.
 pub type Forgotten = BTreeMap<Arc<str>, Timestamp>;
@@ -34,6 +40,14 @@ pub struct Ready {
     pub results: Seq,
     /// Of events, which are final and have no gaps.
     pub raw: Seq,
+    /// By track, the records up to which another node has forwarded the journal.
+    pub done: [Seq; 2],
     /// Events that may still be in the journal, and must not be forwarded.
     pub forgotten: Arc<Forgotten>,
+}
+
+/// Gives each sink the journal of this node, and those of the nodes for which this one stands in.
+pub trait SiteFeeds: Send + Sync {
+    /// `tracks` are those that the sink forwards. With `is_of_site`, it also gets the records of nodes that never had it.
+    fn feed(&self, sink: &str, tracks: [bool; 2], is_of_site: bool) -> Arc<dyn Feed>;
 }

@@ -30,6 +30,8 @@ pub enum Missing {
     DeviceState,
     /// Records of the audit trail.
     Audit,
+    /// What only that node has: dead letters, clients, topics, its budget, or the entries of its file.
+    NodeState,
 }
 
 /// What a response may lack. A complete response has no such field.

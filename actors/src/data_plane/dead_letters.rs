@@ -20,11 +20,12 @@ use crate::{DataPlaneHandle, journal::Work};
 #[async_trait]
 impl DeadLetterApi for DataPlaneHandle {
     async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<api::dead_letters::DeadLetter>, ApiError> {
-        let DeadLetterQuery { reason, device, after, limit, meter } = asked;
+        let DeadLetterQuery { reason, device, after, since, limit, meter } = asked;
         self.read(move |reader| {
             let (mut found, mut charged) = (Vec::new(), Ok(()));
             each_dead_letter(reader, after.map_or(0, |after| after.saturating_add(1)), |id, letter| {
                 let is_wanted = reason.is_none_or(|reason| reason == letter.reason)
+                    && since.is_none_or(|since| letter.received >= since)
                     && device.as_ref().is_none_or(|device| *device == letter.device);
                 if is_wanted {
                     let shown = api::dead_letters::DeadLetter::new(id, &letter);

@@ -1,5 +1,7 @@
 //! The devices that this node itself knows.
 
+use std::collections::BTreeSet;
+
 use millpond_api::devices::{Deleted, Device, DeviceQuery, Seen, Session};
 use millpond_core::time::Timestamp;
 use millpond_query::ApiError;
@@ -8,11 +10,13 @@ use tokio::sync::oneshot;
 use super::handle::ASK_TIMEOUT;
 use crate::{
     DataPlaneHandle,
-    device::{DeviceMsg, DirectoryMsg},
+    device::{DeviceMsg, DeviceRow, DirectoryMsg, set_apart},
     ingest::ingress::shard_of,
     pipeline::shard::core::ShardCore,
     settings::Settings,
 };
+
+const BY_OPERATOR: &str = "by an operator";
 
 impl DataPlaneHandle {
     /// Devices that this node itself knows, by name.
@@ -68,16 +72,34 @@ impl DataPlaneHandle {
         }))
     }
 
-    /// Puts a device into quarantine, or releases it.
-    pub async fn quarantine_here(&self, device: &str, on: bool) -> Result<Device, ApiError> {
+    /// Puts a device into quarantine, also one that this node does not know yet, or releases it.
+    pub async fn quarantine_here(&self, device: &str, on: bool) -> Result<(), ApiError> {
         let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
         let name = device.to_string();
-        if !self.ask_shard(shard_of(device, shards), move |core| core.gate.quarantine(&name, on)).await? {
-            return Err(not_found(device));
+        let change = move |core: &mut ShardCore| {
+            let was = core.gate.find(&name).is_some_and(|index| core.gate.device(index).quarantined);
+            if on {
+                // With this time, lists show what the device's home node knows of it.
+                core.gate.set_apart(&name, Timestamp(0));
+            } else {
+                core.gate.quarantine(&name, false);
+            }
+            was != on
+        };
+        if self.ask_shard(shard_of(device, shards), change).await? {
+            let reason = on.then(|| BY_OPERATOR.to_owned());
+            self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Quarantine(reason)));
         }
-        let reason = on.then(|| "by an operator".to_string());
-        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Quarantine(reason)));
-        self.device_here(device).await
+        Ok(())
+    }
+
+    /// The devices that are in quarantine because a person has said so, and not because of their data.
+    pub async fn quarantined_by_operator(&self) -> Result<BTreeSet<String>, ApiError> {
+        let is_by_operator = |row: &DeviceRow| row.quarantined.as_deref() == Some(BY_OPERATOR);
+        self.read(move |reader| {
+            Ok(set_apart(reader).into_iter().filter(|(_, row)| is_by_operator(row)).map(|(name, _)| name).collect())
+        })
+        .await
     }
 
     /// Deletes a device until it sends again.

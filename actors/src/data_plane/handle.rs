@@ -35,6 +35,7 @@ use crate::{
         Fill,
         root::{Refs, RootMsg},
     },
+    duties::DutyBoard,
     ingest::{
         acks::PendingAcks,
         handover::{Handover, Homes},
@@ -81,6 +82,7 @@ pub struct DataPlaneHandle {
     pub handover: Arc<Handover>,
     pub health: Arc<HealthState>,
     pub supervisor: Supervisor,
+    pub duties: Arc<DutyBoard>,
     /// See [`in_site`](Self::in_site).
     pub(super) homes: Option<Arc<dyn Homes>>,
     pub(super) ingress: Arc<Ingress>,
@@ -172,6 +174,12 @@ impl DataPlaneHandle {
         done
     }
 
+    /// The node has opened its port for peers. From now on it compares events with them, and acknowledges as `site.ack` says.
+    pub fn expect_peers(&self) {
+        self.settings.now().membership.iter().for_each(|membership| self.acks.set(membership.ack));
+        self.progress.end_alone();
+    }
+
     /// Fills a hole of the node's own journal, between two commits. Blocks.
     pub fn fill(&self) -> Fill {
         let store = self.store.clone();
@@ -191,7 +199,16 @@ impl DataPlaneHandle {
     pub fn feed(&self, site: &str) -> Arc<dyn Feed> {
         let (origin, incarnation, reader) = (self.opened.origin, self.opened.incarnation, self.reader.clone());
         let (site, forgotten) = (site.to_owned(), Arc::default());
-        let ready = Ready { site, origin, incarnation, reader, results: Seq(0), raw: Seq(0), forgotten };
+        let ready = Ready {
+            site,
+            origin,
+            incarnation,
+            reader,
+            results: Seq(0),
+            raw: Seq(0),
+            done: Default::default(),
+            forgotten,
+        };
         Arc::new(OwnFeed(ready, self.progress.clone()))
     }
 

@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl DataPlaneHandle {
-    /// The same data plane on a node of a site: devices that come from other nodes pass the handover.
+    /// The same data plane with the mesh: devices that come from other nodes pass the handover.
     pub fn in_site(&self, homes: Arc<dyn Homes>) -> DataPlaneHandle {
         DataPlaneHandle { homes: Some(homes), ..self.clone() }
     }
@@ -43,7 +43,7 @@ impl IngestApi for DataPlaneHandle {
         if let Some(tracer) = &self.tracer {
             tracer.receive(&mut submission);
         }
-        match &self.homes {
+        match self.homes.as_ref().filter(|_| !self.progress.is_alone()) {
             Some(homes) => self.handover.submit(&self.env, homes, &self.ingress, submission),
             None => self.ingress.submit(submission),
         }

@@ -89,7 +89,7 @@ fn estimate(retention: &RetentionSettings, change: BudgetChange, usage: &Usage, 
         days: raw_per_day
             .map(|per_day| (raw_bytes as f64 / per_day).min(retention.raw.max_age.as_millis() as f64 / DAY_MS)),
         importance: None,
-        resolution: "raw",
+        resolution: "raw".into(),
     }];
     let used: Vec<Importance> = heads.iter().flat_map(Head::parts).map(|(importance, _)| importance).collect();
     let is_shown =
@@ -100,8 +100,8 @@ fn estimate(retention: &RetentionSettings, change: BudgetChange, usage: &Usage, 
             bytes: heads.iter().map(|head| head.parts[at].kept_bytes_of(resolution)).sum(),
             bytes_per_day: per_day.map(|per_day| per_day[at][resolution as usize] as u64),
             days: per_day.map(|per_day| forecast(per_day, limits)[at][resolution as usize]),
-            importance: Some(importance.name()),
-            resolution: resolution.name(),
+            importance: Some(importance.name().into()),
+            resolution: resolution.name().into(),
         }));
     }
     Budget { raw_bytes, resolutions, summary_bytes: limits.max_bytes }

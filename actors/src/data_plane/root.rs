@@ -232,7 +232,7 @@ impl State {
         let before = std::mem::replace(&mut self.args.settings, Arc::new(settings));
         let are_new = std::mem::replace(&mut self.has_resumed, true);
         self.agreed = true;
-        self.args.current.set(self.args.settings.clone());
+        self.args.current.define(&self.args.settings);
         tracing::info!("the data plane now uses other definitions");
         self.rebuild_or_end(me, are_new.then_some(before)).await;
         // A recovery from an older checkpoint would apply new rules to old events, and restore the state of deleted ones.
@@ -283,6 +283,7 @@ impl State {
         let alerted = Alerted::default();
         let arguments = alert::Arguments {
             env: args.env.clone(),
+            current: args.current.clone(),
             settings: args.settings.clone(),
             generation,
             alerts: recovered.alerts,
@@ -469,7 +470,6 @@ fn directory_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> devi
 fn notifier_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> notifier::Arguments {
     notifier::Arguments {
         env: args.env.clone(),
-        settings: args.settings.clone(),
         current: args.current.clone(),
         reader: args.reader.clone(),
         journal: journal.clone(),

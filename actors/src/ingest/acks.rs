@@ -1,6 +1,12 @@
 //! Holds acknowledgements back until the mesh confirms that the site has the records (`ack = "site"`).
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use millpond_core::ids::Seq;
 use parking_lot::Mutex;
@@ -9,7 +15,7 @@ use crate::{ingest::ingress::Ticket, pipeline::shard::gather::Counts, settings::
 
 #[derive(Debug)]
 pub struct PendingAcks {
-    ack: Ack,
+    awaits_site: AtomicBool,
     waiting: Mutex<Waiting>,
 }
 
@@ -23,13 +29,17 @@ struct Waiting {
 
 impl PendingAcks {
     pub(crate) fn new(ack: Ack) -> PendingAcks {
-        PendingAcks { ack, waiting: Mutex::default() }
+        PendingAcks { awaits_site: (ack == Ack::Site).into(), waiting: Mutex::default() }
+    }
+
+    pub(crate) fn set(&self, ack: Ack) {
+        self.awaits_site.store(ack == Ack::Site, Ordering::Release);
     }
 
     /// A part of a submission whose records end at `through` is on this node's disk. Reports it to the ticket,
     /// immediately or when the site has the records too.
     pub(crate) fn stored(&self, through: Seq, ticket: Arc<Ticket>, counts: Counts) {
-        if self.ack == Ack::Site {
+        if self.awaits_site.load(Ordering::Acquire) {
             let mut waiting = self.waiting.lock();
             if waiting.confirmed < through {
                 waiting.tickets.push_back((through, ticket, counts));

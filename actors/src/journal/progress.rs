@@ -23,12 +23,31 @@ pub struct JournalProgress {
     delivered: [AtomicU64; 2],
     /// The last record that excludes events.
     left_out: AtomicU64,
+    /// No other node can have events to compare with.
+    is_alone: AtomicBool,
 }
 
 impl JournalProgress {
-    pub(crate) fn new(head: Seq, settled: Seq) -> JournalProgress {
-        let (head, settled, compared) = (head.0.into(), settled.0.into(), settled.0.into());
-        JournalProgress { head, settled, compared, ..JournalProgress::default() }
+    /// `settled` is `None` on a node that is alone.
+    pub(crate) fn new(head: Seq, settled: Option<Seq>) -> JournalProgress {
+        let (is_alone, settled) = (settled.is_none().into(), settled.unwrap_or_default().0);
+        JournalProgress {
+            head: head.0.into(),
+            settled: settled.into(),
+            compared: settled.into(),
+            is_alone,
+            ..JournalProgress::default()
+        }
+    }
+
+    /// Whether the node has opened no port for peers. Its events are final at once then.
+    pub fn is_alone(&self) -> bool {
+        self.is_alone.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn end_alone(&self) {
+        self.set_compared(self.head());
+        self.is_alone.store(false, Ordering::Release);
     }
 
     /// The last record of this node that is on disk.
@@ -76,10 +95,9 @@ impl JournalProgress {
         self.delivered[track as usize].fetch_max(last.0, Ordering::AcqRel);
     }
 
-    /// Events are final up to this record, so that sinks and the archive may have them. A node without a site needs no
-    /// deduplication with others.
+    /// Events are final up to this record, so that sinks and the archive may have them.
     pub fn settled(&self) -> Seq {
-        Seq(self.settled.load(Ordering::Acquire))
+        if self.is_alone() { Seq(u64::MAX) } else { Seq(self.settled.load(Ordering::Acquire)) }
     }
 
     pub fn settle(&self, through: Seq) {
@@ -89,7 +107,7 @@ impl JournalProgress {
     /// No events up to this record will be excluded any more. It stays behind [`settled`](Self::settled) while a peer is
     /// away.
     pub fn compared(&self) -> Seq {
-        Seq(self.compared.load(Ordering::Acquire))
+        if self.is_alone() { Seq(u64::MAX) } else { Seq(self.compared.load(Ordering::Acquire)) }
     }
 
     pub fn set_compared(&self, through: Seq) {

@@ -147,7 +147,7 @@ impl Sender {
         if !receiver.needs_facts() {
             return about;
         }
-        about.site = settings.membership.as_ref().map(|membership| membership.site.clone()).unwrap_or_default();
+        about.site = settings.site().unwrap_or_default().to_owned();
         if let Some(alert) = notification.alerts.first().filter(|_| notification.kind != NotificationKind::Digest) {
             about.unit = self.unit(&settings, &alert.key, &alert.metric).await;
         }

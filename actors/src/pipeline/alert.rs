@@ -26,7 +26,7 @@ use crate::{
     journal::{JournalMsg, Unit, Verdict, Work, ages::Ages},
     monitoring::metrics::AlertMetrics,
     notifier::{NotifierMsg, outbox_key},
-    settings::Settings,
+    settings::{Current, Settings},
     supervision::Address,
 };
 
@@ -52,6 +52,8 @@ pub struct AlertActor;
 pub struct Arguments {
     pub env: Env,
     pub settings: Arc<Settings>,
+    /// Has the receivers, which change without a new pipeline.
+    pub current: Current,
     pub generation: u64,
     pub alerts: Alerts,
     pub alerted: Alerted,
@@ -206,8 +208,10 @@ impl State {
     fn outbox_puts(&self, notification: &Notification) -> Vec<Put> {
         let stamp = Some(Timestamp::from_millis(self.args.ages.stamp_ms()));
         let value = Bytes::from(record::encode(&Notification { stamp, ..notification.clone() }));
-        let receivers = self.args.settings.webhooks.iter();
-        receivers
+        let current = self.args.current.now();
+        current
+            .webhooks
+            .iter()
             .filter(|receiver| receiver.wants(notification, &self.args.settings.device_types))
             .map(|receiver| Put {
                 table: Table::Outbox,

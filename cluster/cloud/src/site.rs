@@ -359,6 +359,7 @@ impl State {
         let ready = |(JournalId { origin, incarnation }, intake, reader): (_, &Intake<Sender>, &Reader)| {
             let (results, raw) = (intake.account().applied, intake.forwardable());
             Ready {
+                done: Default::default(),
                 site: self.site.clone(),
                 origin,
                 incarnation,

@@ -261,6 +261,6 @@ pub fn exercise(bytes: &[u8]) {
     if let Ok(report) = serde_json::from_slice(bytes) {
         let _ = catalog.report(time, "press", &report);
     }
-    catalog.review(time);
+    catalog.review(time, |_| true);
     catalog.overview();
 }

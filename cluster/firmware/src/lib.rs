@@ -9,8 +9,8 @@
 //!
 //! Invariants
 //! 1. A device needs to trust no node: it checks the [`signature`] with a key of its own.
-//! 2. Entries merge in any order. Only the node that started a rollout opens its waves, but every node can roll it back,
-//!    and that is final.
+//! 2. Entries merge in any order. Opening the waves of a rollout is a duty in the site where it was started. Every node
+//!    can roll it back, and that is final.
 //! 3. One node of a site fetches from the cloud, and only pieces that no peer has.
 //! 4. A piece is checked against its hash whenever it is stored or read.
 
@@ -49,7 +49,7 @@ pub use self::{
 /// What firmware gets from the rest of its node.
 pub struct Parts<'a> {
     pub publisher: Arc<dyn Publisher>,
-    pub mesh: Option<&'a MeshHandle>,
+    pub mesh: &'a MeshHandle,
     /// On a cloud node: the tenants of the sites.
     pub sites: Vec<SiteOfCloud>,
 }
@@ -59,16 +59,13 @@ pub struct Parts<'a> {
 /// # Errors
 /// When the node's store or directory cannot be read.
 pub async fn start(node: &DataPlaneHandle, parts: Parts<'_>) -> Result<(Arc<dyn FirmwareApi>, DropGuard), ApiError> {
-    let links = parts.mesh.map(MeshHandle::firmware_links);
+    let [waves, requests, peers, clouds, files] = [(); 5].map(|()| parts.mesh.firmware_links());
     let service = Arc::new(Service::open(node, parts).await?);
-    service.spawn("rollout", Service::run);
-    if let Some(links) = links {
-        let [requests, peers, clouds, files] = [(); 4].map(|()| links.clone());
-        service.spawn("responses", move |service| requests.clone().serve(service));
-        service.spawn("exchange with peers", move |service| exchange::with_peers(service, peers.clone()));
-        service.spawn("exchange with clouds", move |service| exchange::with_clouds(service, clouds.clone()));
-        service.spawn("download", move |service| fetch::run(service, files.clone()));
-    }
+    service.spawn("rollout", move |service| service.run(waves.clone()));
+    service.spawn("responses", move |service| requests.clone().serve(service));
+    service.spawn("exchange with peers", move |service| exchange::with_peers(service, peers.clone()));
+    service.spawn("exchange with clouds", move |service| exchange::with_clouds(service, clouds.clone()));
+    service.spawn("download", move |service| fetch::run(service, files.clone()));
     Ok((service.clone(), service.stop.clone().drop_guard()))
 }
 

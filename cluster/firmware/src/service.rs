@@ -7,7 +7,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_actors::{DataPlaneHandle, supervision::Branch};
+use millpond_actors::{DataPlaneHandle, duties::Offer, supervision::Branch};
 use millpond_api::{
     Publisher, SiteApi,
     alerts::AlertApi,
@@ -19,8 +19,10 @@ use millpond_api::{
     notifications::NewAlert,
     tenants::SiteOfCloud,
 };
+use millpond_cluster::sites::FirmwareLinks;
 use millpond_core::{
-    ids::device_hash,
+    duty::Duty,
+    ids::{Origin, device_hash},
     record::{self, Class},
     time::Span,
 };
@@ -55,7 +57,7 @@ pub struct Service {
     /// Differs with each start, and so do the numbers of changes.
     pub epoch: u64,
     node: DataPlaneHandle,
-    site: Option<Arc<dyn SiteApi>>,
+    site: Arc<dyn SiteApi>,
     publisher: Arc<dyn Publisher>,
     pub state: Mutex<State>,
     offers_changed: Notify,
@@ -79,7 +81,7 @@ impl Service {
         Parts { publisher, mesh, sites }: Parts<'_>,
     ) -> Result<Service, ApiError> {
         let (env, settings) = (&running.env, running.settings.now());
-        let site = settings.membership.as_ref().map_or("", |membership| &membership.site);
+        let site = settings.site().unwrap_or_default();
         let (reader, mut catalog) = (running.reader.clone(), Catalog::new(running.opened.origin, site));
         let rows =
             env.unblock(move || reader.list(Table::Firmware, b"", usize::MAX)).await.ok_or(ApiError::Unavailable)?;
@@ -98,7 +100,7 @@ impl Service {
             stop: CancellationToken::new(),
             epoch: device_hash(&hex::encode(env.entropy.seed("firmware epoch"))),
             node: running.clone(),
-            site: mesh.map(|mesh| mesh.api.clone() as _),
+            site: mesh.api.clone(),
             publisher,
             state: Mutex::new(state),
             offers_changed: Notify::new(),
@@ -150,11 +152,12 @@ impl Service {
         Ok(())
     }
 
-    pub async fn run(self: Arc<Self>) {
-        let (mut seen, mut swept) = ((0, 0), BTreeSet::new());
+    pub async fn run(self: Arc<Self>, links: FirmwareLinks) {
+        let (mut seen, mut swept, mut offers) = ((0, 0), BTreeSet::new(), BTreeMap::new());
         for tick in 0u64.. {
             self.env.sleep(TICK).await;
-            let changed = self.state.lock().catalog.review(self.time());
+            let steered = self.steered(&links, &mut offers).await;
+            let changed = self.state.lock().catalog.review(self.time(), |rollout| steered.contains(&rollout.id));
             // The next tick retries it.
             let _ = self.save().await;
             for rollout in changed {
@@ -177,6 +180,23 @@ impl Service {
                 self.refresh_subscribers().await;
             }
         }
+    }
+
+    /// Offers to continue the running rollouts of this site. Returns those whose waves this node opens.
+    async fn steered(&self, links: &FirmwareLinks, offers: &mut BTreeMap<String, Offer>) -> BTreeSet<String> {
+        let running: Vec<(String, Origin)> = {
+            let state = self.state.lock();
+            let running = state.catalog.rollouts().into_iter().filter(|rollout| rollout.phase == Phase::Running);
+            running.map(|rollout| (rollout.id.clone(), rollout.owner)).collect()
+        };
+        let (mut before, mut steered) = (std::mem::take(offers), BTreeSet::new());
+        for (id, owner) in running {
+            let Some(may_continue) = links.may_continue(owner).await else { continue };
+            let offer = before.remove(&id).unwrap_or_else(|| self.node.duties.offer(Duty::new(Duty::FIRMWARE, &id)));
+            steered.extend((may_continue && offer.is_held()).then(|| id.clone()));
+            offers.insert(id, offer);
+        }
+        steered
     }
 
     async fn announce(&self, Rollout { id, device_type, version, phase, wave, why, .. }: Rollout) {
@@ -238,7 +258,7 @@ impl Service {
                 catalog.rollout_of(device).filter(|of| of.version != device.version && of.has_reached(device))?;
             (rollout.policy.when.is_some() || rollout.policy.min_battery.is_some()).then_some(())?;
         }
-        let site = self.site.as_ref()?;
+        let site = &self.site;
         let mut state = site.registry_entry(name).await.ok()?;
         state.extend(site.twin(name).await.ok()?.reported.as_object()?.clone());
         Some(state)

@@ -62,7 +62,7 @@ impl Fleet {
             self.time = Time { now: self.time.now.after(Span::from_secs(600)), wall: Timestamp(self.dice.random()) };
             (0..1000).for_each(|n| self.poll(n, effect(n)));
             for (n, (site, received, sent)) in self.sites.iter_mut().enumerate() {
-                site.review(self.time);
+                site.review(self.time, |_| false);
                 if self.dice.random_bool(uplink) {
                     let (devices, entries);
                     (devices, *sent) = site.own_devices(*sent, |_| true);
@@ -71,7 +71,7 @@ impl Fleet {
                     entries.into_iter().for_each(|entry| _ = site.merge(self.time.now, entry));
                 }
             }
-            self.cloud.review(self.time);
+            self.cloud.review(self.time, |_| true);
         }
         self.cloud.overview().rollouts.pop()
     }

@@ -105,18 +105,18 @@ impl Catalog {
         }
     }
 
-    /// Returns the rollouts that have changed.
-    pub fn review(&mut self, time: Time) -> Vec<Rollout> {
+    /// Returns the rollouts that have changed. `is_steered` tells whether this node opens the waves of one.
+    pub fn review(&mut self, time: Time, is_steered: impl Fn(&Rollout) -> bool) -> Vec<Rollout> {
         self.fail_silent_devices(time);
         let running = self.rollouts().into_iter().filter(|rollout| rollout.phase == Phase::Running);
-        let changed = Vec::from_iter(running.filter_map(|rollout| self.judge(time, rollout)));
+        let changed = Vec::from_iter(running.filter_map(|rollout| self.judge(time, rollout, is_steered(rollout))));
         for rollout in &changed {
             self.merge(time.now, Entry::Rollout(rollout.clone().into()));
         }
         changed
     }
 
-    fn judge(&self, time: Time, rollout: &Rollout) -> Option<Rollout> {
+    fn judge(&self, time: Time, rollout: &Rollout, is_steered: bool) -> Option<Rollout> {
         let (members, policy) = (self.members(rollout), &rollout.policy);
         let steps = Vec::from_iter(members.iter().filter(|of| rollout.has_reached(of)).map(|of| rollout.step_of(of)));
         let [healthy, failed, installed, running] = [Step::Healthy, Step::Failed, Step::Installed, Step::Running]
@@ -124,8 +124,8 @@ impl Catalog {
         let is_overdue = time.now.since(self.rollout(&rollout.id)?.1) > policy.healthy_for + policy.patience;
         // Devices that are switched off do not hold up the rest, as long as they are the smaller part.
         let has_enough = is_overdue && 2 * healthy >= steps.len() && installed + running == 0;
-        let is_over = rollout.owner == self.me && (healthy + failed == steps.len() || has_enough);
-        // A site knows only its own failures, so it never rolls back earlier than the owner would.
+        let is_over = is_steered && (healthy + failed == steps.len() || has_enough);
+        // A site knows only its own failures, so it never rolls back earlier than the node that steers it would.
         let of = if is_over { healthy + failed } else { rollout.size.max(steps.len()) };
         if failed * 100 > of.saturating_mul(policy.failures_max.into()) {
             let why = format!("{failed} of {of} devices failed, more than {} %", policy.failures_max);

@@ -35,12 +35,13 @@ pub use self::{
 
 /// Files of the data directory that a backup contains. Everything else is a journal, is replicated again, or describes
 /// the running process.
-pub const FILES: [&str; 6] = [
+pub const FILES: [&str; 7] = [
     crate::admin::TOKEN_FILE,
     "session.key",
     millpond_gateway::auth::revocations::FILE,
     millpond_actors::journal::schemas::FILE,
-    crate::local_definitions::FILE,
+    crate::carried::FILES[0],
+    crate::carried::FILES[1],
     LAST_FILE,
 ];
 /// The same for directories, with everything in them except journals.

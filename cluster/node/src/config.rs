@@ -1,6 +1,8 @@
 //! The configuration as a tree of types. Their comments become the reference page: each states meaning, default and
 //! limits.
 
+pub mod entries;
+mod meaning;
 pub mod problem;
 pub mod schema;
 pub mod tree;
@@ -19,6 +21,7 @@ use millpond_connectors::{IcebergSettings, models, sinks::SinkSpec, sources::Sou
 use millpond_core::{
     admission::Policy,
     alert::AlertSettings,
+    definitions::DefinitionSet,
     rule::RuleSpec,
     schema::{DeviceTypeSpec, SchemaSpec},
     time::Span,
@@ -115,6 +118,28 @@ impl Config {
         }
     }
 
+    pub fn definitions(&self) -> DefinitionSet {
+        DefinitionSet {
+            ingest: self.ingest.clone(),
+            schemas: self.schemas.clone(),
+            device_types: self.device_types.clone(),
+            windows: self.windows.clone(),
+            rules: self.rules.clone(),
+        }
+    }
+
+    /// Takes from `other` all that a site can share, except definitions.
+    pub(crate) fn adopt(&mut self, other: Config) {
+        let Config { auth, mqtt, ingest, site, sources, sinks, models, webhooks, mails, .. } = other;
+        (self.auth.users, self.auth.roles, self.mqtt.topics) = (auth.users, auth.roles, mqtt.topics);
+        (self.ingest.time_zone, self.site.authorities) = (ingest.time_zone, site.authorities);
+        (self.sources, self.sinks, self.models, self.webhooks, self.mails) = (sources, sinks, models, webhooks, mails);
+    }
+
+    pub(crate) fn define(&mut self, DefinitionSet { schemas, device_types, windows, rules, .. }: DefinitionSet) {
+        (self.schemas, self.device_types, self.windows, self.rules) = (schemas, device_types, windows, rules);
+    }
+
     pub fn connectors(&self) -> millpond_connectors::Settings {
         let Config { node, sources, sinks, models, cloud, .. } = self.clone();
         let CloudSettings { sinks: cloud_sinks, sites: cloud_sites, iceberg, .. } = cloud;
@@ -127,6 +152,7 @@ impl Config {
             cloud_sinks,
             cloud_sites,
             iceberg,
+            ..Default::default()
         }
     }
 

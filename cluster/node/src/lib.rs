@@ -2,7 +2,7 @@
 //! what it needs when it starts.
 //!
 //! ```text
-//! journal ─ broker ─ data plane ─ audit trail ─ cloud ─ mesh ─ firmware ─ services ─ listeners ─ connectors
+//! journal ─ broker ─ data plane ─ audit trail ─ cloud ─ mesh ─ firmware ─ configuration ─ services ─ listeners ─ connectors
 //! ```
 //!
 //! So the state is recovered, and the node can answer for its site, before a listener opens.
@@ -10,27 +10,28 @@
 pub mod admin;
 pub mod backup;
 mod broker_store;
+pub mod carried;
 pub mod config;
+mod configuration;
 mod listeners;
-mod local_definitions;
 mod own;
-mod reload;
 mod services;
+mod standing;
 #[cfg(test)]
 mod testing;
 
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
 use millpond_actors::{
-    DataPlane, DataPlaneHandle, OpenJournal, STORE_FILE, StartError,
+    DataPlane, DataPlaneHandle, OpenJournal, StartError,
     audit::Trail,
     monitoring::traces::Tracer,
     settings::{Membership, Settings},
 };
-use millpond_api::{Services, definitions::DefinitionApi};
+use millpond_api::Services;
 use millpond_cloud::{Cloud, CloudError};
 use millpond_cluster::{
-    identity::{IdentityError, NodeIdentity, files},
+    identity::{IdentityError, NodeIdentity},
     mesh::{self, MeshError, MeshHandle},
     rehearsal::RehearsalOptions,
     rescue,
@@ -40,20 +41,27 @@ use millpond_cluster::{
 use millpond_connectors::{Connectors, models::Runtime};
 use millpond_core::{ids::Incarnation, problem::SpecProblem};
 use millpond_env::{Disk, Env, catalog::Register};
-use millpond_gateway::{auth::Auth, broker::Broker, listeners::TlsError, mqtt};
+use millpond_gateway::{
+    auth::{Auth, UserSettings},
+    broker::Broker,
+    listeners::TlsError,
+    mqtt,
+};
 use millpond_http as http;
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::Registry;
 use rustls::crypto::CryptoProvider;
-use tokio_util::sync::DropGuard;
+use tokio::sync::mpsc;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::listeners::Addresses;
 use self::{
+    configuration::{Configuration, Merged},
     listeners::OpenListeners,
-    reload::Reload,
     services::{Combined, Status},
+    standing::{Standing, enrolled},
 };
-use crate::{backup::Backups, broker_store::BrokerStore, config::Config, local_definitions::LocalDefinitions};
+use crate::{backup::Backups, broker_store::BrokerStore, config::Config};
 
 /// What a node is for.
 pub enum Role {
@@ -95,6 +103,8 @@ struct Parts {
     cloud: Option<Cloud>,
     mesh: Option<MeshHandle>,
     firmware: Option<DropGuard>,
+    /// Ends the tasks of the configuration and of the services.
+    tasks: Option<DropGuard>,
     listeners: Option<OpenListeners>,
     connectors: Option<Connectors>,
 }
@@ -141,7 +151,7 @@ impl OpenError {
 }
 
 impl Node {
-    /// Recovers the node, connects to the site in which it is enrolled, and opens its listeners.
+    /// Recovers the node, connects to its site, and opens its listeners. A node that has no site founds one of its own.
     ///
     /// The future is boxed, because the body of an `async fn` is compiled again in each crate that awaits it.
     ///
@@ -184,24 +194,27 @@ impl Node {
             return Err(OpenError::NotEnrolled);
         }
         let admin = admin::token(env, &config.auth).map_err(OpenError::AdminToken)?;
-        let users = admin.iter().map(|token| admin::user(token)).collect();
-        let auth = Auth::new(env, &config.auth, users).map_err(OpenError::Users)?;
         let (mut broker, registry) = (Broker::with(Budgets::new(&config.memory)), Registry::new());
         broker.register(&registry)?;
-        let membership = found.as_ref().map(|(identity, founds)| Membership {
-            site: identity.site.clone(),
+        let membership = Membership {
+            site: found.as_ref().map_or(&config.node.name, |(identity, _)| &identity.site).clone(),
             ack: config.site.ack,
             replicas: config.site.replicas,
-            origin: identity.origin,
-            founds: *founds,
-        });
-        let settings = Settings { membership, ..config.settings(options.cores) };
+            enrolled: found.as_ref().map(|(identity, founds)| (identity.origin, *founds)),
+        };
+        let settings = Settings { membership: Some(membership), ..config.settings(options.cores) };
         let tracer = Tracer::start(env, &config.node.name, &config.traces, &registry)?;
         let journal = OpenJournal::open(env.clone(), settings, tracer, registry).await?;
+        let standing = Standing::find(env, config, &journal, found.map(|(identity, _)| identity)).await;
+        if let Ok(Standing { merged: Merged { config, .. }, .. }) = &standing {
+            // Before the data plane runs, so that alerts of the recovery reach the site's receivers.
+            journal.settings().configure(config.receivers(), config.ingest.time_zone.clone());
+        }
         broker.open(env.clone(), Arc::new(BrokerStore::of(env, &journal)), config.mqtt.stored_max()).await;
         let broker = Arc::new(broker);
         let (plane, mut parts) = (journal.start(broker.clone()).await?, Parts::default());
-        match parts.start(&plane, config, options, found.map(|(identity, _)| identity), broker, auth).await {
+        let users = admin.iter().map(|token| admin::user(token)).collect();
+        match async { parts.start(&plane, config, options, standing?, broker, users).await }.await {
             Ok((services, addresses)) => Ok(Node { services, addresses, plane, parts }),
             Err(error) => {
                 parts.stop(plane).await;
@@ -226,56 +239,73 @@ impl Parts {
         plane: &DataPlaneHandle,
         config: &Config,
         options: Options,
-        identity: Option<NodeIdentity>,
+        Standing { identity, known, is_saved, merged, carried }: Standing,
         broker: Arc<Broker>,
-        auth: Auth,
+        users: Vec<UserSettings>,
     ) -> Result<(Arc<Services>, Addresses), OpenError> {
         let (env, Options { role, crypto, rehearsal, models, read_config, .. }) = (&plane.env, options);
         let trail = Trail::open(plane, config.cloud.sites.clone());
         let trail = trail.map_err(|error| StartError::Tree(format!("the audit trail cannot be read: {error}")))?;
         self.trail = Some(trail.clone());
-        let (mut of_sites, mut of_cloud, mut local) = (None, None, None);
-        let definitions: Arc<dyn DefinitionApi> = match identity {
-            None => local.insert(Arc::new(LocalDefinitions::open(plane, config).await)).clone(),
-            Some(identity) => {
-                let replicas = of_sites.insert(open_replicas(plane, config).await?).clone();
-                if let Role::Cloud { parts, location } = role {
-                    let cloud =
-                        self.cloud.insert(Cloud::start(config.cloud.settings(), replicas.clone(), plane, parts).await?);
-                    of_cloud = cloud.lake().map(|lake| millpond_connectors::Cloud {
-                        sites: Arc::new(cloud.clone()),
-                        lake,
-                        location,
-                    });
-                }
-                let intake = self.cloud.clone().map(|cloud| Arc::new(cloud) as _);
-                let parts = mesh::Parts {
-                    identity: Arc::new(identity),
-                    provider: crypto,
-                    options: rehearsal,
-                    definitions: local_definitions::effective(env, config).await,
-                    publisher: broker.clone(),
-                    budgets: broker.budgets.clone(),
-                    sites: sites::Parts { replicas, trail: trail.clone(), intake },
-                };
-                self.mesh.insert(MeshHandle::start(plane, &config.site, parts).await?).api.clone()
-            }
+        let auth = Auth::new(env, &merged.config.auth, users).map_err(OpenError::Users)?;
+        let (replicas, mut of_cloud) = (open_replicas(plane, config).await?, None);
+        if let Role::Cloud { parts, location } = role {
+            let cloud = self.cloud.insert(Cloud::start(config.cloud.settings(), replicas.clone(), plane, parts).await?);
+            of_cloud =
+                cloud.lake().map(|lake| millpond_connectors::Cloud { sites: Arc::new(cloud.clone()), lake, location });
+        }
+        // Incompatible changes of schemas are not in effect.
+        let file = Config { schemas: plane.settings.now().schemas.clone(), ..config.clone() };
+        let cloud = self.cloud.clone();
+        let parts = mesh::Parts {
+            identity: Arc::new(identity),
+            known,
+            has_saved_identity: is_saved,
+            provider: crypto,
+            options: rehearsal,
+            definitions: carried.on_top_of(file.definitions()),
+            publisher: broker.clone(),
+            budgets: broker.budgets.clone(),
+            sites: sites::Parts {
+                replicas: replicas.clone(),
+                trail: trail.clone(),
+                intake: cloud.clone().map(|cloud| Arc::new(cloud) as _),
+            },
         };
-        let (mesh, cloud) = (self.mesh.as_ref(), self.cloud.clone());
+        let mesh = &*self.mesh.insert(MeshHandle::start(plane, &merged.config.site, parts).await?);
         let parts = millpond_firmware::Parts { publisher: broker.clone(), mesh, sites: config.cloud.sites.clone() };
         let started = millpond_firmware::start(plane, parts).await;
         let (firmware, guard) = started.map_err(|error| OpenError::Other(error.to_string()))?;
         self.firmware = Some(guard);
 
-        let site = mesh.map(|mesh| mesh.api.clone());
-        let audit = mesh.map_or_else(|| Arc::new(trail.clone()) as _, MeshHandle::audit);
-        let auth = Arc::new(auth.of_node(site.clone().map(|site| site as _), audit.clone()));
-        let backups = Backups::open(plane, config.backup.clone(), of_sites).await?;
-        let (own, combined) =
-            (Arc::new(plane.clone()), Combined { plane: plane.clone(), site: site.clone(), cloud: cloud.clone() });
-        let combined = Arc::new(combined);
+        let (site, audit, (connectors, changes)) = (mesh.api.clone(), mesh.audit(), mpsc::unbounded_channel());
+        let auth = Arc::new(auth.of_node(site.clone(), site.clone(), audit.clone()));
+        let configuration = Arc::new(Configuration {
+            read: read_config,
+            plane: plane.clone(),
+            mesh: site.clone(),
+            auth: auth.clone(),
+            broker: broker.clone(),
+            audit: audit.clone(),
+            connectors,
+            state: configuration::State::new(file, merged, carried).into(),
+            problems: Default::default(),
+        });
+        let tasks = CancellationToken::new();
+        self.tasks = Some(tasks.clone().drop_guard());
+        let (config, of_connectors) = configuration.start(&tasks).await;
+
+        let backups = Backups::open(plane, config.backup.clone(), Some(replicas)).await?;
+        let own = Arc::new(plane.clone());
+        let combined = Arc::new(Combined {
+            plane: plane.clone(),
+            site: site.clone(),
+            configuration: configuration.clone(),
+            cloud: cloud.clone(),
+        });
+        env.spawn(combined.clone().answer_peers(tasks));
         let services = Arc::new(Services {
-            ingest: site.clone().map_or_else(|| own.clone(), |site| Arc::new(plane.in_site(site))),
+            ingest: Arc::new(plane.in_site(site.clone())),
             queries: combined.clone(),
             devices: combined.clone(),
             windows: combined,
@@ -283,30 +313,37 @@ impl Parts {
             notifications: own.clone(),
             dead_letters: own.clone(),
             journal: own,
-            status: Arc::new(Status { plane: plane.clone(), backups: backups.clone(), trail }),
-            configuration: Arc::new(Reload::new(
-                config,
-                read_config,
-                auth.clone(),
-                broker.clone(),
-                local,
-                audit.clone(),
-            )),
+            status: Arc::new(Status {
+                plane: plane.clone(),
+                backups: backups.clone(),
+                trail,
+                configuration: configuration.clone(),
+            }),
+            configuration,
             backups: Arc::new(backups.api()),
-            site: site.map(|site| site as _),
+            definitions: site.clone(),
+            duties: site.clone(),
+            peers: site.clone(),
+            site: site.clone(),
             cloud: cloud.map(|cloud| Arc::new(cloud) as _),
-            definitions,
             audit,
             firmware,
         });
 
-        let (listeners, addresses) = OpenListeners::open(plane, config, &services, &broker, &auth).await?;
+        let (listeners, addresses) = OpenListeners::open(plane, &config, &services, &broker, &auth).await?;
         env.spawn(backups.run(self.listeners.insert(listeners).stop_token.clone()));
-        let parts =
-            millpond_connectors::Parts { services: services.clone(), broker, auth, cloud: of_cloud, runtime: models };
-        let started = millpond_connectors::start(plane, &config.connectors(), parts);
+        let parts = millpond_connectors::Parts {
+            services: services.clone(),
+            broker,
+            auth,
+            feeds: site,
+            changes,
+            cloud: of_cloud,
+            runtime: models,
+        };
+        let started = millpond_connectors::start(plane, &of_connectors, parts);
         self.connectors = Some(started.map_err(|error| OpenError::Other(format!("{error:#}")))?);
-        Ok((services, Addresses { site: mesh.map(|mesh| mesh.addr), ..addresses }))
+        Ok((services, Addresses { site: mesh.addr, ..addresses }))
     }
 
     /// The mesh stops last: accepted events may still wait for the site, and peers should get the last records.
@@ -314,7 +351,7 @@ impl Parts {
         if let Some(connectors) = self.connectors {
             connectors.stop().await;
         }
-        drop(self.firmware);
+        drop((self.firmware, self.tasks));
         if let Some(listeners) = self.listeners {
             listeners.close().await;
         }
@@ -359,13 +396,4 @@ pub fn describe_metrics(catalog: &dyn Register) -> prometheus::Result<()> {
 /// Whether the next start has work to do on the journal, for which the node has ended. Blocks.
 pub fn must_restart(disk: &dyn Disk) -> bool {
     matches!(Succession::pending(disk), Ok(Some(_))) || rescue::is_pending(disk).unwrap_or(false)
-}
-
-/// The node's identity, and the first incarnation for a new store, in case this start creates one. It is higher than
-/// that of any store that the node has lost, so that no sequence number is reused.
-fn enrolled(disk: &dyn Disk) -> Result<Option<(NodeIdentity, Incarnation)>, IdentityError> {
-    let Some(identity) = NodeIdentity::load(disk)? else { return Ok(None) };
-    let has_store = disk.list("").is_ok_and(|names| names.iter().any(|name| name == STORE_FILE));
-    let stores = if has_store { files::incarnation(disk)? } else { files::raise_incarnation(disk)? };
-    Ok(Some((identity, Incarnation::first_of(u16::try_from(stores.0).unwrap_or(u16::MAX)))))
 }

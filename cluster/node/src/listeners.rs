@@ -25,7 +25,7 @@ pub struct Addresses {
     /// The additional listeners.
     pub more_mqtt: Vec<SocketAddr>,
     pub more_http: Vec<SocketAddr>,
-    /// For the other nodes of its site.
+    /// For the other nodes of its site; `None` when it has started alone.
     pub site: Option<SocketAddr>,
 }
 

@@ -2,8 +2,8 @@
 //!
 //! A definition is a text in TOML or JSON in the site's [`documents`](crate::documents). Before a node writes one, it
 //! checks it together with its own configuration and the other definitions ([`DefinitionSet`]). Each node then applies the
-//! definitions of all nodes to its data plane, on top of its configuration. Definitions of the kind `configuration`,
-//! which earlier versions accepted, are stored but never applied.
+//! definitions of all nodes to its data plane, on top of its configuration. The document of the kind `configuration` has
+//! no definitions, but [`shared`](crate::shared) entries.
 //!
 //! ```text
 //!           changed, and all on disk              applied or rejected
@@ -16,14 +16,14 @@
 //! 1. Definitions take effect only when they are on disk. Otherwise their effects, such as alerts, could outlast a
 //!    power loss that the definition does not.
 //! 2. Definitions that were accepted at different nodes may contradict each other. The data plane then keeps the
-//!    earlier ones, and the status lists the problems.
+//!    earlier ones, or after a start gets those that fit. The status lists the problems.
 //! 3. The data plane applies one set at a time.
 
 pub mod cloud;
 
 use std::collections::BTreeMap;
 
-use millpond_core::definitions::{DefinitionKind, DefinitionSet};
+use millpond_core::definitions::{DefinitionKind, DefinitionSet, Named};
 
 use crate::documents::{Documents, Kind};
 
@@ -36,7 +36,7 @@ pub enum Rejected {
     #[error("there are no definitions of the kind `{0}`; the kinds are {kinds}", kinds = text_kinds())]
     NoSuchKind(String),
     #[error(
-        "a site does not apply definitions of the kind `configuration`: change the configuration file of each node"
+        "`configuration` is no kind of definition: `millpond config apply` and /v1/site/config change the configuration of the site"
     )]
     Configuration,
     #[error("{0}")]
@@ -59,6 +59,27 @@ pub fn heads(documents: &Documents) -> Heads {
     DefinitionKind::ALL.map(|kind| (kind.name().to_owned(), documents.head(kind.into()).to_string())).into()
 }
 
+/// The texts of definitions, by kind and name.
+pub type Texts = BTreeMap<(DefinitionKind, String), String>;
+
+pub fn texts(documents: &Documents) -> Texts {
+    let of_kind =
+        |kind: DefinitionKind| documents.texts(kind.into()).into_iter().map(move |(name, text)| ((kind, name), text));
+    DefinitionKind::ALL.into_iter().flat_map(of_kind).collect()
+}
+
+pub fn named(texts: &Texts) -> Vec<Named<'_>> {
+    texts.iter().map(|((kind, name), text)| (*kind, name.as_str(), text.as_str())).collect()
+}
+
+/// The definitions of a configuration with these on top. Other nodes may have accepted one that this version cannot
+/// read, which is omitted.
+pub fn with(configured: &DefinitionSet, texts: &Texts) -> DefinitionSet {
+    let mut set = configured.clone();
+    set.add_all(&named(texts));
+    set
+}
+
 /// Definitions for the data plane. Report the result with [`Definitions::applied`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Candidate {
@@ -79,6 +100,8 @@ pub struct Definitions {
     /// Those that it last applied or rejected.
     judged: Heads,
     problems: Vec<String>,
+    /// Why some definitions are not among those that the data plane is applying.
+    left_out: Vec<String>,
 }
 
 impl Definitions {
@@ -91,11 +114,17 @@ impl Definitions {
             applied: Heads::new(),
             judged: Heads::new(),
             problems: Vec::new(),
+            left_out: Vec::new(),
         }
     }
 
     pub fn configured(&self) -> &DefinitionSet {
         &self.configured
+    }
+
+    /// The node's configuration has changed.
+    pub fn configure(&mut self, configured: DefinitionSet) {
+        (self.configured, self.is_wanted) = (configured, true);
     }
 
     /// A definition of the site has changed.
@@ -116,20 +145,22 @@ impl Definitions {
             return None;
         }
         (self.is_wanted, self.is_applying) = (false, true);
-        let (mut set, mut problems) = (self.configured.clone(), Vec::new());
-        for kind in DefinitionKind::ALL {
-            for (name, text) in documents.texts(kind.into()) {
-                if let Err(problem) = set.add(kind, &name, &text) {
-                    problems.push(format!("{} {name}: {problem}", kind.name()));
-                }
-            }
-        }
-        let definitions = if problems.is_empty() { Ok(set) } else { Err(problems) };
+        let texts = texts(documents);
+        let definitions = if self.applied.is_empty() {
+            let set;
+            (set, self.left_out) = self.configured.with_fitting(&named(&texts));
+            Ok(set)
+        } else {
+            let mut set = self.configured.clone();
+            let problems = set.add_all(&named(&texts));
+            if problems.is_empty() { Ok(set) } else { Err(problems) }
+        };
         Some(Candidate { heads: heads(documents), definitions })
     }
 
     /// The data plane has applied definitions, or has rejected them with `problems`.
-    pub fn applied(&mut self, heads: Heads, problems: Vec<String>) {
+    pub fn applied(&mut self, heads: Heads, mut problems: Vec<String>) {
+        problems.append(&mut self.left_out);
         self.is_applying = false;
         self.judged.clone_from(&heads);
         if problems.is_empty() {
@@ -153,25 +184,24 @@ impl Definitions {
         self.is_settled() && self.judged == heads(documents)
     }
 
-    /// Checks a definition together with everything that the node would apply if it were accepted.
+    /// Checks a new definition, or with `None` the removal of one, together with everything that the node would apply.
     ///
     /// # Errors
-    /// When the node could not apply it.
-    pub fn check(&self, documents: &Documents, kind: Kind, name: &str, text: &str) -> Result<(), Rejected> {
+    /// When the node could not apply the result.
+    pub fn check(&self, documents: &Documents, kind: Kind, name: &str, text: Option<&str>) -> Result<(), Rejected> {
         let kind = kind.definition().ok_or(Rejected::Configuration)?;
-        let mut all = self.configured.clone();
-        for other in DefinitionKind::ALL {
-            for (name_of_other, text) in documents.texts(other.into()) {
-                // Other nodes may have accepted a definition that this version cannot read. That is not a problem of
-                // this one.
-                if (other, name_of_other.as_str()) != (kind, name) {
-                    let _ = all.add(other, &name_of_other, &text);
-                }
-            }
+        if let Some(text) = text {
+            DefinitionSet::default().add(kind, name, text).map_err(Rejected::Invalid)?;
         }
-        all.add(kind, name, text).map_err(Rejected::Invalid)?;
-        let problems = all.problems(kind, name);
-        if problems.is_empty() { Ok(()) } else { Err(Rejected::Invalid(problems.join("; "))) }
+        let mut texts = texts(documents);
+        let before = with(&self.configured, &texts);
+        texts.remove(&(kind, name.to_owned()));
+        texts.extend(text.map(|text| ((kind, name.to_owned()), text.to_owned())));
+        match (with(&self.configured, &texts).problems_after(&before).join("; "), text) {
+            (problems, _) if problems.is_empty() => Ok(()),
+            (problems, Some(_)) => Err(Rejected::Invalid(problems)),
+            (problems, None) => Err(Rejected::Invalid(format!("others need `{name}`: {problems}"))),
+        }
     }
 }
 

@@ -26,7 +26,7 @@
 //! node is connected again.
 //!
 //! **Durability.** An edit takes effect on this node at once. [`COALESCE`] after the first one, the edits of a document
-//! become one change, which is saved. It is sent when the caller reports [`Input::Saved`]. Received changes are saved
+//! become one change, which is saved; those of texts do not wait. It is sent when the caller reports [`Input::Saved`]. Received changes are saved
 //! before they are confirmed. A crash loses edits that were not saved, but no other node has seen them by then. Each
 //! start of a node uses its own automerge actor id, so that a node that lost its disk never reuses a sequence number
 //! for a different change.

@@ -1,6 +1,6 @@
 //! The identity of a node: an origin, and a certificate of its site's authority that contains it.
 //!
-//! A site has one authority: a key that is stored on the node that founded the site, and a certificate that every node
+//! A site has one authority: a key that is stored on [some of its nodes](Known), and a certificate that every node
 //! knows. The authority issues each node one certificate for the node's own key. The certificate contains the node's
 //! origin as the DNS name `<32 hex digits>.node.millpond`, the node's name as the common name, and the site's name as
 //! the organization. A peer is identified by this certificate alone.
@@ -11,6 +11,7 @@ mod authority;
 mod certificate;
 mod enrollment;
 mod key;
+mod known;
 pub mod pem;
 mod revocation;
 #[cfg(test)]
@@ -23,7 +24,8 @@ pub use self::{
     certificate::{BadCertificate, Subject, fingerprint, read_origin},
     enrollment::{Answer, Ask, Effect, Enrolment, Member, NAME_BYTES_MAX, Refusal, ask_renewal, is_name},
     key::Key,
+    known::{AUTHORITIES, Known},
     revocation::{REVOKED_MAX, Revocations},
-    token::{ADDRESSES_MAX, BadToken, Token, hash_secret},
+    token::{ADDRESSES_MAX, BadToken, Token, USES_MAX, hash_for_site, hash_secret, hashes_for_nodes},
     trusted::{BadTrust, Trusted, draw_secret, is_address, is_file_name},
 };

@@ -1,12 +1,12 @@
 //! The mesh of a node: its state machines, and what they tell each other.
 //!
 //! ```text
-//!                      ┌─ membership ── who is up ──┬──────────────┐
+//!                      ┌─ membership ── who is up ──┬──────────────┬──▶ duties, forwarding
 //! links, messages ─────┤                            ▼              ▼
 //!                      ├─ replication ── runs ──▶ devices ──▶ failover, dedup
 //! journal, replicas ───┤                            │ homes
 //!                      │                            ▼
-//! operators, devices ──┴─ documents ── changes ──▶ twins, commands, definitions
+//! operators, devices ──┴─ documents ── changes ──▶ twins, commands, definitions, shared entries
 //! ```
 //!
 //! Each machine decides about one subject and knows none of the others. [`MeshCore`] passes inputs to them and turns an
@@ -20,8 +20,10 @@
 
 mod arrivals;
 mod devices;
+mod duties;
 mod edits;
 mod effect;
+mod entries;
 mod members;
 mod peers;
 pub mod query_plan;
@@ -30,9 +32,11 @@ mod records;
 mod tests;
 mod troubles;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use core::net::SocketAddr;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -48,6 +52,7 @@ pub use self::{
     devices::{CommandError, Placed},
     edits::{CloudEdit, EditError},
     effect::Effect,
+    entries::DefinitionEdits,
     troubles::{Condition, Facts},
 };
 use crate::{
@@ -56,11 +61,15 @@ use crate::{
     definitions::{Definitions, Heads},
     devices::{DeviceType, Devices},
     documents::{self, Documents, SaveId},
+    duties::Duties,
     failover::{Failover, Ranges, Recovered},
+    forwarding::{Cursor, Forwarding},
     links::{self, LinkId, Links},
     membership::{self, Member, Membership, TimerToken},
+    promises::{Promise, Promises},
     replication::{self, Copied, FetchEnd, FetchId, JournalId, Replication, RunKey},
     roster::{Listed, Roster},
+    shared::{Entries, sealing::Keyring},
     troubles::Troubles,
     twins::{Reported, Twins},
     wire::{Message, Run},
@@ -116,6 +125,9 @@ pub struct Saved {
     pub documents: Vec<(Vec<u8>, Vec<u8>)>,
     pub twins: Vec<(String, Reported)>,
     pub commands: Vec<Entry>,
+    pub keys: Keyring,
+    pub cursors: Vec<Cursor>,
+    pub promises: Vec<Promise>,
 }
 
 /// A record about the state of devices and windows.
@@ -279,6 +291,17 @@ pub struct MeshCore<R> {
     dedup: Dedup,
     failover: Failover,
     troubles: Troubles,
+    keys: Keyring,
+    entries: Arc<Entries>,
+    /// The history of the document from which they were read.
+    entries_read: Option<(u32, [u8; 16])>,
+    /// When the first peer introduced itself.
+    first_greeted: Option<Mono>,
+    /// When peers were last told all duties and cursors.
+    introduced: Mono,
+    duties: Duties,
+    forwarding: Forwarding,
+    promises: Promises,
 }
 
 impl<R: RngExt> MeshCore<R> {
@@ -319,6 +342,14 @@ impl<R: RngExt> MeshCore<R> {
             commands: Commands::new(saved.commands),
             dedup: Dedup::new(now, settings.forward_alone_after),
             failover: Failover::default(),
+            keys: saved.keys,
+            entries: Arc::default(),
+            entries_read: None,
+            first_greeted: None,
+            introduced: now,
+            duties: Duties::new(me.origin),
+            forwarding: Forwarding::new(me, saved.head, saved.cursors),
+            promises: Promises::new(saved.promises),
             troubles: Troubles::new(now, saved.last[Track::Raw as usize]),
         }
     }
@@ -343,7 +374,10 @@ impl<R: RngExt> MeshCore<R> {
                 self.links.discovered(addrs);
                 self.dial(time, effects);
             }
-            Input::Revoked(revoked) => self.links.revoke(revoked),
+            Input::Revoked(revoked) => {
+                revoked.iter().for_each(|node| self.duties.forget(*node));
+                self.links.revoke(revoked);
+            }
 
             Input::Committed { head, last } => {
                 self.replicate(time, replication::Input::Committed { head, last }, effects);
@@ -381,7 +415,11 @@ impl<R: RngExt> MeshCore<R> {
                 self.allow_checkpoints(effects);
             }
 
-            Input::DocumentSaved(id) => self.document(time, documents::Input::Saved(id), effects),
+            Input::DocumentSaved(id) => {
+                self.document(time, documents::Input::Saved(id), effects);
+                self.read_entries(time, effects);
+                self.define(effects);
+            }
             Input::DocumentsDue => {
                 self.documents_wake = None;
                 self.tick_documents(time, effects);
@@ -408,6 +446,7 @@ impl<R: RngExt> MeshCore<R> {
         if self.links.ping_due(time.now) {
             effects.push(Effect::Ping);
         }
+        self.read_entries(time, effects);
         self.define(effects);
         self.recover(time, effects);
         self.register_newcomers(time, effects);

@@ -24,7 +24,10 @@ use millpond_core::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub use self::dialect::Dialect;
-use crate::{lineage::Stamp, replication::JournalId, roster::Listed};
+use crate::{
+    duties, forwarding, identity::Known, lineage::Stamp, replication::JournalId, roster::Listed,
+    shared::sealing::Secret,
+};
 
 /// The ALPN protocol of a connection between members of a site.
 pub const ALPN: &[u8] = b"millpond/1";
@@ -73,6 +76,19 @@ pub enum Message {
     Peers(Vec<(Origin, SocketAddr)>),
     /// Revoked nodes, signed by the site's authority. Every node passes the list on.
     Revoked(Bytes),
+    /// What the sender knows about the credentials of the site. This message and the next three are only for peers with
+    /// [`Hello::has_duties`].
+    Known {
+        known: Known,
+        /// The sender has the key of the authority.
+        has_authority: bool,
+    },
+    /// The key of the site's authority.
+    Authority(Secret),
+    /// The duties of the sender, or of a node that it has a link to.
+    Duties(duties::Report),
+    /// How far sinks have come.
+    Cursors(Vec<forwarding::Cursor>),
     /// The sender shuts down.
     Bye,
 }
@@ -91,6 +107,9 @@ pub struct Hello {
     /// How many other nodes have an event before this one acknowledges it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u8>,
+    /// It shares the site's configuration and takes duties. Earlier versions do neither.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_duties: bool,
 }
 
 /// The records of one track of a journal that a node has, as ranges of sequence numbers, ascending, with gaps between

@@ -9,6 +9,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{Disk, Env, StdRng};
+use millpond_proto::identity::{Known, Trusted, hash_for_site, hashes_for_nodes};
 use rand::Rng;
 use rustls::{
     RootCertStore,
@@ -19,21 +20,23 @@ use rustls::{
 use super::{
     Answer, Ask, Authority, Enrolment, Key, Member, NodeIdentity, Order, Refusal, Subject, Token, ask_renewal,
     files::{self, IdentityError, Membership},
-    fingerprint, hash_secret,
+    fingerprint,
+    trusted::trust_guest,
 };
 use crate::{
     quic::Peers,
     transport::{JoinError, join},
 };
 
-/// Responds to nodes that request a certificate. The node that founded the site uses it to handle
+/// Responds to nodes that request a certificate. A node with the authority's key uses it to handle
 /// [`Event::Enrol`](crate::transport::Event::Enrol).
 pub struct EnrollmentServer {
     env: Env,
     /// Validity of the certificates that it issues.
     valid: Span,
-    /// Only one request at a time, because two could otherwise use the same invitation.
-    busy: tokio::sync::Mutex<()>,
+    /// Only one request at a time, because two could otherwise use the same invitation. Whoever else writes the
+    /// list of members holds it too.
+    pub(crate) busy: tokio::sync::Mutex<()>,
 }
 
 impl EnrollmentServer {
@@ -55,7 +58,7 @@ fn answer(disk: &dyn Disk, now: Timestamp, valid: Span, frame: &[u8]) -> Answer 
     let failed = |why: String| Answer::Refused(Refusal::Failed { why });
     let mut enrolment = match files::load_enrolment(disk) {
         Ok(Some(enrolment)) => Enrolment { authority: enrolment.authority.with_validity(valid), ..enrolment },
-        Ok(None) => return failed("the site was not founded here".to_owned()),
+        Ok(None) => return failed("it does not have the key of the authority".to_owned()),
         Err(error) => return failed(error.to_string()),
     };
     let (answer, effects) = enrolment.handle(now, frame);
@@ -88,35 +91,78 @@ pub struct Newcomer {
     pub node: String,
 }
 
-/// Founds a site, with this node as its first member. Blocks.
+/// Founds a site, with this node as its first member. It replaces the site of a node that is alone. Blocks.
 ///
 /// # Errors
 /// When the node already belongs to a site, or its files cannot be written.
 pub fn found(env: &Env, site: &str, newcomer: &Newcomer) -> Result<NodeIdentity, IdentityError> {
-    let disk = env.disk.as_ref();
-    if let Some(there) = NodeIdentity::load(disk)? {
-        return Err(IdentityError::Exists { site: there.site });
-    }
-    let mut rng = env.rng("identity");
-    let (authority_key, key) = (Key::random(&mut rng), Key::random(&mut rng));
-    let authority = Authority::found(site, &authority_key, env.wall());
-    let (origin, public_key) = (newcomer.origin, key.public());
-    let order = Order { origin, node: &newcomer.node, public_key, now: env.wall() };
-    let certificate = authority.issue(&order);
-    files::save_node_key(disk, &key)?;
-    let member = Member { public_key, node: newcomer.node.clone() };
-    files::save_authority(disk, &authority_key, &[(origin, member)].into())?;
-    let (authority, revoked) = (authority.certificate(), &BTreeSet::new());
-    let incarnation = newcomer.incarnation;
-    files::save_membership(
-        disk,
-        &Membership { certificate: &certificate, authority, revoked, incarnation, first_seeds: &[] },
-    )?;
-    NodeIdentity::load(disk)?.ok_or(IdentityError::Missing { path: "identity/node.crt" })
+    ensure_free(env.disk.as_ref())?;
+    let (identity, saved) = create_site(env, site, newcomer, false)?;
+    saved.map(|()| identity)
 }
 
-/// Creates an invitation to the site that was founded here, and saves what the running node needs to check it. The
-/// secret comes from `rng`. Blocks.
+/// Founds the site of a node that starts without one. Also returns whether that is on disk, because a full disk must not
+/// keep the node from starting. Blocks.
+///
+/// # Errors
+/// When the certificate is invalid, which is a bug.
+pub fn found_alone(env: &Env, newcomer: &Newcomer) -> Result<(NodeIdentity, bool), IdentityError> {
+    let (identity, saved) = create_site(env, &newcomer.node, newcomer, true)?;
+    if let Err(error) = &saved {
+        tracing::warn!(%error, "the node's identity could not be saved; until a restart, its site cannot be configured");
+    }
+    Ok((identity, saved.is_ok()))
+}
+
+/// A node that is alone can take another identity, because no one knows its present one.
+fn ensure_free(disk: &dyn Disk) -> Result<(), IdentityError> {
+    let member = if files::is_alone(disk)? { None } else { NodeIdentity::load(disk)? };
+    member.map_or(Ok(()), |there| Err(IdentityError::Exists { site: there.site }))
+}
+
+/// The node keeps its key, from which that of its sealed entries follows.
+fn create_site(
+    env: &Env,
+    site: &str,
+    newcomer: &Newcomer,
+    is_alone: bool,
+) -> Result<(NodeIdentity, Result<(), IdentityError>), IdentityError> {
+    let (disk, mut rng) = (env.disk.as_ref(), env.rng("identity"));
+    let (authority_key, new_key) = (Key::random(&mut rng), Key::random(&mut rng));
+    let key = files::load_node_key(disk).ok().flatten().unwrap_or(new_key);
+    let authority = Authority::found(site, &authority_key, env.wall());
+    let (Newcomer { origin, incarnation, node }, public_key) = (newcomer.clone(), key.public());
+    let certificate = authority.issue(&Order { origin, node: &node, public_key, now: env.wall() });
+    let identity = NodeIdentity::new(certificate.clone(), &key, authority.certificate().clone(), incarnation);
+    let identity = identity.map_err(|error| IdentityError::Certificate { path: "identity/node.crt", error })?;
+    let save = || {
+        files::dissolve(disk)?;
+        files::save_node_key(disk, &key)?;
+        files::save_authority(disk, &authority_key, &[(origin, Member { public_key, node })].into())?;
+        let before = files::load_known(disk)?;
+        let sealing_keys = before.sealing_keys.iter().copied().chain([identity.sealing_key()]).collect();
+        files::save_known(disk, &Known { sealing_keys, authorities: [origin].into(), ..before.clone() }, &before)?;
+        files::set_alone(disk, is_alone)?;
+        let (authority, revoked) = (authority.certificate(), &BTreeSet::new());
+        files::save_membership(
+            disk,
+            &Membership { certificate: &certificate, authority, revoked, incarnation, first_seeds: &[] },
+        )
+    };
+    let saved = save();
+    Ok((NodeIdentity { has_authority: true, ..identity }, saved))
+}
+
+/// Whom an invitation admits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guests {
+    /// This many nodes, as members.
+    Nodes(u8),
+    /// Another site, as a trusted one.
+    Site,
+}
+
+/// Creates an invitation, and saves what the running node needs to check it. The secret comes from `rng`. Blocks.
 ///
 /// # Errors
 /// When the invitation cannot be saved.
@@ -126,11 +172,45 @@ pub fn invite(
     identity: &NodeIdentity,
     addrs: Vec<SocketAddr>,
     expires: Timestamp,
+    guests: Guests,
 ) -> Result<Token, IdentityError> {
     let mut secret = [0; 16];
     rng.fill_bytes(&mut secret);
-    files::save_invitation(env.disk.as_ref(), &hash_secret(&secret), expires)?;
-    Ok(Token { addrs, authority: identity.authority(), secret, expires_ms: expires.as_millis() })
+    let hashes = match guests {
+        Guests::Nodes(nodes) => hashes_for_nodes(&secret).take(nodes.into()).collect(),
+        Guests::Site => vec![hash_for_site(&secret)],
+    };
+    hashes.iter().try_for_each(|hash| files::save_invitation(env.disk.as_ref(), hash, expires))?;
+    Ok(Token {
+        addrs,
+        authority: identity.authority(),
+        secret,
+        expires_ms: expires.as_millis(),
+        is_for_site: guests == Guests::Site,
+    })
+}
+
+/// Connects this node's site to the cloud of an invitation: each trusts the other, and the site delivers to the addresses
+/// in the invitation.
+///
+/// # Errors
+/// When the cloud cannot be reached or refuses, or the files cannot be written.
+pub async fn connect(
+    env: &Env,
+    provider: &Arc<CryptoProvider>,
+    token: &Token,
+    identity: &NodeIdentity,
+) -> Result<Trusted, EnrolError> {
+    let own = identity.authority_certificate().ok_or(EnrolError::Answer("no certificate"))?;
+    let ask = Ask::Connect { secret: token.secret, authority: Bytes::copy_from_slice(own) };
+    let answer = join(env, "connect", provider, &token.addrs, token.authority, record::encode(&ask).into()).await?;
+    let authority = match record::decode(&answer) {
+        Ok(Answer::Connected { authority }) if fingerprint(&authority) == token.authority => authority,
+        Ok(Answer::Refused(refusal)) => return Err(EnrolError::Refused(refusal)),
+        _ => return Err(EnrolError::Answer("it is malformed")),
+    };
+    let uplink = token.addrs.iter().map(SocketAddr::to_string).collect();
+    blocking(env, move |env| trust_guest(env.disk.as_ref(), &authority, uplink)).await
 }
 
 /// Enrolls this node in the site of an invitation. The node's key is saved before the request is sent, so that after a
@@ -145,10 +225,8 @@ pub async fn accept(
     newcomer: &Newcomer,
 ) -> Result<NodeIdentity, EnrolError> {
     let key = blocking(env, |env| {
-        if let Some(there) = NodeIdentity::load(env.disk.as_ref())? {
-            return Err(IdentityError::Exists { site: there.site });
-        }
         let disk = env.disk.as_ref();
+        ensure_free(disk)?;
         if let Some(key) = files::load_node_key(disk)? {
             return Ok(key);
         }
@@ -165,13 +243,14 @@ pub async fn accept(
     blocking(env, move |env| {
         let Welcome { certificate, authority, revoked } = &welcome;
         let membership = Membership { certificate, authority, revoked, incarnation, first_seeds: &first_seeds };
+        files::dissolve(env.disk.as_ref())?;
         files::save_membership(env.disk.as_ref(), &membership)
     })
     .await?;
     load(env).await
 }
 
-/// Renews the certificate, even if it has expired, at the first of these addresses that belongs to the founding node.
+/// Renews the certificate, even if it has expired, at the first of these addresses that belongs to a node with the authority.
 /// The key stays the same.
 ///
 /// # Errors
@@ -193,12 +272,12 @@ pub async fn renew(
     load(env).await
 }
 
-/// Renews the certificate of the founding node, which needs no other node for it. The new one is `valid` for that time.
+/// Renews the certificate of a node with the authority, which needs no other node for it. The new one is `valid` for that time.
 /// Blocks.
 ///
 /// # Errors
-/// When the site was not founded here, or the files cannot be written.
-pub fn renew_founder(env: &Env, valid: Span) -> Result<NodeIdentity, IdentityError> {
+/// When this node does not have the authority's key, or the files cannot be written.
+pub fn renew_own(env: &Env, valid: Span) -> Result<NodeIdentity, IdentityError> {
     let disk = env.disk.as_ref();
     let missing = |path| move || IdentityError::Missing { path };
     let enrolment = files::load_enrolment(disk)?.ok_or_else(missing("identity/authority.key"))?;
@@ -229,6 +308,7 @@ fn check(
     let (certificate, authority, revoked) = match answer {
         Answer::Welcome { certificate, authority, revoked } => (certificate, authority, revoked),
         Answer::Refused(refusal) => return Err(EnrolError::Refused(refusal)),
+        Answer::Connected { .. } => return Err(EnrolError::Answer("it is malformed")),
     };
     if fingerprint(&authority) != authority_hash {
         return Err(EnrolError::Answer("it is from another authority"));

@@ -12,15 +12,18 @@
 //! succession      only while a journal is being replaced, see `succession.rs`
 //! trusted/NAME.toml     another site: its authority, and what is exchanged with it
 //! trusted/NAME.revoked  the nodes that its authority has revoked, with its signature (MessagePack)
-//! authority.key   on the founding node: the key of the authority (PEM, PKCS #8)
-//! members         on the founding node: origin, public key and name of each certified node, one per line
-//! invites/HASH    on the founding node: an invitation, by the SHA-256 of its secret; contains when it expires, in
+//! trusted/NAME.shared   a hash of NAME.toml as it was when it last equaled the site's entry
+//! alone           empty; exists until a node that has founded its site by itself opens its port for peers
+//! members         origin, public key and name of each node that was ever admitted, one per line
+//! authorities     origins of those that have got the key of the authority, one per line
+//! sealing.keys    the keys with which they seal shared entries, in hexadecimal, one per line
+//! authority.key   on some nodes: the key of the authority (PEM, PKCS #8)
+//! invites/HASH    on those: one use of an invitation, by a hash of its secret; contains when it expires, in
 //!                 milliseconds since 1970
 //! ```
 //!
-//! Each file has one writer. The running node writes `members`, `revoked.signed` and `address`. The operator's commands
-//! write `invites/` and `revoked`, also while the node is running. The node reads these again when it needs them, and
-//! deletes used invitations.
+//! The operator's commands write `invites/`, `revoked` and `trusted/NAME.toml`, also while the node is running. The node
+//! reads these again every few seconds, deletes used invitations, and writes all other files.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,9 +37,13 @@ use millpond_core::{
     time::Timestamp,
 };
 use millpond_env::Disk;
+use millpond_proto::{identity::Known, shared::sealing::Secret};
 use rustls::pki_types::CertificateDer;
 
-use super::{Authority, BadCertificate, Effect, Enrolment, Key, Member, NodeIdentity, Revocations, pem, read_origin};
+use super::{
+    Authority, BadCertificate, Effect, Enrolment, Key, Member, NodeIdentity, Revocations, pem, read_origin,
+    trusted::{TRUSTED, remove_mirrored, trust_guest},
+};
 
 const SITE: &str = "identity/site.crt";
 const NODE: &str = "identity/node.crt";
@@ -49,6 +56,9 @@ const ADDRESS: &str = "identity/address";
 const AUTHORITY_KEY: &str = "identity/authority.key";
 const MEMBERS: &str = "identity/members";
 const INVITES: &str = "identity/invites";
+const ALONE: &str = "identity/alone";
+const AUTHORITIES: &str = "identity/authorities";
+const SEALING_KEYS: &str = "identity/sealing.keys";
 
 /// Why the files do not give an identity.
 #[derive(Debug, thiserror::Error)]
@@ -68,6 +78,9 @@ pub enum IdentityError {
     /// Nothing was changed.
     #[error("this node already belongs to site {site}")]
     Exists { site: String },
+    /// Nothing was changed.
+    #[error("another site with the name {site} is already trusted")]
+    NameTaken { site: String },
 }
 
 pub(super) fn failed(path: &'static str) -> impl Fn(io::Error) -> IdentityError {
@@ -94,7 +107,7 @@ impl NodeIdentity {
         identity.revoked = all_revoked(disk)?;
         identity.first_seeds =
             text(disk, SEEDS)?.unwrap_or_default().lines().filter_map(|line| line.parse().ok()).collect();
-        identity.founder = read(disk, AUTHORITY_KEY)?.is_some();
+        identity.has_authority = read(disk, AUTHORITY_KEY)?.is_some();
         Ok(Some(identity))
     }
 }
@@ -135,9 +148,70 @@ pub(super) fn save_node_key(disk: &dyn Disk, key: &Key) -> Result<(), IdentityEr
 /// # Errors
 /// When the files cannot be written.
 pub fn save_authority(disk: &dyn Disk, key: &Key, members: &BTreeMap<Origin, Member>) -> Result<(), IdentityError> {
-    let pem = pem::encode(pem::PRIVATE_KEY, key.pkcs8().secret_pkcs8_der());
-    disk.write(AUTHORITY_KEY, pem.as_bytes()).map_err(failed(AUTHORITY_KEY))?;
+    save_authority_key(disk, key)?;
     save_members(disk, members)
+}
+
+pub(crate) fn save_authority_key(disk: &dyn Disk, key: &Key) -> Result<(), IdentityError> {
+    let pem = pem::encode(pem::PRIVATE_KEY, key.pkcs8().secret_pkcs8_der());
+    disk.write(AUTHORITY_KEY, pem.as_bytes()).map_err(failed(AUTHORITY_KEY))
+}
+
+pub(crate) fn load_authority_key(disk: &dyn Disk) -> Result<Option<Key>, IdentityError> {
+    load_key(disk, AUTHORITY_KEY)
+}
+
+/// Whether the node has founded its site by itself, and has not opened its port for peers. Blocks.
+///
+/// # Errors
+/// When the directory cannot be read.
+pub fn is_alone(disk: &dyn Disk) -> Result<bool, IdentityError> {
+    Ok(read(disk, ALONE)?.is_some())
+}
+
+/// Blocks.
+///
+/// # Errors
+/// When the directory cannot be written.
+pub fn set_alone(disk: &dyn Disk, is_alone: bool) -> Result<(), IdentityError> {
+    if is_alone { disk.write(ALONE, b"").map_err(failed(ALONE)) } else { remove(disk, &[ALONE]) }
+}
+
+/// Whether the operator has invited a node or a site, or has trusted one. Blocks.
+pub fn expects_others(disk: &dyn Disk) -> bool {
+    let has = |folder, is_it: fn(&String) -> bool| disk.list(folder).is_ok_and(|names| names.iter().any(is_it));
+    has(INVITES, |name| name.len() == 64) || has(TRUSTED, |name| name.ends_with(".toml"))
+}
+
+/// What this node knows about the credentials of its site. Blocks.
+///
+/// # Errors
+/// When a file cannot be read or is damaged.
+pub fn load_known(disk: &dyn Disk) -> Result<Known, IdentityError> {
+    let (authorities, keys) =
+        (text(disk, AUTHORITIES)?.unwrap_or_default(), text(disk, SEALING_KEYS)?.unwrap_or_default());
+    // Peers know what a damaged line had.
+    Ok(Known {
+        members: load_members(disk)?,
+        authorities: authorities.lines().filter_map(read_origin).collect(),
+        sealing_keys: keys.lines().filter_map(|line| FromHex::from_hex(line).ok()).map(Secret).collect(),
+    })
+}
+
+/// Writes the files in which `known` differs from `before`.
+pub(crate) fn save_known(disk: &dyn Disk, known: &Known, before: &Known) -> Result<(), IdentityError> {
+    if known.sealing_keys != before.sealing_keys {
+        let text: String = known.sealing_keys.iter().map(|key| hex::encode(key.0) + "\n").collect();
+        disk.write(SEALING_KEYS, text.as_bytes()).map_err(failed(SEALING_KEYS))?;
+    }
+    if known.members != before.members {
+        save_members(disk, &known.members)?;
+    }
+    if known.authorities != before.authorities {
+        let text: String = known.authorities.iter().map(|origin| format!("{origin}\n")).collect();
+        disk.write(AUTHORITIES, text.as_bytes()).map_err(failed(AUTHORITIES))?;
+    }
+    Ok(())
 }
 
 /// Writes an identity that was created elsewhere, for a node that has had `stores` stores so far. Blocks.
@@ -156,7 +230,7 @@ pub fn install(
     save_membership(disk, &Membership { certificate, authority, revoked, incarnation: stores, first_seeds: &[] })
 }
 
-/// Loads what is needed to certify other nodes. `None` if the site was not founded here. Blocks.
+/// Loads what is needed to certify other nodes. `None` without the authority's key. Blocks.
 ///
 /// # Errors
 /// When the files cannot be read.
@@ -178,6 +252,7 @@ pub(super) fn apply(disk: &dyn Disk, enrolment: &Enrolment, effects: &[Effect]) 
         match effect {
             Effect::RemoveInvitation(hash) => disk.remove(&invitation(hash)).map_err(failed(INVITES))?,
             Effect::SaveMembers => save_members(disk, &enrolment.members)?,
+            Effect::Trust(authority) => trust_guest(disk, authority, Vec::new()).map(drop)?,
         }
     }
     Ok(())
@@ -205,11 +280,6 @@ fn load_invitations(disk: &dyn Disk) -> Result<BTreeMap<[u8; 32], Timestamp>, Id
 
 fn invitation(hash: &[u8; 32]) -> String {
     format!("{INVITES}/{}", hex::encode(hash))
-}
-
-/// The nodes that this one has admitted. Empty unless it has founded the site. Blocks.
-pub(crate) fn admitted(disk: &dyn Disk) -> Result<BTreeSet<Origin>, IdentityError> {
-    Ok(load_members(disk)?.into_keys().collect())
 }
 
 fn load_members(disk: &dyn Disk) -> Result<BTreeMap<Origin, Member>, IdentityError> {
@@ -276,7 +346,7 @@ pub fn all_revoked(disk: &dyn Disk) -> Result<BTreeSet<Origin>, IdentityError> {
     Ok(all)
 }
 
-/// On the founding node: signs the nodes that its operator has revoked, together with the authority's earlier
+/// On a node with the authority's key: signs the nodes that its operator has revoked, together with the authority's earlier
 /// revocations in `others`. Returns the list if it has changed. Blocks.
 ///
 /// # Errors
@@ -341,15 +411,28 @@ pub fn raise_incarnation_to(disk: &dyn Disk, least: Incarnation) -> Result<(), I
     Ok(())
 }
 
-/// Deletes the membership. The store and the incarnation stay, so that the node can enroll again. Blocks.
+/// Deletes the membership, and what the node has of its site's trust and keys. The store, the node's own key and the
+/// incarnation stay, so that the node can enroll again. Blocks.
 ///
 /// # Errors
 /// When the files cannot be deleted.
 pub fn leave(disk: &dyn Disk) -> Result<(), IdentityError> {
-    for path in [NODE, NODE_KEY, SITE, REVOKED, REVOKED_SIGNED, SEEDS, ADDRESS] {
-        match disk.remove(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(path)(error)),
-            _ => {}
+    dissolve(disk)?;
+    remove_mirrored(disk)?;
+    let invitations = disk.list(INVITES).map_err(failed(INVITES))?;
+    invitations.iter().try_for_each(|name| disk.remove(&format!("{INVITES}/{name}"))).map_err(failed(INVITES))?;
+    remove(disk, &[SEALING_KEYS])
+}
+
+/// Deletes the membership, to replace it.
+pub(super) fn dissolve(disk: &dyn Disk) -> Result<(), IdentityError> {
+    remove(disk, &[NODE, AUTHORITY_KEY, MEMBERS, AUTHORITIES, SITE, REVOKED, REVOKED_SIGNED, SEEDS, ADDRESS, ALONE])
+}
+
+fn remove(disk: &dyn Disk, paths: &[&'static str]) -> Result<(), IdentityError> {
+    for path in paths {
+        if read(disk, path)?.is_some() {
+            disk.remove(path).map_err(failed(path))?;
         }
     }
     Ok(())

@@ -1,6 +1,12 @@
 //! The files of trusted sites: `identity/trusted/NAME.toml`, and the nodes that each site has revoked.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use millpond_env::Disk;
+use millpond_proto::{
+    identity::pem,
+    shared::mirror::{self, Sides, Steps, Text},
+};
 
 use super::{
     BadTrust, Revocations, Trusted,
@@ -8,10 +14,14 @@ use super::{
     is_file_name,
 };
 
-const TRUSTED: &str = "identity/trusted";
+pub(super) const TRUSTED: &str = "identity/trusted";
 
 fn path_of(site: &str) -> String {
     format!("{TRUSTED}/{site}.toml")
+}
+
+fn path_of_mark(site: &str) -> String {
+    format!("{TRUSTED}/{site}.shared")
 }
 
 fn path_of_revoked(site: &str) -> String {
@@ -68,4 +78,80 @@ pub(crate) fn save_revoked_of(disk: &dyn Disk, site: &str, list: &Revocations) -
 
 fn invalid(error: BadTrust) -> IdentityError {
     damaged(TRUSTED, error.to_string())
+}
+
+/// Trusts the other side of an invitation for a site. One that is trusted already keeps its settings, and gets the
+/// `uplink` in addition. Blocks.
+pub(super) fn trust_guest(disk: &dyn Disk, authority: &[u8], uplink: Vec<String>) -> Result<Trusted, IdentityError> {
+    let new = Trusted::with_defaults(&pem::encode(pem::CERTIFICATE, authority), uplink).map_err(invalid)?;
+    let trusted = match load_trusted(disk)?.into_iter().find(|known| known.site == new.site) {
+        Some(known) if known.authority != new.authority => return Err(IdentityError::NameTaken { site: new.site }),
+        Some(known) => {
+            let more = new.uplink.into_iter().filter(|address| !known.uplink.contains(address));
+            Trusted { uplink: known.uplink.iter().cloned().chain(more).collect(), ..known }
+        }
+        None => new,
+    };
+    save_trusted(disk, &trusted).map(|()| trusted)
+}
+
+/// The trusted sites, once their files and the site's entries are compared.
+#[derive(Debug, Default)]
+pub(crate) struct Mirrored {
+    pub trusted: Vec<Trusted>,
+    /// Changes of the files that the site must get.
+    pub publish: BTreeMap<String, Text>,
+}
+
+/// Compares the files with the `entries` of the site. `published` is what this node has last written to them. Blocks.
+pub(crate) fn mirror_trusted(
+    disk: &dyn Disk,
+    entries: &BTreeMap<String, Text>,
+    published: &BTreeMap<String, Text>,
+    is_in_step: bool,
+) -> Result<Mirrored, IdentityError> {
+    let mut files: BTreeMap<String, Trusted> =
+        load_trusted(disk)?.into_iter().map(|of| (of.site.clone(), of)).collect();
+    let sites: BTreeSet<String> =
+        files.keys().chain(entries.keys()).filter(|site| is_file_name(site)).cloned().collect();
+    let mut mirrored = Mirrored::default();
+    for site in sites {
+        let (mut trusted, parse) =
+            (files.remove(&site), |text: &String| Trusted::from_json(&site, text).map_err(invalid));
+        // In the form of this version, which is that of the file.
+        let normal = |text: &Text| Ok(text.as_ref().map(parse).transpose()?.as_ref().map(Trusted::to_json));
+        let agreed = disk.read(&path_of_mark(&site)).map_err(failed(TRUSTED))?;
+        let sides = Sides {
+            file: trusted.as_ref().map(Trusted::to_json),
+            entry: entries.get(&site).map(normal).transpose()?,
+            agreed: agreed.map(|mark| String::from_utf8_lossy(&mark).into_owned()),
+            published: published.get(&site).map(mirror::mark),
+        };
+        let Steps { write_file, write_mark, publish } = mirror::steps(&site, sides, is_in_step);
+        let mut written = Ok(());
+        if let Some(text) = write_file {
+            trusted = text.as_ref().map(parse).transpose()?;
+            written =
+                trusted.as_ref().map_or_else(|| remove_trusted(disk, &site).map(drop), |of| save_trusted(disk, of));
+        }
+        if let (Ok(()), Some(mark)) = (&written, write_mark) {
+            written = disk.write(&path_of_mark(&site), mark.as_bytes()).map_err(failed(TRUSTED));
+        }
+        // A new mask applies even when the disk is full.
+        if let Err(error) = written {
+            tracing::warn!(site, %error, "the file of a trusted site could not be written");
+        }
+        mirrored.trusted.extend(trusted);
+        mirrored.publish.extend(publish.map(|text| (site, text)));
+    }
+    Ok(mirrored)
+}
+
+/// Removes the files that stand for entries of the site.
+pub(super) fn remove_mirrored(disk: &dyn Disk) -> Result<(), IdentityError> {
+    for site in disk.list(TRUSTED).map_err(failed(TRUSTED))?.iter().filter_map(|name| name.strip_suffix(".shared")) {
+        remove_trusted(disk, site)?;
+        disk.remove(&path_of_mark(site)).map_err(failed(TRUSTED))?;
+    }
+    Ok(())
 }

@@ -1,16 +1,23 @@
 //! The actor of the mesh. It passes what happens to [`MeshCore`], which decides, and carries out the effects.
 
 use std::{
+    collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
 
 use async_trait::async_trait;
 use millpond_actors::{DataPlaneHandle, journal::replica::Replica};
-use millpond_api::Publisher;
-use millpond_core::{definitions::DefinitionSet, ids::Seq, record::Track, time::Span};
+use millpond_api::{Publisher, peers::Question};
+use millpond_core::{
+    definitions::DefinitionSet,
+    ids::Seq,
+    record::Track,
+    time::{Mono, Span},
+};
 use millpond_env::{Env, StdRng};
 use millpond_proto::{
+    identity::Known,
     mesh::{Effect, Input, MeshCore, StateRecord, Time},
     replication::JournalId,
     wire::{self, Message},
@@ -20,15 +27,17 @@ use millpond_store::{ReadError, Reader};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rustls::crypto::CryptoProvider;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 
 use super::{
     MeshError,
     alerts::Alerts,
     api::Arriving,
+    authority::AuthorityState,
     commands::PendingCommands,
     credentials::Credentials,
     documents::PendingEdits,
+    entries::Published,
     journal_writer::{JournalQueues, Then},
     links::Connections,
     metrics::MeshMetrics,
@@ -47,6 +56,8 @@ use crate::{
 };
 
 const TICK: Span = Span::from_millis(100);
+/// A node that is alone, and to which nothing happens, waits this much longer.
+const IDLE: Span = Span::from_millis(900);
 
 pub(crate) enum MeshMsg {
     Transport(Event),
@@ -93,6 +104,8 @@ pub(super) struct Arguments {
     /// Replicas that were on disk at the start.
     pub found: Vec<(JournalId, Open)>,
     pub shared: SharedReplicas,
+    pub known: Known,
+    pub published: Arc<Published>,
     pub sites: sites::Parts,
 }
 
@@ -127,7 +140,13 @@ pub(crate) struct Mesh {
     pub(super) core: MeshCore<StdRng>,
     pub(super) connections: Connections,
     pub(super) replicas: Replicas,
-    shared: SharedReplicas,
+    pub(super) shared: SharedReplicas,
+    pub(super) published: Arc<Published>,
+    /// Where the questions of peers go, by subject.
+    pub(super) questions: BTreeMap<&'static str, mpsc::UnboundedSender<Question>>,
+    pub(super) cursors_saved: Mono,
+    /// Ends an idle wait for the next tick.
+    busy: Arc<Notify>,
     pub(super) credentials: Credentials,
     pub(super) journal: JournalQueues,
     /// The node's own records have been passed to the core up to here.
@@ -148,7 +167,7 @@ pub(crate) struct Mesh {
 }
 
 impl Mesh {
-    fn new(args: Arguments, actor: ActorRef<MeshMsg>) -> Result<Mesh, MeshError> {
+    fn new(args: Arguments, actor: ActorRef<MeshMsg>, busy: Arc<Notify>) -> Result<Mesh, MeshError> {
         let me = JournalId { origin: args.identity.origin, incarnation: args.node.opened.incarnation };
         let fixed = start::settings(&args, me);
         let Arguments {
@@ -164,10 +183,13 @@ impl Mesh {
             found,
             shared,
             sites,
+            known,
+            published,
             ..
         } = args;
+        let authority = AuthorityState::new(known, &identity, config.authorities.clone());
         let found: Vec<(JournalId, Open)> = found.into_iter().filter(|(journal_id, _)| *journal_id != me).collect();
-        let saved = start::saved(&node.reader, &identity, &found)?;
+        let saved = start::saved(&node.reader, &identity, authority.keyring(&identity), &found)?;
         let last = saved.last[Track::Results as usize];
         let core = MeshCore::new(env.now(), fixed, saved, env.rng("membership"));
         let unreadable = core.documents().counts().unreadable;
@@ -183,7 +205,11 @@ impl Mesh {
         let mut mesh = Mesh {
             replicas: Replicas::new(env.clone(), node.ages.clone(), retention, tell),
             shared,
-            credentials: Credentials::new(&env, identity, provider, options.certificate_life),
+            published,
+            questions: BTreeMap::new(),
+            cursors_saved: env.now(),
+            busy,
+            credentials: Credentials::new(&env, identity, provider, options.certificate_life, authority),
             journal: JournalQueues::new(&env, &node.writer, &actor),
             read_to: Seq(0),
             checkpoint: node.progress.checkpoint(),
@@ -220,18 +246,25 @@ impl Mesh {
         }
         mesh.share_replicas();
         mesh.weigh_twins();
-        mesh.measure();
-        mesh.report_troubles();
-        scrub::start(&mesh.context, mesh.shared.clone());
+        mesh.tick();
+        if !mesh.context.node.progress.is_alone() {
+            scrub::start(&mesh.context, mesh.shared.clone());
+        }
         Ok(mesh)
     }
 
     fn handle(&mut self, msg: MeshMsg) {
+        if !matches!(msg, MeshMsg::Tick) && self.context.node.progress.is_alone() {
+            self.busy.notify_one();
+        }
         match msg {
             MeshMsg::Transport(event) => self.event(event),
             MeshMsg::Journal => self.journal_grew(),
             MeshMsg::Tick => self.tick(),
-            MeshMsg::Input(input) => self.input(input),
+            MeshMsg::Input(input) => {
+                self.input(input);
+                self.answer_edits();
+            }
             MeshMsg::Replica(done) => self.replica_done(done),
             MeshMsg::Written { then, stored } => self.written(then, stored),
             MeshMsg::Call(call) => call(self),
@@ -290,7 +323,12 @@ impl Mesh {
             self.input(Input::Moved { peer, addr });
         }
         self.input(Input::Tick);
-        self.deduplicate();
+        if !self.context.node.progress.is_alone() {
+            self.deduplicate();
+        } else if let Ok((head, last)) = heads(&self.context.node.reader) {
+            self.input(Input::Committed { head, last });
+        }
+        self.review_duties();
         self.maintain_credentials();
         self.answer_edits();
         self.share_replicas();
@@ -298,7 +336,7 @@ impl Mesh {
         self.report_troubles();
     }
 
-    fn journal_grew(&mut self) {
+    pub(super) fn journal_grew(&mut self) {
         match heads(&self.context.node.reader) {
             Ok((head, last)) => {
                 if last[Track::Results as usize] > self.alerts.sent {
@@ -375,16 +413,21 @@ impl Actor for MeshActor {
     type Arguments = Arguments;
 
     async fn pre_start(&self, me: ActorRef<MeshMsg>, args: Arguments) -> Result<Mesh, ActorProcessingErr> {
-        let (env, to) = (args.env.clone(), me.clone());
+        let (env, to, progress, busy) =
+            (args.env.clone(), me.clone(), args.node.progress.clone(), Arc::new(Notify::new()));
+        let is_busy = busy.clone();
         args.env.spawn(async move {
             loop {
+                if progress.is_alone() {
+                    let _ = env.timeout(IDLE, is_busy.notified()).await;
+                }
                 env.sleep(TICK).await;
                 if to.cast(MeshMsg::Tick).is_err() {
                     return;
                 }
             }
         });
-        Ok(Mesh::new(args, me)?)
+        Ok(Mesh::new(args, me, busy)?)
     }
 
     async fn handle(&self, _: ActorRef<MeshMsg>, msg: MeshMsg, mesh: &mut Mesh) -> Result<(), ActorProcessingErr> {

@@ -1,10 +1,11 @@
 //! The mesh as the node's services and its data plane use it. The traits of the site's API are implemented next to their
 //! subjects, such as `twins.rs`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_actors::{
+    DataPlaneHandle,
     ingest::handover::{Arrived, Homes},
     journal::replica::Replica,
 };
@@ -12,8 +13,9 @@ use millpond_api::{
     SiteApi,
     devices::DeviceQuery,
     other_sites::{OtherSiteApi, Question, Uplinks},
+    peers::Peer,
 };
-use millpond_core::{admission::Known, time::Span};
+use millpond_core::{admission::Known, duty::Duty, time::Span};
 use millpond_env::Env;
 use millpond_proto::{
     mesh::{Arrival, Asked, Input},
@@ -27,6 +29,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{
     MeshMsg, SharedReplicas,
     actor::{Mesh, call},
+    entries::Published,
     journal_writer::Reply,
     peer_requests::{ask, ask_all, ask_seen},
     query_plan::TIMEOUT,
@@ -69,16 +72,22 @@ impl Mesh {
     }
 }
 
+#[derive(Clone)]
 pub struct MeshApi {
     pub(super) env: Env,
-    actor: ActorRef<MeshMsg>,
-    copies: SharedReplicas,
+    pub(super) node: DataPlaneHandle,
+    pub(super) me: Peer,
+    pub(super) has_saved_identity: bool,
+    pub(super) actor: ActorRef<MeshMsg>,
+    pub(super) copies: SharedReplicas,
+    pub(super) published: Arc<Published>,
     pub(super) sites: Sites,
 }
 
 impl MeshApi {
-    pub(super) fn new(env: Env, actor: ActorRef<MeshMsg>, copies: SharedReplicas, sites: Sites) -> MeshApi {
-        MeshApi { env, actor, copies, sites }
+    /// Runs `job` in the mesh's actor, unless that has stopped.
+    pub(super) fn cast(&self, job: impl FnOnce(&mut Mesh) + Send + 'static) {
+        let _ = self.actor.cast(MeshMsg::Call(Box::new(job)));
     }
 
     /// Queries all links concurrently for what they know of devices. Returns the devices for which too few responded,
@@ -134,14 +143,21 @@ impl OtherSiteApi for MeshApi {
         Ok(self.sites.uplinks())
     }
 
-    /// Handled by this node, or by the first node of the site that fetches records from the other one.
+    /// Handled by the node that fetches records from the other site, or else by the first one that has some.
     async fn query_other_site(&self, site: &str, question: Question) -> Result<Json, ApiError> {
         let body = json!({ "site": site, "question": question });
-        if let Some(answer) = self.sites.answer(site, question).await {
-            return answer;
-        }
+        let duty = Duty::new(Duty::FETCH, site);
+        let (holder, links) = self.read(move |mesh| (mesh.other_holder(&duty), mesh.reachable())).await?;
+        let (first, rest): (Vec<Link>, Vec<Link>) = links.into_iter().partition(|link| Some(link.peer()) == holder);
         let mut responded = BTreeSet::new();
-        for link in self.read(Mesh::reachable).await? {
+        // `None` stands for this node.
+        for link in first.into_iter().map(Some).chain([None]).chain(rest.into_iter().map(Some)) {
+            let Some(link) = link else {
+                match self.sites.answer(site, question.clone()).await {
+                    Some(answer) => return answer,
+                    None => continue,
+                }
+            };
             let request = Request::Ask { what: OTHER_SITE.to_owned(), body: body.to_string().into() };
             let Some(wire::Reply::Answer { status, body }) = ask(&self.env, &link, TIMEOUT, &request).await else {
                 continue;

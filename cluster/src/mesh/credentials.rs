@@ -1,10 +1,14 @@
-//! Keeps the node's credentials up to date: the list of revoked nodes, and the node's own certificate.
+//! Keeps the node's credentials up to date: its own certificate, the list of revoked nodes, and the trusted sites.
 //!
-//! An operator revokes a node on the node where the site was founded. That node signs the list with the authority's
-//! key, and all nodes pass it on. Only the signature matters, not the node that sends the list. Entries that an
-//! operator adds on another node apply to that node only.
+//! An operator revokes a node on a node with the [authority](super::authority). That node signs the list, and all nodes
+//! pass it on. Only the signature matters, not the node that sends the list. Entries that an operator adds on another node
+//! apply to that node only.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -13,15 +17,19 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{Disk, Env, Mono};
-use millpond_proto::{mesh::Input, wire::Message};
+use millpond_proto::{mesh::Input, shared::mirror::Text, wire::Message};
 use rustls::crypto::CryptoProvider;
 
 use super::{
     MeshMsg,
     actor::{Context, Mesh},
+    authority::{self, AuthorityState},
+    entries::TrustState,
 };
 use crate::{
-    identity::{self, EnrolError, EnrollmentServer, IdentityError, NodeIdentity, Refusal, Revocations, Trusted, files},
+    identity::{
+        self, EnrolError, EnrollmentServer, IdentityError, Mirrored, NodeIdentity, Refusal, Revocations, Trusted, files,
+    },
     sites,
     transport::Link,
 };
@@ -38,8 +46,11 @@ pub(super) struct Credentials {
     identity: Arc<NodeIdentity>,
     provider: Arc<CryptoProvider>,
     enrollment: Arc<EnrollmentServer>,
-    looked_at: Mono,
+    /// `None` when the files must be read at once.
+    looked_at: Option<Mono>,
     looking: bool,
+    pub authority: AuthorityState,
+    pub trust: TrustState,
     /// Nodes that this node does not communicate with.
     revoked: BTreeSet<Origin>,
     /// The longest list signed by the authority that this node has received.
@@ -56,13 +67,21 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    pub fn new(env: &Env, identity: Arc<NodeIdentity>, provider: Arc<CryptoProvider>, validity: Span) -> Credentials {
+    pub fn new(
+        env: &Env,
+        identity: Arc<NodeIdentity>,
+        provider: Arc<CryptoProvider>,
+        validity: Span,
+        authority: AuthorityState,
+    ) -> Credentials {
         Credentials {
+            authority,
+            trust: TrustState::default(),
             revoked: identity.revoked.clone(),
             identity,
             provider,
             enrollment: Arc::new(EnrollmentServer::new(env.clone(), validity)),
-            looked_at: Mono(0),
+            looked_at: None,
             looking: false,
             signed: Revocations::default(),
             heard: BTreeSet::new(),
@@ -88,19 +107,45 @@ impl Credentials {
         self.enrollment.clone()
     }
 
-    /// Reads the revocations on disk, if the last time was long enough ago.
-    fn look(&mut self, context: &Context) -> bool {
+    /// The files are read with the next tick.
+    pub fn look_soon(&mut self) {
+        self.looked_at = None;
+    }
+
+    pub fn revoked(&self) -> &BTreeSet<Origin> {
+        &self.revoked
+    }
+
+    /// Revokes a node in the name of the authority.
+    pub fn sign_revocation(&mut self, node: Origin) {
+        self.heard.insert(node);
+        self.look_soon();
+    }
+
+    pub fn is_signed(&self, node: Origin) -> bool {
+        self.signed.origins().any(|revoked| revoked == node)
+    }
+
+    /// Compares the files with what the node has learned, if the last time was long enough ago.
+    fn look(&mut self, context: &Context, is_in_step: impl FnOnce() -> bool) -> bool {
         let now = context.env.now();
-        if self.looking || now.since(self.looked_at) < LOOK_EVERY {
+        if self.looking || self.looked_at.is_some_and(|at| now.since(at) < LOOK_EVERY) {
             return false;
         }
-        (self.looked_at, self.looking) = (now, true);
-        let (env, actor, heard) = (context.env.clone(), context.actor.clone(), self.heard.clone());
+        (self.looked_at, self.looking) = (Some(now), true);
+        let (env, actor, server) = (context.env.clone(), context.actor.clone(), self.enrollment.clone());
+        let (heard, authority, trust) = (self.heard.clone(), self.authority.clone(), self.trust.clone());
+        let (is_in_step, is_idle) = (is_in_step(), context.node.progress.is_alone() && trust.entries.is_empty());
         context.env.spawn(async move {
-            let disk = env.disk.clone();
-            let looked = env.unblock(move || look(disk.as_ref(), &heard)).await;
-            let looked = looked.and_then(|looked| {
-                looked.inspect_err(|error| tracing::warn!(%error, "the revocation list could not be read")).ok()
+            let (disk, _busy) = (env.disk.clone(), server.busy.lock().await);
+            let job = move || {
+                let disk = disk.as_ref();
+                (!is_idle || files::expects_others(disk)).then(|| look(disk, &heard, &authority, &trust, is_in_step))
+            };
+            let looked = env.unblock(job).await.flatten().and_then(|looked| {
+                looked
+                    .inspect_err(|error| tracing::warn!(%error, "the files of the node's identity could not be read"))
+                    .ok()
             });
             let _ = actor.cast(MeshMsg::Call(Box::new(move |mesh| mesh.looked(looked))));
         });
@@ -135,23 +180,38 @@ impl Credentials {
     }
 }
 
-/// The revocations that are on disk.
+/// What is on disk.
 struct Looked {
     revoked: BTreeSet<Origin>,
     signed: Revocations,
     others: Result<Vec<(Trusted, Revocations)>, String>,
+    /// Changes of the trust files that the site must get.
+    publish: BTreeMap<String, Text>,
+    saved: authority::Saved,
+    expects_others: bool,
 }
 
 impl Mesh {
     pub(super) fn maintain_credentials(&mut self) {
-        if self.credentials.look(&self.context) {
+        if self.credentials.look(&self.context, || self.core.is_in_step(self.context.time())) {
             self.credentials.renew(&self.context, || self.core.links().addresses());
         }
     }
 
     fn looked(&mut self, looked: Option<Looked>) {
         self.credentials.looking = false;
-        let Some(Looked { revoked, signed, others }) = looked else { return };
+        let Some(Looked { revoked, signed, others, publish, mut saved, expects_others }) = looked else { return };
+        self.publish_trust(publish);
+        if self.context.node.progress.is_alone() {
+            if expects_others {
+                self.open_port();
+            }
+            return;
+        }
+        if let Some(identity) = saved.identity.take() {
+            tracing::info!("this node has the key of the site's authority now");
+            self.use_identity(identity);
+        }
         self.context.sites.looked(sites::Looked { trusted: others, revoked: signed.clone() });
         if signed.len() > self.credentials.signed.len() {
             self.credentials.heard.extend(signed.origins());
@@ -159,6 +219,7 @@ impl Mesh {
             self.spread_revocations(None);
         }
         self.revoke(revoked);
+        self.authority_saved(saved);
     }
 
     /// A peer passes on the authority's list of revoked nodes.
@@ -176,8 +237,8 @@ impl Mesh {
         if list.len() > self.credentials.signed.len() {
             self.credentials.signed = list.clone();
             self.spread_revocations(Some(from));
-            // The founding node signs them again together with the operator's own list.
-            if !self.credentials.identity.founder {
+            // A node with the authority signs them again together with the operator's own list.
+            if !self.credentials.identity.has_authority {
                 let env = self.context.env.clone();
                 self.context.env.spawn(async move {
                     let disk = env.disk.clone();
@@ -189,6 +250,7 @@ impl Mesh {
             }
         }
         self.revoke(self.credentials.revoked.clone());
+        self.credentials.look_soon();
     }
 
     /// Sends the list to a newly linked peer.
@@ -217,31 +279,50 @@ impl Mesh {
         }
         self.context.transport.set_revoked(revoked.clone());
         self.credentials.revoked.clone_from(&revoked);
+        self.admit_known();
         self.input(Input::Revoked(revoked));
     }
 
     fn renewed(&mut self, identity: Option<NodeIdentity>) {
         (self.credentials.renewing, self.credentials.has_failed) = (false, true);
-        let Some(identity) = identity.map(Arc::new) else { return };
-        match self.context.transport.replace_identity(&identity) {
-            Ok(()) => {
-                tracing::info!(expires = %identity.expires, "the node's certificate was renewed");
-                (self.credentials.identity, self.credentials.has_failed) = (identity, false);
-            }
-            Err(error) => tracing::error!(%error, "the renewed certificate cannot be used"),
+        if let Some(identity) = identity {
+            tracing::info!(expires = %identity.expires, "the node's certificate was renewed");
+            self.credentials.has_failed = !self.use_identity(identity);
         }
+    }
+
+    fn use_identity(&mut self, identity: NodeIdentity) -> bool {
+        let identity = Arc::new(identity);
+        let replaced = self.context.transport.replace_identity(&identity);
+        match &replaced {
+            Ok(()) => self.credentials.identity = identity,
+            Err(error) => tracing::error!(%error, "the node's new identity cannot be used"),
+        }
+        replaced.is_ok()
     }
 }
 
-fn look(disk: &dyn Disk, heard: &BTreeSet<Origin>) -> Result<Looked, IdentityError> {
+fn look(
+    disk: &dyn Disk,
+    heard: &BTreeSet<Origin>,
+    authority: &AuthorityState,
+    trust: &TrustState,
+    is_in_step: bool,
+) -> Result<Looked, IdentityError> {
+    let saved = authority.save(disk)?;
     files::sign_revocations(disk, heard)?;
-    let others = identity::load_trusted(disk).map_err(|error| error.to_string());
-    let with_revoked = |trusted: Trusted| {
-        let revoked = identity::load_revoked_of(disk, &trusted);
-        (trusted, revoked)
+    let (others, publish) = match identity::mirror_trusted(disk, &trust.entries, &trust.published, is_in_step) {
+        Ok(Mirrored { trusted, publish }) => {
+            let with_revoked = |trusted: Trusted| {
+                let revoked = identity::load_revoked_of(disk, &trusted);
+                (trusted, revoked)
+            };
+            (Ok(trusted.into_iter().map(with_revoked).collect()), publish)
+        }
+        Err(error) => (Err(error.to_string()), BTreeMap::new()),
     };
-    let others = others.map(|others| others.into_iter().map(with_revoked).collect());
-    Ok(Looked { revoked: files::all_revoked(disk)?, signed: files::signed_revocations(disk)?, others })
+    let (revoked, signed) = (files::all_revoked(disk)?, files::signed_revocations(disk)?);
+    Ok(Looked { revoked, signed, others, publish, saved, expects_others: files::expects_others(disk) })
 }
 
 /// Renews the certificate. `None` when no node that can issue certificates was reached.
@@ -252,9 +333,9 @@ async fn renewed(
     addrs: BTreeSet<SocketAddr>,
     identity: &NodeIdentity,
 ) -> Result<Option<NodeIdentity>, EnrolError> {
-    if identity.founder {
+    if identity.has_authority {
         let inside = env.clone();
-        let done = env.unblock(move || identity::renew_founder(&inside, journal_id)).await;
+        let done = env.unblock(move || identity::renew_own(&inside, journal_id)).await;
         return Ok(done.transpose()?);
     }
     for (n, addr) in addrs.into_iter().enumerate() {

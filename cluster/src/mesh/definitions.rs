@@ -9,11 +9,12 @@ use millpond_proto::{
     definitions::{self, Heads, kind_of},
     documents::Kind,
     mesh::Input,
+    shared,
     uplink::cloud_definitions::{CloudStatus, Order},
 };
 use millpond_query::ApiError;
 
-use super::{MeshMsg, actor::Mesh, api::MeshApi, journal_writer::Reply};
+use super::{MeshMsg, actor::Mesh, api::MeshApi, documents::refused, journal_writer::Reply};
 
 #[async_trait]
 impl api::ConflictApi for MeshApi {
@@ -53,7 +54,12 @@ impl api::DefinitionApi for MeshApi {
 impl Mesh {
     pub(super) fn definitions(&self, kind: &str) -> Result<api::Definitions, ApiError> {
         let kind = kind_of(kind).map_err(|error| ApiError::NotFound(error.to_string()))?;
-        let texts = self.core.documents().texts(kind).into_iter();
+        let texts = self
+            .core
+            .documents()
+            .texts(kind)
+            .into_iter()
+            .filter(|(name, _)| kind != Kind::Configuration || !shared::is_entry(name));
         let definitions = self.core.definitions();
         Ok(api::Definitions {
             kind: kind.name().to_owned(),
@@ -71,7 +77,7 @@ impl Mesh {
     pub(super) fn definition(&self, kind: &str, name: &str) -> Result<api::Definition, ApiError> {
         let kind = kind_of(kind).map_err(|error| ApiError::NotFound(error.to_string()))?;
         let text = self.core.documents().text(kind, name);
-        let text = text.ok_or_else(|| ApiError::NotFound(format!("{} has no definition `{name}`", kind.name())))?;
+        let text = text.ok_or_else(|| refused(self.core.no_definition(kind, name)))?;
         Ok(api::Definition { kind: kind.name().to_owned(), name: name.to_owned(), text, head: self.head(kind) })
     }
 
@@ -109,9 +115,7 @@ impl Mesh {
         self.context.env.spawn(async move {
             let problems = match outcome.await {
                 Ok(Ok(())) => Vec::new(),
-                Ok(Err(problems)) => {
-                    problems.iter().map(|problem| format!("{}: {}", problem.place, problem.message)).collect()
-                }
+                Ok(Err(problems)) => problems.iter().map(ToString::to_string).collect(),
                 Err(_) => vec!["the node is shutting down".to_owned()],
             };
             let _ = actor.cast(MeshMsg::Input(Input::Defined { heads, problems }));

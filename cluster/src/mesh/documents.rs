@@ -49,7 +49,7 @@ impl Mesh {
         }
     }
 
-    /// Responds when all of these edits are on disk.
+    /// Responds when all of these edits are on disk, and definitions among them are in effect.
     pub(super) fn answer_when_all_saved<T: Send + 'static>(
         &mut self,
         of: Vec<(Kind, String)>,
@@ -65,7 +65,10 @@ impl Mesh {
     pub(super) fn answer_edits(&mut self) {
         let (now, documents) = (self.context.env.now(), self.core.documents());
         for pending in std::mem::take(&mut self.edits.0) {
-            if pending.of.iter().all(|(kind, name)| documents.is_settled(*kind, name)) {
+            let is_saved = pending.of.iter().all(|(kind, name)| documents.is_settled(*kind, name));
+            let is_applied =
+                self.core.definitions().is_settled() || pending.of.iter().all(|(kind, _)| kind.definition().is_none());
+            if is_saved && (is_applied || pending.until <= now) {
                 (pending.answer)(Ok(()));
             } else if pending.until <= now {
                 (pending.answer)(Err(ApiError::Unavailable));
@@ -123,6 +126,6 @@ fn stamp_of(version: &Version) -> String {
     format!("{:x}-{}", version.at.0, version.author.short())
 }
 
-fn refused(error: EditError) -> ApiError {
+pub(super) fn refused(error: EditError) -> ApiError {
     if error.is_not_found() { ApiError::NotFound(error.to_string()) } else { ApiError::Invalid(error.to_string()) }
 }

@@ -40,6 +40,10 @@ impl Mesh {
             Effect::SendRevocations { to } => self.send_revocations(to),
             Effect::CheckRevocations { from, list } => self.revocations_received(from, &list),
 
+            Effect::SendKnown { to } => self.send_known(to),
+            Effect::LearnKnown { from, known, has_authority } => self.known_received(from, known, has_authority),
+            Effect::TakeAuthority(key) => self.key_received(key),
+            Effect::EntriesChanged { unreadable } => self.entries_changed(unreadable),
             Effect::Member { member, health } => log_member(&self.context.env, &member, health),
             Effect::Timer { after, token } => {
                 let timer = self.context.env.sleep(after);
@@ -102,7 +106,7 @@ impl Mesh {
                 if !problems.is_empty() {
                     tracing::error!(
                         ?problems,
-                        "the site's definitions contradict each other; keeping the earlier ones"
+                        "the site's definitions contradict each other, and are not all in effect"
                     );
                 }
                 self.context.metrics.rejected_definitions.set(problems.len() as i64);

@@ -100,6 +100,7 @@ impl Mesh {
             return;
         }
         tracing::info!(peer = %peer.short(), remote = %addr, "linked");
+        self.learn_of_peer(&link);
         let id = link.id();
         self.connections.open(&self.context, link);
         self.input(Input::Opened { peer, link: id, addr });

@@ -19,6 +19,10 @@ impl MemberApi for MeshApi {
         self.call(|mesh, reply| drop(reply.send(Ok(mesh.members())))).await
     }
 
+    async fn remove_member(&self, node: &str) -> Result<Member, ApiError> {
+        self.remove_dead_member(node).await
+    }
+
     async fn ledger(&self) -> Result<Ledger, ApiError> {
         let mut ledger = self.call(|mesh, reply| drop(reply.send(Ok(mesh.ledger())))).await?;
         ledger.rows.extend(self.sites.ledger());
@@ -38,30 +42,34 @@ impl Mesh {
             incarnation: Some(incarnation.0),
             address: self.context.transport.local_addr().to_string(),
             devices: devices(origin),
+            authority: self.credentials.identity().has_authority,
             connection: None,
         };
-        let others = self.core.members().map(|(member, health)| {
-            let (peer, link) = (self.core.links().peer(member.origin), self.connections.link(member.origin));
-            Member {
-                origin: member.origin.to_string(),
-                name: member.name.clone(),
-                state: match health {
-                    Health::Up => MemberState::Up,
-                    Health::Suspected => MemberState::Suspected,
-                    Health::Down => MemberState::Down,
-                },
-                is_self: false,
-                incarnation: peer.and_then(|peer| peer.hello.as_ref()).map(|hello| hello.incarnation.0),
-                address: link.map_or(member.addr, Link::remote).to_string(),
-                devices: devices(member.origin),
-                connection: Some(Connection {
-                    linked: link.is_some(),
-                    rtt_ms: link.map(|link| link.rtt().0 as f64 / 1e6),
-                    clock_ahead_ms: peer.and_then(|peer| peer.clock_ahead_ms),
-                    sent_bytes: link.map(Link::sent_bytes),
-                }),
-            }
-        });
+        let others = self.core.members().filter(|(member, _)| !self.core.links().is_revoked(member.origin)).map(
+            |(member, health)| {
+                let (peer, link) = (self.core.links().peer(member.origin), self.connections.link(member.origin));
+                Member {
+                    origin: member.origin.to_string(),
+                    name: member.name.clone(),
+                    state: match health {
+                        Health::Up => MemberState::Up,
+                        Health::Suspected => MemberState::Suspected,
+                        Health::Down => MemberState::Down,
+                    },
+                    is_self: false,
+                    incarnation: peer.and_then(|peer| peer.hello.as_ref()).map(|hello| hello.incarnation.0),
+                    address: link.map_or(member.addr, Link::remote).to_string(),
+                    devices: devices(member.origin),
+                    authority: self.has_office(member.origin),
+                    connection: Some(Connection {
+                        linked: link.is_some(),
+                        rtt_ms: link.map(|link| link.rtt().0 as f64 / 1e6),
+                        clock_ahead_ms: peer.and_then(|peer| peer.clock_ahead_ms),
+                        sent_bytes: link.map(Link::sent_bytes),
+                    }),
+                }
+            },
+        );
         Members { site: self.credentials.identity().site.clone(), members: std::iter::once(me).chain(others).collect() }
     }
 

@@ -11,7 +11,7 @@ use millpond_core::{
     time::{Span, Timestamp},
     window::{Pane, WindowSpec},
 };
-use millpond_proto::{mesh::query_plan::Needed, wire::Reply};
+use millpond_proto::{mesh::query_plan::Needed, replication::JournalId, wire::Reply};
 use millpond_query::{
     ApiError,
     warnings::{Listed, Missing, Warning, Warnings},
@@ -71,11 +71,16 @@ impl MeshApi {
         Ok(Listed { items: panes, warnings })
     }
 
-    /// What the journal and the replicas on this node lack of a track.
-    pub async fn lacking_here(&self, track: Track, start: Timestamp) -> Result<Warnings, ApiError> {
-        let Compared { mut warnings, lagging, .. } = self.compare(track, start).await?;
+    /// For reading a track at each node: what no node that responds has, and the journals of the peers that can read their
+    /// own.
+    pub async fn preview_plan(&self, track: Track, start: Timestamp) -> Result<(Warnings, Vec<JournalId>), ApiError> {
+        let Compared { mut warnings, mut lagging, .. } = self.compare(track, start).await?;
+        let writers =
+            |mesh: &Mesh| mesh.core.writers().filter(|writer| mesh.core.has_duties(writer.origin)).collect::<Vec<_>>();
+        let writers = self.read(writers).await?;
+        lagging.retain(|node| writers.iter().all(|writer| writer.origin != *node));
         warnings.add(self.lacking(lagging, missing_of(track), "this node has no complete replica of them").await?);
-        Ok(warnings)
+        Ok((warnings, writers))
     }
 
     async fn compare(&self, track: Track, start: Timestamp) -> Result<Compared, ApiError> {

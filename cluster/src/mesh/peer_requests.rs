@@ -4,7 +4,10 @@ use std::{net::SocketAddr, pin::Pin};
 
 use bytes::Bytes;
 use millpond_actors::{DataPlaneHandle, settings::Ack};
-use millpond_api::devices::{DeviceFilter, DeviceQuery};
+use millpond_api::{
+    devices::{DeviceFilter, DeviceQuery},
+    peers::Question,
+};
 use millpond_core::{admission::Known, ids::Origin, record, time::Span};
 use millpond_env::Env;
 use millpond_proto::{
@@ -18,7 +21,10 @@ use millpond_query::{ApiError, Json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::oneshot;
 
-use super::{actor::Mesh, api as data_plane_port, journal_writer, panes, query_plan, survey};
+use super::{
+    MeshMsg, actor::Mesh, api as data_plane_port, authority, journal_writer, panes, promises, query_plan, questions,
+    survey,
+};
 use crate::{
     lineage,
     transport::{Link, Replies},
@@ -93,9 +99,11 @@ impl Mesh {
     /// A node requests a certificate.
     pub(super) fn enroll(&mut self, from: SocketAddr, frame: Bytes, mut replies: Replies) {
         tracing::info!(%from, "certificate requested");
-        let server = self.credentials.enrollment_server();
+        let (server, actor) = (self.credentials.enrollment_server(), self.context.actor.clone());
         self.context.env.spawn(async move {
-            let _ = replies.send(server.answer(frame).await).await;
+            let answer = server.answer(frame).await;
+            let _ = actor.cast(MeshMsg::Call(Box::new(|mesh| mesh.credentials.look_soon())));
+            let _ = replies.send(answer).await;
             replies.finish();
         });
     }
@@ -144,7 +152,19 @@ impl Mesh {
         let text = |key: &str| body[key].as_str().unwrap_or_default();
         let limit = body["limit"].as_u64().and_then(|limit| usize::try_from(limit).ok());
         let limit = limit.unwrap_or(100).min(DEVICES_MAX);
+        if let Some(subject) = what.strip_prefix(questions::PREFIX) {
+            let question = Question { body, reply: self.answer_json(replies) };
+            return drop(self.questions.get(subject).map(|receiver| receiver.send(question)));
+        }
         match what {
+            promises::PROMISE => match serde_json::from_value(body) {
+                Ok(promise) => self.promise(&promise, self.answer_json(replies)),
+                Err(_) => self.reject(replies),
+            },
+            authority::REVOKE => match Origin::from_hex(text("node")) {
+                Some(node) => self.revoke_node(node, false, self.answer_json(replies)),
+                None => self.reject(replies),
+            },
             "command_here" => {
                 let reply = self.answer_json(replies);
                 match serde_json::from_value::<Command>(body["command"].clone()) {
@@ -303,12 +323,18 @@ pub(super) fn ask_json<T: DeserializeOwned + Send + 'static>(
     then: impl FnOnce(Result<T, ApiError>) + Send + 'static,
 ) {
     let (body, timer): (Bytes, Env) = (body.to_string().into(), env.clone());
-    env.spawn(async move { then(answer_of(&timer, &link, what, body).await) });
+    env.spawn(async move { then(answer_of(&timer, &link, TIMEOUT, what, body).await) });
 }
 
-async fn answer_of<T: DeserializeOwned>(env: &Env, link: &Link, what: &str, body: Bytes) -> Result<T, ApiError> {
+pub(super) async fn answer_of<T: DeserializeOwned>(
+    env: &Env,
+    link: &Link,
+    patience: Span,
+    what: &str,
+    body: Bytes,
+) -> Result<T, ApiError> {
     let request = Request::Ask { what: what.to_owned(), body };
-    let Some(Reply::Answer { status, body }) = ask(env, link, TIMEOUT, &request).await else {
+    let Some(Reply::Answer { status, body }) = ask(env, link, patience, &request).await else {
         return Err(ApiError::Unavailable);
     };
     let error = || serde_json::from_slice::<String>(&body).unwrap_or_default();
@@ -330,7 +356,7 @@ pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
     let body = Bytes::from(body.to_string());
     let answers = concurrently(env, links, |link| {
         let (env, body) = (env.clone(), body.clone());
-        async move { Some((link.peer(), answer_of(&env, &link, what, body).await.ok()?)) }
+        async move { Some((link.peer(), answer_of(&env, &link, TIMEOUT, what, body).await.ok()?)) }
     });
     answers.await.into_iter().flatten().collect()
 }

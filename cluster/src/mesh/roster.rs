@@ -18,7 +18,8 @@ pub(super) fn puts(Listed { origin, addr, name }: &Listed, site: &NodeIdentity) 
     vec![put(ADDRESS, record::encode(addr)), put(NAME, record::encode(&(name, site.authority())))]
 }
 
-pub(super) fn saved(reader: &Reader, site: &NodeIdentity) -> Result<Vec<Listed>, ReadError> {
+/// The members of the site that has the authority with this fingerprint.
+pub(super) fn saved(reader: &Reader, site: [u8; 32]) -> Result<Vec<Listed>, ReadError> {
     let mut found = Vec::new();
     reader.range(Table::Meta, ADDRESS, |key, value| {
         let Some(origin) = key.strip_prefix(ADDRESS).and_then(|key| <[u8; 16]>::try_from(key).ok()) else {
@@ -31,7 +32,7 @@ pub(super) fn saved(reader: &Reader, site: &NodeIdentity) -> Result<Vec<Listed>,
     for member in found {
         let row = reader.get(Table::Meta, &key(NAME, member.origin))?;
         match row.and_then(|row| record::decode::<(String, [u8; 32])>(&row).ok()) {
-            Some((name, authority)) if authority == site.authority() => members.push(Listed { name, ..member }),
+            Some((name, authority)) if authority == site => members.push(Listed { name, ..member }),
             Some(_) => {}
             None => members.push(member),
         }

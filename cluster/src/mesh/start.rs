@@ -8,12 +8,13 @@ use millpond_proto::{
     links::{self, Versions},
     mesh::{Saved, Settings},
     replication::JournalId,
+    shared::sealing::Keyring,
 };
 use millpond_store::{ReadError, Reader, Table};
 use rand::RngExt;
 
-use super::{actor::Arguments, links::advertised, record_reader::heads, replicas::Open, roster};
-use crate::identity::{NodeIdentity, files};
+use super::{actor::Arguments, duties, links::advertised, promises, record_reader::heads, replicas::Open, roster};
+use crate::identity::NodeIdentity;
 
 pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
     let Arguments { env, config, identity, node, transport, options, .. } = args;
@@ -47,10 +48,9 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
 }
 
 /// Whether the node has joined another one, has admitted one, or has lost a store and is configured to look for others.
-fn has_peers(Arguments { env, config, identity, .. }: &Arguments, me: JournalId) -> bool {
-    let admitted = files::admitted(env.disk.as_ref()).unwrap_or_default();
+fn has_peers(Arguments { config, identity, known, .. }: &Arguments, me: JournalId) -> bool {
     !identity.first_seeds.is_empty()
-        || admitted.iter().any(|origin| *origin != me.origin && !identity.revoked.contains(origin))
+        || known.members.keys().any(|origin| *origin != me.origin && !identity.revoked.contains(origin))
         || !config.seeds.is_empty() && me.incarnation.founding() > 1
 }
 
@@ -59,14 +59,28 @@ fn has_peers(Arguments { env, config, identity, .. }: &Arguments, me: JournalId)
 pub(super) fn saved(
     reader: &Reader,
     identity: &NodeIdentity,
+    keys: Keyring,
     replicas: &[(JournalId, Open)],
 ) -> Result<Saved, ReadError> {
     let (head, last) = heads(reader)?;
+    let mut promises = Vec::new();
+    reader.range(Table::Meta, promises::ROWS.as_bytes(), |key, value| {
+        if !key.starts_with(promises::ROWS.as_bytes()) {
+            return ControlFlow::Break(());
+        }
+        promises.extend(record::decode(&value).ok());
+        ControlFlow::Continue(())
+    })?;
+    let cursors =
+        reader.get(Table::Meta, duties::CURSORS_ROW)?.and_then(|row| record::decode(&row).ok()).unwrap_or_default();
     Ok(Saved {
+        keys,
+        promises,
+        cursors,
         head,
         last,
         replicas: replicas.iter().flat_map(|(_, open)| open.copied.clone()).collect(),
-        members: roster::saved(reader, identity)?,
+        members: roster::saved(reader, identity.authority())?,
         documents: rows(reader, Table::Documents, |key, value| Some((key.to_vec(), value.to_vec())))?,
         twins: rows(reader, Table::Twins, |key, value| {
             Some((std::str::from_utf8(key).ok()?.to_owned(), record::decode(value).ok()?))

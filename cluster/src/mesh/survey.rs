@@ -144,6 +144,7 @@ impl Mesh {
 /// The subject of a warning's message.
 pub(super) fn noun(missing: Missing) -> &'static str {
     match missing {
+        Missing::NodeState => "state",
         Missing::Events => "events",
         Missing::Panes => "results",
         Missing::Devices | Missing::DeviceState => "devices",

@@ -22,6 +22,8 @@ type Raised = BTreeSet<(&'static str, String)>;
 pub(super) struct Reports {
     /// Damage in stored data that is not repaired.
     pub damage: Vec<String>,
+    /// Why the port for peers could not be opened.
+    pub port: Option<String>,
     /// The alerts of troubles that have not ended; `None` before the first look. One that an operator has resolved stays
     /// in here, so that it is not raised again.
     raised: Option<Raised>,
@@ -33,11 +35,15 @@ impl Mesh {
     pub(super) fn report_troubles(&mut self) {
         let (time, node) = (self.context.time(), &self.context.node);
         let (renewal, damage) = (self.credentials.renewal(time.wall), self.reports.damage.clone());
-        let condition = self.core.condition(time, &Facts { settled: node.progress.settled(), renewal, damage });
+        let condition = self.core.condition(
+            time,
+            &Facts { settled: node.progress.settled(), renewal, damage, is_alone: node.progress.is_alone() },
+        );
         self.context.metrics.show(&condition);
         let shown = || condition.troubles.iter().filter(|trouble| trouble.level >= Level::Health);
         let is_held_up = shown().any(|trouble| trouble.kind.stops_acknowledgements());
-        node.health.set_site_problems(shown().map(|trouble| trouble.text.clone()).collect(), is_held_up);
+        let of_node = [self.reports.port.clone(), self.context.sites.problem()].into_iter().flatten();
+        node.health.set_site_problems(shown().map(|trouble| trouble.text.clone()).chain(of_node).collect(), is_held_up);
         self.update_alerts(time.now, condition.troubles);
     }
 

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::audit::{Run, StreamId, Trail};
 use millpond_api::audit::{
-    AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Author, Begun, ROLLOUT, Recorded,
+    APPLY, AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Author, Begun, ROLLOUT, Recorded,
 };
 use millpond_core::{
     ids::Origin,
@@ -138,6 +138,15 @@ impl Sites {
         let author = Author { login, via, address: connected.unwrap_or_default(), ..Author::default() };
         let ([before, after], request) = (texts.map(Into::into), json!({"rollout": number}));
         let record = AuditRecord { request, before, after, ..AuditRecord::new(author, ROLLOUT, object) };
+        drop(self.0.audit.trail.record(record, None));
+    }
+
+    /// Records that the file of a trusted site has changed, from one text to another.
+    pub(crate) fn record_trust(&self, site: &str, texts: [Option<String>; 2]) {
+        let author = Author { via: "file".to_owned(), ..Author::default() };
+        let [before, after] =
+            texts.map(|text| text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default());
+        let record = AuditRecord { before, after, ..AuditRecord::new(author, APPLY, format!("trust/{site}")) };
         drop(self.0.audit.trail.record(record, None));
     }
 }

@@ -70,6 +70,12 @@ impl FirmwareLinks {
         self.links().await.iter().map(Link::peer).collect()
     }
 
+    /// Whether a node is or was a member of this site, and if so, whether this node may open the waves of its rollouts.
+    /// That needs a majority, except for its own in a site of two, which has none without the other node.
+    pub async fn may_continue(&self, owner: Origin) -> Option<bool> {
+        self.0.0.ask_mesh(move |mesh, reply| _ = reply.send(mesh.may_continue(owner))).await.flatten()
+    }
+
     /// The connected ones.
     pub fn clouds(&self) -> Vec<Arc<Trusted>> {
         let state = self.0.0.state.lock();

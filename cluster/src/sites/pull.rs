@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_actors::supervision::Child;
-use millpond_core::{ids::Origin, time::Span};
+use millpond_core::{duty::Duty, ids::Origin, time::Span};
 use millpond_env::{Env, Mono};
 use millpond_proto::{
     replication::{FetchEnd, RunKey},
@@ -47,6 +47,18 @@ struct Taker {
 #[async_trait]
 impl Child for SiteActor {
     async fn run(&mut self, env: Env) {
+        let (site, metrics) = (&self.trusted.site, &self.sites.metrics);
+        let offer = self.sites.own.node.duties.offer(Duty::new(Duty::FETCH, site));
+        loop {
+            offer.work(self.fetch(&env)).await;
+            self.sites.state.lock().ledger.remove(site);
+            [&metrics.lag, &metrics.silent].iter().for_each(|gauge| gauge.with_label_values(&[site]).set(0));
+        }
+    }
+}
+
+impl SiteActor {
+    async fn fetch(&self, env: &Env) {
         let (sites, trusted, site) = (self.sites.clone(), self.trusted.clone(), self.trusted.site.clone());
         let from = sites.clone();
         let held = env.unblock(move || from.replicas.held(&site)).await.unwrap_or_default();

@@ -48,16 +48,16 @@ pub(super) fn configs(
     others: &[CertificateDer<'static>],
 ) -> Result<Configs, OpenError> {
     let tls = identity.tls();
-    // Enrolling nodes have no certificate yet. They connect only to the founding node.
-    let peers = Arc::new(Peers::new(identity.roots.clone(), provider, !identity.founder));
+    // Enrolling nodes have no certificate yet. They connect only to nodes with the authority.
+    let peers = Arc::new(Peers::new(identity.roots.clone(), provider, !identity.has_authority));
     // TLS does not know the client's protocol when it checks the certificate. Which authority is valid for which
     // protocol is checked after the handshake.
     let callers = match others {
         [] => peers.clone(),
-        others => Arc::new(Peers::with_more(&identity.roots, others, provider, !identity.founder)?),
+        others => Arc::new(Peers::with_more(&identity.roots, others, provider, !identity.has_authority)?),
     };
     let mut alpn: Vec<&[u8]> = vec![wire::ALPN];
-    alpn.extend(identity.founder.then_some(JOIN_ALPN));
+    alpn.extend(identity.has_authority.then_some(JOIN_ALPN));
     alpn.extend((!others.is_empty()).then_some(sites::ALPN));
     let server = quic::server_tls(env, provider.clone(), &tls, callers, &alpn)?;
     let client = quic::client_tls(env, provider.clone(), &tls, peers.clone(), wire::ALPN)?;

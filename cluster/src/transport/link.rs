@@ -5,9 +5,11 @@ use std::{fmt, net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::Env;
+use millpond_proto::identity::Subject;
 pub use millpond_proto::links::LinkId;
 use parking_lot::Mutex;
 use quinn::{Connection, VarInt};
+use rustls::pki_types::CertificateDer;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -150,6 +152,12 @@ impl Link {
 
     pub(super) fn retired(&self) -> &CancellationToken {
         &self.0.retired
+    }
+
+    /// What the peer's certificate says.
+    pub fn subject(&self) -> Option<Subject> {
+        let chain = self.connection().peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+        Subject::read(chain.first()?).ok()
     }
 }
 

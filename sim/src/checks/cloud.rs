@@ -113,8 +113,7 @@ fn delivering<'a>(evidence: &'a Evidence, cloud: &str) -> BTreeSet<&'a str> {
 
 /// The sharing policy of a node's uplink to a cloud.
 pub(super) fn uplink_of<'a>(evidence: &'a Evidence, node: &str, cloud: &str) -> Option<&'a TrustSpec> {
-    let spec = evidence.scenario.nodes.iter().find(|spec| spec.name == node)?;
-    spec.trusts.iter().find(|trust| trust.uplink && trust.site == cloud)
+    evidence.scenario.trusts_of(node).into_iter().find(|trust| trust.uplink && trust.site == cloud)
 }
 
 fn lets_all_out(trust: &TrustSpec) -> bool {

@@ -3,6 +3,7 @@
 use super::{
     calm::{FaultPeriods, RECOVERY_NS},
     journal::{Journal, is_excused},
+    site::Reading,
     tally::{Findings, Tally, at},
 };
 use crate::{
@@ -24,6 +25,10 @@ pub fn polls_continue(node: &NodeEvidence, journal: &Journal, evidence: &Evidenc
     // Retention may have deleted readings.
     for source in node.config.sources.http.iter().filter(|_| journal.dropped_events() == 0) {
         let Some(device) = evidence.witness.polled.get(&source.url).map(|device| *device as usize) else { continue };
+        // Which node polls a shared source is open. It is left to `like_one_node`.
+        if evidence.witness.polls.contains_key(&(device as u32)) {
+            continue;
+        }
         let readings = (1..).zip(&evidence.witness.devices[device].readings);
         let stored = Vec::from_iter(readings.filter(|(seq, _)| journal.devices[device].has(*seq)));
         let half = source.every.0 as u64 / 2;
@@ -40,22 +45,34 @@ pub fn polls_continue(node: &NodeEvidence, journal: &Journal, evidence: &Evidenc
 }
 
 pub fn sinks_get_all(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) {
-    let (mut missing, mut renamed) = (Tally::default(), Tally::default());
     let site = evidence.site_of(node);
     let is_of_site = |name: &str| {
         site.is_some() && evidence.scenario.nodes.iter().any(|spec| spec.name == name && spec.site.as_deref() == site)
     };
-    for sink in &node.config.sinks {
-        let forwarded = evidence.witness.forwarded.get(&sink.target);
-        let devices = (0..).zip(&evidence.witness.devices);
-        for (number, device) in devices.filter(|(_, device)| device.node == node.name || is_of_site(&device.node)) {
-            for (seq, sent) in (1..).zip(&device.readings) {
-                let is_owed = sent.is_acked() && !journal.devices[number as usize].letters.contains(seq);
-                match forwarded.and_then(|keys| keys.get(&(number, seq))) {
-                    None if is_owed => missing.add(|| format!("{} seq {seq} at {}", device.name, sink.name)),
-                    Some(keys) if keys.len() > 1 => renamed.add(|| format!("{} seq {seq} as {keys:?}", device.name)),
-                    _ => {}
-                }
+    let devices = (0..).zip(&evidence.witness.devices);
+    let devices = devices.filter(|(_, device)| device.node == node.name || is_of_site(&device.node));
+    let readings = devices.flat_map(|(number, device)| {
+        let letters = &journal.devices[number as usize].letters;
+        (1..).zip(&device.readings).map(move |(seq, sent)| ((number, seq), sent.is_acked() && !letters.contains(seq)))
+    });
+    arrive(node, readings, evidence, said);
+}
+
+/// Each reading has at most one key at each sink of the node, and has one if it is owed (`true`).
+pub fn arrive(
+    node: &NodeEvidence,
+    readings: impl Iterator<Item = (Reading, bool)>,
+    evidence: &Evidence,
+    said: &mut Findings,
+) {
+    let (mut missing, mut renamed) = (Tally::default(), Tally::default());
+    for ((device, seq), is_owed) in readings {
+        let name = &evidence.witness.devices[device as usize].name;
+        for sink in &node.config.sinks {
+            match evidence.witness.forwarded.get(&sink.target).and_then(|keys| keys.get(&(device, seq))) {
+                None if is_owed => missing.add(|| format!("{name} seq {seq} at {}", sink.name)),
+                Some(keys) if keys.len() > 1 => renamed.add(|| format!("{name} seq {seq} as {keys:?}")),
+                _ => {}
             }
         }
     }

@@ -161,6 +161,10 @@ impl Journal {
                         )
                     });
                 }
+                // The node chose their times and numbers. `like_one_node` compares them with the polls.
+                if known.is_some_and(|device| witness.polls.contains_key(&device)) {
+                    continue;
+                }
                 let seq = known.map_or(batch.seq(row), |device| witness.number(device, batch.seq(row), time));
                 let sent = known.zip(seq).and_then(|(number, seq)| sent(witness, number, seq));
                 let (Some(number), Some(seq), Some(sent)) = (known, seq, sent) else {

@@ -4,6 +4,8 @@
 //! an alert or any other item of a record. It is permitted if its class and its device are. A part for a group of
 //! devices is permitted only if all devices are.
 //!
+//! One node of a site fetches at a time, so one must have all of them. None may have others.
+//!
 //! Not required: records written in the last minute, and archived records in a cloud's replicas. Records deleted at the
 //! other site are not compared, but must be permitted. All serving nodes of a site have the same sharing policy.
 
@@ -45,21 +47,32 @@ type Parts = BTreeMap<(u64, u64), u64>;
 /// Checks each node's records of other sites, part by part. Also returns how many parts were compared.
 pub fn check(evidence: &Evidence) -> (Vec<Broken>, u64) {
     let (mut broken, mut compared) = (Vec::new(), 0);
+    let (mut findings, mut missing) = (Vec::new(), BTreeMap::new());
     for node in &evidence.nodes {
         let mut said = Findings::new(Promise::KeepsToTerms, &node.name);
-        compared += of_node(node, evidence, &mut said);
+        compared += of_node(node, evidence, missing.entry(&node.name).or_default(), &mut said);
+        findings.push(said);
+    }
+    for (node, mut said) in evidence.nodes.iter().zip(findings) {
+        for (site, parts) in &missing[&node.name] {
+            let has_all = |mate: &&NodeEvidence| missing[&mate.name].get(site).is_some_and(|parts| parts.count == 0);
+            if !evidence.mates(node).iter().any(has_all) {
+                said.tell(parts, "parts of records that the box may have are not there");
+            }
+        }
         broken.extend(said.finish());
     }
     (broken, compared)
 }
 
-fn trusts_of<'a>(evidence: &'a Evidence, name: &str) -> &'a [TrustSpec] {
-    evidence.scenario.nodes.iter().find(|spec| spec.name == name).map_or(&[], |spec| &spec.trusts)
-}
-
-fn of_node(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) -> u64 {
-    let (mut missing, mut more, mut unasked, mut unreadable) =
-        (Tally::default(), Tally::default(), Tally::default(), Tally::default());
+/// `missing` gets the parts that the node lacks, by the sites that it may fetch from.
+fn of_node(
+    node: &NodeEvidence,
+    evidence: &Evidence,
+    missing: &mut BTreeMap<String, Tally>,
+    said: &mut Findings,
+) -> u64 {
+    let (mut more, mut unasked, mut unreadable) = (Tally::default(), Tally::default(), Tally::default());
     let own_site = evidence.site_of(node).unwrap_or_default();
     let is_cloud = evidence.scenario.cloud_of(own_site).is_some_and(|cloud| cloud.name == node.name);
     let brings = |giver: &&NodeEvidence| is_cloud && cloud::uplink_of(evidence, &giver.name, own_site).is_some();
@@ -67,8 +80,10 @@ fn of_node(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) -> u64
         let of_site = evidence.nodes.iter().filter(|giver| evidence.site_of(giver) == Some(site));
         of_site.into_iter().any(|giver| brings(&giver))
     };
-    let taken: Vec<&TrustSpec> = trusts_of(evidence, &node.name)
-        .iter()
+    let taken: Vec<&TrustSpec> = evidence
+        .scenario
+        .trusts_of(&node.name)
+        .into_iter()
         .filter(|trust| !trust.from.is_empty() || is_brought(&trust.site))
         .collect();
     let mut compared = 0;
@@ -81,11 +96,13 @@ fn of_node(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) -> u64
         }
     }
     for trust in taken {
+        let missing = missing.entry(trust.site.clone()).or_default();
         let givers: Vec<&NodeEvidence> =
             evidence.nodes.iter().filter(|other| evidence.site_of(other) == Some(&trust.site)).collect();
         let asked = trust.from.iter().map(|name| &**name);
         let mut asked = asked.chain(givers.iter().filter(|giver| brings(giver)).map(|giver| &*giver.name));
-        let terms = asked.find_map(|name| trusts_of(evidence, name).iter().find(|trust| trust.site == own_site));
+        let terms =
+            asked.find_map(|name| evidence.scenario.trusts_of(name).into_iter().find(|trust| trust.site == own_site));
         for giver in givers {
             let Ok(journal) = giver.reader() else { continue };
             let gate = Gate::new(terms, giver);
@@ -99,7 +116,7 @@ fn of_node(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) -> u64
             let is_excused = |row: &RecordRef<'_>| {
                 row.hlc.wall_ms() > early || (row.kind == RecordKind::Events && archived.contains(row.seq.0))
             };
-            let counted = compare(giver.journal_id, &journal, &readers, &gate, is_excused, &mut missing, &mut more);
+            let counted = compare(giver.journal_id, &journal, &readers, &gate, is_excused, missing, &mut more);
             compared += counted.unwrap_or_else(|why| {
                 unreadable.add(|| why);
                 0
@@ -108,7 +125,6 @@ fn of_node(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) -> u64
     }
     said.tell(&unreadable, "copies of another site's records cannot be read");
     said.tell(&unasked, "copies are of a site of which nothing is fetched");
-    said.tell(&missing, "parts of records that the box may have are not there");
     said.tell(&more, "parts of records are there that the box may not have, or are there twice");
     compared
 }

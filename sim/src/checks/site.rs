@@ -9,6 +9,7 @@ mod answers;
 pub(super) mod book;
 mod converges;
 mod ledger;
+mod like_one_node;
 mod lost;
 mod panes;
 mod survivors;
@@ -83,6 +84,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts) -> Vec<
             Promise::PanesAgree => found.panes_compared += panes::check(&site, &mut said),
             Promise::SurvivorsContinue => survivors::check(&site, &mut said),
             Promise::NoSilentGaps => answers::check(&site, &mut said),
+            Promise::LikeOneNode => like_one_node::check(&site, &mut said),
             Promise::Converges => converges::check(&site, &mut said),
             Promise::LedgerCloses => ledger::closes(&site, &mut said),
             Promise::NobodyImpersonates => ledger::nobody_impersonates(&site, &mut said),

@@ -39,10 +39,12 @@ pub(super) async fn read(
             return;
         }
         let (node, answered) = (addresses.host.clone(), true_time(&env));
-        let mut query = Queried { node, device, asked, answered, readings: None, warnings: Vec::new() };
+        let mut query = Queried { node, device, asked, answered, readings: None, repeated: 0, warnings: Vec::new() };
         if let Ok(response) = response {
             let events = response["points"].as_array().into_iter().flatten();
-            query.readings = Some(events.filter_map(|point| point[1]["seq"].as_u64()).map(|seq| (seq, seq)).collect());
+            let seqs: Vec<u64> = events.filter_map(|point| point[1]["seq"].as_u64()).collect();
+            query.repeated = seqs.len() - BTreeSet::from_iter(&seqs).len();
+            query.readings = Some(seqs.into_iter().map(|seq| (seq, seq)).collect());
             query.warnings = Warnings::in_json(&response).into_iter().map(|warning| warning.message).collect();
         }
         floor.with_witness(|witness| witness.queries.push(query));

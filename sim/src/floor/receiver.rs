@@ -71,6 +71,10 @@ async fn serve(env: Env, floor: Floor, name: String, mut stream: Box<dyn Stream>
 
 /// The next reading of a polled device, as JSON.
 fn measure(witness: &mut Witness, device: u32, env: &Env) -> String {
+    if let Some(polls) = witness.polls.get_mut(&device) {
+        polls.push(true_time(env));
+        return json!({ "count": polls.len() }).to_string();
+    }
     let (seq, stamp) = (witness.devices[device as usize].readings.len() as u64 + 1, env.wall());
     let digest = digest(stamp, [("count", Value::F64(seq as f64))].into_iter());
     witness.measured(device, seq, Sent { stamp, measured: true_time(env), acked: Sent::NEVER, digest });

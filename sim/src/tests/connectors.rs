@@ -3,7 +3,7 @@
 use millpond_core::planted::{Bug, plant};
 
 use super::{Outcome, run};
-use crate::{checks, promise::Promise, scenario::shipped};
+use crate::{checks, promise::Promise, scenario::shipped, world::core::Instant};
 
 /// The scenario keeps its promises, and breaks this one with the bug. Returns the run without the bug.
 fn check(name: &str, promise: Promise, bug: Bug) -> Outcome {
@@ -37,6 +37,31 @@ fn a_sink_that_skips_a_failed_delivery_is_found() {
     let mut keys = sound.evidence.witness.forwarded.values_mut().flat_map(|readings| readings.values_mut());
     keys.next().expect("a reading has arrived").insert("another".to_owned());
     assert_found(&sound, "1 readings arrived under several keys");
+}
+
+#[test]
+fn two_pollers_that_both_count_are_found() {
+    let mut sound = check("like_one_node", Promise::LikeOneNode, Bug::UnnumberedReadings);
+    assert!(
+        sound.report.counts.stored_again > 0 && sound.report.counts.panes_compared > 0,
+        "{:#?}",
+        sound.report.counts
+    );
+    let witness = &mut sound.evidence.witness;
+    let (meter, polls) = witness.polls.iter_mut().next().expect("the source is shared");
+    polls[0] = Instant(u64::MAX / 2);
+    witness.queries.iter_mut().filter(|query| query.device == *meter).for_each(|query| query.repeated = 1);
+    // As if the nodes had run for another minute without a poll.
+    sound.evidence.scenario.settle.0 += 60_000_000_000;
+    sound.evidence.nodes.iter_mut().for_each(|node| node.up.push((Instant(0), Instant(u64::MAX))));
+    for expected in ["match no poll", "responses had a time slot twice", "gaps in the readings"] {
+        assert_found(&sound, expected);
+    }
+}
+
+#[test]
+fn a_site_that_forgets_the_backlog_of_a_lost_node_is_found() {
+    check("like_one_node", Promise::LikeOneNode, Bug::ForgetLostSinks);
 }
 
 #[test]

@@ -261,7 +261,7 @@ fn devices_of_two_sites_with_one_name_are_told_apart() {
     // South's records arrived through north's replica. Those that the sharing policy excludes did not.
     assert_eq!(country.values("oven", "press-2", "&site=mill"), five(70.0));
     assert_eq!(country.values("oven", "saw-1", "&site=mill"), Ok(Vec::new()));
-    // South fetches nothing from the bakery, so it queries its peer.
+    // One node of the mill fetches from the bakery, and the other one queries it.
     assert_eq!(country.values("south", "press-1", "&site=bakery"), five(50.0));
     assert!(country.values("oven", "press-1", "&site=smithy").is_err());
 

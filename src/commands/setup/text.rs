@@ -69,16 +69,16 @@ pub fn summary(answers: &Answers, config: &Path, addresses: &[IpAddr], password:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{config, world::World};
+    use crate::config;
 
-    #[tokio::test]
-    async fn the_configuration_is_valid_whatever_the_names_are() {
+    #[test]
+    fn the_configuration_is_valid_whatever_the_names_are() {
         for (user, local) in [("admin", true), ("local", false), ("Ann \"Q\" \\ 'x'", false)] {
             let name = "press-hall".to_owned();
             let answers = Answers { name, local, user: Some(user.into()), password: None, invitation: None };
             let token = millpond_gateway::auth::hash_token("token");
             let text = configuration(&answers, Path::new("/tmp/a \"b\""), &token);
-            let loaded = config::load_text(&World::client(), "edge.toml", &text, &[]).unwrap_or_else(|problems| {
+            let loaded = config::load_text("edge.toml", &text, &[]).unwrap_or_else(|problems| {
                 panic!("{}", problems.render(false));
             });
             assert_eq!(loaded.warnings.list.len(), 0, "{}", loaded.warnings.render(false));

@@ -29,7 +29,7 @@ pub struct Args {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let env = World::client();
-    let (file, plan) = stage::trace(&env, &args.trace)?;
+    let (file, plan) = stage::trace(&args.trace)?;
     let before = file.hash.clone();
     let report = if args.step {
         let options = file.options();

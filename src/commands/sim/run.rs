@@ -61,7 +61,7 @@ pub struct Args {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let env = World::client();
-    let plan = stage::plan(&env, &args.scenario, &args.config, &args.set)?;
+    let plan = stage::plan(&args.scenario, &args.config, &args.set)?;
     let seed = args.seed.unwrap_or_else(|| u64::from(env.rng("seed of a rehearsal").random::<u32>()));
     eprintln!("{} with seed {seed}", plan.scenario.name);
     let options = Options { seed, injections: None };

@@ -114,7 +114,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         names = SHIPPED.iter().map(|scenario| scenario.name.to_owned()).collect();
     }
     let plan = |name: &String| -> anyhow::Result<Plan> {
-        let plan = stage::plan(&env, name, &[], &args.set)?;
+        let plan = stage::plan(name, &[], &args.set)?;
         Ok(if args.whole { plan } else { Plan { scenario: plan.scenario.brief(), ..plan } })
     };
     let plans: Vec<Plan> = names.iter().map(plan).collect::<Result<_, _>>()?;

@@ -42,7 +42,7 @@ pub struct Args {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let env = World::client();
-    let (file, plan) = stage::trace(&env, &args.trace)?;
+    let (file, plan) = stage::trace(&args.trace)?;
     let (faults, duration) = (file.injections.len(), file.scenario.duration);
     let progress = Progress::new(&env, "shrink");
     let options = file.options();

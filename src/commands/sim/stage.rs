@@ -4,7 +4,6 @@
 use std::path::{Path, PathBuf};
 
 use millpond_core::problem::did_you_mean;
-use millpond_env::Env;
 use millpond_payload::tables;
 use millpond_sim::{
     rehearsal::Plan,
@@ -45,7 +44,7 @@ pub fn shipped(name: &str) -> anyhow::Result<&'static Shipped> {
 ///
 /// # Errors
 /// The problems of the scenario, its configurations or its overrides.
-pub fn plan(env: &Env, scenario: &str, configs: &[String], sets: &[String]) -> anyhow::Result<Plan> {
+pub fn plan(scenario: &str, configs: &[String], sets: &[String]) -> anyhow::Result<Plan> {
     let mut text = text_of(scenario)?;
     let mut read = parse(&text)?;
     if !sets.is_empty() {
@@ -62,14 +61,14 @@ pub fn plan(env: &Env, scenario: &str, configs: &[String], sets: &[String]) -> a
             Ok(layers)
         }
     };
-    configure(env, read, layers)
+    configure(read, layers)
 }
 
 /// Reads a trace file and makes the plan of its run.
 ///
 /// # Errors
 /// When it cannot be read, or this program cannot replay it.
-pub fn trace(env: &Env, path: &Path) -> anyhow::Result<(TraceFile, Plan)> {
+pub fn trace(path: &Path) -> anyhow::Result<(TraceFile, Plan)> {
     let text = read_text(path)?;
     let file = TraceFile::parse(&text.text).map_err(|error| {
         let why = match error {
@@ -80,7 +79,7 @@ pub fn trace(env: &Env, path: &Path) -> anyhow::Result<(TraceFile, Plan)> {
         UserError::new(format!("{} is not a trace of a run: {}", text.name, why.trim_end())).failure(Failure::BadInput)
     })?;
     let layers = |at: usize, _: &Scenario| Ok(vec![place_layer(&text, &["scenario"], at)]);
-    let plan = configure(env, file.scenario.clone(), layers)?;
+    let plan = configure(file.scenario.clone(), layers)?;
     Ok((file, plan))
 }
 
@@ -219,13 +218,12 @@ fn place_layer(text: &Text, prefix: &[&str], at: usize) -> Layer {
 
 /// Reads each node's configuration from its layers, and inlines it in the scenario.
 fn configure(
-    env: &Env,
     mut scenario: Scenario,
     layers: impl Fn(usize, &Scenario) -> anyhow::Result<Vec<Layer>>,
 ) -> anyhow::Result<Plan> {
     let mut configs = Vec::new();
     for at in 0..scenario.nodes.len() {
-        let (loaded, written) = config::load_layers(env, layers(at, &scenario)?).map_err(|problems| {
+        let (loaded, written) = config::load_layers(layers(at, &scenario)?).map_err(|problems| {
             eprintln!("{}\n", problems.render(styled()));
             let node = &scenario.nodes[at].name;
             UserError::new(format!("the configuration of node `{node}` has errors")).failure(Failure::BadConfig)

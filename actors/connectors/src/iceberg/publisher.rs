@@ -13,16 +13,17 @@ use serde_json::json;
 
 use super::IcebergSettings;
 use crate::{
-    Cloud, Connectors, Node, login,
-    supervisor::{Connector, Role, Status},
+    Cloud, Node, login,
+    supervisor::{Connector, Plan, Role, Status},
 };
 
 /// No configured sink can have this name.
 const NAME: &str = "cloud.iceberg";
 const TIMEOUT: Span = Span::from_secs(30);
 
-pub(crate) fn start(connectors: &mut Connectors, cloud: Cloud) {
-    connectors.start(Role::Sink, NAME, Box::new(Publisher(connectors.node.clone(), cloud)));
+pub(crate) fn plan(node: &Arc<Node>, cloud: &Cloud) -> Plan {
+    let (node, cloud) = (node.clone(), cloud.clone());
+    Plan::new(Role::Sink, NAME, serde_json::Value::Null, move || Publisher(node.clone(), cloud.clone()))
 }
 
 struct Publisher(Arc<Node>, Cloud);

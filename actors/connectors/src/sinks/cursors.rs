@@ -1,17 +1,21 @@
 //! How far a sink is, and the file in which that is saved.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
-use millpond_core::ids::{Incarnation, Origin, RecordId, Seq};
+use millpond_core::ids::{RecordId, Seq};
 use millpond_env::{Encoding, Env, StateFile};
+pub use millpond_query::feed::Cursors;
 use millpond_query::feed::Ready;
-
-/// By journal the last records that were processed: of results, and of events.
-pub type Cursors = BTreeMap<(Origin, Incarnation), [Seq; 2]>;
 
 pub fn of(cursors: &Cursors, journal: &Ready) -> [Seq; 2] {
     cursors.get(&(journal.origin, journal.incarnation)).copied().unwrap_or_default()
+}
+
+/// Skips the records that other nodes have forwarded.
+pub fn skip_done(cursors: &mut Cursors, journals: &[Ready]) {
+    for journal in journals.iter().filter(|journal| journal.done != [Seq(0); 2]) {
+        let own = cursors.entry((journal.origin, journal.incarnation)).or_default();
+        *own = [0, 1].map(|track| own[track].max(journal.done[track]));
+    }
 }
 
 /// The journals without the records after `ends`.

@@ -3,14 +3,17 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use anyhow::{Context, Result};
+use millpond_core::time::{Mono, Span, Timestamp};
 use millpond_gateway::broker::Inbox;
-use millpond_query::Json;
+use millpond_query::{ApiError, Json};
+use rand::RngExt;
 use serde_json::json;
 
 use crate::Node;
 
 /// Number of results that are remembered, so that a resent command is not carried out twice.
 const REMEMBERED: usize = 64;
+const RETRY_AFTER: Span = Span::from_secs(5);
 
 /// While it exists, the site sends the messages for the device to this node.
 pub struct Listening {
@@ -46,34 +49,60 @@ pub struct Commands {
     done: VecDeque<(String, Json)>,
     /// There may be commands that were not returned yet.
     is_due: bool,
+    /// Stands for this object in the promises of the site.
+    attempt: u64,
+    /// When to ask again for a promise that no majority has given.
+    retry_at: Option<Mono>,
 }
 
 impl Commands {
     pub fn open(node: &Arc<Node>, device: &str) -> Result<Commands> {
         let listening = Listening::open(node, &format!("source-{device}"), device, "commands/+")?;
-        Ok(Commands { listening, done: VecDeque::new(), is_due: false })
+        let attempt = node.env.rng("attempt to write").random();
+        Ok(Commands { listening, done: VecDeque::new(), is_due: false, attempt, retry_at: None })
     }
 
     /// Resolves when [`Commands::next`] should be called. It can be cancelled.
     pub async fn due(&mut self) {
         if !self.is_due {
-            self.listening.inbox.next().await;
+            let Listening { node, inbox, .. } = &mut self.listening;
+            match self.retry_at {
+                Some(at) => node.env.clock.timer(at).await,
+                None => drop(inbox.next().await),
+            }
             self.is_due = true;
         }
     }
 
-    /// The oldest command that waits. It is read from the site's store and not from the topic, on which clients that are
+    /// The oldest command that waits, once no other attempt can get it. It is read from the site's store and not from the topic, on which clients that are
     /// not operators may also publish.
     pub async fn next(&mut self) -> Option<Command> {
         let Listening { node, device, .. } = &self.listening;
-        self.is_due = false;
-        let site = node.services.site().ok()?;
+        (self.is_due, self.retry_at) = (false, None);
+        let site = &node.services.site;
         for command in site.commands(device, REMEMBERED).await.ok()?.commands {
             if let Some((id, result)) = self.done.iter().find(|(id, _)| *id == command.id) {
                 let _ = site.answer_command(device, id, result.clone()).await;
             } else if command.deadline > node.env.wall().as_millis() {
-                self.is_due = true;
-                return Some(Command { id: command.id, name: command.name, body: command.body });
+                match node
+                    .services
+                    .duties
+                    .begin_write(device, &command.id, self.attempt, Timestamp::from_millis(command.deadline))
+                    .await
+                {
+                    Ok(()) => {
+                        self.is_due = true;
+                        return Some(Command { id: command.id, name: command.name, body: command.body });
+                    }
+                    Err(ApiError::Invalid(why)) => {
+                        drop(site.answer_command(device, &command.id, json!({ "error": why })).await)
+                    }
+                    Err(error) => {
+                        tracing::warn!(device, command = command.id, %error, "a write to equipment waits");
+                        self.retry_at = Some(node.env.now().after(RETRY_AFTER));
+                        return None;
+                    }
+                }
             }
         }
         None
@@ -81,9 +110,8 @@ impl Commands {
 
     pub async fn finish(&mut self, command: Command, result: Result<Json>) {
         let result = result.unwrap_or_else(|error| json!({ "error": format!("{error:#}") }));
-        if let Ok(site) = self.listening.node.services.site() {
-            let _ = site.answer_command(&self.listening.device, &command.id, result.clone()).await;
-        }
+        let Listening { node, device, .. } = &self.listening;
+        let _ = node.services.site.answer_command(device, &command.id, result.clone()).await;
         self.done.truncate(REMEMBERED - 1);
         self.done.push_front((command.id, result));
     }

@@ -1,18 +1,23 @@
 //! Stores what a source has received, with the same decoding, checks and back-pressure as at the listeners.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use millpond_api::ingest::{Receipt, Refusal, Source, Submission};
 use millpond_core::{
+    batch::UNTIMED,
     dead_letter::{DeadLetter, PayloadFormat, Reason},
     limits::PAYLOAD_BYTES_MAX,
 };
-use millpond_payload::{Delivery, PayloadDecoder, PayloadError, Reading, Rejected, Zone};
+use millpond_payload::{Delivery, Inbound, PayloadDecoder, PayloadError, Reading, Rejected, Zone};
 use prometheus::IntCounter;
 use tokio::sync::oneshot;
 
+use super::rhythm::Slot;
 use crate::Node;
 
 /// Maximum number of submissions that wait for their commit.
@@ -27,6 +32,8 @@ pub struct Intake {
     events: IntCounter,
     /// Number of dead letters that were stored.
     pub rejected: u64,
+    /// The slot of the poll whose values are submitted next.
+    pub slot: Option<Slot>,
 }
 
 impl Intake {
@@ -39,6 +46,7 @@ impl Intake {
             unconfirmed: VecDeque::new(),
             events: node.metrics.source_events.with_label_values(&[name]),
             rejected: 0,
+            slot: None,
         }
     }
 
@@ -96,7 +104,10 @@ impl Intake {
 
     /// Does not wait for the commit, so a later call reports its failure.
     pub async fn submit(&mut self) -> Result<()> {
-        let (batches, dead_letters) = (self.decoder.finish(), std::mem::take(&mut self.dead_letters));
+        let (mut batches, dead_letters) = (self.decoder.finish(), std::mem::take(&mut self.dead_letters));
+        if let Some(slot) = self.slot.take() {
+            number(&mut batches, slot);
+        }
         if !batches.is_empty() || !dead_letters.is_empty() {
             let sizes =
                 batches.iter().map(|of| of.batch.weight()).chain(dead_letters.iter().map(|of| of.payload.len()));
@@ -133,5 +144,21 @@ impl Intake {
             }
         }
         Ok(())
+    }
+}
+
+/// Gives the slot to the first event of each device that has neither a time nor a number of its own.
+fn number(batches: &mut [Inbound], slot: Slot) {
+    let mut numbered = BTreeSet::new();
+    for Inbound { batch, block } in batches {
+        for run in batch.runs().to_vec() {
+            let row = run.start as usize;
+            if batch.times[row] == UNTIMED && batch.seq(row).is_none() && numbered.insert(batch.device(&run).to_owned())
+            {
+                let rows = batch.rows();
+                batch.seqs.resize(rows, None);
+                (batch.times[row], batch.seqs[row], *block) = (slot.time, Some(slot.number), None);
+            }
+        }
     }
 }

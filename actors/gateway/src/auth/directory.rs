@@ -38,7 +38,16 @@ impl Directory {
         problems.extend(settings.problems_of_locks());
         problems.extend(settings.jwt.iter().flat_map(|jwt| jwt.problems(|role| settings.role(role).is_some())));
         let (mut users, mut tokens) = (BTreeMap::new(), BTreeMap::new());
-        for (at, user) in settings.users.iter().chain(extra).enumerate() {
+        // The administrator of a box stays, whichever users its site has.
+        let has_own_token = |own: &&UserSettings| settings.users.iter().all(|user| user.token_hash != own.token_hash);
+        let renamed = |own: &UserSettings| {
+            let mut names =
+                std::iter::once(own.name.clone()).chain((1..).map(|number| format!("{}-{number}", own.name)));
+            let name = names.find(|name| settings.users.iter().all(|user| user.name != *name));
+            UserSettings { name: name.unwrap_or_default(), ..own.clone() }
+        };
+        let extra: Vec<UserSettings> = extra.iter().filter(has_own_token).map(renamed).collect();
+        for (at, user) in settings.users.iter().chain(&extra).enumerate() {
             let place = format!("auth.users[{at}]");
             let role = settings.role(&user.role).map(|(role, _)| role);
             if role.is_none() {

@@ -1,7 +1,6 @@
 //! Credentials that are invalid before their time: certificates, and sessions of browsers.
 //!
-//! A site shares revoked certificates in its documents. A node without a site saves them in [`FILE`], which still holds
-//! after it has joined one. Sessions are valid at one node only, so they are always in that file.
+//! What is revoked at this node is in [`FILE`], and is shared with the site from there.
 //!
 //! When the file is damaged, the node refuses certificates and cookies until the operator restores the file or deletes
 //! the damaged one.
@@ -24,6 +23,8 @@ use super::{Auth, Reason};
 pub const FILE: &str = "revoked.json";
 /// Ended sessions that are listed for each login. Beyond that, all sessions end that began before the oldest of them.
 const ENDED_MAX: usize = 256;
+/// The kind of the notes about them.
+const ENDED_SESSIONS: &str = "ended-sessions";
 
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
@@ -90,17 +91,30 @@ impl Auth {
         let later = earlier.map(|earlier| earlier.issued_until).max(self.newest_certificate_in_use(name));
         let issued_until = self.env.wall().as_millis().max(later.unwrap_or(i64::MIN));
         let revocation = Revocation { issued_until, keep };
-        let saved = match self.site() {
-            Ok(site) => site.revoke_certificates(name, revocation.clone()).await,
-            Err(ApiError::NoSite) => {
-                let insert = |saved: &mut Saved| drop(saved.certificates.insert(name.to_owned(), revocation.clone()));
-                self.revocations.change(&self.env, insert).await
-            }
-            Err(error) => Err(error),
-        };
+        let insert = |saved: &mut Saved| drop(saved.certificates.insert(name.to_owned(), revocation.clone()));
+        let mut saved = self.revocations.change(&self.env, insert).await;
+        if let Some(site) = &self.site {
+            saved = site.revoke_certificates(name, revocation.clone()).await.and(saved);
+        }
         self.changed();
         self.review().await;
         saved.map(|()| revocation)
+    }
+
+    /// Tells the site of the revocations that it lacks, because this node made them before it belonged to it.
+    ///
+    /// # Errors
+    /// When the site cannot store them.
+    pub async fn share_revocations(&self) -> Result<(), ApiError> {
+        let own = self.revocations.open(&self.env).await.map(|saved| saved.certificates.clone());
+        let Some(site) = &self.site else { return Ok(()) };
+        for (name, revocation) in own.unwrap_or_default() {
+            if site.revoked_certificates(&name).await?.is_none_or(|known| known.issued_until < revocation.issued_until)
+            {
+                site.revoke_certificates(&name, revocation).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn check_certificate(&self, certificate: &ClientCertificate) -> Result<(), Reason> {
@@ -110,16 +124,17 @@ impl Auth {
         }
     }
 
-    /// One of the site includes that of the file, because it was made later.
+    /// The later one of those in the file and in the site.
     async fn revocation(&self, name: &str) -> Result<Option<Revocation>, Reason> {
         let here = self.revocations.open(&self.env).await?.certificates.get(name).cloned();
-        let of_site = self.ask_site(async { self.site()?.revoked_certificates(name).await }).await?.flatten();
+        let of_site = self.ask_site(|site| site.revoked_certificates(name)).await?.flatten();
         Ok([here, of_site].into_iter().flatten().max_by_key(|revocation| revocation.issued_until))
     }
 
     /// Ends a session of a login. No cookie of it is valid after `until`.
     pub(super) async fn revoke_session(&self, login: &str, number: u64, until: Timestamp) -> Result<(), ApiError> {
         let now_ms = self.env.wall().as_millis();
+        let mut note = String::new();
         let end = |saved: &mut Saved| {
             saved.sessions.retain(|_, ended| {
                 ended.listed.retain(|_, until_ms| now_ms < *until_ms);
@@ -130,26 +145,31 @@ impl Auth {
             if ended.listed.len() > ENDED_MAX {
                 ended.below = ended.listed.pop_first().map_or(0, |(oldest, _)| oldest + 1).max(ended.below);
             }
+            note = serde_json::json!(ended).to_string();
         };
         let saved = self.revocations.change(&self.env, end).await;
         self.changed();
         self.review().await;
-        saved
+        let shared = if note.is_empty() { Ok(()) } else { self.note(ENDED_SESSIONS, login, note).await };
+        saved.and(shared)
     }
 
     pub(super) async fn check_session(&self, login: &str, number: u64) -> Result<(), Reason> {
-        let saved = self.revocations.open(&self.env).await?;
-        match saved.sessions.get(login) {
-            Some(ended) if number < ended.below || ended.listed.contains_key(&number) => Err(Reason::LoggedOut),
-            _ => Ok(()),
-        }
+        let has_ended = |ended: &Ended| number < ended.below || ended.listed.contains_key(&number);
+        if self.ended_sessions(login).await?.iter().any(has_ended) { Err(Reason::LoggedOut) } else { Ok(()) }
+    }
+
+    /// The sessions of a login that have ended, at each node.
+    async fn ended_sessions(&self, login: &str) -> Result<Vec<Ended>, Reason> {
+        let here = self.revocations.open(&self.env).await?.sessions.get(login).cloned();
+        let elsewhere = self.notes(ENDED_SESSIONS, login);
+        Ok(elsewhere.iter().filter_map(|note| serde_json::from_str(note).ok()).chain(here).collect())
     }
 
     /// The lowest number that is above those of all ended sessions of a login.
     pub(super) async fn unused_session_number(&self, login: &str) -> Result<u64, Reason> {
-        let saved = self.revocations.open(&self.env).await?;
         let above = |ended: &Ended| ended.listed.last_key_value().map_or(ended.below, |(number, _)| number + 1);
-        Ok(saved.sessions.get(login).map_or(0, above))
+        Ok(self.ended_sessions(login).await?.iter().map(above).max().unwrap_or(0))
     }
 }
 

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The number is the time of the login in microseconds, and stays when the cookie is renewed. The key is in the data
-//! directory, so that a restart logs no one out.
+//! directory, so that a restart logs no one out. The other nodes of the site get it, and accept the cookie too.
 
 use std::sync::Arc;
 
@@ -25,6 +25,8 @@ use super::{Auth, Credential, Login, Reason, password::Verifier};
 const KEY_FILE: &str = "session.key";
 /// How long a session lasts after its last renewal.
 pub const SESSION_LASTS: Span = Span::from_secs(30 * 24 * 3600);
+/// The kind of the notes with the keys of the nodes.
+const COOKIE_KEYS: &str = "cookie-keys";
 const KEY_CONTEXT: &str = "millpond 2026 session";
 
 #[derive(Debug, Default)]
@@ -103,7 +105,11 @@ impl Auth {
             _ => return Err(Reason::Wrong),
         };
         let until_ms = self.env.wall().saturating_add(SESSION_LASTS).as_millis();
-        let mark = mark(self.sessions.key(&self.env).await, name, until_ms, verifier, &rest);
+        let key = self.sessions.key(&self.env).await;
+        if let Err(error) = self.note(COOKIE_KEYS, "", hex::encode(key)).await {
+            tracing::warn!(%error, "cannot share the key of browser sessions: other nodes will ask for a login");
+        }
+        let mark = mark(key, name, until_ms, verifier, &rest);
         Ok(format!("{}~{until_ms}~{}~{rest}", Base64UrlUnpadded::encode_string(name.as_bytes()), mark.to_hex()))
     }
 
@@ -116,7 +122,7 @@ impl Auth {
         self.log_in(credential).await
     }
 
-    /// `None` when the node has not signed it.
+    /// `None` when no node of the site has signed it.
     async fn read_cookie(&self, cookie: &str) -> Option<Credential> {
         let mut parts = cookie.splitn(4, '~');
         let (name, until_ms, given) = (parts.next()?, parts.next()?.parse().ok()?, parts.next()?);
@@ -124,9 +130,10 @@ impl Auth {
         let (rest, directory) = (parts.next().unwrap_or_default(), self.directory());
         let (number, claims) = rest.split_once('~').map_or((rest, None), |(number, claims)| (number, Some(claims)));
         let verifier = if claims.is_some() { None } else { Some(&directory.user(&name)?.verifier) };
-        let right = mark(self.sessions.key(&self.env).await, &name, until_ms, verifier, rest);
+        let of_peers = self.notes(COOKIE_KEYS, "").into_iter().filter_map(|key| hex::FromHex::from_hex(key).ok());
+        let (own, given) = (*self.sessions.key(&self.env).await, blake3::Hash::from_hex(given).ok()?);
         // `Hash` compares in constant time.
-        if blake3::Hash::from_hex(given).ok()? != right {
+        if !of_peers.chain([own]).any(|key| mark(&key, &name, until_ms, verifier, rest) == given) {
             return None;
         }
         let of = match claims {

@@ -268,11 +268,7 @@ impl Connection {
     /// Looks up the properties of a topic, unless it is the one of the last publish.
     fn know(&mut self, name: &str) -> Result<(), Ended> {
         let generation = self.server.broker.generation();
-        if self.known.name == name && !name.is_empty() {
-            if self.known.generation != generation {
-                self.known.wanted = self.server.broker.wanted(name);
-                self.known.generation = generation;
-            }
+        if self.known.name == name && !name.is_empty() && self.known.generation == generation {
             return Ok(());
         }
         if name.is_empty() {

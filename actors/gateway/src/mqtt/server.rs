@@ -26,7 +26,7 @@ use super::{
     MqttMetrics, MqttSettings,
     ingest::{Held, Ingest, Route, route},
     presence::Connected,
-    topics::{Address, Topics, setting_for},
+    topics::{Address, setting_for},
 };
 use crate::{
     auth::{Auth, Reason},
@@ -44,7 +44,7 @@ pub(super) struct Server {
     pub settings: MqttSettings,
     pub metrics: MqttMetrics,
     pub connected: Connected,
-    topics: Topics,
+
     /// Number of topics that were logged because their messages are not stored.
     logged: AtomicU64,
     stop: CancellationToken,
@@ -64,9 +64,10 @@ impl Server {
         stop: CancellationToken,
     ) -> Server {
         let boot = hex::encode(&env.entropy.seed("mqtt.names")[..6]);
-        let (topics, logged) = (Topics::new(&settings.topics), AtomicU64::new(0));
+        let logged = AtomicU64::new(0);
+        broker.set_topics(&settings.topics);
         let (connected, named) = (Connected::default(), AtomicU64::new(0));
-        Server { env, node, broker, auth, settings, metrics, connected, topics, logged, stop, boot, named }
+        Server { env, node, broker, auth, settings, metrics, connected, logged, stop, boot, named }
     }
 
     /// Resolves when the listener closes.
@@ -87,7 +88,7 @@ impl Server {
 
     /// How `[[mqtt.topics]]` maps a topic that has no predefined meaning.
     pub(super) fn address(&self, topic: &str, user: &str, client: &str) -> Option<Arc<Address>> {
-        if route(topic) == Route::Other { self.topics.address(topic, user, client) } else { None }
+        if route(topic) == Route::Other { self.broker.topics.read().address(topic, user, client) } else { None }
     }
 
     /// Counts a message that was neither stored nor delivered. If it looks like a reading and is the first on its
@@ -156,8 +157,8 @@ impl Server {
         }
     }
 
-    /// Passes reported state or a command response to the site. If the site rejects it, it becomes a dead letter. On a
-    /// node without a site it is an ordinary message. The login is given by its name and its identifier.
+    /// Passes reported state or a command response to the site. If the site rejects it, it becomes a dead letter. The
+    /// login is given by its name and its identifier.
     pub(super) async fn tell_site(
         &self,
         topic: Arc<str>,
@@ -174,7 +175,7 @@ impl Server {
             _ => Err(ApiError::Invalid("not a report".into())),
         };
         match taken {
-            Ok(_) | Err(ApiError::NoSite) => true,
+            Ok(()) => true,
             Err(ApiError::Invalid(_) | ApiError::NotFound(_) | ApiError::TooLarge(_)) => {
                 self.ingest(&topic, None, payload, login).await
             }
@@ -183,7 +184,7 @@ impl Server {
     }
 
     async fn report(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<(), ApiError> {
-        self.node.site()?.report_state(login, device, patch).await.map(drop)
+        self.node.site.report_state(login, device, patch).await.map(drop)
     }
 
     /// Other payloads on this topic are ordinary messages.
@@ -193,7 +194,7 @@ impl Server {
     }
 
     async fn answer(&self, device: &str, id: &str, answer: Value) -> Result<(), ApiError> {
-        self.node.site()?.answer_command(device, id, answer).await.map(drop)
+        self.node.site.answer_command(device, id, answer).await.map(drop)
     }
 
     async fn ingest(&self, topic: &str, address: Option<Arc<Address>>, payload: Bytes, login: Arc<str>) -> bool {

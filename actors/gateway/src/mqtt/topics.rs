@@ -5,7 +5,7 @@ mod preset;
 
 use std::sync::Arc;
 
-use millpond_core::problem::SpecProblem;
+use millpond_core::{problem::SpecProblem, zone};
 use millpond_payload::Zone;
 use pattern::{Names, Pattern, Template};
 use preset::{Known, Preset};
@@ -79,7 +79,7 @@ impl TopicSettings {
                 problems.push(SpecProblem::new(place, "needs a `pattern` or a `preset`").hint(hint));
             }
         }
-        problems.extend(self.time_zone.as_deref().and_then(|zone| Zone::problem(&at("time_zone"), zone)));
+        problems.extend(self.time_zone.as_deref().and_then(|name| zone::problem(&at("time_zone"), name)));
         problems
     }
 }

@@ -37,9 +37,7 @@ impl From<ApiError> for Refused {
             ApiError::Unavailable | ApiError::Busy(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             ApiError::Invalid(_) => (StatusCode::BAD_REQUEST, "bad_data"),
             ApiError::NotFound(_) => (StatusCode::NOT_FOUND, "not_found"),
-            ApiError::NoSite | ApiError::TooLarge(_) | ApiError::Failed(_) => {
-                (StatusCode::UNPROCESSABLE_ENTITY, "execution")
-            }
+            ApiError::TooLarge(_) | ApiError::Failed(_) => (StatusCode::UNPROCESSABLE_ENTITY, "execution"),
         };
         Refused { status, kind, error: error.to_string() }
     }

@@ -133,7 +133,7 @@ impl Source {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let Some(site) = &self.site else { return self.node.queries.query(query).await };
         let (device_id, metric, meter) = (query.device_id.clone(), query.metric.clone(), query.meter.clone());
-        let mut found = self.node.site()?.query_other_site(site, Question::Query { query }).await?;
+        let mut found = self.node.site.query_other_site(site, Question::Query { query }).await?;
         meter.add(millpond_query::budget::bytes_of(&found))?;
         let points = found.get_mut("points").and_then(Value::as_array_mut).into_iter().flatten();
         let points = points.filter_map(|point| Some((point[0].as_f64()?, point.get_mut(1)?.take()))).collect();

@@ -38,7 +38,7 @@ async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
             return Err(Problem::new(Code::BadParameter).because("`device` cannot be combined with `site`"));
         }
         let question = Question::Alerts { state, rule, limit };
-        return Ok(OfSite::Other(call.site()?.query_other_site(site, question).await?));
+        return Ok(OfSite::Other(call.site().query_other_site(site, question).await?));
     }
     let alerts = call.node().alerts.alerts(AlertQuery { state, rule, key: device, id: None, tenant, limit }).await?;
     Ok(OfSite::Own(Alerts { alerts }))

@@ -1,7 +1,6 @@
 //! Certificates with which devices and users log in.
 
 use millpond_api::{devices::Revocation, members::Member};
-use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -38,10 +37,7 @@ async fn revoke(call: Call, OptionalBody(wanted): OptionalBody<RevokeCertificate
         return Err(Problem::new(Code::BadParameter).because(format!("a name has 1 to {NAME_BYTES_MAX} bytes")));
     }
     let revocation = call.auth().revoke_certificates(name, keep).await?;
-    let members = match call.node().site() {
-        Err(ApiError::NoSite) => Vec::new(),
-        site => site?.members().await?.members,
-    };
+    let members = call.site().members().await?.members;
     let is_unreached = |member: &Member| member.connection.as_ref().is_some_and(|connection| !connection.linked);
     Ok(Revoked { revocation, unreached: members.into_iter().filter(is_unreached).map(|member| member.name).collect() })
 }

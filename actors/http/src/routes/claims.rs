@@ -74,13 +74,13 @@ async fn invite(call: Call, OptionalBody(new): OptionalBody<NewClaimCode>) -> Re
     let expires = call.wall().saturating_add(new.code_lasts.unwrap_or(Span::from_secs(7 * DAY_S))).as_millis();
     let token_lasts = new.token_lasts.unwrap_or(Span::from_secs(365 * DAY_S));
     let stored = Stored { hash: hash_token(&code), is_claimed: false, expires, token_lasts };
-    call.site()?.set_login(device, None, text(&stored)).await?;
+    call.site().set_login(device, None, text(&stored)).await?;
     call.auth().review().await;
     Ok(ClaimCode { code, expires })
 }
 
 async fn claim(server: &Server, from: IpAddr, Claim { code, secret }: Claim) -> Result<DeviceToken, Problem> {
-    let (env, site) = (&server.env, server.node.site()?);
+    let (env, site) = (&server.env, &*server.node.site);
     let refused = |device: &str, reason| {
         server.auth.note_refusal(&Refusal::new(Way::ClaimCode, device, from, reason));
         Problem::new(Code::LoginNeeded).because("the code is wrong, used or expired")

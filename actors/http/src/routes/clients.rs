@@ -1,26 +1,33 @@
-//! MQTT clients of the node, with their sessions.
+//! MQTT clients of all nodes, with their sessions.
 
 use std::net::SocketAddr;
 
+use millpond_api::peers::PATIENCE;
 use millpond_gateway::{auth::Login, broker::SessionState};
+use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Access::{Admin, Operator},
-    Call, Code, JsonBody, LIMIT, Problem, Route, endpoint, endpoint_with_body, limit, param,
+    Call, Code, JsonBody, LIMIT, Problem, Route, Server, endpoint, endpoint_with_body, limit, param,
+    peers::View,
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Clients {
     pub clients: Vec<Client>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 /// An MQTT client that is connected, or whose session waits for it.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Client {
     /// The client identifier.
     pub client: String,
+    /// The node that has its session.
+    pub node: String,
     /// Empty for clients without a login.
     pub user: String,
     pub connected: bool,
@@ -40,9 +47,10 @@ pub struct Client {
     pub expires_in_s: Option<i64>,
 }
 
-impl From<SessionState> for Client {
-    fn from(state: SessionState) -> Client {
+impl Client {
+    fn new(node: &str, state: SessionState) -> Client {
         Client {
+            node: node.to_owned(),
             client: state.client_id.to_string(),
             user: Login::name_in(&state.login).to_owned(),
             connected: state.peer.is_some(),
@@ -65,9 +73,9 @@ struct ClientsOf {
 }
 
 /// Which connections end. At least one of `client` and `user` must be given.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Disconnect {
+pub(crate) struct Disconnect {
     /// The MQTT client identifier.
     client: Option<String>,
     /// The name of a login. Without `client`, its HTTP streams end too.
@@ -77,32 +85,59 @@ struct Disconnect {
     end_sessions: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Disconnected {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Disconnected {
     connections: usize,
     sessions: usize,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    warnings: Warnings,
+}
+
+async fn list(call: Call) -> Result<Clients, Problem> {
+    let ClientsOf { after, limit: lines } = call.params()?;
+    let (after, limit) = (after.unwrap_or_default(), limit(lines));
+    let mut clients = here(call.server(), &after, limit);
+    let answers = call.server().ask_peers::<Vec<Client>>(View::Clients { after, limit }, PATIENCE).await;
+    let warnings = answers.warnings("clients");
+    clients.extend(answers.given.into_iter().flat_map(|(_, clients)| clients));
+    clients.sort_by(|a, b| (&a.client, &a.node).cmp(&(&b.client, &b.node)));
+    clients.truncate(limit);
+    Ok(Clients { clients, warnings })
+}
+
+pub(crate) fn here(server: &Server, after: &str, limit: usize) -> Vec<Client> {
+    let (me, sessions) = (server.node.peers.me(), server.broker.sessions(after, limit, server.env.now()));
+    sessions.into_iter().map(|session| Client::new(&me.name, session)).collect()
 }
 
 async fn disconnect(call: Call, JsonBody(wanted): JsonBody<Disconnect>) -> Result<Disconnected, Problem> {
-    let (client, user) = (wanted.client.as_deref(), wanted.user.as_deref());
-    if client.is_none() && user.is_none() {
+    if wanted.client.is_none() && wanted.user.is_none() {
         return Err(Problem::new(Code::BadRequestBody).because("the request needs `client` or `user`"));
     }
-    let mut sessions = if wanted.end_sessions { call.broker().sessions_of_logins() } else { Vec::new() };
+    let mut all = disconnect_here(call.server(), &wanted);
+    let answers = call.server().ask_peers::<Disconnected>(View::Disconnect(wanted), PATIENCE).await;
+    for (_, there) in &answers.given {
+        (all.connections, all.sessions) = (all.connections + there.connections, all.sessions + there.sessions);
+    }
+    if all.connections == 0 && all.sessions == 0 {
+        let nodes = if answers.missing.is_empty() { "the site" } else { "a node that responds" };
+        let problem = Problem::new(Code::NotFound).because(format!("no such client is connected to {nodes}"));
+        return Err(problem.with("hint", "`millpond clients` lists the clients"));
+    }
+    Ok(Disconnected { warnings: answers.warnings("clients"), ..all })
+}
+
+pub(crate) fn disconnect_here(server: &Server, wanted: &Disconnect) -> Disconnected {
+    let (client, user) = (wanted.client.as_deref(), wanted.user.as_deref());
+    let mut sessions = if wanted.end_sessions { server.broker.sessions_of_logins() } else { Vec::new() };
     sessions.retain(|session| {
         client.is_none_or(|client| *session.client_id == *client)
             && user.is_none_or(|user| Login::name_in(&session.login) == user)
     });
     sessions.iter().for_each(|session| session.forget_will());
-    let connections = call.auth().disconnect(user, client);
-    sessions.iter().for_each(|session| call.broker().end(session));
-    if connections == 0 && sessions.is_empty() {
-        let problem = Problem::new(Code::NotFound).because("no such client is connected to this node");
-        return Err(
-            problem.with("hint", "`millpond clients` lists the clients of one node; choose the node with --url")
-        );
-    }
-    Ok(Disconnected { connections, sessions: sessions.len() })
+    let connections = server.auth.disconnect(user, client);
+    sessions.iter().for_each(|session| server.broker.end(session));
+    Disconnected { connections, sessions: sessions.len(), warnings: Warnings::default() }
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -111,7 +146,7 @@ pub(super) fn routes() -> Vec<Route> {
             "post",
             "/v1/clients/disconnect",
             Admin,
-            "Ends the connections of an MQTT client or of a login at this node. They can reconnect.",
+            "Ends the connections of an MQTT client or of a login, at every node. They can reconnect.",
             disconnect,
         )
         .object("clients/{client}"),
@@ -119,12 +154,8 @@ pub(super) fn routes() -> Vec<Route> {
             "get",
             "/v1/clients",
             Operator,
-            "Lists the MQTT clients of the node, by identifier, with their subscriptions and waiting messages.",
-            |call| async move {
-                let ClientsOf { after, limit: lines } = call.params()?;
-                let sessions = call.broker().sessions(&after.unwrap_or_default(), limit(lines), call.now());
-                Ok(Clients { clients: sessions.into_iter().map(Client::from).collect() })
-            },
+            "Lists the MQTT clients of all nodes, by identifier, with their subscriptions and waiting messages.",
+            list,
         )
         .params(const { &[param("after", "Only identifiers after this one."), LIMIT] }),
     ]

@@ -12,7 +12,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/devices/{device}/commands",
             Operator,
             "Sends a command to a device. Responds when the command is on disk.",
-            |call, JsonBody(command)| async move { Ok(call.site()?.send_command(call.path("device"), command).await?) },
+            |call, JsonBody(command)| async move { Ok(call.site().send_command(call.path("device"), command).await?) },
         ),
         endpoint(
             "get",
@@ -21,7 +21,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Lists the unfinished commands of a device, in order.",
             |call| async move {
                 let asked: Limited = call.params()?;
-                Ok(call.site()?.commands(call.path("device"), asked.limit()).await?)
+                Ok(call.site().commands(call.path("device"), asked.limit()).await?)
             },
         )
         .params(const { &[LIMIT] }),
@@ -30,7 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/devices/{device}/commands/{command}",
             Viewer,
             "Returns the status of a command.",
-            |call| async move { Ok(call.site()?.command_status(call.path("device"), call.path("command")).await?) },
+            |call| async move { Ok(call.site().command_status(call.path("device"), call.path("command")).await?) },
         ),
     ]
 }

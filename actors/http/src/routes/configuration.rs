@@ -1,13 +1,76 @@
-//! Routes: reading the configuration file again.
+//! Routes: the configuration of the site, and reading the node's file again.
 
-use crate::{Access::Admin, Route, endpoint};
+use millpond_api::configuration::{Applied, Change, Changes};
+use millpond_core::definitions;
+use millpond_query::ApiError;
+use serde_json::Value;
+
+use crate::{Access::Admin, Call, DefinitionBody, JsonBody, Problem, Route, endpoint, endpoint_with_body};
+
+const ONE: &str = "/v1/site/config/{kind}/{name}";
+
+/// The entry without its secrets, for the audit trail.
+async fn value(call: Call, _: Value) -> Result<Value, ApiError> {
+    Ok(call.node().configuration.entry(call.path("kind"), call.path("name")).await?.value)
+}
+
+async fn change(call: Call, value: Option<Value>) -> Result<Applied, Problem> {
+    let change = Change { kind: call.path("kind").to_owned(), name: call.path("name").to_owned(), value };
+    Ok(call.node().configuration.change(Changes { changes: vec![change], ..Changes::default() }, None).await?)
+}
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![endpoint(
-        "post",
-        "/v1/reload",
-        Admin,
-        "Reads the configuration file again, and applies what does not need a restart: users, rules, windows, schemas and device types.",
-        |call| async move { Ok(call.node().configuration.reload(call.author()).await?) },
-    ).object("configuration")]
+    vec![
+        endpoint(
+            "get",
+            "/v1/site/config",
+            Admin,
+            "Lists the entries of the site's configuration and of the nodes' files, without secrets.",
+            |call| async move { Ok(call.node().configuration.entries(None).await?) },
+        ),
+        endpoint_with_body(
+            "post",
+            "/v1/site/config",
+            Admin,
+            "Changes several entries of the site's configuration: all of them, or none.",
+            |call, JsonBody(changes)| async move {
+                Ok(call.node().configuration.change(changes, Some(call.author())).await?)
+            },
+        )
+        .object("configuration")
+        .request_fields(&["prune", "dry_run"]),
+        endpoint(
+            "get",
+            "/v1/site/config/{kind}",
+            Admin,
+            "Lists the entries of a kind: users, roles, topics, sources, sinks, models, receivers, trust, quarantine, settings, or a kind of definitions.",
+            |call| async move { Ok(call.node().configuration.entries(Some(call.path("kind"))).await?) },
+        ),
+        endpoint("get", ONE, Admin, "Returns the entry that applies at this node.", |call| async move {
+            Ok(call.node().configuration.entry(call.path("kind"), call.path("name")).await?)
+        }),
+        endpoint_with_body(
+            "put",
+            ONE,
+            Admin,
+            "Writes an entry for all nodes of the site, as TOML or JSON with the keys of the configuration file.",
+            |call, DefinitionBody(text)| async move {
+                change(call, Some(definitions::parse(&text).map_err(ApiError::Invalid)?)).await
+            },
+        )
+        .object("{kind}/{name}")
+        .request_fields(&[])
+        .state(value),
+        endpoint("delete", ONE, Admin, "Removes an entry from the site.", |call| change(call, None))
+            .object("{kind}/{name}")
+            .state(value),
+        endpoint(
+            "post",
+            "/v1/reload",
+            Admin,
+            "Reads the node's configuration file again, and applies all that the site can share too.",
+            |call| async move { Ok(call.node().configuration.reload(call.author()).await?) },
+        )
+        .object("configuration"),
+    ]
 }

@@ -29,7 +29,7 @@ async fn text(call: Call, _: Value) -> Result<Value, ApiError> {
 /// The values among which a request chooses.
 async fn versions(call: Call, choice: Value) -> Result<Value, ApiError> {
     let path = choice["path"].as_str().unwrap_or_default();
-    let mut conflicts = call.node().site()?.conflicts().await?.conflicts.into_iter();
+    let mut conflicts = call.site().conflicts().await?.conflicts.into_iter();
     let found = conflicts.find(|of| choice["kind"] == of.kind && choice["name"] == of.name && path == of.path);
     // Under the path, by which the trail recognizes a secret.
     let values = |of: Conflict| of.versions.into_iter().map(|version| version.value).collect::<Vec<_>>();
@@ -43,14 +43,14 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/site/conflicts",
             Viewer,
             "Lists values that were changed concurrently. The first version applies until a user chooses one.",
-            |call| async move { Ok(call.site()?.conflicts().await?) },
+            |call| async move { Ok(call.site().conflicts().await?) },
         ),
         endpoint_with_body(
             "post",
             "/v1/site/conflicts/resolve",
             Admin,
             "Chooses one version of a conflict.",
-            |call, JsonBody(choice)| async move { Ok(call.site()?.resolve_conflict(choice).await?) },
+            |call, JsonBody(choice)| async move { Ok(call.site().resolve_conflict(choice).await?) },
         )
         .object("{kind}/{name}")
         .state(versions)
@@ -77,7 +77,7 @@ pub(super) fn routes() -> Vec<Route> {
                 "put",
                 one,
                 Admin,
-                "Writes a definition, as TOML or JSON: in a site for all nodes.",
+                "Writes a definition, as TOML or JSON, for all nodes of the site.",
                 |call, DefinitionBody(text)| async move {
                     let (kind, name) = (call.path("kind"), call.path("name"));
                     let changed = call.node().definitions.put_definition(kind, name, &text).await;

@@ -69,13 +69,13 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/devices/{device}",
             Admin,
             "Replaces the registry entry of a device. A deleted device becomes a new one.",
-            |call, JsonBody(fields)| async move { Ok(call.site()?.register_device(call.path("device"), fields).await?) },
+            |call, JsonBody(fields)| async move { Ok(call.site().register_device(call.path("device"), fields).await?) },
         ).state(entry),
         endpoint(
             "delete",
             "/v1/devices/{device}",
             Admin,
-            "Deletes a device, and revokes its token and certificates: in a site from the registry, otherwise until it sends again.",
+            "Deletes a device, and revokes its token and certificates. On a node without peers, one that was never registered returns when it sends again.",
             |call| async move {
                 let deleted = delete(call.node(), call.path("device")).await?;
                 call.auth().revoke_certificates(&deleted.device_id, Vec::new()).await?;
@@ -86,7 +86,7 @@ pub(super) fn routes() -> Vec<Route> {
             "post",
             "/v1/devices/{device}/quarantine",
             Admin,
-            "Puts a device into quarantine: its events become dead letters.",
+            "Puts a device into quarantine: its events become dead letters, at every node.",
             |call| async move { Ok(call.node().devices.quarantine(call.path("device"), true).await?) },
         ).state(quarantine).after(|device| only(device, &["quarantined"])),
         endpoint(
@@ -99,12 +99,9 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The registry entry. Without a site, what the node knows of the device.
+/// The registry entry.
 async fn entry(call: Call, _: Value) -> Result<Value, ApiError> {
-    let fields = match call.node().site() {
-        Ok(site) => site.registry_entry(call.path("device")).await?,
-        Err(_) => call.node().devices.device(call.path("device")).await?.0,
-    };
+    let fields = call.site().registry_entry(call.path("device")).await?;
     Ok(if fields.is_empty() { Value::Null } else { fields.into() })
 }
 

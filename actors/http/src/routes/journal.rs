@@ -1,8 +1,40 @@
 //! Routes: the journal of the node.
 
-use millpond_api::journal::Drops;
+use millpond_api::{
+    journal::{Budget, Drops},
+    peers::PATIENCE,
+};
+use millpond_query::warnings::Warnings;
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use crate::{Access::Viewer, LIMIT, Limited, Route, endpoint, param};
+use crate::{Access::Viewer, Call, LIMIT, Limited, Problem, Route, endpoint, param, peers::View};
+
+/// The budget of this node, and those of the others.
+#[derive(Serialize, JsonSchema)]
+struct Budgets {
+    #[serde(flatten)]
+    own: NodeBudget,
+    peers: Vec<NodeBudget>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    warnings: Warnings,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct NodeBudget {
+    node: String,
+    #[serde(flatten)]
+    budget: Budget,
+}
+
+async fn budget(call: Call) -> Result<Budgets, Problem> {
+    let change = call.params()?;
+    let own = NodeBudget { node: call.node().peers.me().name, budget: call.node().journal.budget(change).await? };
+    let answers = call.server().ask_peers::<Budget>(View::Budget(change), PATIENCE).await;
+    let warnings = answers.warnings("the estimates");
+    let peers = answers.given.into_iter().map(|(peer, budget)| NodeBudget { node: peer.name, budget }).collect();
+    Ok(Budgets { own, peers, warnings })
+}
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -10,8 +42,8 @@ pub(super) fn routes() -> Vec<Route> {
             "get",
             "/v1/budget",
             Viewer,
-            "Estimates how long events and their summaries are kept.",
-            |call| async move { Ok(call.node().journal.budget(call.params()?).await?) },
+            "Estimates how long events and their summaries are kept, at this node and at each other one.",
+            budget,
         )
         .params(
             const {

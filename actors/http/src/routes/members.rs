@@ -1,6 +1,9 @@
 //! Routes: the nodes of a site, and which records each of them has.
 
-use crate::{Access::Viewer, Route, endpoint};
+use crate::{
+    Access::{Admin, Viewer},
+    Route, endpoint,
+};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -9,14 +12,28 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/site/members",
             Viewer,
             "Lists the nodes of the site and the connections to them.",
-            |call| async move { Ok(call.site()?.members().await?) },
+            |call| async move { Ok(call.site().members().await?) },
+        ),
+        endpoint(
+            "delete",
+            "/v1/site/members/{node}",
+            Admin,
+            "Removes a node that is down from the site, by its name or origin, and revokes it.",
+            |call| async move { Ok(call.site().remove_member(call.path("node")).await?) },
+        ),
+        endpoint(
+            "get",
+            "/v1/site/duties",
+            Viewer,
+            "Lists which node polls which source, and does other work for the site.",
+            |call| async move { Ok(call.node().duties.duties().await?) },
         ),
         endpoint(
             "get",
             "/v1/site/ledger",
             Viewer,
             "Lists which records of each node this node has, and which are missing.",
-            |call| async move { Ok(call.site()?.ledger().await?) },
+            |call| async move { Ok(call.site().ledger().await?) },
         ),
     ]
 }

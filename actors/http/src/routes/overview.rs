@@ -1,11 +1,15 @@
 //! Routes: the state of a node on one page.
 
+use std::collections::BTreeSet;
+
 use millpond_api::{
     alerts::AlertQuery,
     overview::{AlertCount, ClockSynchronization, DeviceCount, DiskUse, Overview},
 };
+use millpond_core::{ids::device_hash, time::Span};
+use millpond_query::ApiError;
 
-use crate::{Access::Viewer, Problem, Route, endpoint};
+use crate::{Access::Viewer, Problem, Route, Server, endpoint, peers::View};
 
 /// Maximum number of alerts that are counted.
 const ALERTS_MAX: usize = 10_000;
@@ -13,16 +17,29 @@ const ALERTS_MAX: usize = 10_000;
 /// Maximum number of topics that are counted.
 const TOPICS_MAX: usize = 10_000;
 
+/// A page that is refreshed all the time does not wait long for a node.
+const PATIENCE: Span = Span::from_secs(1);
+
+/// The number of dead letters of this node, and the hashes of its unread topics.
+pub(crate) async fn counts(server: &Server) -> Result<(u64, Vec<u64>), ApiError> {
+    let topics = server.broker.untaken.list(TOPICS_MAX).iter().map(|unread| device_hash(&unread.topic)).collect();
+    Ok((server.node.journal.journal().await?.dead_letters, topics))
+}
+
 pub(super) fn routes() -> Vec<Route> {
     vec![endpoint(
         "get",
         "/v1/overview",
         Viewer,
-        "Returns the node's health, and how many events, devices, alerts and dead letters it has.",
+        "Returns the node's health, the numbers of events, devices, alerts and dead letters, and the duties of the site.",
         |call| async move {
             let node = call.node();
             let (health, activity) = (node.status.health().await, node.status.activity().await?);
             let journal = node.journal.journal().await?;
+            let mut counted = vec![counts(call.server()).await?];
+            counted.extend(
+                call.server().ask_peers(View::Counts, PATIENCE).await.given.into_iter().map(|(_, counts)| counts),
+            );
             let count = async |state: &str| {
                 let asked = AlertQuery { state: Some(state.into()), limit: ALERTS_MAX, ..AlertQuery::default() };
                 Ok::<_, Problem>(node.alerts.alerts(asked).await?.len())
@@ -35,8 +52,9 @@ pub(super) fn routes() -> Vec<Route> {
                 events: activity.events,
                 devices: DeviceCount { known: activity.devices, connected: call.broker().connected() },
                 alerts: AlertCount { firing: count("firing").await?, pending: count("pending").await? },
-                dead_letters: journal.dead_letters,
-                unread_topics: call.broker().untaken.list(TOPICS_MAX).len(),
+                dead_letters: counted.iter().map(|(letters, _)| letters).sum(),
+                unread_topics: counted.iter().flat_map(|(_, topics)| topics).collect::<BTreeSet<_>>().len(),
+                duties: node.duties.duties().await?.duties,
                 disk: DiskUse {
                     used_bytes: journal.classes.values().map(|class| class.bytes).sum(),
                     quota_bytes: activity.quota_bytes,

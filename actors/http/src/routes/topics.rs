@@ -1,15 +1,39 @@
 //! MQTT topics whose messages are not stored.
 
+use std::collections::BTreeMap;
+
+use millpond_api::peers::PATIENCE;
 use millpond_gateway::untaken::UntakenTopic;
+use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{Access::Viewer, LIMIT, Limited, Route, endpoint};
+use crate::{Access::Viewer, Call, LIMIT, Limited, Problem, Route, endpoint, peers::View};
 
 /// Topics, those with most messages first.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Topics {
     pub topics: Vec<UntakenTopic>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+async fn list(call: Call) -> Result<Topics, Problem> {
+    let limit = call.params::<Limited>()?.limit();
+    let answers = call.server().ask_peers::<Vec<UntakenTopic>>(View::Topics { limit }, PATIENCE).await;
+    let (warnings, mut by_name) = (answers.warnings("topics"), BTreeMap::<String, UntakenTopic>::new());
+    for mut topic in answers.given.into_iter().flat_map(|(_, topics)| topics).chain(call.broker().untaken.list(limit)) {
+        if let Some(other) = by_name.remove(&topic.topic) {
+            let (messages, first) = (topic.messages + other.messages, topic.first.min(other.first));
+            let per_minute = ((topic.per_minute + other.per_minute) * 10.0).round() / 10.0;
+            topic = UntakenTopic { messages, first, per_minute, ..if other.last > topic.last { other } else { topic } };
+        }
+        by_name.insert(topic.topic.clone(), topic);
+    }
+    let mut topics = Vec::from_iter(by_name.into_values());
+    topics.sort_by_key(|topic| std::cmp::Reverse(topic.messages));
+    topics.truncate(limit);
+    Ok(Topics { topics, warnings })
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -19,10 +43,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/topics",
             Viewer,
             "Lists MQTT topics whose messages are not stored, with their rate, the last payload, and the entry that would store them.",
-            |call| async move {
-                let asked: Limited = call.params()?;
-                Ok(Topics { topics: call.broker().untaken.list(asked.limit()) })
-            },
+            list,
         )
         .params(const { &[LIMIT] }),
     ]

@@ -16,7 +16,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Returns the desired state and the reported state of a device, and the delta between them.",
             |call| async move {
                 may_speak_for(&call, true)?;
-                Ok(call.site()?.twin(call.path("device")).await?)
+                Ok(call.site().twin(call.path("device")).await?)
             },
         ),
         endpoint_with_body(
@@ -25,10 +25,10 @@ pub(super) fn routes() -> Vec<Route> {
             Operator,
             "Merges a patch (RFC 7396) into the desired state.",
             |call, JsonBody(patch): JsonBody<Fields>| async move {
-                Ok(call.site()?.set_desired(call.who.login.id(), call.path("device"), patch.into()).await?)
+                Ok(call.site().set_desired(call.who.login.id(), call.path("device"), patch.into()).await?)
             },
         )
-        .state(|call, _| async move { Ok(call.node().site()?.twin(call.path("device")).await?.desired) })
+        .state(|call, _| async move { Ok(call.site().twin(call.path("device")).await?.desired) })
         .after(|twin| twin["desired"].clone()),
         endpoint_with_body(
             "patch",
@@ -37,7 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Merges a patch (RFC 7396) into the reported state. Only for the device itself.",
             |call, JsonBody(patch): JsonBody<Fields>| async move {
                 may_speak_for(&call, false)?;
-                Ok(call.site()?.report_state(call.who.login.id(), call.path("device"), patch.into()).await?)
+                Ok(call.site().report_state(call.who.login.id(), call.path("device"), patch.into()).await?)
             },
         )
         .changes_nothing(),

@@ -37,7 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
                 let (window, limit) = (call.path("window").to_owned(), limit(lines));
                 if let Some(site) = &site {
                     let question = Question::Panes { window, key, start, end, limit };
-                    return Ok(OfSite::Other(call.site()?.query_other_site(site, question).await?));
+                    return Ok(OfSite::Other(call.site().query_other_site(site, question).await?));
                 }
                 let asked = PaneQuery { window: window.clone(), key, tenant, start, end, limit, meter: call.meter()? };
                 let Listed { items: panes, warnings } = call.node().windows.window(asked).await?;

@@ -7,7 +7,7 @@ use millpond_api::{
     Services,
     alerts::{Alert, AlertAction, AlertApi, AlertQuery},
     audit::Author,
-    configuration::{ConfigurationApi, Reloaded},
+    configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, Replay, Replayed},
     devices::{Deleted, Device, DeviceApi, DeviceQuery},
     ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
@@ -81,7 +81,7 @@ impl MemoryBackend {
             status: self.clone(),
             configuration: self.clone(),
             definitions: site.clone(),
-            site: Some(site.clone()),
+            site: site.clone(),
             cloud: Some(site),
             ..millpond_gateway::testing::services(self.clone())
         })
@@ -388,6 +388,18 @@ impl StatusApi for MemoryBackend {
 
 #[async_trait]
 impl ConfigurationApi for MemoryBackend {
+    async fn entries(&self, _: Option<&str>) -> Result<Entries, ApiError> {
+        Ok(Entries::default())
+    }
+
+    async fn entry(&self, _: &str, _: &str) -> Result<Entry, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn change(&self, _: Changes, _: Option<Author>) -> Result<Applied, ApiError> {
+        Ok(Applied::default())
+    }
+
     async fn reload(&self, _: Author) -> Result<Reloaded, ApiError> {
         Err(ApiError::Unavailable)
     }

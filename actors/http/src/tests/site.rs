@@ -60,10 +60,8 @@ async fn a_device_may_touch_its_own_twin_only() {
 }
 
 #[tokio::test]
-async fn a_node_of_no_site_says_so() {
+async fn a_patch_must_be_an_object() {
     let server = open(HttpSettings::default()).await;
-    let answer = server.get("/v1/devices/lonely/twin", "otto").await;
-    assert_eq!((answer.status, field(&answer.json(), "code")), (409, "MP0219"));
     let answer = call(&server, "PATCH", "/v1/devices/press/twin/desired", "otto", "[1]").await;
     assert_eq!(answer, (400, "twin press".to_owned()), "a patch is an object; only the audit trail reads the twin");
 }

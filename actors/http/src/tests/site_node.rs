@@ -9,7 +9,7 @@ use millpond_api::{
     commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
     definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
     devices::{Device, Fields, RegistryApi, Revocation},
-    members::{Ledger, MemberApi, Members},
+    members::{Ledger, Member, MemberApi, Members},
     other_sites::{OtherSiteApi, Question, Uplinks},
     rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
     twins::{Reported, Twin, TwinApi},
@@ -47,22 +47,22 @@ impl CommandApi for MemorySite {
     }
 
     async fn commands(&self, _: &str, _: usize) -> Result<Commands, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn command_status(&self, _: &str, _: &str) -> Result<CommandStatus, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn answer_command(&self, _: &str, _: &str, _: Value) -> Result<CommandStatus, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 }
 
 #[async_trait]
 impl ConflictApi for MemorySite {
     async fn conflicts(&self) -> Result<Conflicts, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn resolve_conflict(&self, choice: Choice) -> Result<Resolved, ApiError> {
@@ -75,59 +75,60 @@ impl ConflictApi for MemorySite {
 #[async_trait]
 impl RegistryApi for MemorySite {
     async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn registry_entry(&self, _: &str) -> Result<Fields, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn set_login(&self, _: &str, _: Option<Value>, _: Value) -> Result<Device, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn revoke_certificates(&self, _: &str, _: Revocation) -> Result<(), ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn revoked_certificates(&self, _: &str) -> Result<Option<Revocation>, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn logins_version(&self) -> Result<u64, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 }
 
 #[async_trait]
 impl MemberApi for MemorySite {
+    async fn remove_member(&self, _: &str) -> Result<Member, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
     async fn members(&self) -> Result<Members, ApiError> {
         self.called("members".into());
         Ok(Members { site: "mill".into(), members: vec![] })
     }
 
     async fn ledger(&self) -> Result<Ledger, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 }
 
 #[async_trait]
 impl OtherSiteApi for MemorySite {
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 }
 
 #[async_trait]
 impl TwinApi for MemorySite {
     async fn twin(&self, device: &str) -> Result<Twin, ApiError> {
-        if device == "lonely" {
-            return Err(ApiError::NoSite);
-        }
         self.called(format!("twin {device}"));
         Ok(self.twin_of(device))
     }
@@ -146,7 +147,7 @@ impl TwinApi for MemorySite {
 #[async_trait]
 impl DefinitionApi for MemorySite {
     async fn definitions(&self, _: &str) -> Result<Definitions, ApiError> {
-        Err(ApiError::NoSite)
+        Err(ApiError::Unavailable)
     }
 
     async fn definition(&self, kind: &str, name: &str) -> Result<Definition, ApiError> {

@@ -1,7 +1,7 @@
 //! Times as text, in the formats that devices, controllers and programs write.
 
 use jiff::civil::DateTime;
-use millpond_core::time::Timestamp;
+use millpond_core::{time::Timestamp, zone::offset_s};
 
 use super::Zone;
 
@@ -97,28 +97,6 @@ fn read(text: &str, order: Option<Order>) -> Option<Moment> {
         "" => Some(Moment::Local(local)),
         rest => shifted(local, offset_s(rest)?).map(Moment::At),
     }
-}
-
-/// Seconds east of Greenwich: `Z`, `UTC`, `+01:00`, `+0100` or `+01`.
-pub(super) fn offset_s(text: &str) -> Option<i64> {
-    let text = text.split('[').next()?;
-    if ["z", "utc", "gmt"].iter().any(|name| text.eq_ignore_ascii_case(name)) {
-        return Some(0);
-    }
-    let (sign, digits) = match text.as_bytes() {
-        [b'+', ..] => (1, &text[1..]),
-        [b'-', ..] => (-1, &text[1..]),
-        _ => return None,
-    };
-    let number = |digits: &str| digits.parse::<u8>().ok().filter(|_| digits.len() == 2);
-    let (hours, minutes) = match digits.len() {
-        5 => digits.split_once(':')?,
-        4 if digits.is_ascii() => digits.split_at(2),
-        2 => (digits, "00"),
-        _ => return None,
-    };
-    let (hours, minutes) = (number(hours)?, number(minutes)?);
-    (hours < 24 && minutes < 60).then(|| sign * (i64::from(hours) * 3600 + i64::from(minutes) * 60))
 }
 
 fn shifted(local: DateTime, offset_s: i64) -> Option<Timestamp> {

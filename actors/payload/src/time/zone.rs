@@ -1,13 +1,7 @@
 //! Time zones by name, from data inside the program.
 
-use jiff::{
-    civil::DateTime,
-    tz::{Offset, TimeZone, TimeZoneDatabase},
-};
-use millpond_core::{
-    problem::{SpecProblem, did_you_mean},
-    time::Timestamp,
-};
+use jiff::{civil::DateTime, tz::TimeZone};
+use millpond_core::{time::Timestamp, zone};
 
 /// Converts local times to points in time.
 #[derive(Clone, Debug)]
@@ -16,22 +10,7 @@ pub struct Zone(TimeZone);
 impl Zone {
     /// The zone called `name`: `Europe/Berlin`, `UTC`, or a fixed offset such as `+01:00`.
     pub fn named(name: &str) -> Option<Zone> {
-        if let Some(seconds) = super::written::offset_s(name) {
-            return Offset::from_seconds(seconds.try_into().ok()?).ok().map(|offset| Zone(offset.to_time_zone()));
-        }
-        TimeZoneDatabase::bundled().get(name).ok().map(Zone)
-    }
-
-    /// The problem with `name`, which is at `place` in the configuration; `None` when it is a time zone.
-    pub fn problem(place: &str, name: &str) -> Option<SpecProblem> {
-        if Zone::named(name).is_some() {
-            return None;
-        }
-        let database = TimeZoneDatabase::bundled();
-        let known: Vec<String> = database.available().map(|known| known.as_str().to_owned()).collect();
-        let hint = did_you_mean(name, known.iter().map(String::as_str));
-        let hint = hint.unwrap_or_else(|| "for example \"Europe/Berlin\", \"UTC\" or \"+01:00\"".to_owned());
-        Some(SpecProblem::new(place, format!("unknown time zone `{name}`")).hint(hint))
+        zone::named(name).map(Zone)
     }
 
     /// The point in time at which clocks of the zone show `local`. When a time occurs twice, at the end of summer time,
@@ -63,8 +42,8 @@ mod tests {
 
     #[test]
     fn a_zone_that_is_not_there_is_told_with_the_nearest() {
-        assert_eq!(Zone::problem("ingest.time_zone", "Europe/Berlin"), None);
-        let problem = Zone::problem("ingest.time_zone", "Europe/Berln").expect("a problem");
+        assert_eq!(zone::problem("ingest.time_zone", "Europe/Berlin"), None);
+        let problem = zone::problem("ingest.time_zone", "Europe/Berln").expect("a problem");
         assert_eq!(problem.hint.as_deref(), Some("did you mean `Europe/Berlin`?"));
     }
 }

@@ -69,7 +69,7 @@ fn parse(text: &str) -> Result<Value, Vec<String>> {
 }
 
 /// Everything that the schema of `T` does not allow.
-fn problems_of<T: JsonSchema>(name: &str, definition: &Value) -> Vec<String> {
+pub(crate) fn problems_of<T: JsonSchema>(name: &str, definition: &Value) -> Vec<String> {
     let schema = SchemaSettings::draft2020_12().into_generator().into_root_schema_for::<T>().to_value();
     let mut problems = Vec::new();
     check(&schema, name, &mut Node::of_json(definition), &[], &mut problems);

@@ -1,12 +1,16 @@
 //! The devices of the node, its site and, on a cloud node, the sites.
 
 use async_trait::async_trait;
-use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery};
+use millpond_api::{
+    devices::{Deleted, Device, DeviceApi, DeviceQuery},
+    peers::PATIENCE,
+};
 use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
+use millpond_proto::shared::QUARANTINE;
 use millpond_query::{ApiError, Json, warnings::Listed};
 
-use super::is_of_another;
-use crate::services::Combined;
+use super::{Asked, SUBJECT, is_of_another};
+use crate::{config::entries::Entry, services::Combined};
 
 #[async_trait]
 impl DeviceApi for Combined {
@@ -15,11 +19,9 @@ impl DeviceApi for Combined {
         // The cloud's own site belongs to the default tenant.
         if !is_of_another(asked.tenant.as_deref()) {
             listed.items = self.plane.devices_here(asked.clone()).await?;
-            if let Some(site) = &self.site {
-                let here = listed.items.into_iter().map(|device| device.0.into()).collect();
-                let Listed { items, warnings } = site.merge_devices(asked.clone(), here).await?;
-                listed = Listed { items: items.into_iter().filter_map(of_json).collect(), warnings };
-            }
+            let here = listed.items.into_iter().map(|device| device.0.into()).collect();
+            let Listed { items, warnings } = self.site.merge_devices(asked.clone(), here).await?;
+            listed = Listed { items: items.into_iter().filter_map(of_json).collect(), warnings };
         }
         if let Some(cloud) = &self.cloud {
             let of_sites = cloud.devices(asked.tenant.as_deref()).await?.into_iter();
@@ -32,10 +34,8 @@ impl DeviceApi for Combined {
     }
 
     async fn device(&self, device: &str) -> Result<Device, ApiError> {
-        let mut found = if_known(self.plane.device_here(device).await)?;
-        if let Some(site) = &self.site {
-            found = if_known(site.merge_device(device, found.map(|device| device.0.into())).await)?.and_then(of_json);
-        }
+        let here = if_known(self.plane.device_here(device).await)?.map(|device| device.0.into());
+        let mut found = if_known(self.site.merge_device(device, here).await)?.and_then(of_json);
         if let (None, Some(cloud)) = (&found, &self.cloud) {
             found = cloud.devices(None).await?.into_iter().find(|row| row["device_id"] == device).and_then(of_json);
         }
@@ -43,15 +43,27 @@ impl DeviceApi for Combined {
     }
 
     async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
-        let deleted = match &self.site {
-            Some(site) => site.delete_device(device).await,
-            None => self.plane.delete_here(device).await,
-        };
-        self.or_unknown(device, if_known(deleted)?).await
+        let mut deleted = if_known(self.site.delete_device(device).await)?;
+        // A node that is alone does not register the devices that publish to it.
+        if self.with_peers().is_none() {
+            deleted = if_known(self.plane.delete_here(device).await)?.or(deleted);
+        }
+        self.or_unknown(device, deleted).await
     }
 
     async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError> {
-        self.or_unknown(device, if_known(self.plane.quarantine_here(device, on).await)?).await
+        self.device(device).await?;
+        let entry = Entry { kind: QUARANTINE.into(), name: device.into(), value: serde_json::json!({}) };
+        self.plane.quarantine_here(device, on).await?;
+        self.site.share([(entry.key(), on.then(|| entry.text()))].into(), Default::default()).await?;
+        self.configuration.refresh().await;
+        if !on {
+            self.peers().ask::<()>(SUBJECT, &Asked::Release(device.into()), PATIENCE).await;
+        }
+        // Its home node may not have applied the entry yet.
+        let mut found = self.device(device).await?;
+        found.0.insert("quarantined".into(), on.into());
+        Ok(found)
     }
 }
 

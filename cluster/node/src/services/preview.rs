@@ -1,83 +1,128 @@
-//! Runs a rule over the journal.
+//! Runs a rule over the journals of the site.
 
 use std::ops::ControlFlow;
 
-use millpond_api::rules::{Preview, PreviewedAlert};
+use millpond_actors::journal::replica::Replica;
+use millpond_api::{
+    peers::{Answers, Peer},
+    rules::{Preview, PreviewedAlert},
+};
 use millpond_core::{
     block::Decoder,
     definitions::{DefinitionKind, DefinitionSet},
     record::{Class, RecordKind, Track},
     rule::{Condition, RuleSpec, Trial},
-    time::Timestamp,
+    time::{Span, Timestamp},
     window::decode_panes,
 };
+use millpond_proto::replication::JournalId;
 use millpond_query::{ApiError, unreadable, warnings::Warnings};
 use millpond_store::Reader;
+use serde::{Deserialize, Serialize};
 
-use super::Combined;
+use super::{Asked, Combined, SUBJECT};
 
 /// Maximum number of events that are read, which takes some seconds.
 const EVENTS_MAX: u64 = 50_000_000;
 /// The name of a rule without one.
 const UNNAMED: &str = "preview";
 
+/// How long a peer may take.
+const PATIENCE: Span = Span::from_secs(60);
+
+/// A rule, and the range of time in which it is tried.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Trying {
+    text: String,
+    start: Timestamp,
+    end: Timestamp,
+    /// The nodes that are asked. Their journals need not be read from replicas.
+    writers: Vec<JournalId>,
+}
+
 impl Combined {
+    /// Each node reads its own journal. Of those whose node is down, the most complete replica counts.
     pub(super) async fn preview(&self, text: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {
         let rule = self.rule_of(text)?;
         let track = if matches!(rule.when, Condition::Window { .. }) { Track::Results } else { Track::Raw };
-        let (warnings, journals) = match &self.site {
-            Some(site) => (site.lacking_here(track, start).await?, site.copies()),
-            None => (Warnings::default(), Vec::new()),
+        let (mut warnings, writers) = match self.with_peers() {
+            Some(site) => site.preview_plan(track, start).await?,
+            None => Default::default(),
         };
-        let types = self.plane.settings.now().device_types.clone();
-        self.plane
-            .read(move |reader| {
-                let mut preview = Preview {
-                    alerts: Vec::new(),
-                    events: 0,
-                    start: start.as_millis(),
-                    end: end.as_millis(),
-                    truncated: false,
-                    warnings: warnings.clone(),
-                };
-                for journal in [reader].into_iter().chain(journals.iter().map(|copy| &copy.reader)) {
-                    // A device's events are in order within a journal, and rules need that order.
-                    let mut trial = Trial::new(rule.clone(), types.clone()).map_err(|problems| {
-                        ApiError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
-                    })?;
-                    let read = match &rule.when {
-                        Condition::Window { window, .. } => panes(journal, window, (start, end), &mut trial),
-                        _ => events(journal, (start, end), &mut trial),
-                    }?;
-                    preview.events += read;
-                    preview.truncated |= trial.is_cut || read >= EVENTS_MAX;
-                    preview.alerts.extend(trial.finish(end).into_iter().map(|found| PreviewedAlert {
-                        key: found.key.to_string(),
-                        since: found.since.as_millis(),
-                        fired: found.fired.as_millis(),
-                        resolved: found.cleared.map(Timestamp::as_millis),
-                        peak: found.peak,
-                    }));
-                }
-                preview.alerts.sort_by_key(|alert| alert.since);
-                Ok(preview)
-            })
-            .await
+        let trying = Trying { text: text.to_owned(), start, end, writers };
+        let question = Asked::Preview(trying.clone());
+        let (here, answers) = tokio::join!(
+            self.preview_here(trying.clone()),
+            self.peers().ask::<Vec<(JournalId, Preview)>>(SUBJECT, &question, PATIENCE)
+        );
+        let is_awaited =
+            |(peer, _): &(Peer, ApiError)| trying.writers.iter().any(|writer| writer.origin == peer.origin);
+        let Answers { given, missing } = answers;
+        warnings.add(
+            Answers::<()> { given: Vec::new(), missing: missing.into_iter().filter(is_awaited).collect() }
+                .warnings("the events")
+                .iter()
+                .cloned(),
+        );
+        let mut parts: Vec<(JournalId, Preview)> =
+            here?.into_iter().chain(given.into_iter().flat_map(|(_, parts)| parts)).collect();
+        parts.sort_by_key(|(journal_id, part)| (*journal_id, std::cmp::Reverse(part.events)));
+        parts.dedup_by_key(|(journal_id, _)| *journal_id);
+        let (events, truncated) =
+            (parts.iter().map(|(_, part)| part.events).sum(), parts.iter().any(|(_, part)| part.truncated));
+        let mut alerts: Vec<PreviewedAlert> = parts.into_iter().flat_map(|(_, part)| part.alerts).collect();
+        alerts.sort_by_key(|alert| alert.since);
+        Ok(Preview { alerts, events, start: start.as_millis(), end: end.as_millis(), truncated, warnings })
+    }
+
+    /// The result for each journal on this node.
+    pub(super) async fn preview_here(
+        &self,
+        Trying { text, start, end, writers }: Trying,
+    ) -> Result<Vec<(JournalId, Preview)>, ApiError> {
+        let (rule, types) = (self.rule_of(&text)?, self.plane.settings.now().device_types.clone());
+        let id = |journal: &Replica| JournalId { origin: journal.origin, incarnation: journal.incarnation };
+        let replicas =
+            self.with_peers().into_iter().flat_map(|site| site.copies()).filter(|copy| !writers.contains(&id(copy)));
+        let journals: Vec<Replica> = replicas.chain([self.plane.own_journal()]).collect();
+        let of_journal = move |journal: &Replica| {
+            // A device's events are in order within a journal, and rules need that order.
+            let mut trial = Trial::new(rule.clone(), types.clone()).map_err(|problems| {
+                ApiError::Invalid(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+            })?;
+            let events = match &rule.when {
+                Condition::Window { window, .. } => panes(&journal.reader, window, (start, end), &mut trial),
+                _ => events(&journal.reader, (start, end), &mut trial),
+            }?;
+            let truncated = trial.is_cut || events >= EVENTS_MAX;
+            let alerts = trial.finish(end).into_iter().map(|found| PreviewedAlert {
+                key: found.key.to_string(),
+                since: found.since.as_millis(),
+                fired: found.fired.as_millis(),
+                resolved: found.cleared.map(Timestamp::as_millis),
+                peak: found.peak,
+            });
+            let (start, end, warnings) = (start.as_millis(), end.as_millis(), Warnings::default());
+            Ok((id(journal), Preview { alerts: alerts.collect(), events, start, end, truncated, warnings }))
+        };
+        self.plane.read(move |_| journals.iter().map(&of_journal).collect()).await
     }
 
     /// Reads a rule and checks it with the definitions of this node.
     fn rule_of(&self, text: &str) -> Result<RuleSpec, ApiError> {
         let settings = self.plane.settings.now();
-        let mut set = DefinitionSet {
+        let before = DefinitionSet {
+            schemas: settings.schemas.clone(),
             device_types: settings.device_types.clone(),
             windows: settings.windows.clone(),
             ..DefinitionSet::default()
         };
+        let mut set = before.clone();
         let name =
             toml::from_str::<toml::Table>(text).ok().and_then(|rule| Some(rule.get("name")?.as_str()?.to_owned()));
         let name = name.as_deref().unwrap_or(UNNAMED);
         set.add(DefinitionKind::Rules, name, text).map_err(ApiError::Invalid)?;
-        let problems = set.problems(DefinitionKind::Rules, name);
+        let problems = set.problems_after(&before);
         if !problems.is_empty() {
             return Err(ApiError::Invalid(problems.join("; ")));
         }

@@ -88,7 +88,7 @@ impl QueryApi for Combined {
             return Ok(MetricUnits::new());
         }
         let mut units = self.plane.read(query::metric_units).await?;
-        if let Some(site) = &self.site {
+        if let Some(site) = self.with_peers() {
             query::join_units(&mut units, site.metric_units().await?);
         }
         for (name, metric) in self.plane.settings.now().schemas.iter().flat_map(|schema| &schema.metrics) {
@@ -105,7 +105,7 @@ impl QueryApi for Combined {
 impl Combined {
     /// Searches the events of this node and its site. They belong to the default tenant only.
     async fn search(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
-        let found = match &self.site {
+        let found = match self.with_peers() {
             _ if is_of_another(question.tenant.as_deref()) => query::find(&[], question)?,
             Some(site) => return site.search_site(question).await,
             None => search(&self.plane.env, vec![Journal::whole(self.plane.reader.clone())], question).await?,
@@ -115,7 +115,7 @@ impl Combined {
 
     /// Whether other nodes, or replicas on this one, may have events of this node's devices.
     async fn has_other_journals(&self) -> Result<bool, ApiError> {
-        let Some(site) = &self.site else { return Ok(false) };
+        let Some(site) = self.with_peers() else { return Ok(self.cloud.is_some()) };
         Ok(self.cloud.is_some() || site.has_other_journals().await?)
     }
 

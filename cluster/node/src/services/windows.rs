@@ -21,7 +21,7 @@ impl WindowApi for Combined {
         let spec = self.known_window(&asked.window)?;
         let meter = asked.meter.clone();
         let asked = PaneQuery { meter: meter.part(), ..asked };
-        let Listed { items, warnings } = match &self.site {
+        let Listed { items, warnings } = match self.with_peers() {
             Some(site) => site.list_panes(spec, asked).await?,
             None => {
                 let own = self.plane.own_journal();

@@ -72,10 +72,11 @@ pub fn doubles(own: &[OwnEvent], claimed: &[Claimed], finality: Finality) -> Vec
     claimed.iter().filter_map(same).collect()
 }
 
-/// Compares content and time too, because a device that restarts its numbering reuses sequence numbers.
+/// Compares content and time too, because a device that restarts its numbering reuses sequence numbers. With the same
+/// number and time the values may differ, as they do when two nodes poll a device in one time slot.
 fn is_same(one: &Claimed, other: &Claimed) -> bool {
     let apart = one.time.since(other.time).0.unsigned_abs();
-    (one.seq, one.values) == (other.seq, other.values) && apart <= APART.0.unsigned_abs()
+    one.seq == other.seq && (apart == 0 || one.values == other.values && apart <= APART.0.unsigned_abs())
 }
 
 /// The events of a device to exclude, by record, according to the response of `other`.

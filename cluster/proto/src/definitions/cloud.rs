@@ -7,7 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use millpond_core::definitions::{DefinitionKind, DefinitionSet, Named};
+use millpond_core::{
+    definitions::{DefinitionKind, DefinitionSet},
+    schema::SchemaSpec,
+};
 
 use crate::{
     documents::Documents,
@@ -59,17 +62,21 @@ pub fn changes(configured: &DefinitionSet, documents: &Documents, cloud: &str, o
 /// The problems that the site would have with the cloud's definitions instead of those that it got earlier.
 pub fn problems(configured: &DefinitionSet, documents: &Documents, cloud: &str, order: &Order) -> Vec<String> {
     let (places, mark) = (places(cloud, order), mark(cloud));
-    let mut all = configured.clone();
-    for kind in DefinitionKind::ALL {
-        for (name, text) in documents.texts(kind.into()).into_iter().filter(|(_, text)| !text.starts_with(&mark)) {
-            if !places.contains_key(&(kind, name.clone())) {
-                let _ = all.add(kind, &name, &text);
-            }
-        }
+    let mut texts = super::texts(documents);
+    let before = super::with(configured, &texts);
+    texts.retain(|place, text| !text.starts_with(&mark) && !places.contains_key(place));
+    let mut after = super::with(configured, &texts);
+    let unreadable = after.add_all(&super::named(&places));
+    if unreadable.is_empty() {
+        after.problems_after(&DefinitionSet { schemas: own_schemas(configured, &texts), ..before })
+    } else {
+        unreadable
     }
-    let named: Vec<Named<'_>> =
-        places.iter().map(|((kind, name), text)| (*kind, name.as_str(), text.as_str())).collect();
-    all.together(&named)
+}
+
+/// A rollback returns to an earlier version of the cloud's schema, so only the site's own ones must stay compatible.
+fn own_schemas(configured: &DefinitionSet, own: &super::Texts) -> Vec<SchemaSpec> {
+    super::with(configured, own).schemas
 }
 
 fn mark(cloud: &str) -> String {

@@ -29,7 +29,7 @@ fn put(documents: &mut Documents, kind: Kind, name: &str, text: &str) {
 
 fn checked(kind: Kind, name: &str, text: &str) -> Result<(), String> {
     let definitions = Definitions::new(DefinitionSet::default());
-    definitions.check(&documents(), kind, name, text).map_err(|rejected| rejected.to_string())
+    definitions.check(&documents(), kind, name, Some(text)).map_err(|rejected| rejected.to_string())
 }
 
 #[test]

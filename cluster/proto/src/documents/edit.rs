@@ -130,6 +130,14 @@ impl Documents {
             json: json.unwrap_or_default(),
         }
     }
+
+    /// Turns the edits of texts into changes without waiting for more.
+    pub fn commit_texts(&mut self) {
+        for doc in self.docs.values_mut().filter(|doc| doc.slot.kind.is_text() && !doc.pending.is_empty()) {
+            doc.commit();
+            self.dirty.insert(doc.slot);
+        }
+    }
 }
 
 fn check_name(name: &str) -> Result<(), Refused> {

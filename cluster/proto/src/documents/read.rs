@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_core::{ids::Origin, record::Hlc};
+use millpond_core::{ids::Origin, record::Hlc, time::Mono};
 use serde_json::Value as Json;
 
 use super::{
-    Documents,
+    Documents, SUM_PERIOD,
     doc::Doc,
+    message::Hash,
     name::{self, Kind, Slot, life_prefix, segment, subject},
+    peer::Session,
     tree,
     value::Stamped,
 };
@@ -179,5 +181,33 @@ impl Documents {
             }
         }
         all
+    }
+
+    /// Every name of a kind, also the removed ones, with its text. After concurrent edits it has several, the latest
+    /// first. `None` stands for a removal.
+    pub fn versions(&self, kind: Kind) -> BTreeMap<String, Vec<Option<String>>> {
+        let Some(doc) = self.docs.get(&Slot { kind, shard: 0 }).filter(|_| kind.is_text()) else {
+            return BTreeMap::new();
+        };
+        let text = |value: &Stamped| (!value.removed).then(|| serde_json::from_str(&value.json).unwrap_or_default());
+        let versions = |(key, latest): (&String, &Stamped)| {
+            let mut others = if doc.contested.contains(key) { doc.values(key) } else { Vec::new() };
+            others.retain(|other| !other.carried && other != latest);
+            (subject(key), std::iter::once(latest).chain(&others).map(text).collect())
+        };
+        doc.view.iter().map(versions).collect()
+    }
+
+    /// Differs whenever other changes of a kind of texts are on disk.
+    pub fn saved_history(&self, kind: Kind) -> Option<(u32, Hash)> {
+        self.docs.get(&Slot { kind, shard: 0 }).map(|doc| (doc.epoch, doc.digest()))
+    }
+
+    /// Whether a synchronization with a peer is running or due.
+    pub fn is_synchronizing(&self, now: Mono) -> bool {
+        let is_recent = |session: &Session| now.since(session.heard) < SUM_PERIOD;
+        self.peers.values().any(|peer| {
+            !peer.queue.is_empty() || peer.asking.is_some() || peer.answering.as_ref().is_some_and(is_recent)
+        })
     }
 }

@@ -1,7 +1,7 @@
-//! Decides which nodes get a certificate. This runs on the node that has the authority's key.
+//! Decides which nodes get a certificate. This runs on the nodes that have the authority's key.
 //!
 //! Invariants
-//! 1. An invitation admits one node, once, before it expires. It is deleted from the disk before the certificate is
+//! 1. Each use of an invitation admits one node or site, once, before it expires. It is deleted from the disk before the certificate is
 //!    sent.
 //! 2. An origin always belongs to the same key. A node that enrolls again with the same key, for example because the
 //!    response was lost, is the same node.
@@ -24,9 +24,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     authority::{Authority, Order},
-    certificate::Subject,
+    certificate::{Subject, site_of},
+    hash_for_site, hashes_for_nodes, is_file_name,
     key::Key,
-    token::hash_secret,
 };
 
 /// Maximum number of bytes in the name of a node or a site.
@@ -39,14 +39,35 @@ const RENEWAL: &[u8] = b"millpond renewal\0";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ask {
-    Join { secret: [u8; 16], public_key: [u8; 32], origin: Origin, node: String },
-    Renew { certificate: Bytes, signature: Bytes },
+    Join {
+        secret: [u8; 16],
+        public_key: [u8; 32],
+        origin: Origin,
+        node: String,
+    },
+    Renew {
+        certificate: Bytes,
+        signature: Bytes,
+    },
+    /// Another site asks to be trusted. `authority` is its certificate.
+    Connect {
+        secret: [u8; 16],
+        authority: Bytes,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
-    Welcome { certificate: Bytes, authority: Bytes, revoked: Vec<Origin> },
+    Welcome {
+        certificate: Bytes,
+        authority: Bytes,
+        revoked: Vec<Origin>,
+    },
+    /// The other site is trusted now.
+    Connected {
+        authority: Bytes,
+    },
     Refused(Refusal),
 }
 
@@ -74,7 +95,7 @@ pub enum Refusal {
 }
 
 /// A node that the authority has certified.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub public_key: [u8; 32],
     pub node: String,
@@ -86,6 +107,8 @@ pub enum Effect {
     /// The invitation with this hash was used, or expired long ago.
     RemoveInvitation([u8; 32]),
     SaveMembers,
+    /// Trust the site with this certificate.
+    Trust(Bytes),
 }
 
 pub struct Enrolment {
@@ -104,6 +127,7 @@ impl Enrolment {
                 self.join(now, &secret, public_key, origin, node, &mut effects)
             }
             Ok(Ask::Renew { certificate, signature }) => self.renew(now, certificate, &signature),
+            Ok(Ask::Connect { secret, authority }) => self.connect(now, &secret, authority, &mut effects),
             Err(_) => Err(Refusal::Malformed),
         };
         self.forget_expired(now, &mut effects);
@@ -119,11 +143,7 @@ impl Enrolment {
         node: String,
         effects: &mut Vec<Effect>,
     ) -> Result<Answer, Refusal> {
-        let hash = hash_secret(secret);
-        let expires = *self.invitations.get(&hash).ok_or(Refusal::UnknownInvitation)?;
-        if now >= expires {
-            return Err(Refusal::Expired { expired_ms: expires.as_millis() });
-        }
+        let hash = self.invitation(now, hashes_for_nodes(secret))?;
         if !is_name(&node) {
             return Err(Refusal::BadName);
         }
@@ -138,6 +158,31 @@ impl Enrolment {
         self.members.insert(origin, Member { public_key, node: node.clone() });
         effects.push(Effect::SaveMembers);
         Ok(self.certify(now, origin, &node, public_key))
+    }
+
+    fn connect(
+        &mut self,
+        now: Timestamp,
+        secret: &[u8; 16],
+        other: Bytes,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Answer, Refusal> {
+        let hash = self.invitation(now, [hash_for_site(secret)])?;
+        let site = site_of(&CertificateDer::from(other.to_vec())).map_err(|_| Refusal::Malformed)?;
+        if !is_file_name(&site) {
+            return Err(Refusal::BadName);
+        }
+        self.invitations.remove(&hash);
+        // In this order, so that the invitation stays when the site is refused.
+        effects.extend([Effect::Trust(other), Effect::RemoveInvitation(hash)]);
+        Ok(Answer::Connected { authority: Bytes::copy_from_slice(self.authority.certificate()) })
+    }
+
+    /// The first of these hashes that is an invitation.
+    fn invitation(&self, now: Timestamp, hashes: impl IntoIterator<Item = [u8; 32]>) -> Result<[u8; 32], Refusal> {
+        let found = hashes.into_iter().find_map(|hash| Some((hash, *self.invitations.get(&hash)?)));
+        let (hash, expires) = found.ok_or(Refusal::UnknownInvitation)?;
+        if now < expires { Ok(hash) } else { Err(Refusal::Expired { expired_ms: expires.as_millis() }) }
     }
 
     fn renew(&self, now: Timestamp, certificate: Bytes, signature: &[u8]) -> Result<Answer, Refusal> {

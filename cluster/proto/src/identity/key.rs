@@ -6,6 +6,8 @@ use rand::Rng;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use rustls_pki_types::PrivatePkcs8KeyDer;
 
+use crate::shared::sealing::Secret;
+
 /// The PKCS #8 encoding of an Ed25519 key, up to the 32 bytes of the key (RFC 8410).
 const PKCS8: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
@@ -33,6 +35,11 @@ impl Key {
 
     pub fn pkcs8(&self) -> PrivatePkcs8KeyDer<'static> {
         [&PKCS8[..], &self.0].concat().into()
+    }
+
+    /// For a peer that is to have this key too.
+    pub fn secret(&self) -> Secret {
+        Secret(self.0)
     }
 
     pub fn public(&self) -> [u8; 32] {

@@ -35,7 +35,7 @@ fn join(origin: u8, key: &Key) -> Vec<u8> {
 fn certificate(answer: Answer) -> CertificateDer<'static> {
     match answer {
         Answer::Welcome { certificate, .. } => certificate.to_vec().into(),
-        Answer::Refused(refusal) => panic!("{refusal}"),
+        other => panic!("{other:?}"),
     }
 }
 
@@ -124,7 +124,7 @@ fn a_token_that_was_not_copied_whole_is_told_from_a_wrong_one() {
 }
 
 fn token(addrs: Vec<core::net::SocketAddr>) -> Token {
-    Token { addrs, authority: [3; 32], secret: SECRET, expires_ms: 1_800_000_000_000 }
+    Token { addrs, authority: [3; 32], secret: SECRET, expires_ms: 1_800_000_000_000, is_for_site: false }
 }
 
 proptest! {

@@ -5,7 +5,7 @@
 //! mpj1-  base64url of:  MessagePack {addrs, authority, secret, expires_ms}, then 4 bytes of its SHA-256
 //! ```
 //!
-//! The secret admits one node, once, until the invitation expires. The fingerprint of the authority lets that node
+//! The secret admits each of a number of nodes once, or one other site, until the invitation expires. The fingerprint of the authority lets that node
 //! verify the inviting node. The hash distinguishes an incompletely copied token from a refused one.
 
 use core::net::SocketAddr;
@@ -22,6 +22,8 @@ const CHECK_BYTES: usize = 4;
 const TOKEN_BYTES_MAX: usize = 4096;
 /// Maximum number of addresses of one node.
 pub const ADDRESSES_MAX: usize = 16;
+/// Maximum number of nodes that one invitation admits.
+pub const USES_MAX: u8 = 64;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
@@ -31,6 +33,9 @@ pub struct Token {
     pub authority: [u8; 32],
     pub secret: [u8; 16],
     pub expires_ms: i64,
+    /// It connects another site to this one, instead of admitting nodes.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_for_site: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +57,17 @@ impl Token {
 /// The hash of a secret, which is stored instead of the secret.
 pub fn hash_secret(secret: &[u8; 16]) -> [u8; 32] {
     fingerprint(secret)
+}
+
+/// The hashes of an invitation for nodes, one for each use.
+pub fn hashes_for_nodes(secret: &[u8; 16]) -> impl Iterator<Item = [u8; 32]> {
+    let further = (1..USES_MAX).map(|number| fingerprint(&[&secret[..], &[number]].concat()));
+    std::iter::once(hash_secret(secret)).chain(further)
+}
+
+/// The hash of an invitation for another site, with which no node can join.
+pub fn hash_for_site(secret: &[u8; 16]) -> [u8; 32] {
+    fingerprint(&[&secret[..], b"site"].concat())
 }
 
 impl fmt::Display for Token {

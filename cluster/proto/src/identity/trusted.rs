@@ -23,8 +23,7 @@
 //! device = true                       # also replaces the names of these devices; default: false
 //! ```
 //!
-//! [`mask`](crate::sites::mask) explains the masks. Nodes of one site create the same tokens only if they have
-//! the same secret.
+//! [`mask`](crate::sites::mask) explains the masks. The nodes of a site [share](crate::shared) these files.
 
 use millpond_core::{budget::BudgetSpec, record::Class};
 use rand::Rng;
@@ -119,17 +118,44 @@ impl Trusted {
         })
     }
 
+    /// A site that gets alerts and panes of all devices; with an `uplink`, all classes.
+    ///
+    /// # Errors
+    /// See [`Trusted::new`].
+    pub fn with_defaults(authority: &str, uplink: Vec<String>) -> Result<Trusted, BadTrust> {
+        let classes = if uplink.is_empty() { vec![Class::Alert, Class::Pane] } else { all_classes() };
+        let terms = SharingPolicy { classes, devices: all_devices(), masks: Masks::default() };
+        Ok(Trusted { uplink, ..Trusted::new(authority, terms)? })
+    }
+
     /// The content of the file.
     ///
     /// # Errors
     /// When TOML cannot express a value.
     pub fn to_toml(&self) -> Result<String, BadTrust> {
+        toml::to_string(&self.file()).map_err(|error| BadTrust(error.to_string()))
+    }
+
+    /// The same keys in JSON, as the site shares them.
+    pub fn to_json(&self) -> String {
+        serde_json::json!(self.file()).to_string()
+    }
+
+    /// Reads the entry of the site `name`.
+    ///
+    /// # Errors
+    /// When it is invalid, or has the name of another site.
+    pub fn from_json(name: &str, text: &str) -> Result<Trusted, BadTrust> {
+        let file = serde_json::from_str(text).map_err(|error| BadTrust(format!("{name}: {error}")))?;
+        Trusted::of_file(name, name, file)
+    }
+
+    fn file(&self) -> File {
         let Trusted { site, authority, terms, addresses, take, uplink, budget } = self.clone();
         let authority = pem::encode(pem::CERTIFICATE, &authority);
         let SharingPolicy { classes, devices, masks: Masks { masks: mask, secret } } = terms;
         let secret = (secret != NO_SECRET).then(|| hex::encode(secret));
-        let file = File { classes, devices, addresses, take, uplink, authority, site, secret, budget, mask };
-        toml::to_string(&file).map_err(|error| BadTrust(error.to_string()))
+        File { classes, devices, addresses, take, uplink, authority, site, secret, budget, mask }
     }
 
     /// Reads the file `name`.
@@ -140,6 +166,11 @@ impl Trusted {
         let wrong = |why: String| BadTrust(format!("{name}: {why}"));
         let text = std::str::from_utf8(bytes).map_err(|_| wrong("not UTF-8 text".to_owned()))?;
         let file: File = toml::from_str(text).map_err(|error| wrong(error.to_string()))?;
+        Trusted::of_file(name, name.strip_suffix(".toml").unwrap_or_default(), file)
+    }
+
+    fn of_file(name: &str, site: &str, file: File) -> Result<Trusted, BadTrust> {
+        let wrong = |why: String| BadTrust(format!("{name}: {why}"));
         if let Some(problem) = file.mask.iter().find_map(Mask::problem) {
             return Err(wrong(problem));
         }
@@ -158,7 +189,7 @@ impl Trusted {
         }
         let trusted =
             Trusted::new(&file.authority, SharingPolicy { classes: file.classes, devices: file.devices, masks })?;
-        if trusted.site != file.site || format!("{}.toml", file.site) != name {
+        if trusted.site != file.site || file.site != site {
             return Err(wrong(format!("the certificate belongs to {}", trusted.site)));
         }
         if let Some(address) = file.addresses.iter().chain(&file.uplink).find(|address| !is_address(address)) {

@@ -1,6 +1,6 @@
 //! Documents: edits of people on this node, changes of others, and what follows from them.
 
-use millpond_core::record::Class;
+use millpond_core::{definitions::DefinitionSet, problem::did_you_mean, record::Class};
 use rand::RngExt;
 use serde_json::{Value as Json, json};
 
@@ -9,6 +9,7 @@ use crate::{
     definitions::{self, Heads, Rejected, cloud},
     devices::{InvalidName, check_name},
     documents::{self, Conflict, Kind, Refused},
+    shared,
     uplink::cloud_definitions::Order,
     wire::Message,
 };
@@ -22,8 +23,8 @@ pub enum EditError {
     Name(#[from] InvalidName),
     #[error(transparent)]
     Rejected(#[from] Rejected),
-    #[error("{} has no definition `{name}`", kind.name())]
-    NoDefinition { kind: Kind, name: String },
+    #[error("{} has no definition `{name}`{meant}", kind.name())]
+    NoDefinition { kind: Kind, name: String, meant: String },
     #[error("{}", .0.join("\n"))]
     Problems(Vec<String>),
 }
@@ -85,6 +86,7 @@ impl<R: RngExt> MeshCore<R> {
                 effects.push(Effect::DesiredChanged(name.clone()));
                 self.twins.touch(name);
             }
+            Kind::Configuration if shared::is_entry(&name) => {}
             kind => {
                 self.definitions.changed(kind);
                 effects.push(Effect::DefinitionChanged { kind, name });
@@ -110,8 +112,14 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     /// Carries out an edit.
-    fn edit(&mut self, time: Time, edit: Result<(), Refused>, effects: &mut Vec<Effect>) -> Result<(), EditError> {
+    pub(super) fn edit(
+        &mut self,
+        time: Time,
+        edit: Result<(), Refused>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), EditError> {
         edit?;
+        self.documents.commit_texts();
         self.document(time, documents::Input::Tick, effects);
         self.wake_for_documents(effects);
         Ok(())
@@ -183,7 +191,7 @@ impl<R: RngExt> MeshCore<R> {
         text: &str,
         effects: &mut Vec<Effect>,
     ) -> Result<(), EditError> {
-        self.definitions.check(&self.documents, kind, name, text)?;
+        self.definitions.check(&self.documents, kind, name, Some(text))?;
         let edit = self.documents.put_text(time.now, time.wall.as_millis(), kind, name, text);
         self.edit(time, edit, effects)
     }
@@ -195,17 +203,49 @@ impl<R: RngExt> MeshCore<R> {
         effects: &mut Vec<Effect>,
     ) -> Result<(), EditError> {
         if self.documents.text(kind, name).is_none() {
-            return Err(EditError::NoDefinition { kind, name: name.to_owned() });
+            if kind.definition().is_some_and(|kind| self.definitions.configured().contains(kind, name)) {
+                let why = format!("`{name}` is in the configuration file: remove it there, and run `millpond reload`");
+                return Err(Rejected::Invalid(why).into());
+            }
+            return Err(self.no_definition(kind, name));
+        }
+        // Earlier versions stored texts of any name in this document.
+        if kind != Kind::Configuration || shared::is_entry(name) {
+            self.definitions.check(&self.documents, kind, name, None)?;
         }
         let edit = self.documents.remove_text(time.now, time.wall.as_millis(), kind, name);
         self.edit(time, edit, effects)
     }
 
+    /// The error for a name that the site does not have, with the one that was probably meant.
+    pub fn no_definition(&self, kind: Kind, name: &str) -> EditError {
+        let texts = self.documents.texts(kind);
+        let meant = did_you_mean(name, texts.keys().map(String::as_str)).map(|meant| format!(": {meant}"));
+        EditError::NoDefinition { kind, name: name.to_owned(), meant: meant.unwrap_or_default() }
+    }
+
+    /// Continues with other definitions in the node's configuration.
+    ///
+    /// # Errors
+    /// When they do not fit those of the site.
+    pub fn reconfigure(&mut self, configured: DefinitionSet, effects: &mut Vec<Effect>) -> Result<(), EditError> {
+        let texts = definitions::texts(&self.documents);
+        let before = definitions::with(self.definitions.configured(), &texts);
+        let problems = definitions::with(&configured, &texts).problems_after(&before);
+        if !problems.is_empty() {
+            return Err(EditError::Problems(problems));
+        }
+        self.definitions.configure(configured);
+        self.define(effects);
+        Ok(())
+    }
+
     /// Conflicts that people have to resolve. Different values for when a device was first seen are not among them,
-    /// because nodes write those concurrently.
+    /// because nodes write those concurrently. Nor are shared entries, which the nodes merge.
     pub fn conflicts(&self) -> Vec<Conflict> {
         let mut all = self.documents.conflicts();
         all.retain(|conflict| conflict.kind != Kind::Registry || conflict.path != "/first_seen");
+        all.retain(|conflict| conflict.kind != Kind::Configuration || !shared::is_entry(&conflict.name));
         all
     }
 
@@ -267,8 +307,8 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     pub(super) fn defined(&mut self, heads: Heads, problems: Vec<String>, effects: &mut Vec<Effect>) {
-        self.definitions.applied(heads, problems.clone());
-        effects.push(Effect::DefinitionsJudged { problems });
+        self.definitions.applied(heads, problems);
+        effects.push(Effect::DefinitionsJudged { problems: self.definitions.problems().to_vec() });
         self.allow_checkpoints(effects);
     }
 

@@ -17,9 +17,11 @@ use crate::{
     definitions::Heads,
     documents::{Kind, SaveId},
     failover::Recovery,
+    identity::Known,
     membership::{Health, Member, TimerToken},
     replication::{FetchId, JournalId, RunKey},
     roster::Listed,
+    shared::sealing::Secret,
     twins::Retain,
     wire::{Checkpoint, Message, Run},
 };
@@ -66,6 +68,22 @@ pub enum Effect {
         list: Bytes,
     },
 
+    /// Send what this node knows about the credentials of the site.
+    SendKnown {
+        to: Origin,
+    },
+    /// A peer has sent what it knows about them.
+    LearnKnown {
+        from: Origin,
+        known: Known,
+        has_authority: bool,
+    },
+    /// A peer has sent the key of the authority.
+    TakeAuthority(Secret),
+    /// [`MeshCore::entries`](super::MeshCore::entries) has changed. `unreadable` counts those whose key is missing.
+    EntriesChanged {
+        unreadable: usize,
+    },
     /// The health of a member has changed.
     Member {
         member: Member,

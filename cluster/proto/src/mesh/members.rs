@@ -48,6 +48,18 @@ impl<R: RngExt> MeshCore<R> {
             && self.membership.health(origin).map_or_else(is_unheard, |health| health == Health::Down)
     }
 
+    /// Whether this node and the peers that it has a link to are more than half of the site.
+    pub fn has_majority(&self) -> bool {
+        self.is_majority(self.listed().filter(|member| self.is_reachable(member.origin)).count())
+    }
+
+    /// Whether this node and that many peers are more than half of the site.
+    pub fn is_majority(&self, peers: usize) -> bool {
+        let members = self.listed().count();
+        // A new node does not know the size of its site before it has met a member.
+        (members > 0 || !self.has_peers || self.roster.iter().next().is_some()) && 2 * (peers + 1) > members + 1
+    }
+
     /// Whether a peer has a link and is not down.
     pub fn is_reachable(&self, origin: Origin) -> bool {
         self.links.peer(origin).is_some() && !self.is_down(origin)
@@ -56,7 +68,7 @@ impl<R: RngExt> MeshCore<R> {
     /// A peer has introduced itself on a link from `peer.addr`, with the members that it knows.
     pub(super) fn greeted(&mut self, peer: Listed, members: Vec<Listed>, effects: &mut Vec<Effect>) {
         let heard = self.membership.members().find(|(member, _)| member.origin == peer.origin);
-        let advertised = heard.map(|(member, _)| member.addr).filter(|addr| !addr.ip().is_unspecified());
+        let advertised = heard.map(|(member, _)| member.addr).filter(|addr| is_complete(*addr));
         self.list(Listed { addr: advertised.unwrap_or(peer.addr), ..peer }, effects);
         for member in members.into_iter().take(MEMBERS_MAX) {
             if member.origin != self.me.origin && !self.links.is_revoked(member.origin) && self.roster.lacks(&member) {
@@ -70,7 +82,7 @@ impl<R: RngExt> MeshCore<R> {
 
     /// Gossip reports a member as up. One that listens on all addresses does not name the one to dial.
     pub(super) fn came_up(&mut self, member: Listed, effects: &mut Vec<Effect>) {
-        let advertised = Some(member.addr).filter(|addr| !addr.ip().is_unspecified());
+        let advertised = Some(member.addr).filter(|addr| is_complete(*addr));
         if let Some(addr) = advertised.or_else(|| self.links.address_of(member.origin)) {
             self.list(Listed { addr, ..member }, effects);
         }
@@ -93,4 +105,9 @@ impl<R: RngExt> MeshCore<R> {
             effects.push(Effect::SaveMember(member));
         }
     }
+}
+
+/// A node that listens on all addresses, or on a port that was not chosen at its start, does not know its address.
+fn is_complete(addr: SocketAddr) -> bool {
+    !addr.ip().is_unspecified() && addr.port() != 0
 }

@@ -39,6 +39,7 @@ impl<R: RngExt> MeshCore<R> {
             wall_ms: time.wall.as_millis(),
             members: self.listed().filter(|member| roster::is_named(member)).map(Listed::from).collect(),
             copies: self.copies.get(&self.me.origin).copied(),
+            has_duties: true,
         };
         effects.push(Effect::Send { to: peer, class: Class::Alert, message: Message::Hello(hello) });
         if !self.links.is_unlike(addr) {
@@ -58,6 +59,7 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     pub(super) fn stop(&mut self, time: Time, effects: &mut Vec<Effect>) {
+        self.send_cursors(effects);
         self.member(time, membership::Input::LeftInGoodOrder, effects);
         let peers = self.links.peers().map(|(peer, _)| peer);
         effects.extend(peers.map(|to| Effect::Send { to, class: Class::Alert, message: Message::Bye }));
@@ -118,6 +120,10 @@ impl<R: RngExt> MeshCore<R> {
             }
             Message::Pong { sent_ns, wall_ms } => self.links.pong(time.now, time.wall, from, Mono(sent_ns), wall_ms),
             Message::Revoked(list) => effects.push(Effect::CheckRevocations { from, list }),
+            Message::Known { known, has_authority } => effects.push(Effect::LearnKnown { from, known, has_authority }),
+            Message::Authority(key) => effects.push(Effect::TakeAuthority(key)),
+            Message::Duties(report) => self.duties_reported(from, report, effects),
+            Message::Cursors(cursors) => self.forwarding.heard(from, cursors),
             Message::Bye => self.member(time, membership::Input::Left(from), effects),
         }
     }
@@ -142,6 +148,8 @@ impl<R: RngExt> MeshCore<R> {
             // At once, because arriving devices may be waiting for it.
             effects.push(Effect::QueryHomes(self.dedup.query(from, incarnation)));
         }
+        // Before the documents, whose entries need its keys.
+        self.introduce_duties(time, from, effects);
         self.replicate(time, replication::Input::PeerUp(from), effects);
         self.document(time, documents::Input::PeerUp(from), effects);
         self.greeted(Listed { origin: from, addr, name }, members, effects);

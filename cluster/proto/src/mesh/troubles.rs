@@ -25,6 +25,8 @@ pub struct Facts {
     pub renewal: Option<(Timestamp, bool)>,
     /// Damage in stored data that is not repaired.
     pub damage: Vec<String>,
+    /// The node has not opened its port for peers, and acknowledges without them.
+    pub is_alone: bool,
 }
 
 /// How the site is.
@@ -42,7 +44,7 @@ impl<R: RngExt> MeshCore<R> {
     pub fn condition(&mut self, time: Time, facts: &Facts) -> Condition {
         let (me, last) = (self.me.origin, self.replication.last_event());
         let mut found: Vec<(Kind, Origin, Option<String>)> = Vec::new();
-        found.extend(self.why_unconfirmed().map(|(kind, text)| (kind, me, Some(text))));
+        found.extend(self.why_unconfirmed().filter(|_| !facts.is_alone).map(|(kind, text)| (kind, me, Some(text))));
         found.extend(self.listed().filter_map(|member| self.trouble_of(member.origin)));
 
         let due = self.troubles.due_for_copies(time.now, last);
@@ -97,7 +99,7 @@ impl<R: RngExt> MeshCore<R> {
     fn trouble_of(&self, origin: Origin) -> Option<(Kind, Origin, Option<String>)> {
         let name = self.name_of(origin);
         if self.is_down(origin) {
-            let text = format!("the node {name} is down; if it does not return, run `millpond node revoke {origin}`");
+            let text = format!("the node {name} is down; if it does not return, run `millpond node remove {name}`");
             return Some((Kind::NodeDown, origin, Some(text)));
         }
         if self.membership.health(origin).is_none() {

@@ -95,6 +95,17 @@ impl Replication {
     pub fn last_records(&self) -> [Seq; 2] {
         self.last
     }
+
+    /// Whether a linked peer has one of these records.
+    pub fn is_offered(&self, journal_id: JournalId, track: Track, first: Seq, last: Seq) -> bool {
+        let mut offers = self.peers.values().filter_map(|peer| peer.offers(journal_id, track));
+        offers.any(|offered| offered.iter().any(|range| range.0 <= last.0 && first.0 <= range.1))
+    }
+
+    /// The journals that have a replica on this node.
+    pub fn replicated(&self) -> impl Iterator<Item = JournalId> {
+        self.copies.journal_ids.iter().copied()
+    }
 }
 
 fn entry(all: &mut BTreeMap<JournalId, Coverage>, journal_id: JournalId) -> &mut Coverage {

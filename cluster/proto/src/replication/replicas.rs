@@ -19,7 +19,7 @@ pub struct Copied {
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
     tracks: BTreeMap<(JournalId, Track), Replica>,
-    journal_ids: BTreeSet<JournalId>,
+    pub journal_ids: BTreeSet<JournalId>,
 }
 
 /// The replica of one track of a journal.

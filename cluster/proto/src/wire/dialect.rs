@@ -93,6 +93,7 @@ mod tests {
             wall_ms: 5,
             members: Vec::new(),
             copies: Some(1),
+            has_duties: true,
         };
         let held = Held { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, ranges: vec![(1, 2)], floor: 0 };
         let stored =

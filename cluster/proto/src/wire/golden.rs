@@ -20,6 +20,7 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         wall_ms: 1_760_000_000_000,
         members: Vec::new(),
         copies: None,
+        has_duties: false,
     };
     let held =
         Held { origin: origin(1), incarnation, track: Track::Results, ranges: vec![(1, 7), (9, u64::MAX)], floor: 3 };

@@ -61,6 +61,7 @@ fn message() -> impl Strategy<Value = Message> {
     let hello = (any::<u16>(), any::<u16>(), any::<u32>(), "\\PC{0,20}", any::<i64>());
     let hello = hello.prop_map(|(version, oldest, incarnation, name, wall_ms)| Hello {
         copies: None,
+        has_duties: version % 2 == 0,
         version,
         oldest,
         incarnation: Incarnation(incarnation),

@@ -131,12 +131,12 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
     }
 }
 
-fn is_up(member: &Member<'_>, (from, to): (Instant, Instant)) -> bool {
+pub(super) fn is_up(member: &Member<'_>, (from, to): (Instant, Instant)) -> bool {
     member.node.up.iter().any(|(begin, end)| *begin <= from && to <= *end)
 }
 
 /// Whether traffic between two hosts was blocked at some time.
-fn is_cut(site: &Site<'_>, one: &str, other: &str, (from, to): (Instant, Instant)) -> bool {
+pub(super) fn is_cut(site: &Site<'_>, one: &str, other: &str, (from, to): (Instant, Instant)) -> bool {
     site.evidence.injections.iter().any(|injection| {
         let Fault::Partition { node, whom, lasts, .. } = &injection.fault else { return false };
         let parts = |one: &str, other: &str| node == one && whom.as_deref().is_none_or(|whom| whom == other);

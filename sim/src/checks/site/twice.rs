@@ -9,6 +9,8 @@
 //! 2. every node that had the first record by then (its writer, and the holders of earlier replicas) was down or cut
 //!    off at some time during the second node's request, or the second node was cut off or had just started.
 //!
+//! A source that several nodes have is another: two of them may poll it in one time slot.
+//!
 //! In every case, all but one of the nodes that have a reading exclude it from their windows by the end. The exception
 //! is a journal whose disk was lost before deduplication: its readings may count there and at one other node.
 
@@ -96,6 +98,9 @@ fn is_excused(
     one: (JournalId, u64),
     other: (JournalId, u64),
 ) -> bool {
+    if site.evidence.witness.polls.contains_key(&device) {
+        return true;
+    }
     let (first, second) = if written(site, one) <= written(site, other) { (one, other) } else { (other, one) };
     let again = written(site, second);
     let troubled = |name: &str| {

@@ -416,6 +416,7 @@ fn a_response_has_all_acknowledged_readings_or_says_so() {
         let (node, at) = (stage.evidence.nodes[0].name.clone(), crate::world::core::Instant(1 << 50));
         let (readings, warnings) = (readings.iter().copied().collect(), warnings.iter().map(|&text| text.into()));
         stage.evidence.witness.queries.push(crate::witness::Queried {
+            repeated: 0,
             node,
             device: 0,
             asked: at,
@@ -423,7 +424,9 @@ fn a_response_has_all_acknowledged_readings_or_says_so() {
             readings: Some(readings),
             warnings: warnings.collect(),
         });
-        said(&mut stage, Promise::NoSilentGaps)
+        let found = said(&mut stage, Promise::NoSilentGaps);
+        assert_eq!(said(&mut stage, Promise::LikeOneNode), found);
+        found
     };
     assert_eq!(said_of(&[(1, 1000)], &[]), [""; 0]);
     check(&said_of(&[(1, 2), (4, 1000)], &[]), "1 responses lacked acknowledged readings");

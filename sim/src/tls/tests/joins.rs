@@ -1,7 +1,7 @@
 //! Nodes that join a site, with their files and over the network.
 
 use millpond_cluster::{
-    identity::{self, EnrolError, EnrollmentServer, Newcomer, NodeIdentity, Token, files},
+    identity::{self, EnrolError, EnrollmentServer, Guests, Newcomer, NodeIdentity, Token, files},
     transport::{Event, Options, Transport},
 };
 use millpond_core::ids::{Incarnation, Origin};
@@ -81,7 +81,14 @@ impl Site {
             env.unblock(move || {
                 let identity = NodeIdentity::load(inside.disk.as_ref())?.expect("it was founded");
                 let expires = inside.wall().saturating_add(Span::from_secs(for_seconds));
-                identity::invite(&inside, &mut inside.rng(&purpose), &identity, vec![founder_addr()], expires)
+                identity::invite(
+                    &inside,
+                    &mut inside.rng(&purpose),
+                    &identity,
+                    vec![founder_addr()],
+                    expires,
+                    Guests::Nodes(1),
+                )
             })
             .await
             .unwrap()
@@ -101,7 +108,7 @@ impl Site {
 }
 
 async fn serve_desk(env: Env, identity: NodeIdentity) {
-    assert!(identity.founder);
+    assert!(identity.has_authority);
     let options = Options { listen: founder_addr(), identity: Arc::new(identity), provider: provider(&env, "link") };
     let (_transport, mut events) = Transport::open(&env, options).await.unwrap();
     let desk = EnrollmentServer::new(env, identity::VALID);
@@ -125,7 +132,7 @@ fn a_node_joins_with_an_invitation_once_and_keeps_what_it_became() {
     let mut site = Site::new(1);
     let token = site.invite(3600);
     let joined = site.join(OTHERS[0], &token, newcomer("press-hall", 2)).unwrap();
-    assert_eq!((joined.node.as_str(), joined.site.as_str(), joined.founder), ("press-hall", "plant", false));
+    assert_eq!((joined.node.as_str(), joined.site.as_str(), joined.has_authority), ("press-hall", "plant", false));
     assert!(refusal(site.join(OTHERS[1], &token, newcomer("oven", 3))).contains("used already"));
     // Its new identity is on disk and survives a power loss.
     site.world.power_off(FOUNDER);
@@ -181,7 +188,7 @@ fn a_certificate_is_renewed_though_it_has_expired() {
     let env = founder.clone();
     let renewed = site.wait(FOUNDER, &founder, async move {
         let inside = env.clone();
-        env.unblock(move || identity::renew_founder(&inside, identity::VALID)).await.unwrap()
+        env.unblock(move || identity::renew_own(&inside, identity::VALID)).await.unwrap()
     });
     site.world.enter(FOUNDER, || founder.clone().spawn(serve_desk(founder, renewed.unwrap())));
     let env = site.world.boot(OTHERS[0]);

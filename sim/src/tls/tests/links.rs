@@ -283,7 +283,7 @@ fn identity_with_roots(of: &NodeIdentity, ours: &Authority) -> NodeIdentity {
         first_seeds: Vec::new(),
         expires: of.expires,
         valid: of.valid,
-        founder: false,
+        has_authority: false,
     }
 }
 

@@ -201,7 +201,7 @@ fn a_node_of_a_trusted_site_does_not_become_a_member() {
         first_seeds: Vec::new(),
         expires: theirs.expires,
         valid: theirs.valid,
-        founder: false,
+        has_authority: false,
     };
     let trusted = vec![other("bakery", &stage.bakery)];
     let (server, client) = stage.pair(trusted, Arc::new(caller));

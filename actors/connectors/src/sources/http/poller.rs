@@ -13,7 +13,7 @@ use millpond_payload::Reading;
 use super::{Settings, exposition};
 use crate::{
     Node, login,
-    sources::{intake::Intake, next_due},
+    sources::{intake::Intake, rhythm::Rhythm},
     supervisor::{Connector, Status},
 };
 
@@ -29,8 +29,10 @@ impl Connector for Poller {
         let (env, settings) = (&self.node.env, &self.settings);
         let mut intake =
             Intake::new(&self.node, if self.is_prometheus { "prometheus" } else { "http" }, &settings.name);
-        let mut due = env.now();
+        let mut rhythm = Rhythm::new(&self.node, [settings.every]);
+        let mut due = rhythm.now();
         loop {
+            intake.slot = rhythm.slot(due);
             if self.is_prometheus {
                 add_samples(&mut intake, settings, &get(env, settings, "text/plain;version=0.0.4").await?)?;
             } else {
@@ -41,8 +43,8 @@ impl Connector for Poller {
             }
             intake.store().await?;
             status.up().await;
-            due = next_due(due, settings.every, env.now());
-            env.clock.timer(due).await;
+            due = rhythm.next(due, settings.every);
+            env.clock.timer(due.at).await;
         }
     }
 }

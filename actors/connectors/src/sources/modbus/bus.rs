@@ -4,7 +4,10 @@
 //! requests that each device has left unanswered. The next responses of such a device are dropped, until all have
 //! arrived or the device is silent.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use millpond_core::time::Span;
@@ -26,6 +29,20 @@ const LATE_TIMEOUTS_MAX: u32 = 5;
 const CLOSED: &str = "the device closed the connection";
 
 pub type SharedBus = Arc<Mutex<Bus>>;
+
+/// The connections of a node, by address. One closes with its last device, so that another node can take its place.
+#[derive(Default)]
+pub struct Buses(parking_lot::Mutex<BTreeMap<String, Weak<Mutex<Bus>>>>);
+
+impl Buses {
+    pub fn of(&self, url: &str) -> SharedBus {
+        let mut all = self.0.lock();
+        all.retain(|_, bus| bus.strong_count() > 0);
+        let bus = all.get(url).and_then(Weak::upgrade).unwrap_or_default();
+        all.insert(url.to_owned(), Arc::downgrade(&bus));
+        bus
+    }
+}
 
 #[derive(Default)]
 pub struct Bus {

@@ -168,3 +168,8 @@ impl Register {
         self.every.inspect(|every| check.interval("every", *every));
     }
 }
+
+/// Whether the address is that of a serial port, which only its box can use.
+pub fn is_serial(url: &str) -> bool {
+    url.starts_with("rtu://")
+}

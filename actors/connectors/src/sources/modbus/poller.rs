@@ -11,7 +11,7 @@ use millpond_query::Json;
 
 use super::{
     Register, Settings,
-    bus::{Device, Illegal, SharedBus},
+    bus::{Device, Illegal},
     registers,
 };
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
     sources::{
         commands::{Command, Commands},
         intake::Intake,
-        next_due,
+        rhythm::{Due, Rhythm},
     },
     supervisor::{Connector, Status},
 };
@@ -32,20 +32,21 @@ pub struct Modbus {
     device: Device,
 }
 
-/// Registers with the same interval, which become one event.
+/// Registers with the same interval.
 struct Group {
     every: Span,
-    due: Mono,
+    due: Due,
     /// The registers of each request, and the time before which it is skipped.
     reads: Vec<(Vec<Register>, Mono)>,
 }
 
 impl Modbus {
-    pub(crate) fn new(node: &Arc<Node>, settings: &Settings, bus: SharedBus) -> Modbus {
+    pub(crate) fn new(node: &Arc<Node>, settings: &Settings) -> Modbus {
+        let bus = node.buses.of(&settings.url);
         Modbus { node: node.clone(), device: Device { env: node.env.clone(), settings: settings.clone(), bus } }
     }
 
-    fn groups(&self) -> Vec<Group> {
+    fn groups(&self) -> (Vec<Group>, Rhythm) {
         let (settings, mut groups) = (&self.device.settings, BTreeMap::<Span, Vec<Register>>::new());
         for register in &settings.registers {
             let order = register.order.or(Some(settings.order));
@@ -54,13 +55,14 @@ impl Modbus {
                 .or_default()
                 .push(Register { order, ..register.clone() });
         }
-        let due = self.node.env.now();
-        let reads = |all| registers::join(all, settings.registers_max).into_iter().map(|read| (read, due)).collect();
-        groups.into_iter().map(|(every, all)| Group { every, due, reads: reads(all) }).collect()
+        let rhythm = Rhythm::new(&self.node, groups.keys().copied());
+        let due = rhythm.now();
+        let reads = |all| registers::join(all, settings.registers_max).into_iter().map(|read| (read, due.at)).collect();
+        (groups.into_iter().map(|(every, all)| Group { every, due, reads: reads(all) }).collect(), rhythm)
     }
 
     /// Requests that the device rejects are split, until single registers remain.
-    async fn poll(&self, group: &mut Group, intake: &mut Intake) -> Result<()> {
+    async fn poll(&self, group: &mut Group, intake: &mut Intake) -> Result<Vec<Reading>> {
         let (name, now) = (&self.device.settings.name, self.node.env.now());
         let (mut readings, mut at) = (Vec::new(), 0);
         while let Some((read, paused_until)) = group.reads.get_mut(at) {
@@ -88,8 +90,28 @@ impl Modbus {
                 }
             }
         }
+        Ok(readings)
+    }
+
+    /// Polls the groups that are due. In a slot they become one event, because that has one number.
+    async fn poll_due(&self, groups: &mut [Group], rhythm: &mut Rhythm, intake: &mut Intake) -> Result<()> {
+        let (name, now) = (&self.device.settings.name, self.node.env.now());
+        let Some(due) = groups.iter().map(|group| group.due).filter(|due| due.at <= now).max() else { return Ok(()) };
+        let (mut readings, mut outcome) = (Vec::new(), Ok(()));
+        intake.slot = rhythm.slot(due);
+        for group in groups.iter_mut().filter(|group| group.due.at <= now) {
+            outcome = self.poll(group, intake).await.map(|more| readings.extend(more));
+            if outcome.is_err() {
+                break;
+            }
+            group.due = rhythm.next(group.due, group.every);
+            if intake.slot.is_none() {
+                intake.readings(name, &std::mem::take(&mut readings));
+                intake.submit().await?;
+            }
+        }
         intake.readings(name, &readings);
-        intake.submit().await
+        intake.submit().await.and(outcome)
     }
 
     /// Checks all values before it writes the first.
@@ -118,14 +140,11 @@ impl Modbus {
 impl Connector for Modbus {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (env, name) = (&self.node.env, &self.device.settings.name);
-        let (mut groups, mut intake) = (self.groups(), Intake::new(&self.node, "modbus", name));
+        let ((mut groups, mut rhythm), mut intake) = (self.groups(), Intake::new(&self.node, "modbus", name));
         // Commands wait until the device has responded.
         let mut commands = None;
         loop {
-            for group in groups.iter_mut().filter(|group| group.due <= env.now()) {
-                self.poll(group, &mut intake).await?;
-                group.due = next_due(group.due, group.every, env.now());
-            }
+            self.poll_due(&mut groups, &mut rhythm, &mut intake).await?;
             let any = groups.iter().flat_map(|group| &group.reads).any(|(_, paused_until)| *paused_until <= env.now());
             ensure!(any, "the device rejects all registers; check `table` and `address`");
             status.up().await;
@@ -133,7 +152,7 @@ impl Connector for Modbus {
                 Some(commands) => commands,
                 none => none.insert(Commands::open(&self.node, name)?),
             };
-            let pause = groups.iter().map(|group| group.due.since(env.now())).min().unwrap_or_default();
+            let pause = groups.iter().map(|group| group.due.at.since(env.now())).min().unwrap_or_default();
             if env.timeout(pause, commands.due()).await.is_ok()
                 && let Some(command) = commands.next().await
             {

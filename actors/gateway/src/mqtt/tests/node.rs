@@ -9,7 +9,7 @@ use millpond_api::{
     definitions::{Choice, ConflictApi, Conflicts, Resolved},
     devices::{Device, Fields, RegistryApi, Revocation},
     ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
-    members::{Ledger, MemberApi, Members},
+    members::{Ledger, Member, MemberApi, Members},
     other_sites::{OtherSiteApi, Question, Uplinks},
     twins::{Reported, Twin, TwinApi},
 };
@@ -36,9 +36,9 @@ pub(crate) struct Seen {
     pub devices: Vec<String>,
     pub dead_letters: Vec<String>,
     pub presence: Vec<(String, bool)>,
-    /// The reports to the site, and its response. Without it the node has no site.
+    /// The reports to the site, and its response if it refuses them.
     pub told: Vec<String>,
-    pub site: Option<Result<(), ApiError>>,
+    pub refusal: Option<ApiError>,
     pub listening: Vec<(String, bool)>,
 }
 
@@ -48,10 +48,7 @@ impl FakeBackend {
     }
 
     pub(crate) fn services(self: &Arc<Self>) -> Arc<Services> {
-        Arc::new(Services {
-            site: Some(Arc::new(FakeSite(self.seen.clone()))),
-            ..crate::testing::services(self.clone())
-        })
+        Arc::new(Services { site: Arc::new(FakeSite(self.seen.clone())), ..crate::testing::services(self.clone()) })
     }
 
     pub(crate) fn seen(&self) -> parking_lot::MutexGuard<'_, Seen> {
@@ -64,115 +61,6 @@ impl FakeBackend {
         let _ = submission.receipt.send(Receipt::Stored { accepted: 1, duplicates: 0, rejected: 0 });
     }
 }
-
-struct FakeSite(Arc<Mutex<Seen>>);
-
-impl FakeSite {
-    fn told(&self, told: String) -> Result<(), ApiError> {
-        let mut seen = self.0.lock();
-        let response = seen.site.clone().ok_or(ApiError::NoSite)?;
-        seen.told.push(told);
-        response
-    }
-}
-
-#[async_trait]
-impl CommandApi for FakeSite {
-    async fn send_command(&self, _: &str, _: NewCommand) -> Result<CommandStatus, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn commands(&self, _: &str, _: usize) -> Result<Commands, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn command_status(&self, _: &str, _: &str) -> Result<CommandStatus, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn answer_command(&self, device: &str, id: &str, answer: Value) -> Result<CommandStatus, ApiError> {
-        self.told(format!("{device} answers {id}: {answer}"))?;
-        Ok(CommandStatus { id: id.to_owned(), status: Status::Delivered { answer } })
-    }
-}
-
-#[async_trait]
-impl ConflictApi for FakeSite {
-    async fn conflicts(&self) -> Result<Conflicts, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn resolve_conflict(&self, _: Choice) -> Result<Resolved, ApiError> {
-        Err(ApiError::NoSite)
-    }
-}
-
-#[async_trait]
-impl RegistryApi for FakeSite {
-    async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn registry_entry(&self, _: &str) -> Result<Fields, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn set_login(&self, _: &str, _: Option<Value>, _: Value) -> Result<Device, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn revoke_certificates(&self, _: &str, _: Revocation) -> Result<(), ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn revoked_certificates(&self, _: &str) -> Result<Option<Revocation>, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn logins_version(&self) -> Result<u64, ApiError> {
-        Err(ApiError::NoSite)
-    }
-}
-
-#[async_trait]
-impl MemberApi for FakeSite {
-    async fn members(&self) -> Result<Members, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn ledger(&self) -> Result<Ledger, ApiError> {
-        Err(ApiError::NoSite)
-    }
-}
-
-#[async_trait]
-impl OtherSiteApi for FakeSite {
-    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
-        Err(ApiError::NoSite)
-    }
-}
-
-#[async_trait]
-impl TwinApi for FakeSite {
-    async fn twin(&self, _: &str) -> Result<Twin, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn set_desired(&self, _: &Arc<str>, _: &str, _: Value) -> Result<Twin, ApiError> {
-        Err(ApiError::NoSite)
-    }
-
-    async fn report_state(&self, _: &Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError> {
-        self.told(format!("{device} reports {patch}"))?;
-        Ok(Reported { device_id: device.to_owned(), reported_at: None })
-    }
-}
-
-impl SiteApi for FakeSite {}
 
 #[async_trait]
 impl IngestApi for FakeBackend {
@@ -221,3 +109,115 @@ impl IngestApi for FakeBackend {
         self.seen().listening.push((device.to_owned(), on));
     }
 }
+
+struct FakeSite(Arc<Mutex<Seen>>);
+
+impl FakeSite {
+    fn told(&self, told: String) -> Result<(), ApiError> {
+        let mut seen = self.0.lock();
+        seen.told.push(told);
+        seen.refusal.clone().map_or(Ok(()), Err)
+    }
+}
+
+#[async_trait]
+impl CommandApi for FakeSite {
+    async fn send_command(&self, _: &str, _: NewCommand) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn commands(&self, _: &str, _: usize) -> Result<Commands, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn command_status(&self, _: &str, _: &str) -> Result<CommandStatus, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn answer_command(&self, device: &str, id: &str, answer: Value) -> Result<CommandStatus, ApiError> {
+        self.told(format!("{device} answers {id}: {answer}"))?;
+        Ok(CommandStatus { id: id.to_owned(), status: Status::Delivered { answer } })
+    }
+}
+
+#[async_trait]
+impl ConflictApi for FakeSite {
+    async fn conflicts(&self) -> Result<Conflicts, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn resolve_conflict(&self, _: Choice) -> Result<Resolved, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl RegistryApi for FakeSite {
+    async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn registry_entry(&self, _: &str) -> Result<Fields, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn set_login(&self, _: &str, _: Option<Value>, _: Value) -> Result<Device, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn revoke_certificates(&self, _: &str, _: Revocation) -> Result<(), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn revoked_certificates(&self, _: &str) -> Result<Option<Revocation>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn logins_version(&self) -> Result<u64, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl MemberApi for FakeSite {
+    async fn remove_member(&self, _: &str) -> Result<Member, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn members(&self) -> Result<Members, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn ledger(&self) -> Result<Ledger, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl OtherSiteApi for FakeSite {
+    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl TwinApi for FakeSite {
+    async fn twin(&self, _: &str) -> Result<Twin, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn set_desired(&self, _: &Arc<str>, _: &str, _: Value) -> Result<Twin, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn report_state(&self, _: &Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError> {
+        self.told(format!("{device} reports {patch}"))?;
+        Ok(Reported { device_id: device.to_owned(), reported_at: None })
+    }
+}
+
+impl SiteApi for FakeSite {}

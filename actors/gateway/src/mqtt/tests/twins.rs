@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test]
 async fn reports_and_answers_go_to_the_site() {
     let served = Served::open();
-    served.node.seen().site = Some(Ok(()));
+
     let mut client = served.connect(Version::V311, "press").await;
     client.publish("devices/press/twin/reported", 1, true, r#"{"a":1}"#).await;
     client.publish("devices/press/commands/7/result", 2, false, "done").await;
@@ -27,7 +27,7 @@ async fn what_the_site_does_not_take_is_a_dead_letter() {
     let mut client = served.connect(Version::V311, "press").await;
     client.publish("devices/press/twin/reported", 1, false, "{nonsense").await;
     assert_eq!(client.acknowledged().await, (1, 0));
-    served.node.seen().site = Some(Err(ApiError::Invalid("too much".into())));
+    served.node.seen().refusal = Some(ApiError::Invalid("too much".into()));
     client.publish("devices/press/twin/reported", 2, false, "{}").await;
     assert_eq!(client.acknowledged().await, (2, 0));
     assert_eq!(served.node.seen().dead_letters, ["press {nonsense", "press {}"]);
@@ -36,7 +36,7 @@ async fn what_the_site_does_not_take_is_a_dead_letter() {
 #[tokio::test(start_paused = true)]
 async fn a_report_that_could_not_be_written_is_not_acknowledged() {
     let served = Served::open();
-    served.node.seen().site = Some(Err(ApiError::Unavailable));
+    served.node.seen().refusal = Some(ApiError::Unavailable);
     let mut client = served.connect(Version::V5, "press").await;
     client.publish("devices/press/twin/reported", 1, false, "{}").await;
     assert_eq!(client.next().await, disconnect(0x97));

@@ -237,6 +237,7 @@ impl Site {
             documents: disk.documents.clone().into_iter().collect(),
             twins: disk.twins.clone().into_iter().collect(),
             commands: disk.commands.values().cloned().collect(),
+            ..Saved::default()
         };
         let rng = StdRng::seed_from_u64(self.rng.random());
         node.core = Some(Core::new(now, settings, saved, rng));

@@ -95,7 +95,7 @@ impl Server {
         payload: Vec<u8>,
     ) -> Result<ResponseType, Refusal> {
         let json = || serde_json::from_slice(&payload).map_err(|_| (BadRequest, "the payload is not JSON"));
-        let (site, name) = (self.node.services.site().map_err(refusal), device.unwrap_or_default());
+        let (site, name) = (&self.node.services.site, device.unwrap_or_default());
         match path {
             ["telemetry"] => {
                 let mut intake = Intake::new(&self.node, "coap", &self.settings.name);
@@ -106,8 +106,8 @@ impl Server {
                     return Err((BadRequest, "events were rejected; see the dead letters"));
                 }
             }
-            ["twin", "reported"] => drop(site?.report_state(login.id(), name, json()?).await.map_err(refusal)?),
-            ["commands", id, "result"] => drop(site?.answer_command(name, id, json()?).await.map_err(refusal)?),
+            ["twin", "reported"] => drop(site.report_state(login.id(), name, json()?).await.map_err(refusal)?),
+            ["commands", id, "result"] => drop(site.answer_command(name, id, json()?).await.map_err(refusal)?),
             _ => return Err(UNKNOWN),
         }
         Ok(Changed)
@@ -129,7 +129,7 @@ impl Server {
     }
 
     pub async fn content(&self, device: &str, document: Document) -> Result<String, Refusal> {
-        let site = self.node.services.site().map_err(refusal)?;
+        let site = &self.node.services.site;
         let (content, empty) = match document {
             Document::Delta => (site.twin(device).await.map(|twin| twin.delta), "{}"),
             Document::Commands => {
@@ -152,7 +152,6 @@ impl Server {
 
 fn refusal(error: ApiError) -> Refusal {
     match error {
-        ApiError::NoSite => (NotImplemented, "twins and commands need a site"),
         ApiError::NotFound(_) => (NotFound, "no such command, device or file"),
         ApiError::Invalid(_) => (BadRequest, "the payload is invalid"),
         ApiError::TooLarge(_) => {

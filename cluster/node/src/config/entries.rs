@@ -1,0 +1,229 @@
+//! A configuration as entries, each with a kind and a name, which is how a site shares it.
+
+use millpond_api::configuration::SECRET;
+use millpond_core::definitions::{self, DefinitionKind};
+use millpond_gateway::mqtt::TopicSettings;
+use millpond_proto::shared::{QUARANTINE, ROLES, TRUST, USERS};
+use serde_json::{Value, json};
+
+pub const TOPICS: &str = "topics";
+pub const SOURCES: &str = "sources";
+pub const SINKS: &str = "sinks";
+pub const RECEIVERS: &str = "receivers";
+pub const SETTINGS: &str = "settings";
+
+/// The lists of a configuration: the kind of their entries, the key `kind` that those have, and the place in a file.
+const LISTS: [(&str, &str, &str); 20] = [
+    (ROLES, "", "auth.roles"),
+    (USERS, "", "auth.users"),
+    (TOPICS, "", "mqtt.topics"),
+    ("schemas", "", "schemas"),
+    ("device_types", "", "device_types"),
+    ("windows", "", "windows"),
+    ("rules", "", "rules"),
+    (SOURCES, "modbus", "sources.modbus"),
+    (SOURCES, "opcua", "sources.opcua"),
+    (SOURCES, "sparkplug", "sources.sparkplug"),
+    (SOURCES, "mqtt", "sources.mqtt"),
+    (SOURCES, "prometheus", "sources.prometheus"),
+    (SOURCES, "http", "sources.http"),
+    (SOURCES, "coap", "sources.coap"),
+    (SINKS, "", "sinks"),
+    ("models", "", "models"),
+    (RECEIVERS, "webhook", "webhooks"),
+    (RECEIVERS, "mail", "mails"),
+    (TRUST, "", "trust"),
+    (QUARANTINE, "", "quarantine"),
+];
+/// The single values that a site shares.
+const VALUES: [&str; 2] = ["ingest.time_zone", "site.authorities"];
+const SECRETS: [&str; 6] = ["password", "password_hash", "token", "token_hash", "mask_key", "secret"];
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Entry {
+    pub kind: String,
+    pub name: String,
+    pub value: Value,
+}
+
+pub fn kinds() -> Vec<&'static str> {
+    let mut kinds: Vec<&str> = LISTS.iter().map(|(kind, ..)| *kind).chain([SETTINGS]).collect();
+    kinds.dedup();
+    kinds
+}
+
+/// The entries of a tree in the layout of a configuration file.
+pub fn of_tree(tree: &Value) -> Vec<Entry> {
+    let at = |place: &str| place.split('.').fold(tree, |tree, key| &tree[key]);
+    let mut entries = Vec::new();
+    for (kind, variant, place) in LISTS {
+        for mut value in at(place).as_array().into_iter().flatten().cloned() {
+            let name = name_keys(kind).iter().find_map(|key| value[key].as_str()).unwrap_or_default().to_owned();
+            if let Some(fields) = value.as_object_mut().filter(|_| !variant.is_empty()) {
+                fields.insert("kind".into(), variant.into());
+            }
+            entries.push(Entry { kind: kind.to_owned(), name, value });
+        }
+    }
+    let values = VALUES.into_iter().filter(|name| !at(name).is_null());
+    entries.extend(values.map(|name| Entry {
+        kind: SETTINGS.into(),
+        name: name.into(),
+        value: json!({ "value": at(name) }),
+    }));
+    entries
+}
+
+/// The reverse. Entries without a [place](Entry::place) are omitted.
+pub fn tree_of(entries: &[Entry]) -> Value {
+    let mut tree = json!({});
+    for (entry, place) in entries.iter().filter_map(|entry| Some((entry, entry.place().ok()?))) {
+        let at = place.split('.').fold(&mut tree, |tree, key| &mut tree[key]);
+        let mut value = entry.named_value();
+        if let Some(fields) = value.as_object_mut().filter(|_| [SOURCES, RECEIVERS].contains(&entry.kind.as_str())) {
+            fields.remove("kind");
+        }
+        match at {
+            _ if entry.kind == SETTINGS => *at = value["value"].clone(),
+            Value::Array(list) => list.push(value),
+            _ => *at = json!([value]),
+        }
+    }
+    tree
+}
+
+/// The keys of a tree that are no entries.
+pub fn rest_of(tree: &Value) -> Vec<String> {
+    let places = || LISTS.iter().map(|(.., place)| *place).chain(VALUES);
+    let mut rest = Vec::new();
+    for (section, value) in tree.as_object().into_iter().flatten() {
+        match value.as_object().filter(|_| places().any(|place| place.starts_with(&format!("{section}.")))) {
+            Some(keys) => rest.extend(keys.keys().map(|key| format!("{section}.{key}"))),
+            None => rest.push(section.clone()),
+        }
+    }
+    rest.retain(|key| places().all(|place| place != key));
+    rest
+}
+
+/// The keys of which the first one that an entry has is its name.
+fn name_keys(kind: &str) -> &'static [&'static str] {
+    match kind {
+        TOPICS => &["pattern", "preset"],
+        TRUST => &["site"],
+        SETTINGS => &[],
+        _ => &["name"],
+    }
+}
+
+impl Entry {
+    pub fn key(&self) -> (String, String) {
+        (self.kind.clone(), self.name.clone())
+    }
+
+    /// Its list in a file, or its key.
+    ///
+    /// # Errors
+    /// What is missing to tell.
+    pub fn place(&self) -> Result<&'static str, String> {
+        if self.kind == SETTINGS {
+            return VALUES
+                .into_iter()
+                .find(|name| *name == self.name)
+                .ok_or_else(|| format!("a site shares only {}", VALUES.join(" and ")));
+        }
+        let lists = LISTS.iter().filter(|(kind, ..)| *kind == self.kind);
+        let found = lists.clone().find(|(_, variant, _)| variant.is_empty() || self.value["kind"] == *variant);
+        let variants = || lists.map(|(_, variant, _)| *variant).collect::<Vec<_>>().join(", ");
+        found.map(|(.., place)| *place).ok_or_else(|| format!("`kind` must be one of {}", variants()))
+    }
+
+    /// The value, which may omit the name, with it.
+    pub fn named_value(&self) -> Value {
+        let (mut value, keys) = (self.value.clone(), name_keys(&self.kind));
+        if let Some(fields) = value.as_object_mut().filter(|fields| keys.iter().all(|key| !fields.contains_key(*key))) {
+            let is_preset =
+                self.kind == TOPICS && serde_json::from_value::<TopicSettings>(json!({ "preset": self.name })).is_ok();
+            fields.extend(keys.get(usize::from(is_preset)).map(|key| ((*key).to_owned(), self.name.clone().into())));
+        }
+        value
+    }
+
+    /// As the site stores it: a definition in TOML, everything else in JSON.
+    pub fn text(&self) -> String {
+        let as_toml = DefinitionKind::named(&self.kind).and_then(|_| toml::to_string(&self.value).ok());
+        as_toml.unwrap_or_else(|| self.named_value().to_string())
+    }
+
+    /// `None` for what is no entry of a configuration, such as the notes of nodes.
+    pub(crate) fn of_text((kind, name): (String, String), text: &str) -> Option<Entry> {
+        let value = definitions::parse(text).ok().filter(|_| kinds().contains(&kind.as_str()))?;
+        Some(Entry { kind, name, value })
+    }
+
+    /// The name in the value, if it is another one.
+    pub fn other_name(&self) -> Option<&Value> {
+        name_keys(&self.kind).iter().find_map(|key| self.value.get(key)).filter(|name| **name != self.name)
+    }
+
+    /// The value with [`SECRET`] in place of its secrets.
+    pub fn shown(&self) -> Value {
+        let mut value = self.named_value();
+        if DefinitionKind::named(&self.kind).is_none() {
+            hide(&mut value, self.kind == RECEIVERS);
+        }
+        value
+    }
+}
+
+/// The address of a webhook is its secret, and its body can have one.
+fn hide(value: &mut Value, is_receiver: bool) {
+    for (key, field) in value.as_object_mut().into_iter().flatten() {
+        let is_address = ["url", "target"].contains(&key.as_str());
+        let has_login = is_address && field.as_str().is_some_and(|address| address.contains(['@', '?']));
+        if SECRETS.contains(&key.as_str()) || has_login || is_receiver && (is_address || key == "body") {
+            *field = SECRET.into();
+        } else if let Some(headers) = field.as_object_mut().filter(|_| key == "headers") {
+            headers.values_mut().for_each(|header| *header = SECRET.into());
+        } else {
+            hide(field, is_receiver);
+        }
+    }
+}
+
+/// Replaces each [`SECRET`] by what `stored` has in its place. Returns the key of one that it does not have.
+pub(crate) fn restore_secrets(value: &mut Value, stored: &Value) -> Option<String> {
+    for (key, field) in value.as_object_mut().into_iter().flatten() {
+        if *field == SECRET {
+            let Some(secret) = stored.get(key) else { return Some(key.clone()) };
+            field.clone_from(secret);
+        } else if let Some(within) = restore_secrets(field, &stored[key]) {
+            return Some(format!("{key}.{within}"));
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_entries_and_the_keys_of_its_box() {
+        let shared = json!({"mqtt": {"topics": [{"preset": "tasmota"}]}, "ingest": {"time_zone": "UTC"}, "mails": [{"name": "lead"}]});
+        let mut file = shared.clone();
+        (file["mqtt"]["listen"], file["node"]) = ("0.0.0.0:1883".into(), json!({}));
+        let entries = of_tree(&file);
+        assert_eq!(Vec::from_iter(entries.iter().map(|entry| &entry.name)), ["tasmota", "lead", "ingest.time_zone"]);
+        assert_eq!((tree_of(&entries), rest_of(&file)), (shared, vec!["mqtt.listen".to_owned(), "node".to_owned()]));
+    }
+
+    #[test]
+    fn what_is_shown_has_no_secret_and_can_be_written_back() {
+        let value = json!({"name": "db", "target": "postgres://me:hunter2@db/plant", "login": {"password": "hunter2"}, "headers": {"Key": "hunter2"}});
+        let mut shown = Entry { kind: SINKS.into(), name: "db".into(), value: value.clone() }.shown();
+        assert!(!shown.to_string().contains("hunter2"));
+        assert_eq!(restore_secrets(&mut shown.clone(), &json!({})).as_deref(), Some("headers.Key"));
+        assert_eq!((restore_secrets(&mut shown, &value), shown), (None, value));
+    }
+}

@@ -1,0 +1,234 @@
+//! Checks that need the whole configuration: names that are used twice or not at all, numbers that contradict
+//! each other. Events, windows, rules and users are checked by the modules that use them.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use millpond_actors::settings::{Ack, ClassRetention};
+use millpond_cluster::settings::SiteSettings;
+use millpond_core::{
+    problem::{SpecProblem, is_name},
+    time::Span,
+};
+use millpond_gateway::auth::Auth;
+
+use super::Config;
+
+impl Config {
+    /// All problems, each with its place. The same checks apply to a file and to the entries of a site.
+    pub fn problems(&self) -> Vec<SpecProblem> {
+        let mut found = Vec::new();
+        for check in [node, store, retention, webhooks, mails, site, cloud] {
+            check(self, &mut found);
+        }
+        found.extend(millpond_connectors::problems(&self.connectors()));
+        found.extend(self.backup.problems());
+        found.extend(self.traces.problems());
+        found.extend(self.mqtt.problems());
+        found.extend(self.http.problems());
+        found.extend(self.alerts.problems());
+        found.extend(Auth::problems(&self.auth));
+        found.extend(self.definitions().problems());
+        found
+    }
+}
+
+fn type_names(config: &Config) -> Vec<String> {
+    config.device_types.iter().map(|device_type| device_type.name.clone()).collect()
+}
+
+fn node(config: &Config, found: &mut Vec<SpecProblem>) {
+    if !is_name(&config.node.name) {
+        let message = format!("\"{}\" is not a valid name for a node", config.node.name);
+        found.push(SpecProblem::new("node.name", message).hint("1 to 64 letters, digits, `-` and `_`"));
+    }
+    if config.node.data.as_os_str().is_empty() {
+        found.push(SpecProblem::new("node.data", "a directory is required").hint("for example \"/var/lib/millpond\""));
+    }
+    if let Some(url) = &config.node.url {
+        address("node.url", url, found);
+    }
+    if config.node.report_every.is_some_and(|every| every < Span::from_secs(1)) {
+        found.push(SpecProblem::new("node.report_every", "must be at least 1s").hint("for example \"1m\""));
+    }
+    if config.mqtt.listen == config.http.listen && config.http.listen.port() != 0 {
+        let message = "MQTT and HTTP cannot share an address";
+        found.push(SpecProblem::new("http.listen", message).hint("change the port of one of them"));
+    }
+}
+
+fn store(config: &Config, found: &mut Vec<SpecProblem>) {
+    let store = &config.store;
+    let (mib, gib) = (1 << 20, 1 << 30);
+    if !(mib..=gib).contains(&store.cache_bytes) {
+        found.push(SpecProblem::new("store.cache_bytes", "must be from 1048576 (1 MiB) to 1073741824 (1 GiB)"));
+    }
+    span("store.linger", store.linger, Span::ZERO, Span::from_secs(1), found);
+    span("checkpoint.every", config.checkpoint.every, Span::from_secs(1), Span::from_secs(3600), found);
+    if config.checkpoint.after_bytes < mib {
+        found.push(SpecProblem::new("checkpoint.after_bytes", "must be at least 1048576 (1 MiB)"));
+    }
+}
+
+fn span(place: &str, value: Span, least: Span, most: Span, found: &mut Vec<SpecProblem>) {
+    if value < least || value > most {
+        found.push(
+            SpecProblem::new(place, format!("{value} is out of range"))
+                .hint(format!("use a value from {least} to {most}")),
+        );
+    }
+}
+
+fn retention(config: &Config, found: &mut Vec<SpecProblem>) {
+    let all = &config.retention;
+    for (name, class) in [("alert", all.alert), ("state", all.state), ("pane", all.pane), ("raw", all.raw)] {
+        let ClassRetention { max_bytes, max_age, floor_bytes } = class;
+        let place = |field: &str| format!("retention.{name}.{field}");
+        if max_bytes < 1 << 20 {
+            found.push(SpecProblem::new(place("max_bytes"), "must be at least 1048576 (1 MiB)"));
+        }
+        if floor_bytes > max_bytes {
+            let message = format!("the floor of {floor_bytes} bytes is above max_bytes, {max_bytes}");
+            found.push(SpecProblem::new(place("floor_bytes"), message));
+        }
+        if max_age < Span::from_secs(60) {
+            found.push(SpecProblem::new(place("max_age"), format!("{max_age} is too short")).hint("use 1m or more"));
+        }
+    }
+    if all.audit.max_bytes < 1 << 20 {
+        found.push(SpecProblem::new("retention.audit.max_bytes", "must be at least 1048576 (1 MiB)"));
+    }
+    if all.audit.max_age < Span::from_secs(60) {
+        found.push(SpecProblem::new("retention.audit.max_age", "must be at least 1m"));
+    }
+    if (1..1 << 20).contains(&all.summaries.max_bytes) {
+        found.push(SpecProblem::new("retention.summaries.max_bytes", "must be 0, or at least 1048576 (1 MiB)"));
+    }
+    if all.of_summaries().max_age < all.raw.max_age {
+        let message =
+            format!("must be at least `retention.raw.max_age` ({}): summaries replace deleted events", all.raw.max_age);
+        found.push(SpecProblem::new("retention.summaries.max_age", message));
+    }
+}
+
+fn site(config: &Config, found: &mut Vec<SpecProblem>) {
+    let site = &config.site;
+    if let Some(advertise) = &site.advertise {
+        let reached =
+            advertise.parse::<SocketAddr>().ok().filter(|addr| !addr.ip().is_unspecified() && addr.port() != 0);
+        if reached.is_none() {
+            let message = format!("other nodes cannot reach this node at \"{advertise}\"");
+            found.push(
+                SpecProblem::new("site.advertise", message)
+                    .hint("an IP address and a port, for example \"10.0.0.5:7800\""),
+            );
+        }
+    }
+    for (at, seed) in site.seeds.iter().enumerate().filter(|(_, seed)| *seed != SiteSettings::MDNS) {
+        let parts = seed.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+        if parts.is_none_or(|(_, port)| port.parse::<u16>().map_or(true, |port| port == 0)) {
+            let message = format!("\"{seed}\" is not a host and a port");
+            let hint = "for example \"press-hall:7800\", or \"mdns\"";
+            found.push(SpecProblem::new(format!("site.seeds[{at}]"), message).hint(hint));
+        }
+    }
+    match millpond_proto::paths::Paths::parse(&site.paths) {
+        Err(why) => {
+            found.push(SpecProblem::new("site.paths", why).hint("for example [\"10.1.0.5/24\", \"10.2.0.5/24\"]"))
+        }
+        Ok(paths) if paths.own().any(|own| own.is_ipv4() != site.listen.is_ipv4()) => {
+            found.push(SpecProblem::new("site.paths", "must have the same IP version as `site.listen`"));
+        }
+        Ok(_) => {}
+    }
+    if site.replicas == 0 && site.ack == Ack::Site {
+        let message = "`ack = \"site\"` needs at least one replica";
+        found.push(SpecProblem::new("site.replicas", message).hint("use 1 or more, or `ack = \"local\"`"));
+    }
+    if site.replica_max_bytes < 1 << 20 {
+        found.push(SpecProblem::new("site.replica_max_bytes", "must be at least 1048576 (1 MiB)"));
+    }
+}
+
+fn webhooks(config: &Config, found: &mut Vec<SpecProblem>) {
+    for (at, webhook) in config.webhooks.iter().enumerate() {
+        let place = |field: &str| format!("webhooks[{at}].{field}");
+        let is_taken = config.webhooks[..at].iter().any(|other| other.name == webhook.name);
+        named(&place("name"), &webhook.name, "webhook", is_taken, found);
+        if !webhook.url.is_empty() {
+            address(&place("url"), &webhook.url, found);
+        }
+        found.extend(webhook.problems(&format!("webhooks[{at}]")));
+        found.extend(webhook.selection.problems(&format!("webhooks[{at}]"), &type_names(config)));
+        span(&place("timeout"), webhook.timeout, Span::from_millis(100), Span::from_secs(300), found);
+        span(&place("keep"), webhook.keep, Span::from_secs(60), Span::from_secs(400 * 86_400), found);
+        headers(&place("headers"), &webhook.headers, found);
+    }
+}
+
+fn mails(config: &Config, found: &mut Vec<SpecProblem>) {
+    for (at, mail) in config.mails.iter().enumerate() {
+        let place = |field: &str| format!("mails[{at}].{field}");
+        let is_taken = config.mails[..at].iter().any(|other| other.name == mail.name);
+        named(&place("name"), &mail.name, "mail", is_taken, found);
+        if config.webhooks.iter().any(|other| other.name == mail.name) {
+            found.push(SpecProblem::new(place("name"), format!("a webhook is named `{}`, too", mail.name)));
+        }
+        found.extend(mail.problems(&format!("mails[{at}]")));
+        found.extend(mail.selection.problems(&format!("mails[{at}]"), &type_names(config)));
+        span(&place("timeout"), mail.timeout, Span::from_millis(100), Span::from_secs(300), found);
+        span(&place("keep"), mail.keep, Span::from_secs(60), Span::from_secs(400 * 86_400), found);
+    }
+}
+
+fn cloud(config: &Config, found: &mut Vec<SpecProblem>) {
+    let cloud = &config.cloud;
+    let day = Span::from_secs(86_400);
+    span("cloud.archive_every", cloud.archive_every, Span::from_secs(1), day, found);
+    if cloud.cold <= cloud.warm {
+        let message = format!(
+            "files would be deleted after {}, before they reach the cold tier after {}",
+            cloud.cold, cloud.warm
+        );
+        found.push(SpecProblem::new("cloud.cold", message).hint("use a value longer than `cloud.warm`"));
+    }
+    for (at, site) in cloud.sites.iter().enumerate() {
+        if !is_name(&site.tenant) {
+            let message = format!("\"{}\" is not a valid name for a tenant", site.tenant);
+            let problem = SpecProblem::new(format!("cloud.sites[{at}].tenant"), message);
+            found.push(problem.hint("1 to 64 letters, digits, `-` and `_`"));
+        }
+        if let Some(first) = cloud.sites[..at].iter().position(|other| other.site == site.site) {
+            let message = format!("cloud.sites[{first}] already describes `{}`", site.site);
+            found.push(SpecProblem::new(format!("cloud.sites[{at}].site"), message));
+        }
+    }
+}
+
+fn named(place: &str, name: &str, what: &str, is_taken: bool, found: &mut Vec<SpecProblem>) {
+    if !is_name(name) {
+        let message = format!("\"{name}\" is not a valid name for a {what}");
+        found.push(SpecProblem::new(place, message).hint("1 to 64 letters, digits, `-` and `_`"));
+    }
+    if is_taken {
+        found.push(SpecProblem::new(place, format!("two {what}s are named `{name}`")));
+    }
+}
+
+fn address(place: &str, url: &str, found: &mut Vec<SpecProblem>) {
+    match url.parse::<hyper::Uri>() {
+        Ok(url) if url.host().is_some() && matches!(url.scheme_str(), Some("http" | "https")) => {}
+        _ => {
+            let message = format!("\"{url}\" is not an HTTP address");
+            found.push(SpecProblem::new(place, message).hint("for example \"http://10.0.0.5:9000/alerts\""));
+        }
+    }
+}
+
+fn headers(place: &str, headers: &BTreeMap<String, String>, found: &mut Vec<SpecProblem>) {
+    for (name, value) in headers {
+        let name_ok = hyper::header::HeaderName::try_from(name.as_str()).is_ok();
+        if !name_ok || hyper::header::HeaderValue::try_from(value.as_str()).is_err() {
+            found.push(SpecProblem::new(format!("{place}.{name}"), "not a valid HTTP header"));
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Applies the configuration of the site and of the node's file to the running parts of the node, and changes that of the
+//! site.
+//!
+//! ```text
+//! file ────┐            ┌─ users, roles ──────────── auth
+//!          ├─ merged ───┼─ topics ────────────────── broker
+//! entries ─┘            ├─ receivers, time zone ──── data plane
+//!    ▲                  └─ sources, sinks, models ── connectors
+//!    └─ change ── routes, carried
+//! ```
+//!
+//! The mesh applies definitions and trust itself.
+
+mod change;
+mod merged;
+mod reload;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use millpond_actors::DataPlaneHandle;
+use millpond_api::{
+    audit::{APPLY, AuditApi, AuditRecord, Author},
+    configuration::{self as api, Applied, Changes, ConfigurationApi, Provenance, Reloaded},
+    peers::{PATIENCE, PeerApi},
+};
+use millpond_cluster::mesh::MeshApi;
+use millpond_core::{definitions::DefinitionKind, time::Span};
+use millpond_gateway::{auth::Auth, broker::Broker};
+use millpond_proto::{
+    mesh::DefinitionEdits,
+    shared::{self, QUARANTINE},
+};
+use millpond_query::ApiError;
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, mpsc};
+use tokio_util::sync::CancellationToken;
+
+use self::change::Site;
+pub(crate) use self::merged::{Merged, live};
+use crate::{
+    ReadConfig,
+    carried::{self, Carried},
+    config::{
+        Config,
+        entries::{self, Entry},
+        schema::problems_of_definition,
+    },
+};
+
+/// The subject of the question for the entries of a peer's file.
+const FILES: &str = "entries of the file";
+/// How often something that could not be done is tried again.
+const RETRY: Span = Span::from_secs(1);
+
+pub struct Configuration {
+    pub read: Option<ReadConfig>,
+    pub plane: DataPlaneHandle,
+    pub mesh: Arc<MeshApi>,
+    pub auth: Arc<Auth>,
+    pub broker: Arc<Broker>,
+    pub audit: Arc<dyn AuditApi>,
+    pub connectors: mpsc::UnboundedSender<millpond_connectors::Settings>,
+    pub state: Mutex<State>,
+    /// Why entries are not in effect, for health.
+    pub problems: parking_lot::Mutex<Vec<String>>,
+}
+
+pub struct State {
+    /// The parts of the file that are in force.
+    file: Config,
+    merged: Merged,
+    carried: Carried,
+    /// The entries about quarantine that the data plane has got.
+    quarantine: BTreeMap<String, bool>,
+}
+
+impl State {
+    /// The node has started with `merged`.
+    pub fn new(file: Config, merged: Merged, carried: Carried) -> State {
+        State { file, merged, carried, quarantine: BTreeMap::new() }
+    }
+}
+
+impl Configuration {
+    /// Does what must be done before the listeners open, and then follows the site until `stop`. Returns the settings with
+    /// which the node's parts start.
+    pub async fn start(self: &Arc<Self>, stop: &CancellationToken) -> (Config, millpond_connectors::Settings) {
+        let has_carried = self.carry().await;
+        self.refresh().await;
+        let (this, env, stop) = (self.clone(), self.plane.env.clone(), stop.clone());
+        env.spawn(async move {
+            _ = stop.run_until_cancelled(async { tokio::join!(this.follow(has_carried), this.answer_peers()) }).await
+        });
+        let state = self.state.lock().await;
+        (state.merged.config.clone(), state.merged.connectors())
+    }
+
+    async fn follow(&self, mut has_carried: bool) {
+        loop {
+            has_carried = has_carried || self.carry().await;
+            if self.refresh().await && has_carried {
+                self.mesh.entries_changed().await;
+            } else {
+                let _ = self.plane.env.timeout(RETRY, self.mesh.entries_changed()).await;
+            }
+        }
+    }
+
+    async fn answer_peers(&self) {
+        let mut questions = self.mesh.questions(FILES);
+        while let Some(question) = questions.recv().await {
+            let _ = question.reply.send(Ok(json!(self.entries_of_file().await)));
+        }
+    }
+
+    /// Applies the entries that the mesh has now. Returns whether that is complete.
+    pub async fn refresh(&self) -> bool {
+        self.apply(&mut *self.state.lock().await, false).await
+    }
+
+    /// With `is_reload`, the files that the settings of logins name are read again.
+    async fn apply(&self, state: &mut State, is_reload: bool) -> bool {
+        let entries = self.mesh.entries();
+        let merged = Merged::for_node(&state.file, live(&entries));
+        let (before, config) = (&state.merged.config, &merged.config);
+        let mut problems: Vec<String> = merged.problems.values().flatten().cloned().collect();
+        if is_reload || before.auth != config.auth {
+            problems.extend(self.auth.replace(&config.auth).await.err().iter().flatten().map(ToString::to_string));
+        }
+        if before.auth != config.auth {
+            self.broker.follow_users(&self.auth);
+        }
+        if before != config {
+            self.broker.set_topics(&config.mqtt.topics);
+            self.plane.settings.configure(config.receivers(), config.ingest.time_zone.clone());
+            let _ = self.connectors.send(merged.connectors());
+            let _ = self.mesh.set_authorities(config.site.authorities.clone()).await;
+        }
+        let known = std::mem::replace(&mut *self.problems.lock(), problems.clone());
+        for problem in problems.iter().filter(|problem| !known.contains(problem)) {
+            tracing::error!(problem, "an entry of the configuration is not in effect");
+        }
+        state.merged = merged;
+        self.quarantine(&mut state.quarantine, &entries).await.is_ok()
+    }
+
+    /// A release does not end a later quarantine that the data of a device has caused.
+    async fn quarantine(
+        &self,
+        applied: &mut BTreeMap<String, bool>,
+        entries: &shared::Entries,
+    ) -> Result<(), ApiError> {
+        let mut by_operator: Option<BTreeSet<String>> = None;
+        for ((_, device), text) in entries.iter().filter(|((kind, _), _)| kind == QUARANTINE) {
+            let (on, was) = (text.is_some(), applied.get(device).copied());
+            if was.is_none() && !on && by_operator.is_none() {
+                by_operator = Some(self.plane.quarantined_by_operator().await?);
+            }
+            if was.map_or(on || by_operator.as_ref().is_some_and(|all| all.contains(device)), |was| was != on) {
+                self.plane.quarantine_here(device, on).await?;
+            }
+            applied.insert(device.clone(), on);
+        }
+        Ok(())
+    }
+
+    /// Gives the site what the node carries, once it knows what the site has. Returns whether that is done.
+    async fn carry(&self) -> bool {
+        let carried = async {
+            if !self.mesh.is_in_step().await? {
+                return Ok(false);
+            }
+            self.auth.share_revocations().await?;
+            let mut state = self.state.lock().await;
+            if !state.carried.0.is_empty() {
+                let left_out = self.share_carried(&state).await?;
+                self.mesh.reconfigure(state.file.definitions()).await?;
+                let env = self.plane.env.clone();
+                let finished = self.plane.env.unblock(move || carried::finish(&env, &left_out)).await;
+                finished.ok_or(ApiError::Unavailable)?.map_err(|error| ApiError::Failed(error.to_string()))?;
+                state.carried = Carried::default();
+            }
+            Ok::<_, ApiError>(true)
+        };
+        carried
+            .await
+            .inspect_err(|error| tracing::debug!(%error, "the site has not got this node's entries yet"))
+            .unwrap_or(false)
+    }
+
+    /// Returns the entries that conflict with those of the site.
+    async fn share_carried(&self, State { file, carried, .. }: &State) -> Result<Vec<Entry>, ApiError> {
+        let (mut site, mut left_out) = (self.site().await?, Vec::new());
+        let (mut entries, mut definitions) = (shared::Entries::new(), DefinitionEdits::new());
+        let mut all: Vec<(Entry, &String)> =
+            carried.0.iter().filter_map(|(key, text)| Some((Entry::of_text(key.clone(), text)?, text))).collect();
+        all.sort_by_key(|(entry, _)| entries::kinds().iter().position(|kind| *kind == entry.kind));
+        for (entry, text) in all {
+            let problems = match site.get(&entry.key()) {
+                Some(there) if there.named_value() == entry.named_value() => continue,
+                Some(_) => vec!["the site has another one with this name".to_owned()],
+                None if self.plane.progress.is_alone() => Vec::new(),
+                None => change::problems_after(
+                    file,
+                    &site,
+                    &site.clone().into_iter().chain([(entry.key(), entry.clone())]).collect(),
+                ),
+            };
+            if !problems.is_empty() {
+                let (kind, name, problems) = (&entry.kind, &entry.name, problems.join("; "));
+                tracing::warn!(
+                    kind,
+                    name,
+                    problems,
+                    "an entry of this node does not fit its site, and is in {}",
+                    carried::LEFT_OUT
+                );
+                left_out.push(entry);
+                continue;
+            }
+            match DefinitionKind::named(&entry.kind) {
+                Some(kind) => drop(definitions.insert((kind, entry.name.clone()), Some(text.clone()))),
+                None => drop(entries.insert(entry.key(), Some(text.clone()))),
+            }
+            site.insert(entry.key(), entry);
+        }
+        self.mesh.share(entries, definitions).await.map(|()| left_out)
+    }
+
+    async fn site(&self) -> Result<Site, ApiError> {
+        let definitions = self.mesh.definition_texts().await?.into_iter();
+        let definitions =
+            definitions.filter_map(|((kind, name), text)| Entry::of_text((kind.name().to_owned(), name), &text));
+        Ok(definitions.chain(live(&self.mesh.entries())).map(|entry| (entry.key(), entry)).collect())
+    }
+
+    async fn entries_of_file(&self) -> Vec<api::Entry> {
+        let state = self.state.lock().await;
+        entries::of_tree(&json!(state.file)).iter().map(|entry| state.shown(entry, Provenance::File)).collect()
+    }
+}
+
+impl State {
+    fn shown(&self, entry: &Entry, from: Provenance) -> api::Entry {
+        let nodes = Vec::from_iter((from == Provenance::File).then(|| self.file.node.name.clone()));
+        let problem = self.merged.problems.get(&entry.key()).map(|problems| problems.join("; "));
+        api::Entry { kind: entry.kind.clone(), name: entry.name.clone(), from, nodes, value: entry.shown(), problem }
+    }
+}
+
+#[async_trait]
+impl ConfigurationApi for Configuration {
+    async fn entries(&self, kind: Option<&str>) -> Result<api::Entries, ApiError> {
+        kind.map(change::known_kind).transpose()?;
+        let site = self.site().await?;
+        let mut entries: Vec<api::Entry> = {
+            let state = self.state.lock().await;
+            site.values().map(|entry| state.shown(entry, Provenance::Site)).collect()
+        };
+        let answers = (&*self.mesh as &dyn PeerApi).ask::<Vec<api::Entry>>(FILES, &(), PATIENCE).await;
+        let (warnings, mut of_files) = (answers.warnings("the entries in the file"), BTreeMap::<_, api::Entry>::new());
+        for mut entry in
+            self.entries_of_file().await.into_iter().chain(answers.given.into_iter().flat_map(|(_, entries)| entries))
+        {
+            if site.contains_key(&(entry.kind.clone(), entry.name.clone())) {
+                entry.problem = Some("the entry of the site replaces it".into());
+            }
+            let nodes = std::mem::take(&mut entry.nodes);
+            of_files
+                .entry((entry.kind.clone(), entry.name.clone(), entry.value.to_string()))
+                .or_insert(entry)
+                .nodes
+                .extend(nodes);
+        }
+        entries.extend(of_files.into_values());
+        entries.retain(|entry| kind.is_none_or(|kind| entry.kind == kind));
+        entries.iter_mut().for_each(|entry| entry.nodes.sort());
+        entries.sort_by(|a, b| (&a.kind, &a.name, a.from).cmp(&(&b.kind, &b.name, b.from)));
+        Ok(api::Entries { entries, warnings })
+    }
+
+    async fn entry(&self, kind: &str, name: &str) -> Result<api::Entry, ApiError> {
+        change::known_kind(kind)?;
+        let (site, state) = (self.site().await?, self.state.lock().await);
+        let of_file = entries::of_tree(&json!(state.file));
+        let all = site
+            .values()
+            .map(|entry| (entry, Provenance::Site))
+            .chain(of_file.iter().map(|entry| (entry, Provenance::File)));
+        let found = all.clone().find(|(entry, _)| entry.kind == kind && entry.name == name);
+        found
+            .map(|(entry, from)| state.shown(entry, from))
+            .ok_or_else(|| change::not_found(kind, name, all.map(|(entry, _)| entry)))
+    }
+
+    async fn change(&self, changes: Changes, by: Option<Author>) -> Result<Applied, ApiError> {
+        let (mut state, is_dry_run) = (self.state.lock().await, changes.dry_run);
+        let before = self.site().await?;
+        let after = change::checked(&state.file, &before, changes)?;
+        let (mut applied, mut records) = (Applied::default(), Vec::new());
+        let (mut entries, mut definitions) = (shared::Entries::new(), DefinitionEdits::new());
+        for key @ (kind, name) in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+            let (object, [old, new]) = (format!("{kind}/{name}"), [&before, &after].map(|site| site.get(key)));
+            match (old.map(Entry::named_value), new.map(Entry::named_value)) {
+                (old, new) if old == new => continue,
+                (None, _) => applied.added.push(object.clone()),
+                (_, None) => applied.removed.push(object.clone()),
+                _ => applied.changed.push(object.clone()),
+            }
+            match DefinitionKind::named(kind) {
+                Some(kind) => drop(definitions.insert((kind, name.clone()), new.map(Entry::text))),
+                None => drop(entries.insert(key.clone(), new.map(Entry::text))),
+            }
+            let [before, after] = [old, new].map(|entry| entry.map_or(Value::Null, Entry::shown));
+            records.extend(by.clone().map(|by| AuditRecord { before, after, ..AuditRecord::new(by, APPLY, object) }));
+        }
+        if !is_dry_run {
+            self.mesh.share(entries, definitions).await?;
+            self.apply(&mut state, false).await;
+            records.into_iter().for_each(|record| drop(self.audit.record(record, None)));
+        }
+        Ok(Applied { warnings: self.mesh.lagging_members().await?, ..applied })
+    }
+
+    async fn reload(&self, by: Author) -> Result<Reloaded, ApiError> {
+        self.read_again(by).await
+    }
+
+    fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String> {
+        problems_of_definition(kind, name, text)
+    }
+}

@@ -1,0 +1,213 @@
+//! How far the sinks of the site have come with each journal, so that a peer can continue for a node that is lost.
+//!
+//! A node forwards its own journal, and tells its peers the cursors. While it is down, a node with its replica forwards
+//! from there, as a [duty](crate::duties). Sinks with the same name are the same sink. Cursors only grow, so they can
+//! arrive in any order.
+//!
+//! Invariants
+//! 1. A cursor skips no record that a node of the site may still have.
+//! 2. A node accepts a cursor of its own journal only for records that it had at its start, and only from a peer whose
+//!    replica agrees with the journal. After a restore, the same numbers stand for other records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millpond_core::{
+    ids::{Origin, Seq},
+    record::Track,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::replication::JournalId;
+
+/// Maximum number of pairs of a sink and a journal.
+const CURSORS_MAX: usize = 65_536;
+
+/// The last records of a journal that a sink has, by track.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cursor {
+    pub sink: String,
+    pub journal_id: JournalId,
+    pub done: [Seq; 2],
+}
+
+/// A sink of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sink {
+    /// The tracks that it forwards.
+    pub tracks: [bool; 2],
+    /// It is for the records of all nodes. Otherwise it is only for those of the nodes that have reported a cursor.
+    pub is_of_site: bool,
+}
+
+#[derive(Debug)]
+pub struct Forwarding {
+    me: JournalId,
+    /// The last record of this node's journal at its start.
+    inherited: Seq,
+    pub sinks: BTreeMap<String, Sink>,
+    cursors: BTreeMap<(String, JournalId), [Seq; 2]>,
+    /// Cursors of this node's journal, by the peer that has reported them.
+    unverified: BTreeMap<(Origin, String), [Seq; 2]>,
+    unsent: BTreeSet<(String, JournalId)>,
+    is_unsaved: bool,
+}
+
+impl Forwarding {
+    pub fn new(me: JournalId, inherited: Seq, saved: Vec<Cursor>) -> Forwarding {
+        Forwarding {
+            me,
+            inherited,
+            sinks: BTreeMap::new(),
+            cursors: saved.into_iter().map(|cursor| ((cursor.sink, cursor.journal_id), cursor.done)).collect(),
+            unverified: BTreeMap::new(),
+            unsent: BTreeSet::new(),
+            is_unsaved: false,
+        }
+    }
+
+    /// A sink of this node has delivered records.
+    pub fn delivered(&mut self, cursor: Cursor) {
+        let key = (cursor.sink.clone(), cursor.journal_id);
+        if self.raise(cursor) {
+            self.unsent.insert(key);
+        }
+    }
+
+    pub fn heard(&mut self, from: Origin, cursors: Vec<Cursor>) {
+        for cursor in cursors {
+            if cursor.journal_id != self.me {
+                self.raise(cursor);
+            } else if self.unverified.len() < CURSORS_MAX {
+                self.unverified.insert((from, cursor.sink), cursor.done.map(|done| done.min(self.inherited)));
+            }
+        }
+    }
+
+    /// The replicas of these peers agree with this node's journal.
+    pub fn verify(&mut self, compared: &[Origin]) {
+        for ((peer, sink), done) in std::mem::take(&mut self.unverified) {
+            if compared.contains(&peer) {
+                self.raise(Cursor { sink, journal_id: self.me, done });
+            } else {
+                self.unverified.insert((peer, sink), done);
+            }
+        }
+    }
+
+    pub fn is_verified(&self) -> bool {
+        self.unverified.is_empty()
+    }
+
+    fn raise(&mut self, Cursor { sink, journal_id, done }: Cursor) -> bool {
+        let key = (sink, journal_id);
+        let known = self.cursors.get(&key).copied();
+        let raised = known.map_or(done, |known| [0, 1].map(|track| known[track].max(done[track])));
+        let is_new = known != Some(raised) && (known.is_some() || self.cursors.len() < CURSORS_MAX);
+        if is_new {
+            self.cursors.insert(key, raised);
+            self.is_unsaved |= journal_id != self.me;
+        }
+        is_new
+    }
+
+    pub fn done(&self, sink: &str, journal_id: JournalId) -> Option<[Seq; 2]> {
+        self.cursors.get(&(sink.to_owned(), journal_id)).copied()
+    }
+
+    pub fn all(&self) -> Vec<Cursor> {
+        self.cursors
+            .iter()
+            .map(|((sink, journal_id), done)| Cursor { sink: sink.clone(), journal_id: *journal_id, done: *done })
+            .collect()
+    }
+
+    /// The cursors that peers have not been told.
+    pub fn take_unsent(&mut self) -> Vec<Cursor> {
+        let unsent = std::mem::take(&mut self.unsent).into_iter();
+        unsent
+            .filter_map(|(sink, journal_id)| Some(Cursor { done: self.done(&sink, journal_id)?, sink, journal_id }))
+            .collect()
+    }
+
+    /// The cursors of other journals, if one has changed. A sink saves that of the own journal itself.
+    pub fn take_unsaved(&mut self) -> Option<Vec<Cursor>> {
+        std::mem::take(&mut self.is_unsaved)
+            .then(|| self.all().into_iter().filter(|cursor| cursor.journal_id != self.me).collect())
+    }
+
+    /// What a sink of this node can forward of another node's journal: the cursors before and after that. `here` gives
+    /// the first range that this node has of a track after a record. `is_gone` tells whether no node will ever have the
+    /// records of a track between two numbers.
+    pub fn backlog(
+        &self,
+        (sink, journal_id): (&str, JournalId),
+        here: impl Fn(Track, Seq) -> Option<(u64, u64)>,
+        is_gone: impl Fn(Track, Seq, Seq) -> bool,
+    ) -> Option<Backlog> {
+        let of_sink = self.sinks.get(sink)?;
+        let done = self.done(sink, journal_id).or(of_sink.is_of_site.then(Default::default))?;
+        let mut backlog = Backlog { done, ends: done };
+        for track in Track::ALL.into_iter().filter(|track| of_sink.tracks[*track as usize]) {
+            let at = track as usize;
+            let Some((first, last)) = here(track, done[at]) else { continue };
+            if Seq(first) == done[at].next() || is_gone(track, done[at].next(), Seq(first - 1)) {
+                (backlog.done[at], backlog.ends[at]) = (Seq(first - 1), Seq(last));
+            }
+        }
+        (backlog.ends != done).then_some(backlog)
+    }
+}
+
+/// Records that wait for a sink, by track: those after `done`, up to `ends`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backlog {
+    pub done: [Seq; 2],
+    pub ends: [Seq; 2],
+}
+
+#[cfg(test)]
+mod tests {
+    use millpond_core::ids::Incarnation;
+
+    use super::*;
+
+    const ME: JournalId = JournalId { origin: Origin([1; 16]), incarnation: Incarnation(1) };
+    const LOST: JournalId = JournalId { origin: Origin([2; 16]), incarnation: Incarnation(1) };
+
+    fn cursor(journal_id: JournalId, events: u64) -> Vec<Cursor> {
+        vec![Cursor { sink: "db".into(), journal_id, done: [Seq(0), Seq(events)] }]
+    }
+
+    /// The events that a node forwards whose replica has the records 11 to 20.
+    fn check(is_of_site: bool, reported: Option<u64>, is_gone: bool, expected: Option<(u64, u64)>) {
+        let mut forwarding = Forwarding::new(ME, Seq(0), reported.map(|done| cursor(LOST, done)).unwrap_or_default());
+        forwarding.sinks.insert("db".into(), Sink { tracks: [false, true], is_of_site });
+        let here = |_, after: Seq| (after.0 < 20).then(|| (after.0.max(10) + 1, 20));
+        let backlog = forwarding.backlog(("db", LOST), here, |_, _, _| is_gone);
+        assert_eq!(backlog.map(|backlog| (backlog.done[1].0, backlog.ends[1].0)), expected);
+    }
+
+    #[test]
+    fn a_peer_continues_at_the_cursor_and_skips_only_what_is_gone() {
+        check(false, Some(14), false, Some((14, 20)));
+        check(false, Some(20), false, None);
+        check(false, Some(5), false, None);
+        check(false, Some(5), true, Some((10, 20)));
+    }
+
+    #[test]
+    fn a_sink_in_a_file_gets_nothing_of_a_node_that_did_not_have_it() {
+        check(false, None, true, None);
+        check(true, None, true, Some((10, 20)));
+    }
+
+    #[test]
+    fn a_node_that_returns_skips_what_was_forwarded_for_it_but_no_new_record() {
+        let mut forwarding = Forwarding::new(ME, Seq(30), Vec::new());
+        forwarding.heard(LOST.origin, cursor(ME, 50));
+        forwarding.verify(&[]);
+        assert_eq!(forwarding.done("db", ME), None);
+        forwarding.verify(&[LOST.origin]);
+        assert_eq!(forwarding.done("db", ME), Some([Seq(0), Seq(30)]));
+    }
+}

@@ -1,0 +1,169 @@
+//! Carries out what is decided about duties: tells the parts of the node which ones they hold, and gives sinks the
+//! records of lost nodes.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use millpond_api::duties::{self as api, DutyApi};
+use millpond_core::{
+    duty::Duty,
+    ids::Origin,
+    record,
+    time::{Span, Timestamp},
+};
+use millpond_proto::{
+    forwarding::{Backlog, Cursor, Sink},
+    promises::Promise,
+    replication::JournalId,
+};
+use millpond_query::{
+    ApiError,
+    feed::{Cursors, Feed, Ready, SiteFeeds},
+};
+use millpond_store::{Put, Table};
+
+use super::{Mesh, MeshApi, journal_writer::Job};
+
+/// The row of [`Table::Meta`] with the cursors of other nodes' sinks.
+pub(super) const CURSORS_ROW: &[u8] = b"forwarded";
+/// After a restart, the peers that are up report newer ones.
+const SAVE_EVERY: Span = Span::from_secs(10);
+const POLL: Span = Span::from_millis(50);
+
+impl Mesh {
+    pub(super) fn review_duties(&mut self) {
+        let (time, board, mut effects) = (self.context.time(), self.context.node.duties.clone(), Vec::new());
+        let (offered, passed) = board.take_offers();
+        self.core.review_duties(time, offered, &passed, &mut effects);
+        self.carry_out(effects);
+        if !self.context.node.progress.is_alone() {
+            board.assign(self.core.duties().held());
+        }
+        if time.now.since(self.cursors_saved) >= SAVE_EVERY
+            && let Some(cursors) = self.core.forwarding().take_unsaved()
+        {
+            self.cursors_saved = time.now;
+            let value = Some(record::encode(&cursors).into());
+            self.journal.attempt(Job::put(Put { table: Table::Meta, key: CURSORS_ROW.to_vec(), value }));
+        }
+    }
+
+    /// The peer that holds a duty, unless this node does.
+    pub(super) fn other_holder(&self, duty: &Duty) -> Option<Origin> {
+        let holders = self.core.duties().all(&self.core.live_peers()).remove(duty)?.holders;
+        holders.first().copied().filter(|holder| *holder != self.context.me.origin)
+    }
+
+    fn duties(&self) -> api::Duties {
+        let (names, mut duties) =
+            (|nodes: &[Origin]| nodes.iter().map(|node| self.core.name_of(*node)).collect::<Vec<_>>(), Vec::new());
+        for (Duty { kind, mut name, is_of_box, .. }, assignment) in self.core.duties().all(&self.core.live_peers()) {
+            if let Some((sink, node)) =
+                name.split_once('/').and_then(|(sink, node)| Some((sink, Origin::from_hex(node)?)))
+            {
+                name = format!("{sink} for {}", self.core.name_of(node));
+            }
+            let each_box = assignment.candidates.chunks(if is_of_box { 1 } else { usize::MAX });
+            duties.extend(each_box.map(|candidates| {
+                let holder = assignment.holders.iter().find(|holder| candidates.contains(holder));
+                let (holder, mut candidates) = (holder.map(|holder| self.core.name_of(*holder)), names(candidates));
+                candidates.sort();
+                api::Duty { kind: kind.clone(), name: name.clone(), holder, candidates }
+            }));
+        }
+        api::Duties { duties, outdated: names(&Vec::from_iter(self.core.outdated_peers())) }
+    }
+
+    /// The own journal with what peers have forwarded of it, and the backlogs of others. `None` while peers are awaited.
+    fn journals_for(&mut self, sink: &str, mut own: Ready) -> Option<Vec<Ready>> {
+        self.core.has_heard_peers().then_some(())?;
+        own.done = self.core.forwarding().done(sink, self.context.me).unwrap_or_default();
+        let of_peer = |(journal_id, Backlog { done, ends: [results, raw] }): (JournalId, Backlog)| {
+            let (JournalId { origin, incarnation }, reader) = (journal_id, self.replicas.reader(journal_id)?.clone());
+            Some(Ready { origin, incarnation, reader, results, raw, done, ..own.clone() })
+        };
+        Some(self.core.backlogs_to_forward(sink).into_iter().filter_map(of_peer).chain([own.clone()]).collect())
+    }
+
+    /// See [`FirmwareLinks::may_continue`](crate::sites::FirmwareLinks::may_continue).
+    pub(crate) fn may_continue(&self, owner: Origin) -> Option<bool> {
+        let is_own_of_two = owner == self.context.me.origin && self.core.members().count() < 2;
+        self.credentials.authority.known.members.contains_key(&owner).then(|| is_own_of_two || self.core.has_majority())
+    }
+}
+
+#[async_trait]
+impl DutyApi for MeshApi {
+    async fn duties(&self) -> Result<api::Duties, ApiError> {
+        self.call(|mesh, reply| {
+            // A node that is alone ticks rarely.
+            mesh.review_duties();
+            let _ = reply.send(Ok(mesh.duties()));
+        })
+        .await
+    }
+
+    async fn begin_write(
+        &self,
+        source: &str,
+        command: &str,
+        attempt: u64,
+        deadline: Timestamp,
+    ) -> Result<(), ApiError> {
+        self.collect_promises(source, Promise { command: command.to_owned(), attempt, deadline }).await
+    }
+}
+
+impl SiteFeeds for MeshApi {
+    fn feed(&self, sink: &str, tracks: [bool; 2], is_of_site: bool) -> Arc<dyn Feed> {
+        let name = sink.to_owned();
+        self.cast(move |mesh| _ = mesh.core.forwarding().sinks.insert(name, Sink { tracks, is_of_site }));
+        let site = self.node.settings.now().membership.as_ref().map(|membership| membership.site.clone());
+        Arc::new(SinkFeed { mesh: self.clone(), own: self.node.feed(&site.unwrap_or_default()), sink: sink.to_owned() })
+    }
+}
+
+/// While it exists, the node offers to forward the records of lost nodes to its sink.
+struct SinkFeed {
+    mesh: MeshApi,
+    own: Arc<dyn Feed>,
+    sink: String,
+}
+
+#[async_trait]
+impl Feed for SinkFeed {
+    async fn journals(&self) -> Vec<Ready> {
+        loop {
+            let own = self.own.journals().await;
+            let Some(first) = own.first().cloned().filter(|_| !self.mesh.node.progress.is_alone()) else { return own };
+            let sink = self.sink.clone();
+            match self.mesh.call(move |mesh, reply| drop(reply.send(Ok(mesh.journals_for(&sink, first))))).await {
+                Ok(Some(all)) => return all,
+                Ok(None) => self.mesh.env.sleep(POLL).await,
+                Err(_) => return own,
+            }
+        }
+    }
+
+    fn saved(&self, cursors: &Cursors) {
+        let (sink, mut cursors) = (self.sink.clone(), cursors.clone());
+        self.mesh.cast(move |mesh| {
+            // Peers learn from this that the node has the sink.
+            cursors.entry((mesh.context.me.origin, mesh.context.me.incarnation)).or_default();
+            for ((origin, incarnation), done) in cursors {
+                mesh.core.forwarding().delivered(Cursor {
+                    sink: sink.clone(),
+                    journal_id: JournalId { origin, incarnation },
+                    done,
+                });
+            }
+        });
+    }
+}
+
+impl Drop for SinkFeed {
+    fn drop(&mut self) {
+        let sink = std::mem::take(&mut self.sink);
+        self.mesh.cast(move |mesh| _ = mesh.core.forwarding().sinks.remove(&sink));
+    }
+}

@@ -1,0 +1,215 @@
+//! The shared entries and definitions of the site, for the part of the node that applies them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use millpond_actors::OpenJournal;
+use millpond_api::configuration::NoteApi;
+use millpond_core::{
+    definitions::DefinitionSet,
+    record::{self, Class},
+};
+use millpond_proto::{
+    definitions::{self, Texts},
+    documents::{Documents, Kind},
+    identity::Known,
+    mesh::DefinitionEdits,
+    shared::{self, Entries, TRUST, mirror::Text, sealing::Keyring},
+};
+use millpond_query::ApiError;
+use millpond_store::{Put, ReadError, Reader, Table};
+use parking_lot::RwLock;
+use tokio::sync::Notify;
+
+use super::{Mesh, MeshApi, roster};
+use crate::identity::NodeIdentity;
+
+/// The row of [`Table::Meta`] with the authority of the site to which the documents belong.
+const SITE_ROW: &[u8] = b"documents of";
+
+/// The entries, for readers outside the actor.
+#[derive(Default)]
+pub(super) struct Published {
+    entries: RwLock<Arc<Entries>>,
+    changed: Notify,
+}
+
+/// The entries about trusted sites, and what this node has last written to them.
+#[derive(Clone, Default)]
+pub(super) struct TrustState {
+    pub entries: BTreeMap<String, Text>,
+    pub published: BTreeMap<String, Text>,
+}
+
+/// What the journal has of the site's configuration, before the mesh runs.
+#[derive(Default)]
+pub struct Stored {
+    pub entries: Entries,
+    /// What the node brings from a site of its own to the one that it has joined. These documents must not be merged with
+    /// those of the site, whose values they could replace.
+    pub brought: (Entries, Texts),
+    puts: Vec<Put>,
+}
+
+impl Stored {
+    /// Blocks.
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub fn read(reader: &Reader, identity: &NodeIdentity, known: &Known) -> Result<Stored, ReadError> {
+        let mut rows: Vec<(Kind, Vec<u8>, Vec<u8>)> = Vec::new();
+        for kind in Kind::ALL.iter().copied().filter(|kind| kind.is_text()) {
+            let prefix = format!("{}/", kind.name()).into_bytes();
+            reader.range(Table::Documents, &prefix, |key, value| {
+                if !key.starts_with(&prefix) {
+                    return ControlFlow::Break(());
+                }
+                rows.push((kind, key.to_vec(), value.to_vec()));
+                ControlFlow::Continue(())
+            })?;
+        }
+        let documents =
+            Documents::new(identity.origin, 0, rows.iter().map(|(_, key, value)| (key.clone(), value.clone())));
+        let keys = Keyring { own: identity.sealing_key(), others: known.sealing_keys.clone() };
+        let mut stored = Stored { entries: shared::read(&documents, &keys).entries, ..Stored::default() };
+        let before: Option<[u8; 32]> = reader.get(Table::Meta, SITE_ROW)?.and_then(|row| record::decode(&row).ok());
+        if before == Some(identity.authority()) {
+            return Ok(stored);
+        }
+        let value = Some(record::encode(&identity.authority()).into());
+        stored.puts.push(Put { table: Table::Meta, key: SITE_ROW.to_vec(), value });
+        let Some(before) = before else { return Ok(stored) };
+        let (has_joined, has_left) = (!identity.first_seeds.is_empty(), !roster::saved(reader, before)?.is_empty());
+        if has_left {
+            // The users and the equipment of a site stay with it.
+            stored.entries.clear();
+        }
+        if has_joined {
+            stored.brought = (std::mem::take(&mut stored.entries), definitions::texts(&documents));
+        }
+        let dropped = rows.into_iter().filter(|(kind, ..)| has_joined || has_left && *kind == Kind::Configuration);
+        stored.puts.extend(dropped.map(|(_, key, _)| Put { table: Table::Documents, key, value: None }));
+        Ok(stored)
+    }
+
+    /// Deletes the documents of another site. The caller must have saved what the node has brought. Returns whether the
+    /// mesh can start.
+    pub async fn settle(&mut self, journal: &OpenJournal) -> bool {
+        let puts = std::mem::take(&mut self.puts);
+        let deletes = puts.iter().any(|put| put.value.is_none());
+        puts.is_empty() || journal.writer.write(Class::State, Vec::new(), puts).await || !deletes
+    }
+}
+
+impl Mesh {
+    pub(super) fn entries_changed(&mut self, unreadable: usize) {
+        if unreadable > 0 {
+            tracing::warn!(
+                entries = unreadable,
+                "entries of the site's configuration wait for the key of the node that wrote them"
+            );
+        }
+        let entries = self.core.entries().clone();
+        let trust = of_kind(&entries, TRUST, "").map(|(name, text)| (name.clone(), text.clone())).collect();
+        if self.credentials.trust.entries != trust {
+            self.credentials.trust.entries = trust;
+            self.credentials.look_soon();
+        }
+        *self.published.entries.write() = entries;
+        self.published.changed.notify_one();
+    }
+
+    /// Shares changes of this node's trust files with the site.
+    pub(super) fn publish_trust(&mut self, changes: BTreeMap<String, Text>) {
+        for (site, text) in changes {
+            let entry = [((TRUST.to_owned(), site.clone()), text.clone())].into();
+            if let Err(error) =
+                self.edit(|core, time, effects| core.share(time, entry, DefinitionEdits::new(), effects))
+            {
+                tracing::error!(site, %error, "the trust file could not be shared with the site");
+            } else if self.credentials.trust.published.insert(site.clone(), text.clone()) != Some(text.clone()) {
+                self.context
+                    .sites
+                    .record_trust(&site, [self.credentials.trust.entries.get(&site).cloned().flatten(), text]);
+            }
+        }
+    }
+}
+
+/// The entries of a kind whose names begin with `prefix`.
+fn of_kind<'a>(entries: &'a Entries, kind: &'a str, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Text)> {
+    let from = entries.range((kind.to_owned(), prefix.to_owned())..);
+    from.take_while(move |((of, name), _)| of == kind && name.starts_with(prefix)).map(|((_, name), text)| (name, text))
+}
+
+impl MeshApi {
+    pub fn entries(&self) -> Arc<Entries> {
+        self.published.entries.read().clone()
+    }
+
+    /// Resolves when the entries may have changed since the last call resolved. For one waiter.
+    pub async fn entries_changed(&self) {
+        self.published.changed.notified().await;
+    }
+
+    pub async fn definition_texts(&self) -> Result<Texts, ApiError> {
+        self.read(|mesh| mesh.core.definition_texts()).await
+    }
+
+    /// Whether this node has what its site had configured at its start.
+    pub async fn is_in_step(&self) -> Result<bool, ApiError> {
+        self.read(|mesh| mesh.core.is_in_step(mesh.context.time())).await
+    }
+
+    /// Writes entries and definitions that the caller has checked. Returns when they are on disk, and when the
+    /// definitions are in effect.
+    pub async fn share(&self, entries: Entries, definitions: DefinitionEdits) -> Result<(), ApiError> {
+        if !self.has_saved_identity {
+            return Err(ApiError::Failed(
+                "the node could not save its identity at its start: free its disk, and restart it".into(),
+            ));
+        }
+        let kinds = definitions.keys().map(|(kind, _)| Kind::from(*kind)).chain([Kind::Configuration]);
+        let of = kinds.collect::<BTreeSet<_>>().into_iter().map(|kind| (kind, String::new())).collect();
+        self.call(|mesh, reply| {
+            match mesh.edit(|core, time, effects| core.share(time, entries, definitions, effects)) {
+                Ok(()) => mesh.answer_when_all_saved(of, (), reply),
+                Err(error) => drop(reply.send(Err(error))),
+            }
+        })
+        .await
+    }
+
+    /// Continues with other definitions in the node's configuration. Returns when they are in effect.
+    pub async fn reconfigure(&self, configured: DefinitionSet) -> Result<(), ApiError> {
+        self.call(|mesh, reply| {
+            let edited = mesh.edit(|core, _, effects| core.reconfigure(configured, effects));
+            mesh.answer_when_saved((Kind::Rules, ""), edited, reply);
+        })
+        .await
+    }
+}
+
+/// A note is an entry whose name ends with the origin of its node.
+#[async_trait]
+impl NoteApi for MeshApi {
+    fn notes(&self, kind: &str, name: &str) -> Vec<String> {
+        let (entries, prefix, own) = (self.entries(), format!("{name}/"), self.me.origin.to_string());
+        of_kind(&entries, kind, &prefix)
+            .filter(|(name, _)| !name.ends_with(&own))
+            .filter_map(|(_, text)| text.clone())
+            .collect()
+    }
+
+    async fn note(&self, kind: &str, name: &str, text: String) -> Result<(), ApiError> {
+        let (key, text) = ((kind.to_owned(), format!("{name}/{}", self.me.origin)), Some(text));
+        if self.entries().get(&key) == Some(&text) {
+            return Ok(());
+        }
+        self.share([(key, text)].into(), DefinitionEdits::new()).await
+    }
+}

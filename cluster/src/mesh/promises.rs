@@ -1,0 +1,70 @@
+//! Collects and gives the promises for writes to equipment. See [`millpond_proto::promises`] for what is decided.
+
+use millpond_core::record::{self, Class};
+use millpond_proto::promises::Promise;
+use millpond_query::ApiError;
+use millpond_store::{Put, Table};
+use serde_json::json;
+
+use super::{Mesh, MeshApi, journal_writer::Reply, peer_requests::ask_all};
+
+/// The request for a promise.
+pub(super) const PROMISE: &str = "promise";
+/// The prefix of their rows in [`Table::Meta`], which the command follows.
+pub(super) const ROWS: &str = "promise/";
+
+impl Mesh {
+    /// Replies whether this node gives the promise, once that is on disk.
+    pub(super) fn promise(&mut self, promise: &Promise, reply: Reply<bool>) {
+        let put =
+            |command: &str, value| Put { table: Table::Meta, key: format!("{ROWS}{command}").into_bytes(), value };
+        if !self.core.promises().give(promise) {
+            return drop(reply.send(Ok(false)));
+        }
+        let expired = self.core.promises().expire(self.context.env.wall());
+        let puts = expired.iter().filter(|command| **command != promise.command).map(|command| put(command, None));
+        let puts = puts.chain([put(&promise.command, Some(record::encode(promise).into()))]).collect();
+        let written = self.context.node.writer.write(Class::State, Vec::new(), puts);
+        self.context.env.spawn(async move {
+            let _ = reply.send(
+                written.await.then_some(true).ok_or(ApiError::Failed("the node could not write to its disk".into())),
+            );
+        });
+    }
+}
+
+impl MeshApi {
+    pub(super) async fn collect_promises(&self, source: &str, promise: Promise) -> Result<(), ApiError> {
+        let no_majority = || {
+            ApiError::Busy(
+                "fewer than half of the site's nodes respond; `millpond node remove` removes a dead one".into(),
+            )
+        };
+        let begun = || {
+            ApiError::Invalid(
+                "a node began this write and was interrupted: the equipment may or may not have the value".into(),
+            )
+        };
+        let source = source.to_owned();
+        let voters = self.read(move |mesh| {
+            let links = mesh.core.has_majority().then(|| mesh.reachable());
+            (!mesh.core.is_only_poller(&source)).then(|| (links, mesh.core.outdated_peers().count()))
+        });
+        let voters = voters.await?;
+        if let Some((None, _)) = voters {
+            return Err(no_majority());
+        }
+        let (question, own) = (json!(promise), promise.clone());
+        self.call(move |mesh, reply| mesh.promise(&own, reply)).await?.then_some(()).ok_or_else(begun)?;
+        let Some((Some(links), outdated)) = voters else { return Ok(()) };
+        let answers = ask_all::<bool>(&self.env, links, PROMISE, &question).await;
+        if answers.iter().any(|(_, is_given)| !is_given) {
+            return Err(begun());
+        }
+        // Nodes of earlier versions cannot promise. Writes must not stop while a site is upgraded.
+        self.read(move |mesh| mesh.core.is_majority(answers.len() + outdated))
+            .await?
+            .then_some(())
+            .ok_or_else(no_majority)
+    }
+}

@@ -1,0 +1,173 @@
+//! A site's queries, panes, sources and sinks are those of one node that never failed.
+//!
+//! Queries, panes and sinks have their own checkers, which this one calls. It adds the sources that several nodes have.
+//! Their gaps are checked only if all faults are nodes that go down, links that break and receivers that fail.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millpond_actors::settings::Ack;
+use millpond_core::time::{Span, Timestamp};
+
+use super::{
+    Member, Reading, Site, answers, panes,
+    survivors::{is_cut, is_up},
+};
+use crate::{
+    checks::{
+        calm::RECOVERY_NS,
+        connectors,
+        tally::{Findings, Tally, at, stamp, true_time},
+    },
+    scenario::Fault,
+    world::{clock::EPOCH, core::Instant},
+};
+
+/// How long a reading may be overdue.
+const GAP_MAX_NS: u64 = 10_000_000_000;
+/// The longest time slot.
+const SLOT_MAX: Span = Span::from_secs(1);
+/// Between the time of a reading and its poll: a slot, and the error of a clock.
+const OFFSET_MAX: Span = Span::from_secs(2);
+/// The readings of sources go on until the end. Those that are this old have reached the sinks.
+const FORWARDED_WITHIN: Span = Span::from_secs(30);
+
+/// A stored reading of a shared source that counts.
+struct Polled {
+    time: Timestamp,
+    seq: Option<u64>,
+    /// The number of the device's response.
+    response: Option<f64>,
+}
+
+/// By the witness's device number, in the order of time.
+type Sources = BTreeMap<u32, Vec<Polled>>;
+
+pub fn check(site: &Site<'_>, said: &mut Findings) {
+    answers::check(site, said);
+    panes::check(site, said);
+    match read(site) {
+        Ok(sources) => {
+            slots(site, &sources, said);
+            gaps(site, &sources, said);
+            sinks(site, &sources, said);
+        }
+        Err(error) => said.say(format!("the site's events cannot be read: {error}")),
+    }
+}
+
+fn read(site: &Site<'_>) -> Result<Sources, String> {
+    let witness = &site.evidence.witness;
+    let shared = witness.polls.keys().filter(|device| site.has(&witness.devices[**device as usize].node));
+    let mut sources: Sources = shared.map(|device| (*device, Vec::new())).collect();
+    if sources.is_empty() {
+        return Ok(sources);
+    }
+    let books: BTreeMap<_, _> = site.books().collect();
+    site.each_batch(|journal_id, record, batch| {
+        for run in batch.runs() {
+            let Some(device) = witness.by_name.get(batch.device(run)) else { continue };
+            let Some(readings) = sources.get_mut(device) else { continue };
+            let is_out = |seq| books[&journal_id].left_out.contains(&(record, (*device, seq)));
+            for row in run.rows().filter(|row| !batch.seq(*row).is_some_and(is_out)) {
+                let response = batch.shape.position("count").and_then(|at| batch.columns[at].value(row)?.as_f64());
+                readings.push(Polled { time: batch.times[row], seq: batch.seq(row), response });
+            }
+        }
+    })?;
+    sources.values_mut().for_each(|readings| readings.sort_by_key(|reading| reading.time));
+    Ok(sources)
+}
+
+/// The members that have the source of a device, each with its host and its interval.
+fn pollers<'a>(site: &'a Site<'_>, device: u32) -> impl Iterator<Item = (&'a Member<'a>, &'a str, Span)> {
+    site.members.iter().filter_map(move |member| {
+        let mut sources = member.node.config.sources.http.iter();
+        let source = sources.find(|source| site.evidence.witness.polled.get(&source.url) == Some(&device))?;
+        Some((member, source.url.split('/').nth(2)?, source.every))
+    })
+}
+
+fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
+    let witness = &site.evidence.witness;
+    let (mut twice, mut invented, mut repeated) = (Tally::default(), Tally::default(), Tally::default());
+    for (device, readings) in sources {
+        let Some((_, _, every)) = pollers(site, *device).next() else { continue };
+        let (name, slot) = (&witness.devices[*device as usize].name, every.min(SLOT_MAX).0);
+        for pair in readings.windows(2).filter(|pair| pair[0].time.0 / slot == pair[1].time.0 / slot) {
+            twice.add(|| format!("{name} at {}", stamp(pair[0].time)));
+        }
+        for reading in readings {
+            let poll = reading.response.and_then(|number| witness.polls[device].get((number as usize).checked_sub(1)?));
+            if poll.is_none_or(|poll| true_time(*poll).since(reading.time).0.abs() > OFFSET_MAX.0) {
+                invented.add(|| format!("{name} at {}", stamp(reading.time)));
+            }
+        }
+        for query in witness.queries.iter().filter(|query| query.device == *device && query.repeated > 0) {
+            repeated.add(|| format!("{name} at {} after {}", query.node, at(query.asked)));
+        }
+    }
+    said.tell(&twice, "time slots of a source count twice");
+    said.tell(&invented, "readings of a source match no poll");
+    said.tell(&repeated, "responses had a time slot twice");
+}
+
+fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
+    let (evidence, mut gaps) = (site.evidence, Tally::default());
+    let is_plain = evidence.injections.iter().all(|injection| {
+        matches!(
+            injection.fault,
+            Fault::PowerLoss { .. }
+                | Fault::Kill { .. }
+                | Fault::Restart { .. }
+                | Fault::Destroy { .. }
+                | Fault::Partition { .. }
+                | Fault::FailingReceiver { .. }
+        )
+    });
+    // A source pauses between attempts, so it gets time to recover.
+    let is_failing = |host: &str, (from, to): (Instant, Instant)| {
+        evidence.injections.iter().any(|injection| match &injection.fault {
+            Fault::FailingReceiver { receiver, lasts } if receiver == host => {
+                injection.at_ns <= to.0 && from.0 <= injection.at_ns + lasts.1.0 as u64 + RECOVERY_NS
+            }
+            _ => false,
+        })
+    };
+    for (device, readings) in sources.iter().filter(|_| is_plain) {
+        let times = readings.iter().map(|reading| Instant(reading.time.since(EPOCH).0.max(0) as u64));
+        let times: Vec<Instant> = [Instant(0)].into_iter().chain(times).chain([evidence.stopped()]).collect();
+        for pair in times.windows(2) {
+            let could_poll = |(member, host, every): (&Member<'_>, &str, Span)| {
+                let starts = (pair[0].0..pair[1].0).step_by(SLOT_MAX.0 as usize).map(Instant);
+                let periods = starts.map(|from| (from, from.after(every.0 as u64 + GAP_MAX_NS)));
+                periods.take_while(|(_, to)| *to < pair[1]).any(|period| {
+                    is_up(member, period) && !is_cut(site, &member.node.name, host, period) && !is_failing(host, period)
+                })
+            };
+            if pollers(site, *device).any(could_poll) {
+                let name = &evidence.witness.devices[*device as usize].name;
+                gaps.add(|| format!("{name} from {} to {}", at(pair[0]), at(pair[1])));
+            }
+        }
+    }
+    said.tell(&gaps, "gaps in the readings of a source while a node could poll it");
+}
+
+/// With `ack = "local"`, what a lost disk alone had is not owed.
+fn sinks(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
+    let Some(first) = site.members.first().filter(|member| !member.node.config.sinks.is_empty()) else { return };
+    let letters: BTreeSet<&Reading> = site.books().flat_map(|(_, book)| &book.letters).collect();
+    let is_owed = |reading: Reading| {
+        let is_stored = || site.books().any(|(_, book)| book.readings.contains_key(&reading));
+        !letters.contains(&reading) && (first.node.config.site.ack != Ack::Local || is_stored())
+    };
+    let devices = (0..).zip(&site.evidence.witness.devices).filter(|(_, device)| site.has(&device.node));
+    let sent =
+        devices.flat_map(|(number, device)| (1..).zip(&device.readings).map(move |(seq, sent)| ((number, seq), sent)));
+    let sent = sent.map(|(reading, sent)| (reading, sent.is_acked() && is_owed(reading)));
+    let due = true_time(site.evidence.stopped()).saturating_sub(FORWARDED_WITHIN);
+    let polled = sources.iter().flat_map(|(device, readings)| {
+        readings.iter().filter_map(move |reading| Some(((*device, reading.seq?), reading.time < due)))
+    });
+    connectors::arrive(first.node, sent.chain(polled), site.evidence, said);
+}
