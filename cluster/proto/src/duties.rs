@@ -124,6 +124,9 @@ impl Duties {
                 self.own.entry(duty.clone()).or_insert(Offer { since: now, holding: None, passed_at: None });
             }
         }
+        // A peer that returns may have been restarted. If it still holds a duty, it reports that again.
+        let down = self.peers.iter_mut().filter(|(peer, _)| live.is_some_and(|live| !live.contains(peer)));
+        down.flat_map(|(_, all)| all.values_mut()).for_each(|stance| stance.holds = false);
         let own_groups = groups(self.own.iter().map(|(duty, offer)| (duty, offer.stance())));
         let peers = live.unwrap_or_default().iter().filter_map(|peer| Some((*peer, self.peers.get(peer)?)));
         let peers: Vec<_> =
