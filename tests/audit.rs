@@ -239,8 +239,9 @@ fn a_site_with_a_dead_node_and_its_cloud_have_all_records() {
         let of = |record: &Value| format!("{} {}", record["site"], record["login"]).replace('"', "");
         page["records"].as_array().expect("a list").iter().map(of).collect::<BTreeSet<_>>()
     };
-    assert_eq!(Vec::from_iter(sites(&acme)), ["cloud acme", "mill anonymous", "mill cloud"]);
-    assert_eq!((sites(&other).len(), sites("").len()), (0, 4));
+    // A change of a trust file has no login.
+    assert_eq!(Vec::from_iter(sites(&acme)), ["cloud acme", "mill ", "mill anonymous", "mill cloud"]);
+    assert_eq!((sites(&other).len(), sites("").len()), (0, 6));
     assert_eq!(ask(&above, &other, "GET", "/v1/audit?tenant=acme", "").0, 403);
     [south, west, hidden, above].into_iter().for_each(Node::terminate);
 }

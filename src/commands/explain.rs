@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn every_code_in_the_code_has_a_page_and_every_page_its_code() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let mut used = BTreeSet::new();
+        // Nodes of earlier versions send this one.
+        let mut used = BTreeSet::from(["MP0219".to_owned()]);
         for dir in ["src", "actors", "cluster/node"] {
             collect(&root.join(dir), &mut used);
         }

@@ -499,7 +499,8 @@ fn the_document_describes_every_route() {
 fn every_problem_has_a_code_of_its_own() {
     let codes: std::collections::BTreeSet<_> = problem::Code::ALL.iter().map(|code| code.entry().code).collect();
     assert_eq!(codes.len(), problem::Code::ALL.len());
-    let expected: Vec<String> = (1..=codes.len()).map(|n| format!("MP02{n:02}")).collect();
+    // Only earlier versions send MP0219.
+    let expected: Vec<String> = (1..=codes.len() + 1).filter(|n| *n != 19).map(|n| format!("MP02{n:02}")).collect();
     assert!(problem::Code::ALL.iter().map(|code| code.entry().code).eq(expected.iter().map(String::as_str)));
 }
 

@@ -14,7 +14,7 @@ const DEVICES_NAMED_MAX: usize = 5;
 #[derive(Clone, Debug)]
 pub struct About {
     pub node: String,
-    /// Empty on a node without a site.
+    /// Empty on a node that is alone.
     pub site: String,
     /// Where people reach the console.
     pub url: Option<String>,

@@ -96,7 +96,7 @@ impl MeshApi {
                 waited = Span(waited.0 + AGAIN.0);
                 continue;
             }
-            // A damaged journal that no replica replaces is an error, as on a node without a site.
+            // A damaged journal that no replica replaces is an error, as on a node that is alone.
             if let Some(error) = own_error.take_if(|_| lacks(&plan, me)) {
                 return Err(error);
             }

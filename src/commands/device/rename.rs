@@ -80,7 +80,7 @@ async fn copy(
     if with_events { copy_events(client, device, name, warnings).await } else { Ok((0, 0)) }
 }
 
-/// `null` when there is no such thing, or no site that could have it.
+/// `null` when there is no such thing.
 fn found(answer: Result<Json, HttpError>) -> Result<Json, HttpError> {
     match answer {
         Err(HttpError::Refused { status: StatusCode::NOT_FOUND | StatusCode::CONFLICT, .. }) => Ok(Json::Null),

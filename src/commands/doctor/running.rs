@@ -31,7 +31,7 @@ pub async fn check(remote: &Remote, subject: &Subject, report: &mut Report) {
     if overview["unread_topics"].as_u64() > Some(0) {
         topics(remote, report).await;
     }
-    // Both fail on a node without a site.
+    // Both fail on a single node of an earlier version.
     if let Ok(members) = remote.get("/v1/site/members").await {
         table::items(&members).iter().for_each(|member| peer(member, report));
     }

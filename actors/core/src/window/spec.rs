@@ -111,8 +111,7 @@ pub enum GroupBy {
     Type,
     /// One result for the node; the watermark is the least of all devices that are not idle.
     Node,
-    /// One result for all nodes of the site, to which each adds a partial pane. On a node without a site, the same as
-    /// `node`.
+    /// One result for all nodes of the site, to which each adds a partial pane.
     Site,
 }
 

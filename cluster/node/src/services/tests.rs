@@ -135,17 +135,17 @@ async fn answers_have_the_form_that_programs_know() {
     check(
         "devices",
         text(&devices.expect("devices").items),
-        r#"[{"accepted":25,"clock_skew_ms":_,"connected":false,"device_id":"oven","duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantined":false,"rejected":0,"type":null},{"accepted":26,"clock_skew_ms":_,"connected":false,"device_id":"press-1","duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantined":false,"rejected":1,"type":"press"}]"#,
+        r#"[{"accepted":25,"clock_skew_ms":_,"connected":false,"device_id":"oven","duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantined":false,"registered":false,"rejected":0,"type":null},{"accepted":26,"clock_skew_ms":_,"connected":false,"device_id":"press-1","duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantined":false,"registered":false,"rejected":1,"type":"press"}]"#,
     );
     check(
         "device",
         text(&backend.devices.device("press-1").await.expect("a device")),
-        r#"{"accepted":26,"clock_skew_ms":_,"connected":false,"connected_at":null,"device_id":"press-1","disconnected_at":null,"duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantine_reason":null,"quarantined":false,"rejected":1,"sessions":0,"type":"press"}"#,
+        r#"{"accepted":26,"clock_skew_ms":_,"connected":false,"connected_at":null,"device_id":"press-1","disconnected_at":null,"duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantine_reason":null,"quarantined":false,"registered":false,"rejected":1,"sessions":0,"type":"press"}"#,
     );
     check(
         "quarantine",
         text(&backend.devices.quarantine("oven", true).await.expect("a device")),
-        r#"{"accepted":25,"clock_skew_ms":_,"connected":false,"connected_at":null,"device_id":"oven","disconnected_at":null,"duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantine_reason":"by an operator","quarantined":true,"rejected":0,"sessions":0,"type":null}"#,
+        r#"{"accepted":25,"clock_skew_ms":_,"connected":false,"connected_at":null,"device_id":"oven","disconnected_at":null,"duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantine_reason":"by an operator","quarantined":true,"registered":false,"rejected":0,"sessions":0,"type":null}"#,
     );
 
     let found = async |search: &str, device_type: Option<&str>| {
@@ -216,7 +216,7 @@ async fn answers_have_the_form_that_programs_know() {
                 .await
                 .expect("dead letters"),
         ),
-        r#"[{"bytes":_,"code":"MP0106","decoded":"{\"device\":\"press-1\",\"ts\":\"2025-10-09T08:53:21.000Z\",\"v\":5000}","detail":"v is 5000, above 1000 (schema press v1)","device_id":"press-1","door":"test","format":"block","id":_,"login":"ada","payload":null,"reason":"out_of_range","received":_}]"#,
+        r#"[{"bytes":_,"code":"MP0106","decoded":"{\"device\":\"press-1\",\"ts\":\"2025-10-09T08:53:21.000Z\",\"v\":5000}","detail":"v is 5000, above 1000 (schema press v1)","device_id":"press-1","door":"test","format":"block","id":_,"login":"ada","node":"","payload":null,"reason":"out_of_range","received":_}]"#,
     );
     check(
         "replay",

@@ -151,8 +151,14 @@ mod tests {
 
     #[test]
     fn a_number_that_is_used_again_is_another_event() {
-        let claimed = [event(10, 8), Claimed { time: Timestamp::from_millis(86_400_000), ..event(11, 7) }];
+        let at = |millis, event| Claimed { time: Timestamp::from_millis(millis), ..event };
+        let claimed = [at(500, event(10, 8)), at(86_400_000, event(11, 7))];
         assert_eq!(doubles(&[own(4, 10, 1), own(4, 11, 1)], &claimed, Finality::through(Seq(0))), []);
+    }
+
+    #[test]
+    fn two_readings_of_one_time_slot_are_one_event() {
+        assert_eq!(doubles(&[own(4, 10, 1)], &[event(10, 8)], Finality::through(Seq(0))).len(), 1);
     }
 
     #[test]

@@ -54,7 +54,7 @@ fn a_text_is_checked_as_the_configuration_is() {
         checked(Kind::DeviceTypes, "press", "devices = [\"press-*\"]\nschema = \"none\"").is_err(),
         "no such schema"
     );
-    assert!(checked(Kind::Configuration, "line-1", "").expect_err("not a site's").contains("configuration file"));
+    assert!(checked(Kind::Configuration, "line-1", "").expect_err("not a site's").contains("config apply"));
     assert!(kind_of("rulse").expect_err("a typing error").to_string().ends_with("device_types, configuration"));
 }
 
