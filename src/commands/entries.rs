@@ -9,9 +9,10 @@ use std::{
     process::ExitCode,
 };
 
+use hyper::StatusCode;
 pub use login::Login;
 use millpond_api::configuration::{Applied, Change, Changes, Entries, Entry, Provenance};
-use millpond_client::http::escape;
+use millpond_client::http::{HttpError, escape};
 use millpond_core::definitions;
 use serde_json::{Value, json};
 
@@ -208,9 +209,19 @@ pub async fn write(remote: &Remote, change: Change, secrets: &[(&str, String)]) 
     if remote.json { out(format!("{applied}\n")) } else { Ok(()) }
 }
 
+/// The node's own hint for a bad entry is meant for programs.
+fn refusal(remote: &Remote, error: HttpError) -> anyhow::Error {
+    let hint = match &error {
+        HttpError::Refused { status: StatusCode::BAD_REQUEST, .. } => "`millpond config reference` describes every key",
+        HttpError::Refused { status: StatusCode::NOT_FOUND, .. } => "`millpond config list` shows all entries",
+        _ => return remote.told(error),
+    };
+    UserError::new("the site's configuration was not changed").hint(hint).because(error).into()
+}
+
 /// Makes changes, and tells what they did. Returns the response.
 pub async fn send(remote: &Remote, changes: &Changes) -> anyhow::Result<Value> {
-    let answer = remote.post(ROUTE, &json!(changes)).await?;
+    let answer = remote.client()?.post(ROUTE, &json!(changes)).await.map_err(|error| refusal(remote, error))?;
     let Applied { added, changed, removed, warnings } = serde_json::from_value(answer.clone())?;
     let verbs =
         if changes.dry_run { ["would add", "would change", "would remove"] } else { ["added", "changed", "removed"] };

@@ -81,7 +81,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             out(format!("{}\n", identity.origin))?;
             eprintln!("Created site {site}. Its first node is {}, with the origin above.", identity.node);
             eprintln!(
-                "Store a copy of {} in a safe place: without it, no further node can join.",
+                "Until a second node has joined, keep a copy of {} in a safe place: it has the key of the site.",
                 data.join("identity").display()
             );
             eprintln!("Next: start the node, then run `millpond node invite` for each further node.");
