@@ -226,7 +226,11 @@ fn a_site_with_a_dead_node_and_its_cloud_have_all_records() {
     hidden.wait_for("the uplink", |node| (node.metric("millpond_uplink_connected") == 1.0).then_some(()));
 
     connect(&places, &above, &data);
-    let delivered = above.wait_for("the records", |above| Some(records(above, "site=mill")).filter(|of| of.len() == 2));
+    let delivered = above.wait_for("the records", |above| {
+        let (trust, others): (Vec<_>, Vec<_>) =
+            records(above, "site=mill").into_iter().partition(|record| record["object"] == "trust/cloud");
+        (!trust.is_empty() && others.len() == 2).then_some(others)
+    });
     assert_eq!((column(&delivered, "id"), column(&delivered, "tenant")), (column(&all, "id"), json!(["acme", "acme"])));
     let rollout = json!({"texts": [{"kind": "rules", "name": "cold", "text": RULE}]});
     done(&above, &acme, "PUT", "/v1/cloud/heads", &rollout.to_string());

@@ -263,7 +263,7 @@ fn a_quarantine_holds_at_all_nodes_and_any_node_lists_and_replays_the_dead_lette
         assert_eq!(ids(&letters(&site.north, &format!("?after={}", letter["id"]))), ids(&all[at + 1..]));
     }
 
-    assert_eq!(status(&site.north, "DELETE", "/v1/devices/press-1/quarantine"), 200);
+    assert_eq!(status(&site.north, "POST", "/v1/devices/press-1/release"), 200);
     let wanted = all.iter().find(|letter| letter["node"] == "south").expect("one of south")["id"].clone();
     site.north.wait_for("the replay", |node| {
         let replayed = post(node, "/v1/dead-letters/replay", json!({ "ids": [wanted] }));

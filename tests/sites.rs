@@ -124,6 +124,8 @@ fn a_node_that_another_site_has_revoked_is_not_believed() {
     third.wait_for("the trust", |_| mixer.data().join("identity/trusted/mill.toml").exists().then_some(()));
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1")), Some(200));
     // One of the two nodes fetches for its site.
+    let has_fetched = |node: &Node| node.metric("millpond_other_site_taken_records_total") > 0.0;
+    oven.wait_for("the first record", |oven| (has_fetched(oven) || has_fetched(&third)).then_some(()));
     oven.wait_for("the mill's events", |oven| (values(oven, "press-1", "&site=mill") == 60).then_some(()));
     let revoked = Command::new(MILLPOND).args(["node", "revoke", &mixer.origin, "--data"]).arg(bakery.data()).output();
     assert!(revoked.expect("it runs").status.success());
@@ -134,6 +136,7 @@ fn a_node_that_another_site_has_revoked_is_not_believed() {
     });
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-2")), Some(200));
     let before = third.metric("millpond_other_site_taken_records_total");
+    oven.wait_for("a record at the oven", |oven| has_fetched(oven).then_some(()));
     oven.wait_for("the mill's next events", |oven| (values(oven, "press-2", "&site=mill") == 60).then_some(()));
     assert_eq!(third.metric("millpond_other_site_taken_records_total"), before);
     [third, oven, north].into_iter().for_each(Node::terminate);
