@@ -42,7 +42,18 @@ impl Rhythm {
         Rhythm { node: node.clone(), slot: slot.max(Span::from_millis(1)), last: None }
     }
 
-    pub fn now(&self) -> Due {
+    /// Waits for the first poll. In a site that is in the next slot, because the last holder may have polled in this one.
+    pub async fn first(&self) -> Due {
+        let now = self.now();
+        if self.node.progress.is_alone() {
+            return now;
+        }
+        let due = self.next(now, self.slot);
+        self.node.env.sleep(due.at.since(now.at)).await;
+        due
+    }
+
+    fn now(&self) -> Due {
         Due { at: self.node.env.now(), wall: self.node.env.wall() }
     }
 

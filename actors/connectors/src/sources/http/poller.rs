@@ -30,7 +30,7 @@ impl Connector for Poller {
         let mut intake =
             Intake::new(&self.node, if self.is_prometheus { "prometheus" } else { "http" }, &settings.name);
         let mut rhythm = Rhythm::new(&self.node, [settings.every]);
-        let mut due = rhythm.now();
+        let mut due = rhythm.first().await;
         loop {
             intake.slot = rhythm.slot(due);
             if self.is_prometheus {

@@ -46,7 +46,7 @@ impl Modbus {
         Modbus { node: node.clone(), device: Device { env: node.env.clone(), settings: settings.clone(), bus } }
     }
 
-    fn groups(&self) -> (Vec<Group>, Rhythm) {
+    async fn groups(&self) -> (Vec<Group>, Rhythm) {
         let (settings, mut groups) = (&self.device.settings, BTreeMap::<Span, Vec<Register>>::new());
         for register in &settings.registers {
             let order = register.order.or(Some(settings.order));
@@ -56,7 +56,7 @@ impl Modbus {
                 .push(Register { order, ..register.clone() });
         }
         let rhythm = Rhythm::new(&self.node, groups.keys().copied());
-        let due = rhythm.now();
+        let due = rhythm.first().await;
         let reads = |all| registers::join(all, settings.registers_max).into_iter().map(|read| (read, due.at)).collect();
         (groups.into_iter().map(|(every, all)| Group { every, due, reads: reads(all) }).collect(), rhythm)
     }
@@ -140,7 +140,7 @@ impl Modbus {
 impl Connector for Modbus {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (env, name) = (&self.node.env, &self.device.settings.name);
-        let ((mut groups, mut rhythm), mut intake) = (self.groups(), Intake::new(&self.node, "modbus", name));
+        let ((mut groups, mut rhythm), mut intake) = (self.groups().await, Intake::new(&self.node, "modbus", name));
         // Commands wait until the device has responded.
         let mut commands = None;
         loop {
