@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millpond_core::{
     ids::{Origin, Seq},
     record::Track,
+    time::{Mono, Span},
 };
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,9 @@ use crate::replication::JournalId;
 
 /// Maximum number of pairs of a sink and a journal.
 const CURSORS_MAX: usize = 65_536;
+/// How long a backlog must not grow before it is forwarded. When a partition heals, records arrive before their node is
+/// known to be up. That node has yet to exclude their duplicates.
+const REST: Span = Span::from_secs(3);
 
 /// The last records of a journal that a sink has, by track.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +54,8 @@ pub struct Forwarding {
     unverified: BTreeMap<(Origin, String), [Seq; 2]>,
     unsent: BTreeSet<(String, JournalId)>,
     is_unsaved: bool,
+    /// The ends of each backlog, and since when it has had them. `None` after [`REST`].
+    backlogs: BTreeMap<(String, JournalId), ([Seq; 2], Option<Mono>)>,
 }
 
 impl Forwarding {
@@ -62,6 +68,7 @@ impl Forwarding {
             unverified: BTreeMap::new(),
             unsent: BTreeSet::new(),
             is_unsaved: false,
+            backlogs: BTreeMap::new(),
         }
     }
 
@@ -133,6 +140,20 @@ impl Forwarding {
     pub fn take_unsaved(&mut self) -> Option<Vec<Cursor>> {
         std::mem::take(&mut self.is_unsaved)
             .then(|| self.all().into_iter().filter(|cursor| cursor.journal_id != self.me).collect())
+    }
+
+    /// Notes all present backlogs, by sink and journal.
+    pub fn watch(&mut self, now: Mono, backlogs: Vec<((String, JournalId), Backlog)>) {
+        let before = std::mem::take(&mut self.backlogs);
+        for (key, Backlog { ends, .. }) in backlogs {
+            let since = before.get(&key).filter(|known| known.0 == ends).map_or(Some(now), |known| known.1);
+            self.backlogs.insert(key, (ends, since.filter(|since| now.since(*since) < REST)));
+        }
+    }
+
+    /// Whether a backlog has stopped growing.
+    pub fn has_rested(&self, sink: &str, journal_id: JournalId, backlog: Backlog) -> bool {
+        self.backlogs.get(&(sink.to_owned(), journal_id)) == Some(&(backlog.ends, None))
     }
 
     /// What a sink of this node can forward of another node's journal: the cursors before and after that. `here` gives

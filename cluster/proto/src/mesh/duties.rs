@@ -81,9 +81,12 @@ impl<R: RngExt> MeshCore<R> {
         }
         // Before the report, so that the next holder of a backlog begins where this node has ended.
         self.send_cursors(effects);
+        let mut backlogs = Vec::new();
         for sink in self.forwarding.sinks.keys() {
-            offered.extend(self.backlogs(sink).map(|(journal_id, _)| Self::duty_of(sink, journal_id)));
+            backlogs.extend(self.backlogs(sink).map(|(journal_id, backlog)| ((sink.clone(), journal_id), backlog)));
         }
+        offered.extend(backlogs.iter().map(|((sink, journal_id), _)| Self::duty_of(sink, *journal_id)));
+        self.forwarding.watch(time.now, backlogs);
         if time.now.since(self.introduced) >= REPEAT {
             self.introduced = time.now;
             for peer in
@@ -105,6 +108,7 @@ impl<R: RngExt> MeshCore<R> {
     /// The records of other nodes that a sink of this node has to forward now.
     pub fn backlogs_to_forward(&self, sink: &str) -> Vec<(JournalId, Backlog)> {
         let mut all: Vec<_> = self.backlogs(sink).collect();
+        all.retain(|(journal_id, backlog)| self.forwarding.has_rested(sink, *journal_id, *backlog));
         if !all.is_empty() {
             let held = self.duties.held();
             all.retain(|(journal_id, _)| held.contains_key(&Self::duty_of(sink, *journal_id)));
