@@ -174,8 +174,8 @@ fn two_processes_play_the_same_run_and_two_seeds_do_not() {
 fn each_shipped_scenario_is_the_same_run_in_two_processes() {
     let dir = tempfile::tempdir().unwrap();
     for name in shipped().iter().map(String::as_str) {
-        // A site's convergence is checked only after a minute without faults.
-        let settle = if SITES.contains(&name) { "settle=70s" } else { "settle=20s" };
+        // A site's convergence is checked only after a minute without faults, and a subscriber stays away as long.
+        let settle = if SITES.contains(&name) || name == "subscribers_away" { "settle=70s" } else { "settle=20s" };
         let args = ["run", name, "--seed", "1", "--set", "duration=1m", "--set", settle, "--set", "expect={}"];
         let both = [start(dir.path(), &args), start(dir.path(), &args)];
         let [(line, code), other] = both.map(|run| last(&run.wait_with_output().expect("it ends")));

@@ -7,18 +7,19 @@ use std::cell::Cell;
 /// Calls during a [`count`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ambient {
-    /// Clock readings by tokio, which measures the load of its executors, and by hyper, which caches a date for an
-    /// unused header. Neither exposes the time.
+    /// Clock readings by tokio, which measures the load of its executors, by hyper, which caches a date for an
+    /// unused header, and for the zero of quinn's clock. None exposes the time.
     pub harmless: u64,
     pub clock: u64,
     pub entropy: u64,
 }
 
-const HARMLESS: [&str; 4] = [
+const HARMLESS: [&str; 5] = [
     "start_processing_scheduled_tasks",
     "end_processing_scheduled_tasks",
     "build_current_thread_runtime_components",
     "hyper::common::date",
+    "QuinnRuntime::new",
 ];
 
 thread_local! {

@@ -165,7 +165,9 @@ impl Promise {
             Promise::LikeOneNode => {
                 "a site's queries, panes and sinks are those of one node that never failed, as `no_silent_gaps`, \
                  `panes_agree` and `sinks_get_all` define it; of an HTTP source that several nodes have, no time slot \
-                 counts twice, and no reading is more than 10 s overdue while a node that reaches the device is up"
+                 counts twice (in queries: from 15 s after the nodes have met again), and no reading is more than 10 s \
+                 overdue while a node that reaches the device is up; a sink gets a reading under two keys only if a \
+                 node counts that in `millpond_site_forwarded_twice_events_total`"
             }
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \

@@ -55,13 +55,15 @@ pub fn sinks_get_all(node: &NodeEvidence, journal: &Journal, evidence: &Evidence
         let letters = &journal.devices[number as usize].letters;
         (1..).zip(&device.readings).map(move |(seq, sent)| ((number, seq), sent.is_acked() && !letters.contains(seq)))
     });
-    arrive(node, readings, evidence, said);
+    arrive(node, readings, 0, evidence, said);
 }
 
-/// Each reading has at most one key at each sink of the node, and has one if it is owed (`true`).
+/// Each reading has at most one key at each sink of the node, and has one if it is owed (`true`). As many as
+/// `reported_twice` may have more.
 pub fn arrive(
     node: &NodeEvidence,
     readings: impl Iterator<Item = (Reading, bool)>,
+    reported_twice: u64,
     evidence: &Evidence,
     said: &mut Findings,
 ) {
@@ -77,5 +79,7 @@ pub fn arrive(
         }
     }
     said.tell(&missing, "acknowledged readings did not arrive");
-    said.tell(&renamed, "readings arrived under several keys");
+    if renamed.count > reported_twice * node.config.sinks.len() as u64 {
+        said.tell(&renamed, "readings arrived under several keys");
+    }
 }

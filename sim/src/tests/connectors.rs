@@ -64,6 +64,12 @@ fn a_site_that_forgets_the_backlog_of_a_lost_node_is_found() {
     check("like_one_node", Promise::LikeOneNode, Bug::ForgetLostSinks);
 }
 
+/// When a partition healed, a node forwarded the newest records of a peer that it still took for down, with duplicates.
+#[test]
+fn a_time_slot_reaches_a_sink_under_one_key_when_a_partition_heals() {
+    super::keeps("like_one_node", Promise::LikeOneNode, &[2, 5, 13]);
+}
+
 #[test]
 fn firmware_that_ignores_its_waves_is_found() {
     let mut sound = check("firmware_rollout", Promise::FirmwareInWaves, Bug::IgnoreWaves);

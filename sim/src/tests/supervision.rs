@@ -88,7 +88,8 @@ fn values(node: &NodeEvidence, name: &str) -> Vec<f64> {
 
 #[test]
 fn the_actor_of_a_peer_restarts_and_the_other_peer_keeps_its_link() {
-    let outcome = run(&(SITE.to_owned() + &panic_in("peer")), 1);
+    // Just before a tick, the link would be back before the next sample.
+    let outcome = run(&(SITE.to_owned() + &panic_in("peer").replace("15s", "15120ms")), 1);
     assert_restarted(&outcome, "peer", "the peer ");
     let mut links = [1, 2].map(|at| values(&outcome.evidence.nodes[at], "millpond_site_links"));
     links.sort_by_key(Vec::len);

@@ -1,6 +1,6 @@
 //! The cloud has every record that a node considers delivered, even if the node has since lost its disk.
 //!
-//! A node reports its number of undelivered records. While that is zero, the cloud has all records that the node had at
+//! A node reports its number of undelivered records of events. While that is zero, the cloud has all that the node had at
 //! its last check. Only readings acknowledged before then are expected, and only of devices that use no other node.
 
 use std::{collections::BTreeSet, ops::Range};
@@ -58,8 +58,9 @@ fn told(delivered: &Delivered<'_>, node: &NodeEvidence) -> Vec<Range<u64>> {
 }
 
 fn has_delivered_all(sample: &Sample) -> bool {
-    let shows =
-        |(name, left): (&String, &f64)| name.starts_with("millpond_uplink_undelivered_records").then_some(*left);
+    let shows = |(name, left): (&String, &f64)| {
+        (name.starts_with("millpond_uplink_undelivered_records") && name.contains("track=\"raw\"")).then_some(*left)
+    };
     let left: Vec<f64> = sample.metrics.iter().filter_map(shows).collect();
     sample.up && !left.is_empty() && left.iter().all(|left| *left == 0.0)
 }

@@ -25,7 +25,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
     }
     records(site, &settled, said);
     homes(site, &settled, said);
-    panes_alike(&settled, said);
+    panes_alike(site, &settled, said);
 }
 
 /// Whether a member was up for long enough to have caught up.
@@ -105,13 +105,22 @@ fn homes(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
     said.tell(&different, "devices are at home at different nodes, depending on who is asked");
 }
 
-fn panes_alike(settled: &[&Member<'_>], said: &mut Findings) {
+fn panes_alike(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
     let Some((first, others)) = settled.split_first() else { return };
     let mut different = Tally::default();
+    // Sources are polled until the end, so their last panes may be in flight.
+    let recent = true_time(Instant(site.evidence.stopped().0.saturating_sub(ON_ITS_WAY_NS)));
+    let witness = &site.evidence.witness;
+    let is_polled = |key: &str| witness.polled.values().any(|device| witness.devices[*device as usize].name == key);
+    let told_by = |member, spec| {
+        let mut all = panes::told_by(member, spec);
+        all.retain(|(key, _, end), _| *end < recent.0 || !is_polled(key));
+        all
+    };
     for spec in &first.node.config.windows {
-        let known = panes::told_by(first, spec);
+        let known = told_by(first, spec);
         for member in others {
-            let told = panes::told_by(member, spec);
+            let told = told_by(member, spec);
             for (name, pane) in &told {
                 if known.get(name) != Some(pane) {
                     different.add(|| {

@@ -2,6 +2,8 @@
 //!
 //! Queries, panes and sinks have their own checkers, which this one calls. It adds the sources that several nodes have.
 //! Their gaps are checked only if all faults are nodes that go down, links that break and receivers that fail.
+//!
+//! Nodes find duplicates only when they meet again. Until then a query may return the readings of both pollers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +11,7 @@ use millpond_actors::settings::Ack;
 use millpond_core::time::{Span, Timestamp};
 
 use super::{
-    Member, Reading, Site, answers, panes,
+    Member, Reading, Site, answers, cut_off, panes,
     survivors::{is_cut, is_up},
 };
 use crate::{
@@ -90,6 +92,8 @@ fn pollers<'a>(site: &'a Site<'_>, device: u32) -> impl Iterator<Item = (&'a Mem
 fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let witness = &site.evidence.witness;
     let (mut twice, mut invented, mut repeated) = (Tally::default(), Tally::default(), Tally::default());
+    let apart: Vec<(u64, u64)> = site.members.iter().flat_map(|member| cut_off(member.node, site.evidence)).collect();
+    let have_met = |time: Instant| !apart.iter().any(|(from, to)| (*from..=*to).contains(&time.0));
     for (device, readings) in sources {
         let Some((_, _, every)) = pollers(site, *device).next() else { continue };
         let (name, slot) = (&witness.devices[*device as usize].name, every.min(SLOT_MAX).0);
@@ -102,7 +106,8 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
                 invented.add(|| format!("{name} at {}", stamp(reading.time)));
             }
         }
-        for query in witness.queries.iter().filter(|query| query.device == *device && query.repeated > 0) {
+        let queries = witness.queries.iter().filter(|query| query.device == *device && query.repeated > 0);
+        for query in queries.filter(|query| have_met(query.asked) && have_met(query.answered)) {
             repeated.add(|| format!("{name} at {} after {}", query.node, at(query.asked)));
         }
     }
@@ -169,5 +174,13 @@ fn sinks(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let polled = sources.iter().flat_map(|(device, readings)| {
         readings.iter().filter_map(move |reading| Some(((*device, reading.seq?), reading.time < due)))
     });
-    connectors::arrive(first.node, sent.chain(polled), site.evidence, said);
+    let reported_twice = site.members.iter().map(forwarded_twice).sum();
+    connectors::arrive(first.node, sent.chain(polled), reported_twice, site.evidence, said);
+}
+
+/// The events that a node has forwarded before it learned that another node had done the same.
+fn forwarded_twice(member: &Member<'_>) -> u64 {
+    let counts = member.node.samples.iter().flat_map(|sample| &sample.metrics);
+    let counts = counts.filter(|(name, _)| name.starts_with("millpond_site_forwarded_twice_events_total"));
+    counts.map(|(_, count)| *count as u64).max().unwrap_or_default()
 }
