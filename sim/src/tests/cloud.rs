@@ -295,7 +295,6 @@ fn critical_events_that_wait_for_others_are_found() {
 }
 
 /// `millpond bench cloud --only outage` does the same with 30 days on 2 GB.
-/// On the disk of a shorter outage, the log and the reserve leave the journal too little.
 #[test]
 fn a_small_disk_keeps_the_extremes_of_a_long_outage() {
     let outage = crate::outage::Outage::scaled(millpond_core::time::Span::from_secs(8 * 3600));
