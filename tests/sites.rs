@@ -43,9 +43,9 @@ fn two_sites_exchange_what_they_agreed_on() {
         }
     }
     let certificate = |place: &Place| place.data().join("identity/site.crt").display().to_string();
-    let door = north.site.expect("it is in a site").to_string();
+    let address = north.site.expect("it is in a site").to_string();
     // The bakery fetches before the mill trusts it. Records arrive once the mill does, without a restart.
-    let said = site(&["trust", &certificate(&mill), "--classes", "pane", "--address", &door], &bakery);
+    let said = site(&["trust", &certificate(&mill), "--classes", "pane", "--address", &address], &bakery);
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     oven.wait_for("a refusal", |_| bakery.words().contains("a node of another site was not reached").then_some(()));
     let said = site(&["trust", &certificate(&bakery), "--classes", "raw,pane", "--devices", "press-*"], &mill);
@@ -118,9 +118,9 @@ fn a_node_that_another_site_has_revoked_is_not_believed() {
     let mixer = Place::join(&bakery, "mixer");
     let third = mixer.start(&config, &[]);
     let certificate = |place: &Place| place.data().join("identity/site.crt").display().to_string();
-    let door = north.site.expect("it is in a site").to_string();
+    let address = north.site.expect("it is in a site").to_string();
     assert!(site(&["trust", &certificate(&bakery), "--classes", "raw"], &mill).status.success());
-    assert!(site(&["trust", &certificate(&mill), "--address", &door], &bakery).status.success());
+    assert!(site(&["trust", &certificate(&mill), "--address", &address], &bakery).status.success());
     third.wait_for("the trust", |_| mixer.data().join("identity/trusted/mill.toml").exists().then_some(()));
     assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1")), Some(200));
     // One of the two nodes fetches for its site.

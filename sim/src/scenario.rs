@@ -110,7 +110,7 @@ pub struct NodeSpec {
     /// Operations on a site document before the node begins its next epoch. Default: as in production.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document_operations: Option<u64>,
-    /// This node founded the site, and renews the certificates of its peers. Default: false; its certificate is from an
+    /// This node founded the site, and starts with its authority's key. Default: false; its certificate is from an
     /// authority outside the simulation.
     #[serde(default)]
     pub founder: bool,

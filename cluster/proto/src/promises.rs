@@ -2,7 +2,7 @@
 //!
 //! Before a node writes to equipment, a majority of the site promises the command's identifier to that attempt, on disk.
 //! Two majorities have a node in common, so no other attempt gets one: not at another holder of the duty, and not at the
-//! same node after a crash. If the attempt is interrupted, nobody knows whether the equipment has the value, and the
+//! same node after a crash. If the attempt is interrupted, no node knows whether the equipment has the value, and the
 //! command fails with that message.
 
 use std::collections::BTreeMap;

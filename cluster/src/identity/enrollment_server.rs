@@ -34,7 +34,7 @@ pub struct EnrollmentServer {
     env: Env,
     /// Validity of the certificates that it issues.
     valid: Span,
-    /// Only one request at a time, because two could otherwise use the same invitation. Whoever else writes the
+    /// Only one request at a time, because two could otherwise use the same invitation. Every other writer of the
     /// list of members holds it too.
     pub(crate) busy: tokio::sync::Mutex<()>,
 }

@@ -64,7 +64,7 @@ fn a_site_that_forgets_the_backlog_of_a_lost_node_is_found() {
     check("like_one_node", Promise::LikeOneNode, Bug::ForgetLostSinks);
 }
 
-/// When a partition healed, a node forwarded the newest records of a peer that it still took for down, with duplicates.
+/// The records of a returning peer arrive while it still counts as down, and before it has excluded their duplicates.
 #[test]
 fn a_time_slot_reaches_a_sink_under_one_key_when_a_partition_heals() {
     super::keeps("like_one_node", Promise::LikeOneNode, &[2, 5, 13]);
