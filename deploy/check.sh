@@ -174,6 +174,8 @@ for data in ../shared/released/*/data.tar.gz; do
   # As for a node that ran as another user: the package gives it its data.
   inside dpkg-reconfigure millpond
   until_ok inside systemctl is-active millpond
+  # Users are part of the data, and released versions had theirs in the configuration.
+  password=$(inside runuser -u millpond -- millpond user add "$user" --role admin --data /var/lib/millpond)
   until_ok eval 'values press-1 | grep -q "\[1760"'
   ok "the package continues with the data of $(basename "$(dirname "$data")")"
 done
