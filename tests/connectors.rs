@@ -191,6 +191,14 @@ python_tests! {
     several_clouds, "needs Python with tests/requirements.txt, and kcat" {
         another_node_goes_on_and_the_site_returns,
     }
+    site_alerts, "needs Python" {
+        an_alert_follows_its_device_and_outlives_its_node,
+        rules_continue_from_the_replica_of_a_failed_node,
+        a_rolling_restart_sends_no_notification,
+        rules_and_subscribers_get_the_pane_of_the_site,
+        a_learned_fleet_is_that_of_the_site,
+        a_command_outlives_its_node_and_arrives_once,
+    }
     sparkplug, "needs Python with tests/requirements.txt, and mosquitto" {
         the_host_follows_an_edge_node,
         values_that_an_edge_node_resends_after_an_outage_are_stored_once,

@@ -7,6 +7,7 @@ mod handle;
 mod ingest;
 mod journal;
 mod notifications;
+mod peers;
 pub(crate) mod root;
 mod status;
 pub mod supervision;
@@ -47,6 +48,7 @@ use crate::{
     monitoring::{health::HealthState, metrics::Metrics, traces::Tracer},
     pipeline::recovery::Recovered,
     settings::{Ack, Current, Settings},
+    site::Site,
     supervision::Supervisor,
 };
 
@@ -120,14 +122,18 @@ impl OpenJournal {
         if awaits_site_definitions {
             checkpoints.suspend();
         }
+        let progress = Arc::new(JournalProgress::new(Seq(opened.next_seq.0 - 1), settled));
         let args = root::Arguments {
+            site: Arc::new(Site::new(&env, opened.origin, &settings.name)),
+            duties: Arc::new(DutyBoard::new(progress.is_alone())),
             supervisor: Supervisor::new(env.clone(), health.clone(), metrics.restarts.clone()),
             current: Current::new(settings.clone()),
             store: Arc::new(Mutex::new(store)),
             reader: reader.clone(),
+            journal_id: (opened.origin, opened.incarnation),
             next_seq: opened.next_seq,
             ingress: Arc::new(Ingress::new(settings.in_flight_bytes)),
-            progress: Arc::new(JournalProgress::new(Seq(opened.next_seq.0 - 1), settled)),
+            progress,
             acks: Arc::new(PendingAcks::new(ack)),
             ages: ages.clone(),
             tap: Arc::default(),
@@ -149,6 +155,10 @@ impl OpenJournal {
     /// The settings, which can still be changed before windows and alerts run.
     pub fn settings(&self) -> &Current {
         &self.args.current
+    }
+
+    pub fn site(&self) -> &Site {
+        &self.args.site
     }
 
     /// Starts the supervision tree.
@@ -174,6 +184,8 @@ impl OpenJournal {
             tally,
             ages,
             supervisor,
+            site,
+            duties,
             ..
         } = args;
         let (end, ended) = oneshot::channel();
@@ -181,9 +193,10 @@ impl OpenJournal {
         let (reply, refs) = oneshot::channel();
         let _ = root.cast(RootMsg::Refs(reply));
         let refs = refs.await.map_err(|_| tree(ROOT_STOPPED))?;
-        let (handover, store) = (Arc::new(Handover::new(refs.journal.clone())), Arc::downgrade(&store));
+        let (handover, store) = (Arc::new(Handover::new(refs.journal.clone(), site.clone())), Arc::downgrade(&store));
         let handle = DataPlaneHandle {
-            duties: Arc::new(DutyBoard::new(progress.is_alone())),
+            duties,
+            site,
             env,
             settings,
             registry,

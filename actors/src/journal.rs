@@ -53,6 +53,7 @@ use crate::{
     monitoring::{health::HealthState, metrics::JournalMetrics, traces::Tracer},
     pipeline::{Party, Pipeline},
     settings::Settings,
+    site::Site,
 };
 
 /// A checkpoint that is not complete after this time is abandoned, and a new one starts.
@@ -140,6 +141,7 @@ pub struct Arguments {
     pub gate: Arc<CheckpointGate>,
     pub tracer: Option<Arc<Tracer>>,
     pub ages: Arc<Ages>,
+    pub site: Arc<Site>,
 }
 
 pub struct State {
@@ -167,6 +169,7 @@ pub struct State {
     gate: Arc<CheckpointGate>,
     tracer: Option<Arc<Tracer>>,
     ages: Arc<Ages>,
+    site: Arc<Site>,
 }
 
 #[derive(Default)]
@@ -231,6 +234,7 @@ impl Actor for Journal {
             gate: args.gate,
             tracer: args.tracer,
             ages: args.ages,
+            site: args.site,
         })
     }
 
@@ -331,6 +335,7 @@ impl State {
             saved
         });
         let (store, clock, me) = (self.store.clone(), self.env.clock.clone(), me.clone());
+        let site = self.site.clone();
         self.metrics.commit_units.observe(units.len() as f64);
         self.worker.run(Box::new(move || {
             let started = clock.now();
@@ -338,6 +343,8 @@ impl State {
             let took = clock.now().since(started);
             if result.is_err() {
                 give_back(&mut units, commit);
+            } else {
+                site.rows.committed(&commit.puts);
             }
             let _ = me.cast(JournalMsg::Done(Outcome { units, gave_way: give_way, result, took, at, clock_saved }));
         }));

@@ -7,6 +7,7 @@ pub mod ingest;
 pub mod monitoring;
 pub mod panes;
 pub mod settings;
+pub mod site;
 
 mod data_plane;
 mod device;

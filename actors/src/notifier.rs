@@ -2,19 +2,27 @@
 //! removed only after its receiver has confirmed it, or when it is too old. A receiver may get a notification twice
 //! (after a crash between its response and our commit), but none is lost. Repetitions have the same `Idempotency-Key` or
 //! `Message-ID`.
+//!
+//! Every node of a site has the whole outbox. A notification is sent by the node that made it, and while that is down by
+//! the holder of the receiver's duty. The end of an alert waits until its beginning has left the outbox.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-    sync::Arc,
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::{
-    alert::{self, Alert, Notification, NotificationKind, Standing, Step},
+    alert::{self, Alert, Notification, NotificationKind, Reported, Standing, Step},
     backoff::Backoff,
+    duty::Duty,
     record::{self, Class},
+    rule::Severity,
+    site::SiteView,
     time::{Span, Timestamp},
 };
 use millpond_env::{Env, Mono, StdRng};
@@ -23,24 +31,36 @@ use ractor::ActorRef;
 use rand::RngExt;
 
 use self::{
+    late::LateBeginnings,
+    marks::Mark,
     mutes::Mute,
     outcome::{Failure, Outcome},
     receiver::{Receiver, Sender},
+    repeats::Repeats,
     status::Status,
 };
 use crate::{
+    duties::{DutyBoard, Offer},
+    ingest::ingress::Ingress,
     journal::{JournalMsg, Unit, Work, ages::Ages},
     monitoring::metrics::NotifierMetrics,
+    pipeline::alert::AlertMsg,
     settings::{Current, Settings},
+    site::Site,
     supervision::{Address, Child, Mailbox},
 };
 
 mod facts;
 pub mod formats;
+mod late;
 mod mail;
+pub mod marks;
+pub mod merge;
 pub mod mutes;
+pub mod outbox;
 mod outcome;
 pub mod receiver;
+mod repeats;
 mod selection;
 pub mod settings;
 pub mod status;
@@ -62,17 +82,25 @@ const REFUSED_MAX: usize = 1000;
 const WAITING_CHECKED_EVERY: Span = Span::from_secs(10);
 /// How often the same error is stored again.
 const ERROR_STORED_EVERY: Span = Span::from_secs(300);
-/// Prefix of the rows in [`Table::Meta`] for alerts whose beginning a receiver was not told. Its queue and the alert's id
-/// follow. The row is removed when the end of the alert is not told either.
-const UNTOLD_PREFIX: &str = "untold/";
+/// The rule of the alerts about receivers. Their key is the queue.
+const RECEIVER_DOWN: &str = "millpond-receiver-down";
+/// Shorter outages of a receiver raise no alert.
+const DOWN_AFTER: Span = Span::from_secs(300);
+const MARKS_SWEPT_EVERY: Span = Span::from_secs(3600);
 /// Maximum delay that a webhook's `Retry-After` can cause.
 const RETRY_AFTER_MAX: Span = Span::from_secs(3600);
 
 pub enum NotifierMsg {
     /// The outbox may have new notifications.
     Wake,
-    /// An attempt has ended.
-    Tried { queue: String, key: Vec<u8>, outcome: Outcome },
+    /// An attempt has ended. A repetition has no `entry`.
+    Tried { queue: String, entry: Option<Entry>, outcome: Outcome },
+}
+
+/// A notification in the outbox.
+pub struct Entry {
+    key: Vec<u8>,
+    id: String,
 }
 
 pub struct Notifier {
@@ -91,6 +119,9 @@ pub struct Arguments {
     pub journal: ActorRef<JournalMsg>,
     pub metrics: NotifierMetrics,
     pub ages: Arc<Ages>,
+    pub site: Arc<Site>,
+    pub duties: Arc<DutyBoard>,
+    pub ingress: Arc<Ingress>,
 }
 
 struct State {
@@ -101,26 +132,43 @@ struct State {
     settings: Arc<Settings>,
     /// One queue per receiver: one that is down does not delay the others.
     lines: Vec<ReceiverQueue>,
+    site: Arc<SiteView>,
+    swept: Mono,
 }
 
-#[derive(Default)]
 struct ReceiverQueue {
     trying: bool,
-    /// Delivered notifications whose removal is not on disk yet.
-    leaving: BTreeMap<Vec<u8>, ()>,
+    /// Notifications whose removal is not on disk yet, and whether they were sent.
+    leaving: BTreeMap<Vec<u8>, bool>,
     pause: Pause,
     /// Until then nothing in the queue is due, unless something is added.
     rest: Mono,
-    /// Alerts whose beginning the receiver was not told.
-    untold: BTreeSet<String>,
     status: Status,
     /// Notifications that the receiver refused, each with its own delay.
     refused: BTreeMap<Vec<u8>, Pause>,
+    duty: Offer,
+    holds_duty: bool,
+    repeats: Option<Repeats>,
+    late: LateBeginnings,
+    /// Since when it has accepted nothing, and whether this node has an alert about that. That of a peer may end earlier.
+    outage: Option<(Mono, Arc<AtomicBool>)>,
 }
 
 impl ReceiverQueue {
-    fn read(reader: &Reader, Receiver { queue, .. }: &Receiver) -> ReceiverQueue {
-        ReceiverQueue { untold: untold(reader, queue), status: Status::read(reader, queue), ..ReceiverQueue::default() }
+    fn new(args: &Arguments, Receiver { queue, .. }: &Receiver) -> ReceiverQueue {
+        ReceiverQueue {
+            trying: false,
+            leaving: BTreeMap::new(),
+            pause: Pause::default(),
+            rest: Mono::default(),
+            status: Status::read(&args.reader, queue),
+            refused: BTreeMap::new(),
+            duty: args.duties.offer(Duty::new(Duty::RECEIVER, queue)),
+            holds_duty: false,
+            repeats: None,
+            late: LateBeginnings::default(),
+            outage: None,
+        }
     }
 }
 
@@ -132,7 +180,10 @@ enum Due {
     /// It waits because of a mute, which does not make it older.
     Muted(Notification),
     Unneeded(Notification),
-    Expired,
+    /// With its id, unless it cannot be read.
+    Expired(Option<String>),
+    /// Another node has made and sent the same one.
+    Done,
 }
 
 /// A delay that grows with each failure.
@@ -156,16 +207,26 @@ impl Child for Notifier {
     async fn run(&mut self, env: Env) {
         let args = Arguments { env: env.clone(), ..self.args.clone() };
         let settings = args.current.now();
-        let lines = settings.webhooks.iter().map(|receiver| ReceiverQueue::read(&args.reader, receiver)).collect();
+        let lines = settings.webhooks.iter().map(|receiver| ReceiverQueue::new(&args, receiver)).collect();
         let reader = Some(args.reader.clone());
         let sender = Sender { env: args.env.clone(), settings: args.current.clone(), reader };
-        let mut state = State { jitter: env.rng("notifier"), args, sender, settings, lines };
+        let mut state = State {
+            jitter: env.rng("notifier"),
+            site: args.site.view(),
+            swept: env.now(),
+            args,
+            sender,
+            settings,
+            lines,
+        };
         loop {
             let message = env.timeout(TICK, self.messages.recv()).await;
             env.schedule_point().await;
             state.follow_receivers();
+            state.follow_site();
+            state.sweep();
             match message.ok().flatten() {
-                Some(NotifierMsg::Tried { queue, key, outcome }) => state.tried(&queue, key, outcome),
+                Some(NotifierMsg::Tried { queue, entry, outcome }) => state.tried(&queue, entry, outcome),
                 Some(NotifierMsg::Wake) => state.lines.iter_mut().for_each(|line| line.rest = Mono::default()),
                 None => {}
             }
@@ -187,26 +248,64 @@ impl State {
         let mut before: BTreeMap<_, _> = queues.zip(std::mem::take(&mut self.lines)).collect();
         let line = |receiver: &Receiver| match before.remove(&receiver.queue) {
             Some(line) => ReceiverQueue { pause: Pause::default(), rest: Mono::default(), ..line },
-            None => ReceiverQueue::read(&self.args.reader, receiver),
+            None => ReceiverQueue::new(&self.args, receiver),
         };
         self.lines = settings.webhooks.iter().map(line).collect();
+        before.into_keys().for_each(|removed| self.end_alert(removed));
         self.settings = settings;
+    }
+
+    /// Notifications of other nodes may have become this one's to send.
+    fn follow_site(&mut self) {
+        let site = self.args.site.view();
+        for line in &mut self.lines {
+            if std::mem::replace(&mut line.holds_duty, line.duty.is_held()) != line.holds_duty || site != self.site {
+                line.rest = Mono::default();
+            }
+        }
+        self.site = site;
+    }
+
+    fn sweep(&mut self) {
+        if self.args.env.now().since(self.swept) >= MARKS_SWEPT_EVERY {
+            self.swept = self.args.env.now();
+            let removals = marks::removals(&self.args.reader, self.args.ages.calendar()).unwrap_or_default();
+            removals.chunks(OUTBOX_PAGE).for_each(|puts| self.commit(puts.to_vec()));
+        }
     }
 
     /// Starts the next attempt for a receiver if it is due.
     fn advance(&mut self, hook: usize, me: &Address<NotifierMsg>) {
-        let line = &self.lines[hook];
-        if line.trying || self.args.env.now() < line.pause.until.max(line.rest) {
+        let (line, now) = (&self.lines[hook], self.args.env.now());
+        if line.trying || now < line.pause.until || !self.site.is_current() {
             return;
         }
-        let receiver = self.settings.webhooks[hook].clone();
-        let Some((key, notification)) = self.next(hook, &receiver) else { return };
+        let (settings, has_rested) = (self.settings.clone(), now >= line.rest);
+        let receiver = &settings.webhooks[hook];
+        let next = has_rested.then(|| self.next(hook, receiver)).flatten();
+        let next = next.map(|(key, notification)| (Some(Entry { key, id: notification.id.clone() }), notification));
+        let Some((entry, notification)) = next.or_else(|| Some((None, self.repetition(hook, receiver)?))) else {
+            return;
+        };
         self.lines[hook].trying = true;
-        let (sender, me) = (self.sender.clone(), me.clone());
+        if entry.is_some() && self.site.has_peers {
+            self.lines[hook].late.sending(&notification, self.args.env.wall(), self.site.is_outnumbered);
+        }
+        let (sender, me, receiver) = (self.sender.clone(), me.clone(), receiver.clone());
         self.args.env.spawn(async move {
             let outcome = sender.send(&receiver, &notification).await;
-            me.cast(NotifierMsg::Tried { queue: receiver.queue, key, outcome });
+            me.cast(NotifierMsg::Tried { queue: receiver.queue, entry, outcome });
         });
+    }
+
+    fn repetition(&mut self, hook: usize, receiver: &Receiver) -> Option<Notification> {
+        let (line, clocks) = (&mut self.lines[hook], (self.args.env.now(), self.args.env.wall()));
+        if let Some(end) = line.late.next(&self.args.reader, &receiver.queue, clocks) {
+            return Some(end);
+        }
+        let repeats =
+            (receiver.forgets() && line.holds_duty).then(|| line.repeats.get_or_insert(Repeats::new(clocks.0)))?;
+        repeats.next(&self.args.reader, (&self.settings, &self.site), receiver, clocks)
     }
 
     /// The oldest notification that is due for this receiver. Removes those that are too old or not needed any more.
@@ -233,12 +332,20 @@ impl State {
                         removed += 1;
                         self.drop_unneeded(hook, receiver, key, &notification);
                     }
-                    Due::Expired => {
+                    Due::Done => {
                         removed += 1;
-                        let receiver = &receiver.name;
-                        tracing::warn!(receiver, "notification could not be delivered in time and was abandoned");
+                        self.remove(hook, key, true, Vec::new());
+                    }
+                    Due::Expired(id) => {
+                        removed += 1;
+                        tracing::warn!(
+                            receiver = receiver.name,
+                            "notification could not be delivered in time and was abandoned"
+                        );
                         self.args.metrics.expired.inc();
-                        self.remove(hook, key, None);
+                        // An attempt may have arrived without a response, so the end of the alert is still sent.
+                        let mark = id.and_then(|id| self.mark(&receiver.queue, &id, &key, true));
+                        self.remove(hook, key, true, mark.into_iter().collect());
                     }
                 }
             }
@@ -253,13 +360,26 @@ impl State {
         if line.leaving.contains_key(key) {
             return Due::Later(TICK);
         }
-        let Ok(notification) = record::decode::<Notification>(value) else { return Due::Expired };
-        let (standing, delay) = self.standing(line, receiver, &notification, mutes);
+        let Ok(notification) = record::decode::<Notification>(value) else { return Due::Expired(None) };
+        let is_mine =
+            self.site.is_own(notification.sender) || line.holds_duty && self.site.is_orphaned(notification.sender);
+        if !is_mine {
+            return Due::Later(WAITING_CHECKED_EVERY);
+        }
+        if self.site.has_peers && Mark::read(&self.args.reader, &receiver.queue, &notification.id).is_some() {
+            return Due::Done;
+        }
+        if self.precedes_its_beginning(line, receiver, &notification) {
+            return Due::Later(TICK);
+        }
+        let (standing, delay) = self.standing(receiver, &notification, mutes);
         match receiver.audience.step(&notification, standing) {
             Step::Drop => Due::Unneeded(notification),
             Step::Wait(_) if standing.is_muted => Due::Muted(notification),
             Step::Wait(wait) => Due::Later(wait),
-            Step::Send if self.age_of(&notification).0 > receiver.keep().0.saturating_add(delay.0) => Due::Expired,
+            Step::Send if self.age_of(&notification).0 > receiver.keep().0.saturating_add(delay.0) => {
+                Due::Expired(Some(notification.id))
+            }
             Step::Send => match line.refused.get(key).map(|pause| pause.until.since(self.args.env.now())) {
                 Some(wait) if wait > Span::ZERO => Due::Later(wait),
                 _ => Due::Now(notification),
@@ -267,24 +387,28 @@ impl State {
         }
     }
 
+    fn precedes_its_beginning(&self, line: &ReceiverQueue, receiver: &Receiver, notification: &Notification) -> bool {
+        let ended = notification.alerts.first().filter(|_| notification.kind == NotificationKind::Resolved);
+        ended.and_then(|alert| outbox::key_of_beginning(&receiver.queue, alert)).is_some_and(|key| {
+            line.leaving.get(&key) != Some(&true) && matches!(self.args.reader.get(Table::Outbox, &key), Ok(Some(_)))
+        })
+    }
+
     fn mutes(&self) -> Vec<Mute> {
         let now = self.args.env.wall();
         let mut mutes = mutes::read(&self.args.reader).unwrap_or_default();
-        mutes.retain(|mute| mute.until > now);
+        mutes.retain(|mute| mute.holds(now));
         mutes
     }
 
     /// Also returns how long the notification waits for its receiver.
-    fn standing(
-        &self,
-        line: &ReceiverQueue,
-        receiver: &Receiver,
-        notification: &Notification,
-        mutes: &[Mute],
-    ) -> (Standing, Span) {
+    fn standing(&self, receiver: &Receiver, notification: &Notification, mutes: &[Mute]) -> (Standing, Span) {
         let delay = receiver.audience.delay(notification.kind, notification.at);
         if notification.kind == NotificationKind::Resolved {
-            let is_untold = notification.alerts.first().is_some_and(|alert| line.untold.contains(&alert.id));
+            let is_untold = notification
+                .alerts
+                .first()
+                .is_some_and(|alert| marks::is_untold(&self.args.reader, &receiver.queue, &alert.id));
             return (Standing { age: self.waited(notification), is_untold, ..Standing::default() }, delay);
         }
         let is_muted = |alert: &Alert| mutes.iter().any(|mute| mute.covers(alert));
@@ -295,8 +419,7 @@ impl State {
     }
 
     fn is_open(&self, alert: &Alert) -> bool {
-        let row = self.args.reader.get(Table::Alerts, alert.id.as_bytes()).ok().flatten();
-        row.and_then(|row| record::decode::<Alert>(&row).ok()).is_some_and(|alert| alert::is_open(&alert))
+        marks::alert(&self.args.reader, &alert.id).is_some_and(|alert| alert::is_open(&alert))
     }
 
     /// The age of a notification, by the clock that shows more: too early is better than too late.
@@ -311,24 +434,36 @@ impl State {
         }
     }
 
-    fn tried(&mut self, queue: &str, key: Vec<u8>, outcome: Outcome) {
+    fn tried(&mut self, queue: &str, entry: Option<Entry>, outcome: Outcome) {
         let Some(hook) = self.settings.webhooks.iter().position(|receiver| receiver.queue == queue) else { return };
         let (now, wall) = (self.args.env.now(), self.args.env.wall());
-        let Receiver { name, queue, .. } = &self.settings.webhooks[hook];
-        let line = &mut self.lines[hook];
+        let (name, line) = (&self.settings.webhooks[hook].name, &mut self.lines[hook]);
         line.trying = false;
-        let (Failure { detail, retry_after, .. }, is_refused) = match outcome {
-            Outcome::Delivered(_) => {
-                line.pause.failures = 0;
-                line.status.delivered = Some(wall);
-                let status = line.status.put(queue);
-                self.args.metrics.delivered.inc();
-                return self.remove(hook, key, Some(status));
-            }
-            Outcome::Refused(failure) => (failure, line.refused.len() < REFUSED_MAX),
-            Outcome::Failed(failure) => (failure, false),
+        line.late.tried(!matches!(outcome, Outcome::Failed(_)));
+        let (Failure { detail, retry_after, .. }, refused) = match outcome {
+            Outcome::Delivered(_) => return self.delivered(hook, queue, entry),
+            Outcome::Refused(failure) => (failure, entry.filter(|_| line.refused.len() < REFUSED_MAX)),
+            Outcome::Failed(failure) => (failure, None),
         };
-        if is_refused {
+        // One that is refused again and again says nothing about a receiver that has accepted others since.
+        if refused.as_ref().is_none_or(|entry| !line.refused.contains_key(&entry.key)) {
+            line.outage.get_or_insert_with(|| (now, Arc::default()));
+        }
+        if let Some((since, is_reported)) = line.outage.clone()
+            && now.since(since) >= DOWN_AFTER
+            && !is_reported.load(Ordering::Acquire)
+        {
+            let message = format!("the receiver {queue} has accepted no notification for {DOWN_AFTER}: {detail}");
+            let down = Reported { rule: RECEIVER_DOWN.into(), key: queue.into(), severity: Severity::Warning, message };
+            let site = self.site.clone();
+            let raise = AlertMsg::Ask(Box::new(move |alerts, now, effects| {
+                let alert = alerts.report(now, down, effects).ok().and_then(|id| alerts.get(&id));
+                is_reported
+                    .store(alert.is_some_and(|alert| site.is_own_or_orphaned(alert.origin())), Ordering::Release);
+            }));
+            let _ = self.args.ingress.plane().map(|plane| plane.alerts.cast(raise));
+        }
+        if let Some(Entry { key, .. }) = refused {
             line.pause.failures = 0;
             let again_in = line.refused.entry(key).or_default().extend(now, retry_after, self.jitter.random());
             tracing::warn!(receiver = name, detail, %again_in, "notification refused; continuing with others");
@@ -345,22 +480,45 @@ impl State {
         }
     }
 
-    /// The receiver is not told the end of an alert whose beginning it does not know.
+    fn delivered(&mut self, hook: usize, queue: &str, entry: Option<Entry>) {
+        let line = &mut self.lines[hook];
+        let had_failed = line.outage.take().is_some();
+        (line.pause.failures, line.rest) = (0, Mono::default());
+        if had_failed || entry.is_some() {
+            self.end_alert(queue);
+        }
+        let Some(Entry { key, id }) = entry else { return };
+        self.lines[hook].status.delivered = Some(self.args.env.wall());
+        self.args.metrics.delivered.inc();
+        let puts = self.mark(queue, &id, &key, true).into_iter().chain([self.lines[hook].status.put(queue)]).collect();
+        self.remove(hook, key, true, puts);
+    }
+
+    /// Ends the alert about a receiver, unless a peer has raised it because it cannot reach the receiver itself.
+    fn end_alert(&self, queue: &str) {
+        let (queue, site) = (queue.to_owned(), self.site.clone());
+        let end = AlertMsg::Ask(Box::new(move |alerts, now, effects| {
+            let is_it = |alert: &&Alert| {
+                *alert.rule == *RECEIVER_DOWN && *alert.key == queue && site.is_own_or_orphaned(alert.origin())
+            };
+            let id = alerts.open().find(is_it).map(|alert| alert.id.clone());
+            id.into_iter().for_each(|id| drop(alerts.resolve(now, &id, "node", effects)));
+        }));
+        let _ = self.args.ingress.plane().map(|plane| plane.alerts.cast(end));
+    }
+
+    /// A node without peers needs no mark of what it has sent.
+    fn mark(&self, queue: &str, id: &str, key: &[u8], is_told: bool) -> Option<Put> {
+        let mark = || Mark { is_told, at: self.args.env.wall(), outbox_key: Bytes::copy_from_slice(key) };
+        (self.site.has_peers || !is_told).then(|| mark().put(queue, id))
+    }
+
     fn drop_unneeded(&mut self, hook: usize, receiver: &Receiver, key: Vec<u8>, notification: &Notification) {
         tracing::debug!(receiver = receiver.name, id = notification.id, "notification is not needed any more");
-        let untold = &mut self.lines[hook].untold;
-        let marker =
-            notification.alerts.first().filter(|_| notification.kind != NotificationKind::Digest).map(|alert| {
-                let is_begin = notification.kind == NotificationKind::Firing;
-                if is_begin {
-                    untold.insert(alert.id.clone())
-                } else {
-                    untold.remove(&alert.id)
-                };
-                let key = format!("{UNTOLD_PREFIX}{}/{}", receiver.queue, alert.id).into_bytes();
-                Put { table: Table::Meta, key, value: is_begin.then(Bytes::new) }
-            });
-        self.remove(hook, key, marker);
+        let ended = notification.alerts.first().filter(|_| notification.kind == NotificationKind::Resolved);
+        let removal = ended.map(|alert| marks::earlier_removal(&receiver.queue, &alert.id));
+        let puts = self.mark(&receiver.queue, &notification.id, &key, false).into_iter().chain(removal).collect();
+        self.remove(hook, key, false, puts);
     }
 
     /// Stores a muted notification anew before it is too old.
@@ -372,14 +530,14 @@ impl State {
         }
     }
 
-    /// Removes a notification, and commits another change with it.
-    fn remove(&mut self, hook: usize, key: Vec<u8>, more: Option<Put>) {
+    /// Removes a notification, and commits other changes with it.
+    fn remove(&mut self, hook: usize, key: Vec<u8>, is_told: bool, more: Vec<Put>) {
         let line = &mut self.lines[hook];
         // Rows that are no longer in the outbox need not be remembered.
         while line.leaving.len() > LEAVING_MAX {
             line.leaving.pop_first();
         }
-        line.leaving.insert(key.clone(), ());
+        line.leaving.insert(key.clone(), is_told);
         line.refused.remove(&key);
         self.commit([Put { table: Table::Outbox, key, value: None }].into_iter().chain(more).collect());
     }
@@ -388,27 +546,4 @@ impl State {
         let unit = Unit::other(Class::Alert, Work { puts, ..Work::default() });
         let _ = self.args.journal.cast(JournalMsg::Append(unit));
     }
-}
-
-/// The alerts whose beginning a receiver was not told.
-fn untold(reader: &Reader, queue: &str) -> BTreeSet<String> {
-    let (prefix, mut found) = (format!("{UNTOLD_PREFIX}{queue}/"), BTreeSet::new());
-    let read = reader.range(Table::Meta, prefix.as_bytes(), |key, _| {
-        let Some(id) = key.strip_prefix(prefix.as_bytes()) else { return ControlFlow::Break(()) };
-        found.insert(String::from_utf8_lossy(id).into_owned());
-        ControlFlow::Continue(())
-    });
-    if let Err(error) = read {
-        tracing::warn!(%error, "cannot read which alerts were not told");
-    }
-    found
-}
-
-/// Keys sort by receiver, then by age.
-pub fn outbox_key(queue: &str, notification: &Notification) -> Vec<u8> {
-    let Timestamp(at) = notification.at;
-    let mut key = format!("{queue}/").into_bytes();
-    key.extend_from_slice(&at.to_be_bytes());
-    key.extend_from_slice(notification.id.as_bytes());
-    key
 }

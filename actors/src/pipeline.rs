@@ -9,6 +9,7 @@ pub mod failover;
 pub(crate) mod firing;
 pub(crate) mod recovery;
 pub(crate) mod shard;
+mod site_window;
 pub(crate) mod window;
 
 use ractor::ActorRef;

@@ -38,6 +38,7 @@ mod links;
 mod members;
 mod metrics;
 mod outdated;
+mod outlook;
 mod panes;
 mod peer;
 pub(crate) mod peer_requests;
@@ -49,6 +50,7 @@ pub mod replicas;
 mod replication;
 mod restored;
 mod roster;
+mod rows;
 mod scrub;
 mod start;
 mod survey;
@@ -67,7 +69,7 @@ use ractor::{Actor, ActorRef, ActorStatus};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::oneshot;
 
-use self::actor::{Arguments, MeshActor, SharedReplicas};
+use self::actor::{Arguments, MeshActor};
 pub(crate) use self::{
     actor::{Mesh, MeshMsg, call},
     replicas::OnOffer,
@@ -76,6 +78,7 @@ pub use self::{
     api::MeshApi,
     entries::Stored,
     replicas::{FOLDER, Open, journal_of},
+    start::has_peers,
 };
 use crate::{
     identity::{IdentityError, NodeIdentity},
@@ -168,7 +171,7 @@ impl MeshHandle {
         let found = env.unblock(move || replicas::Replicas::found(&listing)).await;
         let found =
             found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into())).map_err(MeshError::Replicas)?;
-        let (copies, published) = (SharedReplicas::default(), Arc::<entries::Published>::default());
+        let published = Arc::<entries::Published>::default();
         let arguments = Arguments {
             env: env.clone(),
             config: Arc::new(config),
@@ -176,7 +179,7 @@ impl MeshHandle {
             published: published.clone(),
             node: running.clone(),
             transport: transport.clone(),
-            shared: copies.clone(),
+
             definitions,
             identity,
             provider,
@@ -226,7 +229,6 @@ impl MeshHandle {
             me,
             has_saved_identity,
             actor: actor.clone(),
-            copies,
             published,
             sites: of_api,
         });

@@ -18,7 +18,7 @@
 //! | `converges` | the journals and replicas of a site's nodes; each other |
 //! | `survivors_continue` | acknowledgements, final events and alerts; which nodes could reach each other |
 //! | `no_silent_gaps` | responses to queries; acknowledged readings, and faults |
-//! | `like_one_node` | queries, panes, sinks and shared sources of a site; its readings, and the polls of devices |
+//! | `like_one_node` | queries, panes, sinks, shared sources, alerts and commands of a site; what its devices sent and got |
 //! | `ledger_closes` | the ranges that replicas cover; the original journals |
 //! | `nobody_impersonates` | records in replicas; records in the journals of their claimed origins |
 //! | `twin_never_lost` | acknowledged changes of twins, devices and rules; the tables of a site's nodes |
@@ -150,7 +150,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
             found.dropped += journal.dropped_events();
             found.panes += panes.rows.len() as u64;
             found.late += panes.late.len() as u64;
-            found.alerts += journal.alerts_fired();
+            found.alerts += journal.alerts_fired(node, evidence);
         }
         Err(why) => {
             let mut said = findings(Promise::NothingLost);

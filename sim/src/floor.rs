@@ -153,6 +153,13 @@ impl Floor {
         }
         let end = scenario.duration.0.saturating_add(scenario.settle.0).max(0) as u64;
         let count_at = Instant(end.saturating_sub((scenario.settle.0.max(0) as u64 / 4).min(COUNTED_BEFORE_NS)));
+        for fleet in scenario.fleets.iter().filter(|fleet| fleet.answers) {
+            let site = scenario.nodes.iter().find(|node| node.name == fleet.node).and_then(|node| node.site.as_ref());
+            for node in scenario.nodes.iter().filter(|node| site.is_some() && node.site.as_ref() == site) {
+                let Some(addresses) = addresses.get(&node.name).cloned() else { continue };
+                env.spawn(commander::look(env.clone(), self.clone(), fleet.name.clone(), addresses, count_at));
+            }
+        }
         for spec in scenario.nodes.iter().filter(|spec| spec.cloud && scenario.checks(Promise::OnceInTheLake)) {
             let Some(addresses) = addresses.get(&spec.name).cloned() else { continue };
             let tenants: BTreeMap<String, String> = scenario
@@ -193,13 +200,7 @@ impl Floor {
             env.spawn(line.run());
         }
         if let Some((every, line)) = spec.commands_every.zip(queues.first().cloned()) {
-            env.spawn(commander::command(
-                env.clone(),
-                self.clone(),
-                (spec.name.clone(), every),
-                line,
-                addresses.to_vec(),
-            ));
+            env.spawn(commander::command(env.clone(), self.clone(), (spec.clone(), every), line, addresses.to_vec()));
         }
         let controls = Arc::new(Controls { lines: queues, ..Controls::default() });
         self.shared.lock().fleets.insert(spec.name.clone(), controls.clone());

@@ -167,7 +167,12 @@ impl Promise {
                  `panes_agree` and `sinks_get_all` define it; of an HTTP source that several nodes have, no time slot \
                  counts twice (in queries: from 15 s after the nodes have met again), and no reading is more than 10 s \
                  overdue while a node that reaches the device is up; a sink gets a reading under two keys only if a \
-                 node counts that in `millpond_site_forwarded_twice_events_total`"
+                 node counts that in `millpond_site_forwarded_twice_events_total`; all nodes have the same alerts; each \
+                 episode beyond a threshold, and each lasting silence, gives one alert, and a webhook gets its beginning \
+                 and then its end under one id each; a device that keeps sending raises no silence; each accepted \
+                 command reaches its device, but not after its answer was acknowledged, and all nodes know that answer; \
+                 a device that moves to a node which reaches fewer than half of the site may get a second alert, or a \
+                 command again"
             }
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \

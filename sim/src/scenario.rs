@@ -193,6 +193,9 @@ pub struct FleetSpec {
     /// Pause between two commands for its devices, each of which is sent to one of its nodes. Default: no commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands_every: Option<Range>,
+    /// Its devices answer their commands, and some requests repeat the id of an earlier one. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub answers: bool,
     /// One of the configuration's device types, which with its schema defines the names and metrics of the devices.
     /// Default: none; then they are presses, ovens, conveyors and compressors with their own metrics.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -29,6 +29,10 @@ pub struct Witness {
     /// Readings (device, sequence number) that were unacknowledged when their device abandoned a connection, and the
     /// nodes to which they were sent.
     pub stranded: BTreeMap<(u32, u64), BTreeSet<String>>,
+    /// By device name: when it has connected to another node, and to which.
+    pub moves: BTreeMap<String, Vec<(Instant, String)>>,
+    /// By device and metric, for the metrics with a threshold in a site: the value in each of [`Device::readings`].
+    pub values: BTreeMap<(u32, String), Vec<Option<f64>>>,
     /// By subscribers of the scenario.
     pub chats: Vec<Chat>,
     /// The id of each is its position.
@@ -110,7 +114,12 @@ pub struct Command {
     pub device: String,
     pub node: String,
     pub is_accepted: bool,
-    pub has_arrived: bool,
+    /// When the device has received it, and from which node.
+    pub arrivals: Vec<(Instant, String)>,
+    /// When a node first acknowledged the device's answer; [`Sent::NEVER`]: none did.
+    pub answered: Instant,
+    /// What each node said about it shortly before the end.
+    pub statuses: BTreeMap<String, serde_json::Value>,
 }
 
 /// A change that an operator requested at a node.
@@ -218,6 +227,12 @@ impl Witness {
             let at = readings.binary_search_by_key(&time.as_millis(), |sent| sent.stamp.as_millis()).ok()?;
             Some(at as u64 + 1)
         })
+    }
+
+    /// The node that a device has connected to last.
+    pub fn node_at<'a>(&'a self, device: &'a Device, time: Instant) -> &'a str {
+        let moves = self.moves.get(&device.name).into_iter().flatten();
+        moves.rev().find(|(moved, _)| *moved <= time).map_or(&device.node, |(_, node)| node)
     }
 
     pub fn acked(&mut self, device: u32, seq: u64, at: Instant) {

@@ -26,6 +26,7 @@ use crate::{
 #[command(after_help = "Examples:
   millpond alerts --state firing
   millpond alerts --rule overheat --json
+  millpond alerts --search \"press-1 door\"
   millpond alerts --acknowledge ID --note \"on my way\"
   millpond alerts --resolve ID
   millpond alerts --normal ID")]
@@ -36,20 +37,23 @@ pub struct Args {
     /// Only alerts of this rule
     #[arg(long)]
     rule: Option<String>,
+    /// Only alerts with all these words in their message, device or rule, in any case
+    #[arg(long, value_name = "WORDS", conflicts_with = "site")]
+    search: Option<String>,
     /// Maximum number of alerts, up to 10000. Default: 100
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
     /// Mark this firing alert as acknowledged, with your name
-    #[arg(long, value_name = "ID", conflicts_with_all = ["resolve", "state", "rule", "limit"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["resolve", "state", "rule", "search", "limit"])]
     acknowledge: Option<String>,
     /// Resolve this firing alert by hand
-    #[arg(long, value_name = "ID", conflicts_with_all = ["state", "rule", "limit"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["state", "rule", "search", "limit"])]
     resolve: Option<String>,
     /// Declare that this alert of a learned rule was no fault, so that the rule accepts such values of the device
-    #[arg(long, value_name = "ID", conflicts_with_all = ["acknowledge", "resolve", "note", "state", "rule", "limit", "site"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["acknowledge", "resolve", "note", "state", "rule", "search", "limit", "site"])]
     normal: Option<String>,
     /// A note for --acknowledge or --resolve, which the alert shows
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["state", "rule", "limit", "site"])]
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["state", "rule", "search", "limit", "site"])]
     note: Option<String>,
     /// Show alerts of another site, from which the node fetches records (`millpond site trusts`)
     #[arg(long, value_name = "NAME", conflicts_with_all = ["acknowledge", "resolve"])]
@@ -74,6 +78,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let query = query_string(&[
         ("state", args.state),
         ("rule", args.rule),
+        ("search", args.search),
         ("limit", args.limit.map(|limit| limit.to_string())),
         ("site", args.site),
     ]);
@@ -93,7 +98,10 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Column("ACKNOWLEDGED", "acknowledged_by"),
         Column("MESSAGE", "message"),
     ];
-    table::answer(args.remote.json, &columns, items)?;
+    let is_table = table::answer(args.remote.json, &columns, items)?;
+    if let Some(total) = answer["total"].as_u64().filter(|total| is_table && *total > items.len() as u64) {
+        eprintln!("the newest {} of {total} alerts", items.len());
+    }
     Ok(exit::OK)
 }
 

@@ -124,6 +124,15 @@ export interface Alert {
   acknowledged_at: number | null;
   acknowledged_by: string | null;
   note?: string | null;
+  /** The node that raised it. */
+  node?: string;
+}
+
+/** The first alerts that match a request, and the numbers of all that do. */
+export interface FoundAlerts {
+  alerts: Alert[];
+  total: number;
+  unacknowledged: number;
 }
 
 export interface Mute {

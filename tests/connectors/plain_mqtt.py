@@ -34,6 +34,10 @@ class Client:
         """`receive` returns the acknowledgement."""
         self.send(0x32, text(f"devices/{device}/telemetry") + b"\0\2" + json.dumps(metrics).encode())
 
+    def answer(self, device: str, command: str) -> None:
+        self.send(0x32, text(f"devices/{device}/commands/{command}/result") + b"\0\2{}")
+        assert self.receive() == b"\0\2"
+
     def message(self) -> tuple[str, Any]:
         body = self.receive()
         end = 2 + int.from_bytes(body[:2])

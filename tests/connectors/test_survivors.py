@@ -9,7 +9,7 @@ from support import RAW, Case, Node, request, sink, until
 SAFE = 'site.ack = "site"\n'
 
 
-class Survivors(Case):
+class Site(Case):
     def site(self, config: str = "") -> list[Node]:
         north = Node(self, SAFE + config, "north", in_site=True)
         nodes = [north, *(Node(self, SAFE + config, name, joins=north) for name in ("south", "west"))]
@@ -33,6 +33,8 @@ class Survivors(Case):
         self.addCleanup(server.shutdown)
         return f"http://127.0.0.1:{server.server_port}/", lines
 
+
+class Survivors(Site):
     def test_two_nodes_forward_copy_and_report_without_the_founder(self) -> None:
         url, forwarded = self.receiver()
         north, south, west = self.site(sink("webhook", url, RAW))
@@ -43,13 +45,13 @@ class Survivors(Case):
             node.restart()
         south.send(range(100, 200))
         until("the sink", lambda: len(set(forwarded)) == 200)
-        until("the alert", lambda: south.alerts() + west.alerts())
+        until("the alert", lambda: south.alerts() and west.alerts())
         for node in (south, west):
             until("the copies", lambda node=node: node.metric("site_records_lacking_copies") == 0)  # type: ignore[misc]
             states = {member["name"]: member["state"] for member in node.call("/v1/site/members")["members"]}
             assert states["north"] == "down" and "`millpond node remove north`" in str(node.call("/healthz")["reasons"])
             assert node.call("/v1/overview")["status"] == "degraded"
-        assert south.alerts() + west.alerts() == [("millpond-node-down", "north", "firing")]
+        assert south.alerts() == west.alerts() == [("millpond-node-down", "north", "firing")]
 
         south.kill()
         until("the last node", lambda: "acknowledges nothing" in str(west.call("/healthz")["reasons"]))

@@ -1,4 +1,4 @@
-// Checks the audit trail in the console, and the console for a role that allows only some routes.
+// Checks the audit trail in the console, the console for a role that allows only some routes, and many alerts.
 //
 //   node roles.mjs http://127.0.0.1:8080 ADMIN:PASSWORD USER:PASSWORD FOLDER
 //
@@ -65,6 +65,27 @@ try {
   await page.getByText('The door is open').click();
   await page.getByRole('button', { name: 'Acknowledge', exact: true }).waitFor();
   await picture('alert');
+
+  // The alert about the door is now older than all that the list shows.
+  const link = page.url();
+  const jam = (press) => JSON.stringify({ device_id: `press-${press}`, rule: 'jam', message: 'Stuck' });
+  await Promise.all(
+    [0, 1, 2, 3].map(async (line) => {
+      for (let press = 0; press < 130; press++) await send('POST', 'alerts', jam(`${line}-${press}`));
+    }),
+  );
+  await open('Alerts');
+  await page.getByText('These are the newest 500 of 521').waitFor();
+  await page.getByLabel('Search alerts').fill('OPEN door');
+  await page.getByText('The door is open').waitFor();
+  await page.getByLabel('Search alerts').fill('jam');
+  await page.getByRole('button', { name: 'Acknowledge all 520' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Acknowledge', exact: true }).click();
+  await page.getByRole('dialog').waitFor({ state: 'detached', timeout: 120_000 });
+  const left = await (await send('GET', 'alerts?acknowledged=false')).json();
+  assert.deepEqual([left.total, left.alerts[0].rule], [1, 'door']);
+  await page.goto(link);
+  await page.locator('.detail', { hasText: 'The door is open' }).waitFor();
   assert.deepEqual(errors, []);
 } finally {
   await picture('last');

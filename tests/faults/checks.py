@@ -5,7 +5,7 @@ import itertools
 import json
 
 from clients import steps_at, values_at
-from hosts import PANE_MS, SILENCE, Start, members, ranges
+from hosts import PANE_MS, SILENCE, Start, members, ranges, till
 
 
 def acknowledgements(world):
@@ -113,13 +113,13 @@ def commands(world):
 
 
 def command_outcomes(world):
+    """Every node that is left knows them."""
     done = [command for command in world.commands if command["device"].received[command["id"]]]
-    states = collections.Counter()
-    for command in done:
-        status, body = command["node"].ask(f"/v1/devices/{command['device'].name}/commands/{command['id']}")
-        states[body.get("status", status)] += 1
-    if set(states) - {"delivered"}:
-        yield f"of {len(done)} commands that devices executed and answered, the nodes that took them say {dict(states)}"
+    for node in world.nodes:
+        paths = (f"/v1/devices/{command['device'].name}/commands/{command['id']}" for command in done)
+        states = collections.Counter(body.get("status", status) for status, body in map(node.ask, paths))
+        if set(states) - {"delivered"}:
+            yield f"of {len(done)} commands that devices executed and answered, {node.name} says {dict(states)}"
 
 
 def notifications(world):
@@ -159,9 +159,8 @@ def alert_acknowledged(world):
     for node, other in zip(world.nodes, world.nodes[1:], strict=False):
         alert = node.ask("/v1/alerts", "POST", {"device_id": "twin", "rule": "by-hand", "message": "look"})[1]["id"]
         node.ask(f"/v1/alerts/{alert}/acknowledge", "POST")
-        status, body = other.ask(f"/v1/alerts/{alert}")
-        if not body.get("acknowledged_at"):
-            yield f"{other.name} does not show ({status}) an alert that was acknowledged at {node.name}"
+        if not till(10, lambda other=other, alert=alert: other.ask(f"/v1/alerts/{alert}")[1].get("acknowledged_at")):
+            yield f"{other.name} does not show an alert that was acknowledged at {node.name}"
 
 
 def honest_queries(world):

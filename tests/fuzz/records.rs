@@ -11,10 +11,11 @@ use std::sync::Arc;
 use libfuzzer_sys::fuzz_target;
 use millpond_core::{
     admission::{Admitted, Gate, Known, Policy},
-    alert::Alert,
-    batch::BatchBuilder,
+    alert::{Alert, AlertSettings, Alerts},
+    batch::{BatchBuilder, DeviceRef},
     block,
     ids::Origin,
+    learned::FleetPart,
     record::{self, DropRange, Hlc, Home, LeftOut},
     rule::{PaneRules, RuleBook, RuleSpec},
     time::Timestamp,
@@ -28,7 +29,7 @@ use millpond_proto::{
 
 fuzz_target!(|data: &[u8]| {
     let Some((choice, bytes)) = data.split_first() else { return };
-    match choice % 9 {
+    match choice % 10 {
         0 => panes(bytes),
         1 => reports(bytes),
         2 => known(bytes),
@@ -37,6 +38,7 @@ fuzz_target!(|data: &[u8]| {
         5 => panes_saved(bytes),
         6 => rules(bytes),
         7 => orders(bytes),
+        9 => alerts(bytes),
         _ => {
             let _ = (record::decode::<Vec<Alert>>(bytes), record::decode::<Vec<LateEvent>>(bytes));
             let _ = (record::decode::<Vec<Home>>(bytes), DropRange::decode(bytes));
@@ -141,6 +143,11 @@ fn known(bytes: &[u8]) {
             batch(&mut gate, device);
         }
     }
+    let mut book = RuleBook::new(rules_of(), &[]).expect("they are rules");
+    let device = DeviceRef { index: 0, device_type: DeviceRef::UNTYPED };
+    book.take_over(device, "press-1", &known.rules.unwrap_or_default().0, &mut Vec::new());
+    book.tick(Timestamp(1_000_000_000), &mut Vec::new());
+    drop(book.hand_over(0));
     let _ = gate.all_known().count();
     gate.load(&gate.save()).expect("it is its own state");
 }
@@ -193,6 +200,17 @@ fn rules(bytes: &[u8]) {
     }
 }
 
+fn alerts(bytes: &[u8]) {
+    let (mut table, mut out) = (Alerts::new(&rules_of(), AlertSettings::default()), Vec::new());
+    for alert in record::decode::<Vec<Alert>>(bytes).unwrap_or_default() {
+        table.merge(Timestamp(0), alert, &mut out);
+    }
+    table.show(Origin([1; 16]), record::decode(bytes).unwrap_or_default());
+    table.tick(Timestamp(1_000_000_000), &mut out);
+    let parts = record::decode::<Vec<FleetPart>>(bytes).unwrap_or_default();
+    RuleBook::new(rules_of(), &[]).expect("they are rules").join_fleets(&Vec::from_iter(&parts));
+}
+
 fn orders(bytes: &[u8]) {
     use commands::{Command, Commands, Entry, Input};
     let mut commands = Commands::new(record::decode::<Vec<Entry>>(bytes).unwrap_or_default());
@@ -200,10 +218,10 @@ fn orders(bytes: &[u8]) {
     if let Ok(command) = serde_json::from_slice::<Command>(bytes) {
         let (id, device) = (command.id.clone(), command.device.clone());
         assert!(command.created > Hlc::MAX || command.created.tick(0) > command.created);
-        commands.handle(Timestamp(0), Input::Submit(command), &mut effects);
-        commands.handle(Timestamp(0), Input::Saved(id.clone()), &mut effects);
+        commands.handle(Timestamp(0), Input::Submit(command.clone()), &mut effects);
+        commands.handle(Timestamp(0), Input::Saved(id), &mut effects);
         commands.handle(Timestamp(0), Input::DeviceUp(device), &mut effects);
-        commands.handle(Timestamp(0), Input::Moved { id, stored: true }, &mut effects);
+        commands.handle(Timestamp(0), Input::Merge(Entry { command, status: commands::Status::Expired }), &mut effects);
     }
     commands.handle(Timestamp(i64::MAX), Input::Tick, &mut effects);
 }

@@ -12,14 +12,20 @@ use millpond_core::{
 };
 use millpond_query::ApiError;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::notifications::NewAlert;
 
-/// Alerts, newest first.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+/// Alerts, newest first unless another order was requested.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 pub struct Alerts {
     pub alerts: Vec<Alert>,
+    /// How many alerts match, whatever the limit. Absent for another site.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total: Option<usize>,
+    /// How many of those are firing and not acknowledged. Absent for another site.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unacknowledged: Option<usize>,
 }
 
 /// One occurrence of a rule's condition. Times are in epoch milliseconds.
@@ -39,6 +45,9 @@ pub struct Alert {
     pub key: String,
     pub message: String,
     pub metric: String,
+    /// The node that raised it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
     /// What operators wrote about it, one note per line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
@@ -98,6 +107,7 @@ impl From<&alert::Alert> for Alert {
             key: alert.key.to_string(),
             message: alert.message.clone(),
             metric: alert.metric.to_string(),
+            node: alert.node.as_ref().map(|node| node.name.clone()),
             note: alert.acknowledged.as_ref().and_then(|acknowledged| acknowledged.note.clone()),
             notified: ms(alert.notified),
             peak: alert.peak,
@@ -140,7 +150,23 @@ pub struct AlertQuery {
     pub id: Option<String>,
     /// On a cloud node: the tenant of the alerts' sites.
     pub tenant: Option<String>,
+    /// Only alerts that this node has raised, or one that is down.
+    pub is_own: bool,
+    /// Words that must all occur in the message, the key or the rule, in any case.
+    pub search: Option<String>,
+    pub is_acknowledged: Option<bool>,
+    pub order: AlertOrder,
     pub limit: usize,
+}
+
+/// Which alerts come first, and so are within the limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AlertOrder {
+    #[default]
+    Newest,
+    /// Open alerts come first: those that are not acknowledged, and among equals the severe ones, then the new ones.
+    Urgent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,11 +175,16 @@ pub enum AlertAction {
     Resolve,
 }
 
-/// The node's alerts.
+/// The alerts of the site.
 #[async_trait]
 pub trait AlertApi: Send + Sync {
     /// Alerts, newest first.
-    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError>;
+    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError> {
+        Ok(self.counted_alerts(asked).await?.alerts)
+    }
+
+    /// The same, with the numbers of all alerts that match.
+    async fn counted_alerts(&self, asked: AlertQuery) -> Result<Alerts, ApiError>;
 
     async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, ApiError>;
 

@@ -13,23 +13,25 @@ use crate::{
 const BY: &str = "node";
 const MESSAGE_CHARS_MAX: usize = 1000;
 
-/// Raises an alert, unless one with the same rule and key fires.
+/// Raises an alert, unless one with the same rule and key fires. Returns `false` if that is a peer's, which ends it when
+/// its own trouble is over.
 ///
 /// # Errors
 /// When the alerts cannot be changed now.
-pub async fn raise(node: &dyn AlertApi, rule: &str, key: &str, message: &str) -> Result<(), ApiError> {
+pub async fn raise(node: &dyn AlertApi, rule: &str, key: &str, message: &str) -> Result<bool, ApiError> {
     let message = message.chars().take(MESSAGE_CHARS_MAX).collect();
     let alert = NewAlert { device_id: key.to_owned(), rule: rule.to_owned(), message, severity: Severity::Warning };
-    node.report_alert(alert, BY).await.map(drop)
+    let id = node.report_alert(alert, BY).await?.id;
+    Ok(firing(node, rule).await?.iter().any(|own| own.id == id))
 }
 
-/// The alerts of a rule that fire, possibly since before the node started.
+/// The alerts of a rule that fire, possibly since before the node started. Those of peers that are up are theirs to end.
 ///
 /// # Errors
 /// When the alerts cannot be read now.
 pub async fn firing(node: &dyn AlertApi, rule: &str) -> Result<Vec<Alert>, ApiError> {
     let (state, rule) = (Some("firing".to_owned()), Some(rule.to_owned()));
-    node.alerts(AlertQuery { state, rule, limit: LIST_LINES_MAX, ..AlertQuery::default() }).await
+    node.alerts(AlertQuery { state, rule, is_own: true, limit: LIST_LINES_MAX, ..AlertQuery::default() }).await
 }
 
 /// Ends the alerts of a rule with the chosen keys.
@@ -39,7 +41,7 @@ pub async fn firing(node: &dyn AlertApi, rule: &str) -> Result<Vec<Alert>, ApiEr
 pub async fn end(node: &dyn AlertApi, rule: &str, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), ApiError> {
     for alert in firing(node, rule).await?.iter().filter(|alert| chosen(&alert.key)) {
         match node.alert_action(&alert.id, AlertAction::Resolve, BY).await {
-            // The list also has the alerts of peers.
+            // Another node, or a person, was faster.
             Ok(_) | Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => {}
             Err(error) => return Err(error),
         }

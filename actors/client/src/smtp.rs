@@ -2,6 +2,8 @@
 //!
 //! A password is only sent over TLS. Each mail has its own connection.
 
+use std::net::{Ipv4Addr, Ipv6Addr};
+
 use base64ct::{Base64, Encoding};
 use millpond_core::time::Span;
 use millpond_env::{Env, Stream};
@@ -12,6 +14,10 @@ use crate::{mail::Written, tls::Trust};
 /// Limits on a response of the server.
 const LINE_BYTES_MAX: u64 = 4096;
 const LINES_MAX: usize = 100;
+
+/// Limits on a domain, and on each of its parts (RFC 5321, 4.5.3.1.2; RFC 1035, 2.3.4).
+const DOMAIN_BYTES_MAX: usize = 255;
+const LABEL_BYTES_MAX: usize = 63;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Security {
@@ -29,6 +35,8 @@ pub struct MailServer<'a> {
     pub host: &'a str,
     pub port: u16,
     pub security: Security,
+    /// The name with which the client greets. [`is_hello`] must hold for it.
+    pub hello: &'a str,
     /// Name and password.
     pub login: Option<(&'a str, &'a str)>,
 }
@@ -55,6 +63,37 @@ pub enum MailError {
     Broken(#[from] std::io::Error),
     #[error("no response within {0}")]
     TimedOut(Span),
+}
+
+/// Whether a client may greet with this: a domain, or an address in brackets (RFC 5321, 4.1.2 and 4.1.3).
+pub fn is_hello(text: &str) -> bool {
+    if let Some(address) = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        return match address.strip_prefix("IPv6:") {
+            Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+            None => address.parse::<Ipv4Addr>().is_ok(),
+        };
+    }
+    let is_label = |label: &str| {
+        (1..=LABEL_BYTES_MAX).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+            && label.trim_matches('-') == label
+    };
+    text.len() <= DOMAIN_BYTES_MAX && text.split('.').all(is_label) && !is_number(text)
+}
+
+/// Makes a domain of one part from the name of a node. It is never `localhost`, which some servers refuse.
+pub fn hello_of(node: &str) -> String {
+    let name: String = node.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
+    let name = name.trim_matches('-');
+    let is_odd = is_number(name) || name.to_lowercase().starts_with("localhost");
+    let mut name = if is_odd { format!("millpond-{name}") } else { name.to_owned() };
+    name.truncate(LABEL_BYTES_MAX);
+    name.trim_end_matches('-').to_owned()
+}
+
+/// Servers take such a name for an address without its brackets.
+fn is_number(name: &str) -> bool {
+    !name.bytes().take(LABEL_BYTES_MAX).any(|byte| byte.is_ascii_alphabetic())
 }
 
 /// Sends a mail and returns the server's response.
@@ -90,7 +129,7 @@ async fn open(env: &Env, trust: &Trust, server: &MailServer<'_>) -> Result<Talk,
     }
     let mut talk = Talk { stream: BufReader::new(stream), offers: Vec::new() };
     talk.answer().await?.expect(2).map_err(MailError::Busy)?;
-    talk.greet().await?;
+    talk.greet(server.hello).await?;
     if server.security == Security::StartTls {
         if !talk.offers("STARTTLS") {
             return Err(MailError::NoStartTls);
@@ -99,7 +138,7 @@ async fn open(env: &Env, trust: &Trust, server: &MailServer<'_>) -> Result<Talk,
         // What arrived before the encryption is not from the server whose certificate is checked.
         let stream = trust.connect(server.host, talk.stream.into_inner()).await.map_err(tls)?;
         talk = Talk { stream: BufReader::new(stream), offers: Vec::new() };
-        talk.greet().await?;
+        talk.greet(server.hello).await?;
     }
     Ok(talk)
 }
@@ -134,8 +173,8 @@ impl Talk {
         self.offers.iter().any(|offer| offer.split(' ').next() == Some(extension))
     }
 
-    async fn greet(&mut self) -> Result<(), MailError> {
-        let answer = self.ask("EHLO [127.0.0.1]").await?;
+    async fn greet(&mut self, hello: &str) -> Result<(), MailError> {
+        let answer = self.ask(&format!("EHLO {hello}")).await?;
         self.offers = answer.lines.iter().skip(1).map(|line| line.to_uppercase()).collect();
         answer.expect(2).map_err(MailError::Busy)?;
         Ok(())

@@ -29,6 +29,9 @@ use crate::Node;
 /// Shorter outages raise no alert.
 const ALERT_AFTER: Span = Span::from_secs(5);
 
+/// How often a connector that works looks for an alert about it that a failed peer has left.
+const LOOK_EVERY: Span = Span::from_secs(30);
+
 #[async_trait]
 pub(crate) trait Connector: Send + 'static {
     /// Works until something fails, and calls [`Status::up`] whenever it has worked.
@@ -192,6 +195,7 @@ pub(crate) struct Status {
     outage: Option<Outage>,
     /// An alert may fire, possibly since before the node started.
     may_fire: bool,
+    looked: Mono,
 }
 
 struct Outage {
@@ -207,7 +211,17 @@ impl Status {
     fn new(node: &Arc<Node>, role: Role, name: &str, offer: Option<Arc<Offer>>) -> Status {
         let (up, failures) = role.metrics(node);
         let (up, failures) = (up.with_label_values(&[name]), failures.with_label_values(&[name]));
-        Status { node: node.clone(), role, name: name.to_owned(), up, failures, offer, outage: None, may_fire: true }
+        Status {
+            node: node.clone(),
+            role,
+            name: name.to_owned(),
+            up,
+            failures,
+            offer,
+            outage: None,
+            may_fire: true,
+            looked: node.env.now(),
+        }
     }
 
     pub async fn up(&mut self) {
@@ -228,7 +242,8 @@ impl Status {
     }
 
     async fn end_alert(&mut self) {
-        if self.may_fire {
+        if self.may_fire || self.node.env.now().since(self.looked) >= LOOK_EVERY {
+            self.looked = self.node.env.now();
             let (rule, own) = (self.role.rule(), self.name.as_str());
             self.may_fire =
                 built_in_alerts::end(&*self.node.services.alerts, &rule, &|name| name == own).await.is_err();
@@ -260,7 +275,7 @@ impl Status {
             let (rule, message) = (self.role.rule(), format!("the {role} {name} is down: {why}"));
             self.may_fire = true;
             outage.is_reported =
-                built_in_alerts::raise(&*self.node.services.alerts, &rule, name, &message).await.is_ok();
+                built_in_alerts::raise(&*self.node.services.alerts, &rule, name, &message).await.unwrap_or(false);
         }
     }
 }

@@ -26,6 +26,9 @@
 //!    wait for a digest; at most one is sent per `digest_every`. Alerts that are resolved while they wait are counted
 //!    in it.
 //!
+//! In a site every node has all alerts that have fired. [`Alerts::merge`] joins those of peers, in any order. Whichever
+//! node judges a device changes its alerts. Delayed notifications come from the node that raised the alert.
+//!
 //! Clocks: `since`, `fired` and `resolved` are event times from the signals. Quiet periods, storms and retention use
 //! the node's wall clock `now`. When it is set back, a quiet period lasts at most twice as long.
 //!
@@ -34,7 +37,7 @@
 //! each limit applied.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -42,18 +45,24 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    ids::Origin,
     limits::ALERTS_OPEN_MAX,
-    rule::{Phase, RuleSpec, Severity, Signal},
+    planted::{self, Bug},
+    rule::{Condition, Phase, RuleSpec, Severity, Signal},
+    site::SiteView,
     time::{Span, Timestamp},
+    window::NODE_KEY,
 };
 
 mod audience;
 mod hours;
 mod id;
+mod join;
 mod local_time;
 mod message;
 mod model;
 mod notify;
+mod peers;
 mod reported;
 
 pub use audience::{Audience, Standing, Step, is_open};
@@ -61,8 +70,9 @@ pub use hours::{BadHours, Hours};
 pub use local_time::LocalTime;
 pub(crate) use message::placeholders;
 pub use message::{limit, number};
-pub use model::{Acknowledged, Alert, AlertEffect, AlertFilter, AlertState, Notification, NotificationKind};
+pub use model::{Acknowledged, Alert, AlertEffect, AlertFilter, AlertState, Notification, NotificationKind, Raiser};
 use notify::Voice;
+pub use peers::Glimpse;
 pub use reported::{ReportError, Reported};
 
 /// How the node reports and retains alerts.
@@ -118,7 +128,7 @@ impl AlertSettings {
     }
 }
 
-/// The life cycles of all alerts of a node.
+/// The life cycles of all alerts of a site.
 #[derive(Debug)]
 pub struct Alerts {
     settings: AlertSettings,
@@ -129,16 +139,26 @@ pub struct Alerts {
     resolved: BTreeMap<String, Alert>,
     /// Ids of `resolved`, in the order of their resolution.
     resolved_order: VecDeque<String>,
+    /// Ids of `resolved`, by their subject and beginning.
+    episodes: BTreeMap<(Subject, Timestamp), String>,
     /// Alerts that an operator resolved while their condition still holds.
     by_hand: BTreeMap<Subject, String>,
     voice: Voice,
     /// Open alerts of rules that no longer exist.
     orphans: Vec<Subject>,
     counters: AlertCounters,
+    site: Arc<SiteView>,
+    /// The pending alerts of each peer, which are only shown.
+    pending_at: BTreeMap<Origin, Vec<Alert>>,
+    /// Firing alerts whose values have changed since the last [`Glimpse`].
+    revalued: BTreeSet<Subject>,
 }
 
 /// Stands in `resolved_by` instead of an operator.
 const REMOVED_RULE: &str = "removed rule";
+
+/// How often a node looks whether it must report what another one has delayed.
+const LOOK_AGAIN: Span = Span::from_secs(1);
 
 /// Rule and key.
 type Subject = (Arc<str>, Arc<str>);
@@ -149,6 +169,7 @@ struct Rule {
     severity: Severity,
     quiet: Span,
     template: String,
+    is_on_window: bool,
 }
 
 /// Events that are not visible in the alerts themselves.
@@ -180,7 +201,8 @@ impl Alerts {
     pub fn new(rules: &[RuleSpec], settings: AlertSettings) -> Alerts {
         let rule = |spec: &RuleSpec| {
             let template = spec.message.clone().unwrap_or_else(|| message::default_text(spec));
-            (spec.name.as_str().into(), Rule { severity: spec.severity, quiet: spec.quiet, template })
+            let is_on_window = matches!(spec.when, Condition::Window { .. });
+            (spec.name.as_str().into(), Rule { severity: spec.severity, quiet: spec.quiet, template, is_on_window })
         };
         Alerts {
             settings,
@@ -194,6 +216,10 @@ impl Alerts {
             voice: Voice::new(rules.iter().map(|rule| rule.quiet).max().unwrap_or(Span::ZERO)),
             orphans: Vec::new(),
             counters: AlertCounters::default(),
+            episodes: BTreeMap::new(),
+            site: Arc::default(),
+            pending_at: BTreeMap::new(),
+            revalued: BTreeSet::new(),
         }
     }
 
@@ -219,18 +245,14 @@ impl Alerts {
                 self.put_open(subject, alert);
                 continue;
             }
-            let is_by_hand = alert.resolved_by.as_deref().is_some_and(|by| by != REMOVED_RULE);
-            if is_by_hand && alert.cleared.is_none() && self.rules.contains_key(&subject.0) {
-                self.by_hand.insert(subject, alert.id.clone());
-            }
             self.resolved_order.push_back(alert.id.clone());
-            self.resolved.insert(alert.id.clone(), alert);
+            self.put_resolved(subject, alert);
         }
     }
 
     /// Processes a signal. `now` is the node's wall clock.
     pub fn handle(&mut self, now: Timestamp, signal: Signal, out: &mut Vec<AlertEffect>) {
-        let subject: Subject = (signal.rule.clone(), signal.key.clone());
+        let subject = self.subject_of(&signal);
         if !self.rules.contains_key(&subject.0) {
             self.counters.repeated += 1;
             return;
@@ -239,14 +261,9 @@ impl Alerts {
             Phase::Pending => self.raise(now, subject, &signal, AlertState::Pending, out),
             Phase::Firing => self.raise(now, subject, &signal, AlertState::Firing, out),
             Phase::Cleared => self.clear(now, &subject, &signal, out),
-            Phase::Standing => {
-                let is_it = |alert: &&mut Alert| alert.state == AlertState::Firing && alert.since == signal.since;
-                if let Some(alert) = self.open.get_mut(&subject).filter(is_it) {
-                    (alert.value, alert.peak) = (signal.value, signal.peak);
-                }
-            }
+            Phase::Standing => self.stand(now, subject, &signal, out),
             Phase::Withdrawn => {
-                let id = id::of(&signal.rule, &signal.key, signal.since);
+                let id = id_of(&subject, &signal.key, signal.since);
                 if self.open.get(&subject).is_some_and(|alert| alert.id == id || alert.since >= signal.since) {
                     self.withdraw(now, &subject, signal.at, out);
                 } else {
@@ -260,10 +277,17 @@ impl Alerts {
     /// time of the next call; [`Timestamp::MAX`] when nothing is scheduled.
     pub fn tick(&mut self, now: Timestamp, out: &mut Vec<AlertEffect>) -> Timestamp {
         for subject in std::mem::take(&mut self.orphans) {
-            self.close(now, &subject, now, Some(REMOVED_RULE.into()), out);
+            // A peer may have the rule in its file.
+            if self.open.get(&subject).is_some_and(|alert| self.site.is_own(alert.origin())) {
+                self.close(now, &subject, now, Some(REMOVED_RULE.into()), out);
+            }
         }
         for id in self.voice.ends_due(now) {
-            let Some(alert) = self.resolved.get_mut(&id) else { continue };
+            let Some(alert) = self.resolved.get_mut(&id).filter(|alert| alert.end_due.is_some()) else { continue };
+            if !self.site.continues(alert.origin()) {
+                self.voice.end_later(now.saturating_add(LOOK_AGAIN), id);
+                continue;
+            }
             (alert.end_due, alert.changed) = (None, now);
             let subject = subject(alert);
             out.push(AlertEffect::Changed(alert.clone()));
@@ -273,6 +297,8 @@ impl Alerts {
         for subject in self.voice.due(now) {
             if let Some(until) = self.quiet_until(now, &subject) {
                 self.voice.wait(&subject, until);
+            } else if self.open.get(&subject).is_some_and(|alert| !self.site.continues(alert.origin())) {
+                self.voice.wait(&subject, now.saturating_add(LOOK_AGAIN));
             } else if let Some(notification) = self.tell(now, &subject) {
                 out.extend(self.open.get(&subject).cloned().map(AlertEffect::Changed));
                 out.push(AlertEffect::Notify(notification));
@@ -336,13 +362,21 @@ impl Alerts {
     }
 
     pub fn get(&self, id: &str) -> Option<&Alert> {
+        self.stored(id).or_else(|| self.pending_elsewhere().find(|alert| alert.id == id))
+    }
+
+    fn stored(&self, id: &str) -> Option<&Alert> {
         self.open_ids.get(id).and_then(|subject| self.open.get(subject)).or_else(|| self.resolved.get(id))
+    }
+
+    /// All alerts, in no particular order.
+    pub fn all(&self) -> impl Iterator<Item = &Alert> {
+        self.open.values().chain(self.resolved.values()).chain(self.pending_elsewhere())
     }
 
     /// Alerts that match the filter, the newest first.
     pub fn list(&self, filter: &AlertFilter) -> Vec<&Alert> {
-        let mut found: Vec<&Alert> =
-            self.open.values().chain(self.resolved.values()).filter(|alert| filter.passes(alert)).collect();
+        let mut found: Vec<&Alert> = self.all().filter(|alert| filter.passes(alert)).collect();
         found.sort_by(|a, b| (b.since, &b.id).cmp(&(a.since, &a.id)));
         found.truncate(filter.limit);
         found
@@ -351,6 +385,19 @@ impl Alerts {
     /// Open alerts: pending and firing.
     pub fn open(&self) -> impl Iterator<Item = &Alert> {
         self.open.values()
+    }
+
+    /// Each node of a site has its own alerts about a window by node. One from before it had peers goes on as it is.
+    fn subject_of(&self, signal: &Signal) -> Subject {
+        let subject = (signal.rule.clone(), signal.key.clone());
+        let is_of_node = self.site.has_peers
+            && *signal.key == *NODE_KEY
+            && self.rules.get(&signal.rule).is_some_and(|rule| rule.is_on_window);
+        let earlier = || self.open.get(&subject).or_else(|| self.resolved.get(self.by_hand.get(&subject)?));
+        if is_of_node && !earlier().is_some_and(|alert| self.site.is_own(alert.origin())) {
+            return (subject.0, node_key(self.site.me));
+        }
+        subject
     }
 
     /// Processes a signal that the condition holds.
@@ -362,8 +409,11 @@ impl Alerts {
         state: AlertState,
         out: &mut Vec<AlertEffect>,
     ) {
-        let id = id::of(&signal.rule, &signal.key, signal.since);
-        if self.resolved.contains_key(&id) || self.by_hand.contains_key(&subject) {
+        let id = id_of(&subject, &signal.key, signal.since);
+        if self.resolved.contains_key(&id)
+            || self.by_hand.contains_key(&subject)
+            || self.is_covered(now, &subject, signal.since)
+        {
             self.counters.repeated += 1;
             return;
         }
@@ -384,7 +434,7 @@ impl Alerts {
         let alert = Alert {
             id,
             rule: subject.0.clone(),
-            key: subject.1.clone(),
+            key: signal.key.clone(),
             severity: rule.severity,
             state,
             since: signal.since,
@@ -402,6 +452,7 @@ impl Alerts {
             notified: None,
             digested: false,
             end_due: None,
+            node: self.raiser(),
             changed: now,
         };
         self.put_open(subject.clone(), alert);
@@ -410,9 +461,22 @@ impl Alerts {
         out.extend(notification.map(AlertEffect::Notify));
     }
 
+    /// Processes a signal that the rule still fires.
+    fn stand(&mut self, now: Timestamp, subject: Subject, signal: &Signal, out: &mut Vec<AlertEffect>) {
+        let Some(alert) = self.open.get_mut(&subject).filter(|alert| alert.state == AlertState::Firing) else {
+            return self.raise_again(now, subject, signal, out);
+        };
+        if alert.since == signal.since {
+            (alert.value, alert.peak) = (signal.value, signal.peak);
+        } else if self.site.has_peers && signal.at >= alert.since {
+            alert.value = signal.value;
+        }
+        self.revalued.extend(self.site.has_peers.then_some(subject));
+    }
+
     /// Processes a signal that the condition no longer holds, after the alert fired.
     fn clear(&mut self, now: Timestamp, subject: &Subject, signal: &Signal, out: &mut Vec<AlertEffect>) {
-        let id = id::of(&signal.rule, &signal.key, signal.since);
+        let id = id_of(subject, &signal.key, signal.since);
         if let Some(closed) = self.by_hand.get(subject)
             && (*closed == id || !self.resolved.contains_key(&id) && self.follows(closed, signal))
             && let Some(closed) = self.by_hand.remove(subject)
@@ -431,7 +495,10 @@ impl Alerts {
         };
         // Either the repeated end of an earlier alert, or the end of an occurrence that was lost with the rules' state.
         // The latter ends this alert.
-        if open.id != id && (self.resolved.contains_key(&id) || signal.at < open.since) {
+        let is_lost = planted::is(Bug::LoseAlertInHandover) && !self.site.is_own(open.origin());
+        // In a site, the occurrence may have been raised again after another node ended it.
+        let has_ended = |alert: &Alert| !self.site.has_peers || alert.cleared.is_none_or(|at| at >= signal.at);
+        if is_lost || open.id != id && (self.resolved.get(&id).is_some_and(has_ended) || signal.at < open.since) {
             self.counters.repeated += 1;
             return;
         }
@@ -462,7 +529,7 @@ impl Alerts {
         alert.resolved = Some(at);
         alert.resolved_by = by;
         alert.changed = now;
-        let is_told = alert.notified.is_some() && !alert.digested;
+        let is_told = alert.is_told();
         if is_told && alert.resolved_by.is_none() {
             alert.end_due = self.restless_until(now, subject);
         }
@@ -478,11 +545,26 @@ impl Alerts {
             self.voice.ended(subject, &alert);
         }
         self.resolved_order.push_back(alert.id.clone());
-        self.resolved.insert(alert.id.clone(), alert);
+        self.put_resolved(subject.clone(), alert);
+        self.make_room(out);
+    }
+
+    fn make_room(&mut self, out: &mut Vec<AlertEffect>) {
         while self.resolved_order.len() > self.settings.keep_resolved_max as usize {
             self.counters.forgotten_early += 1;
             self.forget_oldest(out);
         }
+    }
+
+    /// The caller enters it into `resolved_order`.
+    fn put_resolved(&mut self, subject: Subject, alert: Alert) {
+        if alert.is_unfinished() && self.rules.contains_key(&subject.0) {
+            self.by_hand.insert(subject.clone(), alert.id.clone());
+        } else if self.by_hand.get(&subject) == Some(&alert.id) {
+            self.by_hand.remove(&subject);
+        }
+        self.episodes.insert((subject, alert.since), alert.id.clone());
+        self.resolved.insert(alert.id.clone(), alert);
     }
 
     /// Ends an open alert that did not fire.
@@ -499,6 +581,7 @@ impl Alerts {
             if self.by_hand.get(&subject) == Some(&id) {
                 self.by_hand.remove(&subject);
             }
+            self.episodes.remove(&(subject, alert.since));
         }
         out.push(AlertEffect::Forget(id));
     }
@@ -525,7 +608,17 @@ impl Alerts {
 }
 
 fn subject(alert: &Alert) -> Subject {
-    (alert.rule.clone(), alert.key.clone())
+    let node = alert.origin().filter(|_| id::is_of_node(&alert.id));
+    (alert.rule.clone(), node.map_or_else(|| alert.key.clone(), node_key))
+}
+
+fn node_key(node: Origin) -> Arc<str> {
+    format!("{NODE_KEY}/{node}").into()
+}
+
+/// `key` is the one that the alert shows.
+fn id_of((rule, own_key): &Subject, key: &str, since: Timestamp) -> String {
+    if **own_key == *key { id::of(rule, key, since) } else { id::of_node(rule, own_key, since) }
 }
 
 #[cfg(test)]

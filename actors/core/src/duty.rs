@@ -7,7 +7,7 @@ use crate::ids::device_hash;
 /// Nodes that offer the same duty are its candidates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Duty {
-    /// `source`, `sink`, `firmware` or `fetch`.
+    /// `source`, `sink`, `firmware`, `fetch`, `receiver` or `window`.
     pub kind: String,
     pub name: String,
     /// A hash of its settings. Work with one name and different settings is not the same duty.
@@ -23,6 +23,8 @@ impl Duty {
     pub const SINK: &str = "sink";
     pub const FIRMWARE: &str = "firmware";
     pub const FETCH: &str = "fetch";
+    pub const RECEIVER: &str = "receiver";
+    pub const WINDOW: &str = "window";
 
     /// A duty in a group of its own.
     pub fn new(kind: &str, name: &str) -> Duty {

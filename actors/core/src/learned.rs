@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Invariants
-//! 1. The state depends only on the definition, the readings and their order. The code uses only operations that
+//! 1. The state depends only on the definition, the readings, their order, and the other parts of a fleet. The code uses only operations that
 //!    IEEE 754 defines exactly, so every platform computes the same bits.
 //! 2. The state of a device has a maximum size, whatever it sends.
 //! 3. Durations are measured in the event time during which a device reported. A gap neither teaches nor erases.
@@ -33,6 +33,7 @@ mod tests;
 
 pub(crate) use finding::{Finding, REASON, Verdict};
 use fleet::Fleet;
+pub use fleet::FleetPart;
 use history::History;
 pub(crate) use spec::GIVEN_MAX;
 pub use spec::{Against, LearnedSpec, NormalPeriod};
@@ -75,6 +76,40 @@ impl Models {
     pub fn forget(&mut self, index: u32) {
         self.histories.get_mut(index as usize).map(Option::take);
         self.fleets.values_mut().for_each(|fleet| fleet.forget(index));
+    }
+
+    /// What was learned about one device.
+    pub fn hand_over(&self, index: u32) -> Option<Vec<u8>> {
+        match self.histories.get(index as usize) {
+            Some(Some(history)) => rmp_serde::to_vec(history).ok(),
+            _ => self.fleets.values().find_map(|fleet| fleet.hand_over(index)),
+        }
+    }
+
+    /// With bytes in another format, what this node has learned stays.
+    pub fn take_over(&mut self, spec: &LearnedSpec, index: u32, device_type: &str, state: &[u8]) {
+        match spec.against {
+            Against::History => {
+                rmp_serde::from_slice(state)
+                    .into_iter()
+                    .for_each(|history| *entry(&mut self.histories, index) = history);
+            }
+            Against::Fleet => self.fleets.entry(device_type.to_owned()).or_default().take_over(index, state),
+        }
+    }
+
+    /// `rule` identifies the rule and its condition.
+    pub fn fleet_parts(&self, rule: u64) -> impl Iterator<Item = FleetPart> {
+        self.fleets.iter().map(move |(device_type, fleet)| fleet.part(rule, device_type))
+    }
+
+    pub fn join_fleets(&mut self, spec: &LearnedSpec, rule: u64, others: &[&FleetPart]) {
+        for (device_type, fleet) in &mut self.fleets {
+            fleet.join(
+                spec,
+                others.iter().copied().filter(|part| part.rule == rule && part.device_type == *device_type),
+            );
+        }
     }
 
     /// The state as MessagePack without field names, which would double its size.

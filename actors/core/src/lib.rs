@@ -33,6 +33,7 @@ pub mod rule;
 pub mod sampling;
 pub mod schema;
 mod simd;
+pub mod site;
 pub mod summary;
 pub mod time;
 pub mod trace;

@@ -108,6 +108,10 @@ pub enum Bug {
     UnnumberedReadings,
     /// Does not forward the records of a lost node to its sinks.
     ForgetLostSinks,
+    /// Starts the rules of a device anew when it moves, and ends its open alerts nowhere.
+    LoseAlertInHandover,
+    /// Does not take over the outcome of a command from other nodes, so that the device gets it again after a move.
+    ForgetCommandOutcomes,
 }
 
 #[cfg(feature = "planted-bugs")]

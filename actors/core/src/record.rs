@@ -148,6 +148,17 @@ pub struct Home {
     pub moves: u64,
 }
 
+/// A [`Home`] with what the rules of the former home node knew, so that a recovery continues from that too. Whoever reads
+/// it as a `Home` does not see the rest, and that does not leave the site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Homecoming {
+    pub device: String,
+    pub moves: u64,
+    /// The time of the newest event that the rules had seen, and their state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<(Timestamp, Blob)>,
+}
+
 /// Events of a device in a record of this journal that another node's journal also has, and that count there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftOut {

@@ -38,6 +38,7 @@ use crate::time::{Span, Timestamp};
 mod book;
 mod check;
 mod judge;
+mod orphans;
 mod pace;
 mod pane;
 mod phase;
@@ -48,6 +49,7 @@ mod watch;
 
 pub use book::{LoadError, RuleBook};
 pub use check::problems;
+pub use orphans::{Orphans, Remains};
 pub use pane::PaneRules;
 pub use spec::{Condition, Operator, RuleSpec, Severity};
 pub use tally::{SHADOW, Tally};
@@ -57,6 +59,14 @@ pub use watch::RuleCounters;
 /// How far an event's time may be behind the previous one and still count as an event that was overtaken during
 /// transport.
 pub const RATE_DISORDER: Span = Span::from_secs(60);
+
+/// An alert that has fired, and whose condition has not been seen to end.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Unfinished {
+    pub rule: Arc<str>,
+    pub since: Timestamp,
+    pub peak: f64,
+}
 
 /// A rule's condition changed for one key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -55,7 +55,7 @@ pub use complete::Complete;
 pub use delta::{Change, Delta, Metrics, Part, PartMetric, Progress};
 pub use exact::ExactSum;
 pub(crate) use grid::slice_length;
-pub use packed::{Packer, decode_panes, encode_panes, is_packed};
+pub use packed::{Packer, decode_panes, encode_panes, is_packed, window_of};
 pub use pane::{LateEvent, Pane, PaneMetric, Whose, WindowEffect};
 pub use panes::Panes;
 pub use site::{merge_shares, of_site};

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
     Services, SiteApi,
-    alerts::{Alert, AlertAction, AlertApi, AlertQuery},
+    alerts::{Alert, AlertAction, AlertApi, AlertQuery, Alerts},
     audit::{AuditApi, AuditPage, AuditQuery, AuditRecord, Author, Begun, Recorded},
     backup::{BackupApi, BackupState, NewBackup},
     commands::{CommandApi, CommandStatus, Commands, NewCommand},
@@ -133,7 +133,7 @@ impl WindowApi for Unavailable {
 
 #[async_trait]
 impl AlertApi for Unavailable {
-    async fn alerts(&self, _: AlertQuery) -> Result<Vec<Alert>, ApiError> {
+    async fn counted_alerts(&self, _: AlertQuery) -> Result<Alerts, ApiError> {
         Err(ApiError::Unavailable)
     }
 

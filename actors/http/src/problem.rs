@@ -253,6 +253,7 @@ impl From<ApiError> for Problem {
             ApiError::NotFound(_) => Code::NotFound,
             ApiError::Invalid(_) => Code::BadParameter,
             ApiError::Unavailable => Code::Unavailable,
+            ApiError::Unconfirmed(_) => Code::NotConfirmed,
 
             ApiError::Busy(_) => Code::ShareReached,
             ApiError::TooLarge(_) => Code::NeedsTooMuch,

@@ -391,6 +391,8 @@ async fn lists_hand_their_parameters_on() {
     .await;
     check("GET", "/v1/windows/hourly/late?limit=5", b"", "late hourly 5").await;
     check("GET", "/v1/alerts?state=firing&rule=hot", b"", "alerts Some(\"firing\") Some(\"hot\") 100").await;
+    let search = "/v1/alerts?search=door+open&acknowledged=false&sort=urgent";
+    check("GET", search, b"", "alerts None None 100 with door open acknowledged false urgent").await;
     check("POST", "/v1/alerts/7/resolve", b"", "Resolve 7 by anonymous").await;
     check("GET", "/v1/dead-letters?reason=malformed&after=3", b"", "dead letters Some(Malformed) None Some(3) 100")
         .await;
@@ -398,7 +400,10 @@ async fn lists_hand_their_parameters_on() {
     check("POST", "/v1/dead-letters/replay", b"", "replay None None").await;
     check("GET", "/v1/drops", b"", "drops 100").await;
     assert_eq!(server.send("POST", "/v1/dead-letters/replay", "", b"{\"id\":1}").await.status, 400);
-    assert_eq!(server.send("GET", "/v1/alerts?state=odd", "", b"").await.status, 400);
+    let long = format!("search={}", "a".repeat(201));
+    for odd in ["state=odd", "sort=odd", "acknowledged=odd", "search=door&site=mill", &long] {
+        assert_eq!(server.send("GET", &format!("/v1/alerts?{odd}"), "", b"").await.status, 400, "{odd}");
+    }
     let journal = server.send("GET", "/v1/journal", "", b"").await;
     assert_eq!(journal.status, 503);
     assert!(journal.head.contains("retry-after: 1"));

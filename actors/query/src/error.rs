@@ -12,6 +12,9 @@ pub enum ApiError {
     #[error("the node is starting or stopping")]
     Unavailable,
 
+    /// A change is on this node's disk, but not yet on as many peers as `site.ack` requires.
+    #[error("{0}")]
+    Unconfirmed(String),
     /// The login has reached its share of a budget. A retry may succeed.
     #[error("{0}")]
     Busy(String),

@@ -1,13 +1,15 @@
-//! The node's alerts.
+//! The alerts of the site, from this node's copy of their table.
+
+use std::cmp::Reverse;
 
 use async_trait::async_trait;
 use millpond_api::{
     self as api,
-    alerts::{AlertAction, AlertApi, AlertQuery},
+    alerts::{AlertAction, AlertApi, AlertOrder, AlertQuery},
     notifications::NewAlert,
 };
 use millpond_core::{
-    alert::{Alert, AlertFilter, AlertState, Reported},
+    alert::{Alert, AlertState, Reported},
     rule::Condition,
 };
 use millpond_query::{ApiError, DEFAULT_TENANT};
@@ -16,8 +18,8 @@ use crate::{DataPlaneHandle, panes::cross_site_windows::tenant_of, settings::Set
 
 #[async_trait]
 impl AlertApi for DataPlaneHandle {
-    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<api::alerts::Alert>, ApiError> {
-        let AlertQuery { state, rule, key, id, tenant, limit } = asked;
+    async fn counted_alerts(&self, asked: AlertQuery) -> Result<api::alerts::Alerts, ApiError> {
+        let AlertQuery { state, rule, key, id, tenant, is_own, search, is_acknowledged, order, limit } = asked;
         let state = match &state {
             Some(name) => Some(
                 AlertState::from_name(name)
@@ -25,26 +27,30 @@ impl AlertApi for DataPlaneHandle {
             ),
             None => None,
         };
-        let settings = self.settings.now();
+        let (settings, site) = (self.settings.now(), self.site.view());
+        let words: Vec<String> = search.unwrap_or_default().split_whitespace().map(str::to_lowercase).collect();
         let found = self.ask_alerts(move |alerts, _, _| {
-            let is_wanted =
-                |alert: &&Alert| tenant.as_ref().is_none_or(|tenant| tenant_of_alert(&settings, alert) == Some(tenant));
-            if let Some(id) = id {
-                return alerts.get(&id).filter(is_wanted).cloned().into_iter().collect::<Vec<Alert>>();
-            }
-            // With a tenant, the limit applies to its own alerts.
-            let limit_all = if tenant.is_some() { usize::MAX } else { limit };
-            let filter = AlertFilter { state, rule, key, limit: limit_all };
-            alerts.list(&filter).into_iter().filter(is_wanted).take(limit).cloned().collect()
+            let is_wanted = |alert: &&Alert| {
+                state.is_none_or(|state| alert.state == state)
+                    && rule.as_ref().is_none_or(|rule| **rule == *alert.rule)
+                    && key.as_ref().is_none_or(|key| **key == *alert.key)
+                    && is_acknowledged.is_none_or(|wanted| alert.acknowledged.is_some() == wanted)
+                    && (!is_own || site.is_own_or_orphaned(alert.origin()))
+                    && tenant.as_ref().is_none_or(|tenant| tenant_of_alert(&settings, alert) == Some(tenant))
+                    && has_words(alert, &words)
+            };
+            let matches = match id {
+                Some(id) => alerts.get(&id).into_iter().filter(is_wanted).collect(),
+                None => alerts.all().filter(is_wanted).collect(),
+            };
+            first_of(matches, order, limit)
         });
-        let mut found = found.await?;
-        found.sort_by_key(|alert| std::cmp::Reverse(alert.since));
-        Ok(found.iter().take(limit).map(Into::into).collect())
+        found.await
     }
 
     async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<api::alerts::Alert, ApiError> {
         let (id, by) = (id.to_string(), by.to_string());
-        let done = self.ask_alerts(move |alerts, now, effects| {
+        let done = self.change_alerts(move |alerts, now, effects| {
             match action {
                 AlertAction::Acknowledge => alerts.acknowledge(now, &id, &by, effects),
                 AlertAction::Resolve => alerts.resolve(now, &id, &by, effects),
@@ -57,7 +63,7 @@ impl AlertApi for DataPlaneHandle {
 
     async fn note_alert(&self, id: &str, note: &str, by: &str) -> Result<(), ApiError> {
         let (id, note, by) = (id.to_owned(), note.to_owned(), by.to_owned());
-        let noted = self.ask_alerts(move |alerts, now, effects| alerts.note(now, &id, &by, &note, effects));
+        let noted = self.change_alerts(move |alerts, now, effects| alerts.note(now, &id, &by, &note, effects));
         noted.await?.map_err(|error| ApiError::NotFound(error.to_string()))
     }
 
@@ -65,7 +71,7 @@ impl AlertApi for DataPlaneHandle {
         let NewAlert { device_id, rule, message, severity } = alert;
         tracing::info!(by, rule, device = device_id, "an alert was reported");
         let reported = Reported { rule: rule.into(), key: device_id.into(), severity, message };
-        let raised = self.ask_alerts(move |alerts, now, effects| {
+        let raised = self.change_alerts(move |alerts, now, effects| {
             let id = alerts.report(now, reported, effects).map_err(|error| ApiError::Invalid(error.to_string()))?;
             alerts.get(&id).map(Into::into).ok_or(ApiError::Unavailable)
         });
@@ -73,9 +79,79 @@ impl AlertApi for DataPlaneHandle {
     }
 }
 
+/// `words` are in lower case.
+fn has_words(alert: &Alert, words: &[String]) -> bool {
+    if words.is_empty() {
+        return true;
+    }
+    let text = format!("{} {} {}", alert.message, alert.key, alert.rule).to_lowercase();
+    words.iter().all(|word| text.contains(word))
+}
+
+/// Counts all matches, and returns the first `limit` of them.
+fn first_of(mut matches: Vec<&Alert>, order: AlertOrder, limit: usize) -> api::alerts::Alerts {
+    let is_waiting = |alert: &Alert| alert.state == AlertState::Firing && alert.acknowledged.is_none();
+    let (total, unacknowledged) = (matches.len(), matches.iter().filter(|alert| is_waiting(alert)).count());
+    let urgency = |alert: &Alert| {
+        let is_ranked = order == AlertOrder::Urgent && alert.state != AlertState::Resolved;
+        is_ranked.then_some((alert.acknowledged.is_none(), alert.severity))
+    };
+    if limit > 0 {
+        matches.sort_unstable_by_key(|&alert| Reverse((urgency(alert), alert.since, &alert.id)));
+    }
+    let alerts = matches.into_iter().take(limit).map(Into::into).collect();
+    api::alerts::Alerts { alerts, total: Some(total), unacknowledged: Some(unacknowledged) }
+}
+
 /// The tenant that an alert belongs to. `None` when its rule, or the rule's window, no longer exists.
 fn tenant_of_alert<'a>(settings: &Settings, alert: &'a Alert) -> Option<&'a str> {
     let rule = settings.rules.iter().find(|rule| *rule.name == *alert.rule)?;
     let Condition::Window { window, .. } = &rule.when else { return Some(DEFAULT_TENANT) };
     tenant_of(settings.windows.iter().find(|spec| spec.name == *window)?, &alert.key)
+}
+
+#[cfg(test)]
+mod tests {
+    use millpond_core::rule::Severity;
+    use millpond_env::testing::{self, Memory};
+
+    use super::*;
+    use crate::data_plane::tests::{open_plane, settings};
+
+    #[tokio::test]
+    async fn search_and_counts_cover_all_alerts() {
+        let node = open_plane(testing::env(&Memory::default()), settings(1)).await.expect("the node starts");
+        let report = async |device: &str, rule: &str, message: &str, severity| {
+            let alert = NewAlert { device_id: device.into(), rule: rule.into(), message: message.into(), severity };
+            node.report_alert(alert, "anna").await.expect("an alert").id
+        };
+        let oldest = report("Oven-1", "door", "The door is OPEN", Severity::Critical).await;
+        let mut ids = Vec::new();
+        for press in 0..600 {
+            ids.push(report(&format!("press-{press}"), "jam", "stuck", Severity::Warning).await);
+        }
+        node.alert_action(&ids[0], AlertAction::Acknowledge, "anna").await.expect("it fires");
+        node.alert_action(&ids[1], AlertAction::Resolve, "anna").await.expect("it fires");
+
+        let all = || AlertQuery { limit: 500, ..AlertQuery::default() };
+        let search = |text: &str| AlertQuery { search: Some(text.into()), ..all() };
+        let check = async |asked: AlertQuery, listed: usize, total: usize, unacknowledged: usize| {
+            let found = node.counted_alerts(asked.clone()).await.expect("alerts");
+            let counts = (found.alerts.len(), found.total, found.unacknowledged);
+            assert_eq!(counts, (listed, Some(total), Some(unacknowledged)), "{asked:?}");
+            found.alerts
+        };
+        assert!(check(all(), 500, 601, 599).await.is_sorted_by_key(|alert| Reverse(alert.since)));
+        check(AlertQuery { state: Some("firing".into()), limit: 0, ..all() }, 0, 600, 599).await;
+        assert_eq!(check(search("open  oven-1 DOOR"), 1, 1, 1).await[0].id, oldest);
+        check(search("open press"), 0, 0, 0).await;
+        check(search("jam"), 500, 600, 598).await;
+        check(search(" "), 500, 601, 599).await;
+        assert_eq!(check(AlertQuery { is_acknowledged: Some(true), ..all() }, 1, 1, 0).await[0].id, ids[0]);
+        check(AlertQuery { is_acknowledged: Some(false), ..all() }, 500, 600, 599).await;
+
+        let urgent = check(AlertQuery { order: AlertOrder::Urgent, limit: 601, ..all() }, 601, 601, 599).await;
+        assert_eq!([0, 599, 600].map(|at| &urgent[at].id), [&oldest, &ids[0], &ids[1]]);
+        node.stop().await;
+    }
 }

@@ -56,8 +56,10 @@ use crate::{
         window::WindowMsg,
     },
     settings::{Current, Settings},
+    site::Site,
 };
 
+const STORE_TIMEOUT: Span = Span::from_secs(2);
 const MERGE_AGAIN_AFTER: Span = Span::from_millis(50);
 pub(super) const ASK_TIMEOUT: Span = Span::from_secs(10);
 
@@ -83,6 +85,7 @@ pub struct DataPlaneHandle {
     pub health: Arc<HealthState>,
     pub supervisor: Supervisor,
     pub duties: Arc<DutyBoard>,
+    pub site: Arc<Site>,
     /// See [`in_site`](Self::in_site).
     pub(super) homes: Option<Arc<dyn Homes>>,
     pub(super) ingress: Arc<Ingress>,
@@ -258,6 +261,26 @@ impl DataPlaneHandle {
         }));
         plane.alerts.cast(ask).map_err(|_| ApiError::Unavailable)?;
         self.env.timeout(ASK_TIMEOUT, rx).await.ok().and_then(Result::ok).ok_or(ApiError::Unavailable)
+    }
+
+    /// Changes alerts, and returns when that is on disk and has reached the peers.
+    pub(super) async fn change_alerts<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut Alerts, Timestamp, &mut Vec<AlertEffect>) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let outcome = self.ask_alerts(change).await?;
+        // A node whose disk fails can still show and change alerts.
+        if self.alerts_stored().await {
+            self.site.rows.spread(0, Span::ZERO).await;
+        }
+        Ok(outcome)
+    }
+
+    /// Whether all changes of alerts until now are on disk.
+    pub(super) async fn alerts_stored(&self) -> bool {
+        let (reply, stored) = oneshot::channel();
+        let is_asked = self.ingress.plane().is_some_and(|plane| plane.alerts.cast(AlertMsg::Stored(reply)).is_ok());
+        is_asked && matches!(self.env.timeout(STORE_TIMEOUT, stored).await, Ok(Ok(true)))
     }
 }
 

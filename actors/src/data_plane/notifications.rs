@@ -4,7 +4,10 @@ use std::ops::ControlFlow;
 
 use async_trait::async_trait;
 use millpond_api::notifications::{Mute, NewMute, NotificationApi, Receiver, Test};
-use millpond_core::{problem::did_you_mean, time::Timestamp};
+use millpond_core::{
+    problem::did_you_mean,
+    time::{Span, Timestamp},
+};
 use millpond_query::{ApiError, unreadable};
 use millpond_store::{Reader, Table};
 use rand::RngExt;
@@ -41,19 +44,28 @@ impl NotificationApi for DataPlaneHandle {
     async fn mutes(&self) -> Result<Vec<Mute>, ApiError> {
         let now = self.env.wall();
         let mutes = self.read(|reader| mutes::read(reader).map_err(unreadable)).await?;
-        Ok(mutes.iter().filter(|mute| mute.until > now).map(Mute::from).collect())
+        Ok(mutes.iter().filter(|mute| mute.holds(now)).map(Mute::from).collect())
     }
 
     async fn mute(&self, wanted: NewMute, by: &str) -> Result<Mute, ApiError> {
         let now = self.env.wall();
         let known = self.read(|reader| mutes::read(reader).map_err(unreadable)).await?;
         let (ended, known): (Vec<_>, Vec<_>) = known.into_iter().partition(|mute| mute.until <= now);
-        if known.len() >= MUTES_MAX {
+        if known.iter().filter(|mute| mute.holds(now)).count() >= MUTES_MAX {
             return Err(ApiError::Invalid(format!("there are already {MUTES_MAX} mutes")));
         }
         let NewMute { rule, device, lasts, note } = wanted;
         let id = format!("{:08x}", self.env.rng("mute").random::<u32>());
-        let mute = mutes::Mute { id, rule, device, since: now, until: now.saturating_add(lasts), by: by.into(), note };
+        let mute = mutes::Mute {
+            id,
+            rule,
+            device,
+            since: now,
+            until: now.saturating_add(lasts),
+            by: by.into(),
+            note,
+            is_ended: false,
+        };
         let puts = ended.iter().map(|mute| mutes::removal(&mute.id)).chain([mute.put()]).collect();
         self.commit_all(puts).await?;
         let (rule, device) = (mute.rule.as_deref().unwrap_or("*"), mute.device.as_deref().unwrap_or("*"));
@@ -62,19 +74,22 @@ impl NotificationApi for DataPlaneHandle {
     }
 
     async fn unmute(&self, id: &str, by: &str) -> Result<Mute, ApiError> {
-        let known = self.mutes().await?;
-        let mute = known.into_iter().find(|mute| mute.id == id);
+        let (now, known) = (self.env.wall(), self.read(|reader| mutes::read(reader).map_err(unreadable)).await?);
+        let mute = known.into_iter().find(|mute| mute.id == id && mute.holds(now));
         let mute = mute.ok_or_else(|| ApiError::NotFound(format!("there is no mute `{id}`")))?;
-        self.commit_all(vec![mutes::removal(id)]).await?;
+        self.commit_all(vec![mutes::Mute { is_ended: true, ..mute.clone() }.put()]).await?;
         tracing::info!(by, id, "a mute of notifications was ended");
-        Ok(mute)
+        Ok(Mute::from(&mute))
     }
 }
 
 impl DataPlaneHandle {
     async fn commit_all(&self, puts: Vec<millpond_store::Put>) -> Result<(), ApiError> {
-        let is_stored = self.commit_work(Work { puts, ..Work::default() }).await;
-        if is_stored { Ok(()) } else { Err(ApiError::Unavailable) }
+        if !self.commit_work(Work { puts, ..Work::default() }).await {
+            return Err(ApiError::Unavailable);
+        }
+        self.site.rows.spread(0, Span::ZERO).await;
+        Ok(())
     }
 }
 
@@ -100,7 +115,7 @@ fn describe(reader: &Reader, receiver: &receiver::Receiver) -> Result<Receiver, 
 
 impl From<&mutes::Mute> for Mute {
     fn from(mute: &mutes::Mute) -> Mute {
-        let mutes::Mute { id, rule, device, since, until, by, note } = mute.clone();
+        let mutes::Mute { id, rule, device, since, until, by, note, .. } = mute.clone();
         Mute { by, device, id, note, rule, since: since.as_millis(), until: until.as_millis() }
     }
 }

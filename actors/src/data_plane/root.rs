@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use millpond_api::Publisher;
 use millpond_core::{
-    ids::Seq,
+    ids::{Incarnation, Origin, Seq},
     planted::{self, Bug},
     problem::SpecProblem,
     record::Class,
@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     device::{self, Directory, DirectoryMsg, quarantine_put},
+    duties::DutyBoard,
     ingest::{acks::PendingAcks, ingress::Ingress},
     journal::{
         self, JournalMsg, Unit, Work,
@@ -34,6 +35,7 @@ use crate::{
     },
     monitoring::{health::HealthState, metrics::Metrics, traces::Tracer},
     notifier::{self, Notifier, NotifierMsg},
+    panes::site_panes,
     pipeline::{
         Pipeline,
         alert::{self, AlertActor},
@@ -46,6 +48,7 @@ use crate::{
         window::{self, Window, WindowCore, WindowMsg},
     },
     settings::{Current, Settings},
+    site::Site,
 };
 
 /// How long the journal may take to finish its queue before the data plane is rebuilt.
@@ -64,6 +67,7 @@ pub struct Arguments {
     pub current: Current,
     pub store: Arc<Mutex<Store>>,
     pub reader: Reader,
+    pub journal_id: (Origin, Incarnation),
     pub next_seq: Seq,
     pub ingress: Arc<Ingress>,
 
@@ -77,6 +81,8 @@ pub struct Arguments {
     pub tally: Arc<Mutex<Tally>>,
     pub ages: Arc<Ages>,
     pub supervisor: Supervisor,
+    pub site: Arc<Site>,
+    pub duties: Arc<DutyBoard>,
 }
 
 pub enum RootMsg {
@@ -97,6 +103,7 @@ pub enum RootMsg {
 pub struct Refs {
     pub journal: ActorRef<JournalMsg>,
     pub directory: Address<DirectoryMsg>,
+    pub notifier: Address<NotifierMsg>,
 }
 
 pub struct State {
@@ -172,7 +179,11 @@ impl Actor for Root {
                 let _ = reply.send(state.reconfigure(&me, *settings).await);
             }
             RootMsg::Refs(reply) => {
-                let _ = reply.send(Refs { journal: state.journal.clone(), directory: state.directory.clone() });
+                let _ = reply.send(Refs {
+                    journal: state.journal.clone(),
+                    directory: state.directory.clone(),
+                    notifier: state.notifier.clone(),
+                });
             }
             RootMsg::End(why) => state.end(why),
             RootMsg::Stop(reply) => {
@@ -281,6 +292,9 @@ impl State {
         let (records, events) = (recovered.records, recovered.events);
         let mut members: Vec<ActorCell> = Vec::new();
         let alerted = Alerted::default();
+        let mut backlog = recovered.signals;
+        // The recovery has judged this node's parts of panes.
+        backlog.retain(|signal| !args.site.merges_panes() || !site_panes::judges(&args.settings, &signal.rule));
         let arguments = alert::Arguments {
             env: args.env.clone(),
             current: args.current.clone(),
@@ -290,7 +304,10 @@ impl State {
             alerted: alerted.clone(),
             defined: recovered.defined,
             agreed: self.agreed,
-            backlog: recovered.signals,
+            backlog,
+            site: args.site.clone(),
+            ingress: args.ingress.clone(),
+            reader: args.reader.clone(),
             journal: self.journal.clone(),
             notifier: self.notifier.clone(),
             publisher: self.publisher.clone(),
@@ -312,6 +329,10 @@ impl State {
                 journal: self.journal.clone(),
                 alerts: alerts.clone(),
                 publisher: self.publisher.clone(),
+                site: args.site.clone(),
+                duties: args.duties.clone(),
+                alerted: alerted.clone(),
+                own: (args.journal_id, args.reader.clone()),
                 metrics: args.metrics.window(&args.settings.windows[index].name),
             };
             windows.push(me.spawn_linked(None, Window, arguments).await?.0);
@@ -334,6 +355,7 @@ impl State {
                 credits: args.ingress.windows().clone(),
                 ages: args.ages.clone(),
                 metrics: args.metrics.shards.clone(),
+                site: args.site.clone(),
             };
             shards.push(me.spawn_linked(None, Shard, arguments).await?.0);
         }
@@ -453,6 +475,7 @@ pub fn journal_arguments(args: &Arguments, recovered: &Recovered) -> journal::Ar
         progress: args.progress.clone(),
         acks: args.acks.clone(),
         gate: args.checkpoints.clone(),
+        site: args.site.clone(),
         tracer: args.tracer.clone(),
         ages: args.ages.clone(),
     }
@@ -474,6 +497,9 @@ fn notifier_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> notif
         reader: args.reader.clone(),
         journal: journal.clone(),
         metrics: args.metrics.notifier.clone(),
+        site: args.site.clone(),
+        duties: args.duties.clone(),
+        ingress: args.ingress.clone(),
         ages: args.ages.clone(),
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! A record of kind [`Homes`](millpond_core::record::RecordKind::Homes) announces which devices have this node as their
 //! home node. It precedes their first events in the journal, so that no other node can see the events before the
-//! announcement.
+//! announcement. It also has the state of the devices' rules, which the former home node reports with their events.
 //!
 //! Invariants
 //! 1. Submissions with a common device are passed on in the order in which they arrived.
@@ -34,8 +34,9 @@ use millpond_core::{
     admission::Known,
     ids::device_hash,
     map::{FixedMap, FixedSet},
-    record::{self, Class, Home, RecordKind},
-    time::Span,
+    record::{self, Class, Home, Homecoming, RecordKind},
+    rule::RuleBook,
+    time::{Span, Timestamp},
 };
 use millpond_env::Env;
 use millpond_store::{Append, Put, ReadError, Reader, Table};
@@ -46,6 +47,7 @@ use super::ingress::Ingress;
 use crate::{
     journal::{JournalMsg, Unit, Work},
     pipeline::shard::ShardMsg,
+    site::Site,
 };
 
 /// How long a device's events wait for the responses of other nodes.
@@ -72,10 +74,10 @@ pub trait Homes: Send + Sync {
 }
 
 /// Tracks the devices whose home node this is.
-#[derive(Debug)]
 pub struct Handover {
     state: Mutex<State>,
     journal: ActorRef<JournalMsg>,
+    site: Arc<Site>,
     unverified: AtomicU64,
 }
 
@@ -102,8 +104,8 @@ enum Way {
 
 impl Handover {
     /// At first no device has its home here: each may have been at another node since the last run.
-    pub(crate) fn new(journal: ActorRef<JournalMsg>) -> Handover {
-        Handover { state: Mutex::default(), journal, unverified: AtomicU64::new(0) }
+    pub(crate) fn new(journal: ActorRef<JournalMsg>, site: Arc<Site>) -> Handover {
+        Handover { state: Mutex::default(), journal, site, unverified: AtomicU64::new(0) }
     }
 
     /// Number of devices whose events were accepted before other nodes had reported which events they have.
@@ -150,30 +152,36 @@ impl Handover {
             self.unverified.fetch_add(unverified as u64, Ordering::Relaxed);
         }
         // The reports are one unit and precede the devices' events, because the journal writes units in order.
-        let mut by_device: BTreeMap<&str, Vec<&Known>> = BTreeMap::new();
-        for known in &known {
-            let all = by_device.entry(&known.device).or_default();
-            if !all.contains(&known) {
-                all.push(known);
-            }
+        let mut arrivals = by_device(homes, known);
+        // The stages from an earlier stay of a device are outdated, even if no node has told the present ones.
+        for (home, _) in arrivals.iter_mut().filter(|(home, _)| home.rules.is_none() && self.site.is_away(&home.device))
+        {
+            home.rules = Some((Timestamp::MAX, RuleBook::no_stages()));
         }
-        let rows = by_device.values().flat_map(|all| all.iter().enumerate());
+        let rows = arrivals.iter().flat_map(|(_, known)| known.iter().enumerate());
         let puts = rows.map(|(number, known)| learnt_put(known, number as u16)).collect();
+        let homes: Vec<&Homecoming> = arrivals.iter().map(|(home, _)| home).collect();
         let work = Work { records: Append::split(&homes, homes_record), puts, ..Work::default() };
         let _ = self.journal.cast(JournalMsg::Append(Unit::other(Class::State, work)));
-        let received = env.wall();
         // While the data plane is being rebuilt it cannot receive them.
-        while ingress.plane().is_none() && !ingress.is_closed() && !known.is_empty() {
+        while ingress.plane().is_none() && !ingress.is_closed() {
             env.sleep(POLL).await;
         }
         if let Some(plane) = ingress.plane() {
-            for known in known {
-                let shard = super::ingress::shard_of(&known.device, plane.shards.len());
-                let learn = ShardMsg::Ask(Box::new(move |core| core.gate.learn(&known, received)));
-                let _ = plane.shards[shard].cast(learn);
+            let mut by_shard = vec![Vec::new(); plane.shards.len()];
+            for arrival in arrivals {
+                by_shard[super::ingress::shard_of(&arrival.0.device, plane.shards.len())].push(arrival);
+            }
+            for (shard, arrivals) in plane.shards.iter().zip(by_shard).filter(|(_, arrivals)| !arrivals.is_empty()) {
+                let _ = shard.cast(ShardMsg::Arrive(arrivals));
             }
         }
-        self.state.lock().settle(&devices, |submission| ingress.submit(submission));
+        let mut state = self.state.lock();
+        devices
+            .iter()
+            .filter(|device| !state.released.contains(*device))
+            .for_each(|device| self.site.set_away(device, false));
+        state.settle(&devices, |submission| ingress.submit(submission));
     }
 }
 
@@ -261,7 +269,24 @@ pub fn learnt(reader: &Reader) -> Result<Vec<Known>, ReadError> {
     Ok(all)
 }
 
-fn homes_record(homes: &[Home]) -> Append {
+/// The rules continue from the node that has seen the latest event.
+fn by_device(homes: Vec<Home>, known: Vec<Known>) -> Vec<(Homecoming, Vec<Known>)> {
+    let mut reports: BTreeMap<String, Vec<Known>> = BTreeMap::new();
+    known.into_iter().for_each(|known| reports.entry(known.device.clone()).or_default().push(known));
+    let arrival = |Home { device, moves }| {
+        let (mut rules, mut known) = (Vec::new(), Vec::new());
+        for mut report in reports.remove(&device).unwrap_or_default() {
+            rules.extend(report.rules.take().map(|rules| (Timestamp(report.last_time), rules)));
+            if !known.contains(&report) {
+                known.push(report);
+            }
+        }
+        (Homecoming { device, moves, rules: rules.into_iter().max_by_key(|(newest, _)| *newest) }, known)
+    };
+    homes.into_iter().map(arrival).collect()
+}
+
+fn homes_record(homes: &[&Homecoming]) -> Append {
     Append::new(RecordKind::Homes, record::encode(&homes))
 }
 

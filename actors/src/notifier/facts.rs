@@ -48,6 +48,9 @@ pub struct Facts {
     pub resolved_by: Option<String>,
     /// When the notification was created, by the node's clock.
     pub at: Timestamp,
+    /// The node that raised the alert. Another one may send the notification.
+    pub raised_by: String,
+    pub is_repetition: bool,
 }
 
 impl Facts {
@@ -62,6 +65,8 @@ impl Facts {
         let one = first.filter(|_| notification.kind != NotificationKind::Digest);
         let measured = one.filter(|alert| !alert.metric.is_empty());
         Facts {
+            raised_by: one.and_then(|alert| alert.node.as_ref()).map_or(&about.node, |node| &node.name).clone(),
+            is_repetition: notification.id.ends_with(super::repeats::SUFFIX),
             about,
             kind: notification.kind,
             id: one.map_or(&notification.id, |alert| &alert.id).clone(),

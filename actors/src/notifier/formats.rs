@@ -219,7 +219,7 @@ fn twilio(facts: &Facts, account: Account<'_>) -> Formatted {
 
 /// <https://prometheus.io/docs/alerting/latest/alerts_api/>. Alertmanager ends an alert without `endsAt` after a few
 /// minutes, as clients are expected to repeat it. The node tells the end itself, so until then it is far away. Alerts of
-/// a digest have no end that is told.
+/// a digest have no end that is told. A repetition may cross the end, which another node tells, so it ends by itself.
 fn alertmanager(facts: &Facts, account: Account<'_>) -> Formatted {
     let host = account.url.split_once("://").map_or("", |(_, rest)| rest).trim_end_matches('/');
     let path = if host.contains('/') { "" } else { "/api/v2/alerts" };
@@ -229,12 +229,15 @@ fn alertmanager(facts: &Facts, account: Account<'_>) -> Formatted {
             "alertname": facts.rule,
             "device": facts.device,
             "severity": facts.severity_name(),
-            "node": facts.about.node,
+            "node": facts.raised_by,
         },
         "annotations": { "summary": facts.headline(), "description": facts.message },
         "startsAt": time(facts.since),
     });
     let ends = match facts.kind {
+        NotificationKind::Firing if facts.is_repetition => {
+            Some(facts.since.max(facts.at).saturating_add(Span::from_secs(3600)))
+        }
         NotificationKind::Firing => Some(facts.since.max(facts.at).saturating_add(Span::from_secs(365 * 86_400))),
         NotificationKind::Resolved => Some(facts.resolved.unwrap_or(facts.at).min(facts.at).max(facts.since)),
         NotificationKind::Digest => None,

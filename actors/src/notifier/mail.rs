@@ -34,10 +34,12 @@ pub async fn deliver(
         Ok(read) => read,
         Err(detail) => return Outcome::Failed(Failure::new(&detail, None)),
     };
+    let hello = settings.hello(&facts.about.node);
     let server = MailServer {
         host: &settings.server,
         port: settings.port(),
         security: settings.tls.into(),
+        hello: &hello,
         login: settings.user.as_deref().map(|user| (user, password.as_str())),
     };
     let mail = match mail(&settings.from, to, notification, facts).write() {

@@ -9,7 +9,7 @@ use millpond_store::{Put, ReadError, Reader, Table};
 use serde::{Deserialize, Serialize};
 
 /// Prefix of the rows in [`Table::Meta`]. The id follows.
-const PREFIX: &[u8] = b"mute/";
+pub const PREFIX: &[u8] = b"mute/";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mute {
@@ -22,9 +22,16 @@ pub struct Mute {
     pub until: Timestamp,
     pub by: String,
     pub note: Option<String>,
+    /// Someone has ended it. It stays until its time is over, so that a peer cannot bring it back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ended: bool,
 }
 
 impl Mute {
+    pub fn holds(&self, now: Timestamp) -> bool {
+        !self.is_ended && self.until > now
+    }
+
     pub fn covers(&self, alert: &Alert) -> bool {
         let matches = |pattern: &Option<String>, name: &str| {
             pattern.as_ref().is_none_or(|pattern| Pattern::new(pattern).matches(name))

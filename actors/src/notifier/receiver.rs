@@ -107,6 +107,11 @@ impl Receiver {
         matches!(format, Some(Format::Pagerduty | Format::Opsgenie | Format::Alertmanager))
     }
 
+    /// Whether it must be told again and again which alerts fire.
+    pub fn forgets(&self) -> bool {
+        matches!(&self.channel, Channel::Webhook(settings) if settings.format == Some(Format::Alertmanager))
+    }
+
     fn needs_facts(&self) -> bool {
         match &self.channel {
             Channel::Webhook(settings) => settings.needs_facts(),

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use millpond_client::{mail, smtp::Security};
+use millpond_client::{
+    mail,
+    smtp::{self, Security},
+};
 use millpond_core::{problem::SpecProblem, time::Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -102,6 +105,10 @@ pub struct MailSettings {
     /// How the connection is encrypted: `starttls`, `tls` (from the beginning) or `none`. Default: `starttls`.
     #[serde(default)]
     pub tls: MailTls,
+    /// Name with which the node greets the server (`EHLO`), for a server that demands a certain one: a domain such as
+    /// `edge.example.com`, or an address such as `[192.0.2.1]`. Default: the name of the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hello: Option<String>,
     /// Name to log in with. Default: unset, which means no login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
@@ -153,6 +160,11 @@ impl MailSettings {
         self.port.unwrap_or([587, 465, 25][self.tls as usize])
     }
 
+    /// The name with which this node greets the server.
+    pub fn hello(&self, node: &str) -> String {
+        self.hello.clone().unwrap_or_else(|| smtp::hello_of(node))
+    }
+
     /// Contradictions between the keys, and invalid addresses. `place` is the dotted key of the entry.
     pub fn problems(&self, place: &str) -> Vec<SpecProblem> {
         let mut found = Vec::new();
@@ -165,6 +177,13 @@ impl MailSettings {
                 "server",
                 format!("\"{}\" is not a host name", self.server),
                 "for example \"mail.example.com\"; the port has its own key",
+            );
+        }
+        if let Some(hello) = self.hello.as_ref().filter(|hello| !smtp::is_hello(hello)) {
+            problem(
+                "hello",
+                format!("{hello:?} is neither a domain nor an address in brackets"),
+                "for example \"edge.example.com\" or \"[192.0.2.1]\"",
             );
         }
         if has_password && self.tls == MailTls::None {
@@ -264,4 +283,25 @@ impl WebhookSettings {
 /// A value as the configuration file has it.
 fn word(value: &impl Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn mail_greets_with_the_name_of_the_node_unless_another_is_set() {
+        let with = |hello: Option<&str>| -> MailSettings {
+            let (from, to) = ("millpond@example.com", ["anna@example.com"]);
+            let entry =
+                json!({ "name": "shift", "server": "mail.example.com", "from": from, "to": to, "hello": hello });
+            serde_json::from_value(entry).expect("settings")
+        };
+        assert_eq!(with(None).hello("hall_2"), "hall-2");
+        assert_eq!(with(Some("edge.example.com")).hello("hall_2"), "edge.example.com");
+        assert!(with(Some("edge.example.com")).problems("mails[0]").is_empty());
+        assert_eq!(with(Some("edge\r\nQUIT")).problems("mails[0]").len(), 1);
+    }
 }

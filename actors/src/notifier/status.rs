@@ -6,7 +6,7 @@ use millpond_store::{Put, Reader, Table};
 use serde::{Deserialize, Serialize};
 
 /// Prefix of the rows in [`Table::Meta`]. The queue of the receiver follows.
-const PREFIX: &str = "receiver/";
+pub const PREFIX: &str = "receiver/";
 
 /// Times are by the node's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +21,12 @@ impl Status {
     pub fn read(reader: &Reader, queue: &str) -> Status {
         let row = reader.get(Table::Meta, &key(queue)).ok().flatten();
         row.and_then(|row| record::decode(&row).ok()).unwrap_or_default()
+    }
+
+    /// The last success and the last failure of both.
+    pub fn joined(self, other: Status) -> Status {
+        let (failed, error) = (self.failed, self.error).max((other.failed, other.error));
+        Status { delivered: self.delivered.max(other.delivered), failed, error }
     }
 
     pub fn put(&self, queue: &str) -> Put {

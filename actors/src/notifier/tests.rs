@@ -71,6 +71,8 @@ struct Service {
     status: u16,
     text: &'static str,
     requests: Arc<Mutex<Vec<Request>>>,
+    /// Hosts that respond with another status.
+    refusing: Arc<Mutex<BTreeMap<String, u16>>>,
 }
 
 #[async_trait]
@@ -112,9 +114,9 @@ impl Service {
                 break Request { host, method, path, headers, body: body.to_owned() };
             }
         };
+        let status = self.refusing.lock().get(&request.host).copied().unwrap_or(self.status);
         self.requests.lock().push(request);
-        let response =
-            format!("HTTP/1.1 {} X\r\ncontent-length: {}\r\n\r\n{}", self.status, self.text.len(), self.text);
+        let response = format!("HTTP/1.1 {} X\r\ncontent-length: {}\r\n\r\n{}", status, self.text.len(), self.text);
         stream.write_all(response.as_bytes()).await.expect("a client that listens");
         let _ = stream.read(&mut [0; 1]).await;
     }
@@ -142,6 +144,7 @@ fn alert() -> Alert {
         notified: None,
         digested: false,
         end_due: None,
+        node: None,
         changed: Timestamp(0),
     }
 }
@@ -158,6 +161,7 @@ fn notification(kind: NotificationKind) -> Notification {
         kind,
         at: ended,
         stamp: None,
+        sender: None,
         rule: alert.rule.clone(),
         severity: alert.severity,
         alerts: vec![Alert { resolved, ..alert }],
@@ -187,7 +191,7 @@ fn settings(text: &str) -> WebhookSettings {
 /// What a service gets that accepts everything: the alert, and its end.
 async fn requests(text: &str) -> [Request; 2] {
     let (settings, requests) = (settings(text), Arc::default());
-    let service = Service { status: 202, text: "ok", requests: Arc::clone(&requests) };
+    let service = Service { status: 202, text: "ok", requests: Arc::clone(&requests), refusing: Arc::default() };
     let env = Env { net: Arc::new(service), ..testing::env(&Memory::default()) };
     for kind in [NotificationKind::Firing, NotificationKind::Resolved] {
         let notification = notification(kind);
@@ -341,7 +345,7 @@ async fn a_plain_webhook_gets_the_document_of_earlier_versions() {
 
 #[tokio::test]
 async fn the_reason_of_a_refusal_is_told() {
-    let service = Service { status: 400, text: "invalid_payload", requests: Arc::default() };
+    let service = Service { status: 400, text: "invalid_payload", requests: Arc::default(), refusing: Arc::default() };
     let env = Env { net: Arc::new(service), ..testing::env(&Memory::default()) };
     let notification = notification(NotificationKind::Firing);
     let outcome =
@@ -352,7 +356,8 @@ async fn the_reason_of_a_refusal_is_told() {
 
 #[tokio::test]
 async fn an_error_does_not_tell_the_secret_or_control_the_terminal() {
-    let service = Service { status: 401, text: "no bot 1:x\u{1b}[2J", requests: Arc::default() };
+    let service =
+        Service { status: 401, text: "no bot 1:x\u{1b}[2J", requests: Arc::default(), refusing: Arc::default() };
     let env = Env { net: Arc::new(service), ..testing::env(&Memory::default()) };
     let notification = notification(NotificationKind::Firing);
     let settings = settings("url = \"http://chat/\"\ntoken = \"1:x\"");

@@ -78,6 +78,7 @@ pub fn example(kind: NotificationKind, at: Timestamp, node: &str) -> Notificatio
         notified: Some(at),
         digested: false,
         end_due: None,
+        node: None,
         changed: at,
     };
     Notification {
@@ -85,6 +86,7 @@ pub fn example(kind: NotificationKind, at: Timestamp, node: &str) -> Notificatio
         kind,
         at,
         stamp: None,
+        sender: None,
         rule: "test".into(),
         severity: Severity::Info,
         alerts: vec![alert],

@@ -104,6 +104,7 @@ fn example() -> Facts {
         kind: NotificationKind::Firing,
         at: Timestamp(0),
         stamp: None,
+        sender: None,
         rule: "example".into(),
         severity: Severity::Info,
         alerts: Vec::new(),

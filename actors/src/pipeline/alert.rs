@@ -11,22 +11,26 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{self as api, Publisher};
 use millpond_core::{
-    alert::{Alert, AlertEffect, AlertState, Alerts, Notification},
+    alert::{Alert, AlertEffect, AlertState, Alerts},
     record::{self, Class, RecordKind},
     rule::{Signal, Tally},
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_store::{Append, Put, Table};
+use millpond_store::{Append, Put, Reader, Table};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::oneshot;
 
 use super::{ALERTS_PART, Alignment, Party, alerted::Alerted, definition_version::Defined};
 use crate::{
+    ingest::ingress::{Ingress, shard_of},
     journal::{JournalMsg, Unit, Verdict, Work, ages::Ages},
     monitoring::metrics::AlertMetrics,
-    notifier::{NotifierMsg, outbox_key},
+    notifier::{NotifierMsg, outbox},
+    pipeline::shard::ShardMsg,
     settings::{Current, Settings},
+    site::Site,
     supervision::Address,
 };
 
@@ -44,6 +48,8 @@ pub enum AlertMsg {
     Verdict(Verdict),
     /// A query about alerts, or an operator's action. Its effects are carried out.
     Ask(Box<dyn FnOnce(&mut Alerts, millpond_core::time::Timestamp, &mut Vec<AlertEffect>) + Send>),
+    /// The reply is whether all changes until now are on disk.
+    Stored(oneshot::Sender<bool>),
     Tick,
 }
 
@@ -69,6 +75,9 @@ pub struct Arguments {
     /// Counts how often rules fire; outlives the actor.
     pub tally: Arc<Mutex<Tally>>,
     pub ages: Arc<Ages>,
+    pub site: Arc<Site>,
+    pub ingress: Arc<Ingress>,
+    pub reader: Reader,
 }
 
 pub struct State {
@@ -78,6 +87,8 @@ pub struct State {
     next_no: u64,
     /// Alerts that are firing.
     firing: BTreeSet<String>,
+    /// Callers that wait for the verdict on the unit with this number.
+    waiting: Vec<(u64, oneshot::Sender<bool>)>,
 }
 
 #[async_trait]
@@ -92,9 +103,10 @@ impl Actor for AlertActor {
         let senders = args.settings.shards + args.settings.windows.len();
         let is_firing = |alert: &&Alert| alert.state == AlertState::Firing;
         let firing = args.alerts.open().filter(is_firing).map(|alert| alert.id.clone()).collect();
-        args.alerts.open().for_each(|alert| args.alerted.changed(alert));
+        args.alerts.set_site(args.site.view());
+        args.alerts.all().for_each(|alert| _ = args.alerted.changed(alert));
         let (alignment, in_flight) = (Alignment::new(senders), VecDeque::new());
-        let mut state = State { args, alignment, in_flight, next_no: 1, firing };
+        let mut state = State { args, alignment, in_flight, next_no: 1, firing, waiting: Vec::new() };
         if state.args.agreed && state.args.defined.agree(&state.args.settings) {
             state.append(Vec::new(), vec![state.args.defined.put()], false);
         }
@@ -109,6 +121,7 @@ impl Actor for AlertActor {
 
     async fn handle(&self, _: ActorRef<AlertMsg>, msg: AlertMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
         state.args.env.schedule_point().await;
+        state.args.alerts.set_site(state.args.site.view());
         match msg {
             AlertMsg::Signals { sender, signals } => {
                 if let Some((_, signals)) = state.alignment.admit(sender, (sender, signals)) {
@@ -130,8 +143,14 @@ impl Actor for AlertActor {
                 question(&mut state.args.alerts, state.args.env.wall(), &mut effects);
                 state.carry_out(effects);
             }
+            AlertMsg::Stored(reply) => match state.in_flight.back() {
+                Some((no, ..)) => state.waiting.push((*no, reply)),
+                None => drop(reply.send(true)),
+            },
             AlertMsg::Tick => {
                 let mut effects = Vec::new();
+                let Arguments { alerts, site, env, .. } = &mut state.args;
+                alerts.leave(env.wall(), |key| site.is_away(key), &mut effects);
                 state.args.alerts.tick(state.args.env.wall(), &mut effects);
                 state.carry_out(effects);
             }
@@ -160,7 +179,7 @@ impl State {
 
     fn carry_out(&mut self, effects: Vec<AlertEffect>) {
         let (mut changed, mut puts, mut notified) = (Vec::new(), Vec::new(), false);
-        let fired = self.args.defined.fired;
+        let (fired, mut taken_over) = (self.args.defined.fired, Vec::new());
         for effect in effects {
             match effect {
                 AlertEffect::Changed(alert) => {
@@ -177,16 +196,34 @@ impl State {
                         changed.push(alert);
                     }
                 }
+                AlertEffect::Merged(alert) => {
+                    taken_over.extend(self.args.alerted.changed(&alert).then(|| alert.key.clone()));
+                    let _ = if alert.state == AlertState::Firing {
+                        self.firing.insert(alert.id.clone())
+                    } else {
+                        self.firing.remove(&alert.id)
+                    };
+                    puts.push(alert_put(&alert));
+                }
                 AlertEffect::Forget(id) => {
                     self.firing.remove(&id);
                     puts.push(Put { table: Table::Alerts, key: id.into_bytes(), value: None });
                 }
                 AlertEffect::Notify(notification) => {
                     notified = true;
-                    puts.extend(self.outbox_puts(&notification));
+                    let (settings, stamp) =
+                        (self.args.current.now(), Timestamp::from_millis(self.args.ages.stamp_ms()));
+                    puts.extend(outbox::puts(
+                        &self.args.reader,
+                        &settings,
+                        &self.args.site.view(),
+                        stamp,
+                        notification,
+                    ));
                 }
             }
         }
+        self.resume(taken_over);
         if self.args.defined.fired > fired {
             puts.push(self.args.defined.put());
             self.tally(|tally, args| tally.fired(args.defined.number, args.defined.fired));
@@ -205,24 +242,23 @@ impl State {
         let _ = self.args.journal.cast(JournalMsg::Append(unit));
     }
 
-    fn outbox_puts(&self, notification: &Notification) -> Vec<Put> {
-        let stamp = Some(Timestamp::from_millis(self.args.ages.stamp_ms()));
-        let value = Bytes::from(record::encode(&Notification { stamp, ..notification.clone() }));
-        let current = self.args.current.now();
-        current
-            .webhooks
-            .iter()
-            .filter(|receiver| receiver.wants(notification, &self.args.settings.device_types))
-            .map(|receiver| Put {
-                table: Table::Outbox,
-                key: outbox_key(&receiver.queue, notification),
-                value: Some(value.clone()),
-            })
-            .collect()
+    /// Has the rules continue the alerts that peers have raised about these keys.
+    fn resume(&self, keys: Vec<Arc<str>>) {
+        if keys.is_empty() {
+            return;
+        }
+        self.args.alerted.merged();
+        let Some(plane) = self.args.ingress.plane() else { return };
+        for key in keys.into_iter().filter(|key| !self.args.site.is_away(key)) {
+            let _ = plane.shards[shard_of(&key, plane.shards.len())].cast(ShardMsg::Resume(key));
+        }
     }
 
     fn verdict(&mut self, verdict: Verdict) {
         for no in verdict.units {
+            self.waiting
+                .extract_if(.., |(awaited, _)| *awaited <= no)
+                .for_each(|(_, reply)| _ = reply.send(verdict.stored));
             let Some((_, changed, notified)) = self.in_flight.pop_front().filter(|(flying, _, _)| *flying == no) else {
                 continue;
             };

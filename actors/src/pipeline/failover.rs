@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use millpond_core::{
     admission::Known,
     ids::Seq,
+    rule::{Phase, Signal},
     window::{Pane, Whose, WindowEffect},
 };
 use millpond_store::{Append, Reader};
@@ -19,7 +20,7 @@ use super::{
     recovery::{self, RecoveryError},
     shard::core::Trips,
 };
-use crate::{journal::saved::Saved, settings::Settings};
+use crate::{journal::saved::Saved, panes::site_panes, settings::Settings};
 
 /// The data plane of a failed node, as far as the replica contains its records.
 pub struct Recovered {
@@ -28,6 +29,8 @@ pub struct Recovered {
     /// The accepted events of each of its devices, in the form that
     /// [`Gate::learn`](millpond_core::admission::Gate::learn) takes.
     pub devices: BTreeMap<String, Known>,
+    /// What its rules on events have raised and ended since its checkpoint. It may have failed before it told that.
+    pub signals: Vec<Signal>,
     /// Number of replayed records and events.
     pub records: u64,
     pub events: u64,
@@ -64,8 +67,15 @@ pub fn recover(settings: &Settings, copy: &Reader, of: Whose, first: Option<Seq>
         let all = fired.chain(window.panes.open()).filter(|_| is_complete);
         panes.extend(all.map(|pane| Pane { of: Some(of), ..pane }));
     }
-    let devices: BTreeMap<String, Known> = recovered.shards.iter().flat_map(|core| core.gate.all_known()).collect();
-    Ok(Recovered { panes, devices, records: recovered.records, events: recovered.events })
+    let known = recovered
+        .shards
+        .iter()
+        .flat_map(|core| core.gate.all_known().map(|(name, known)| (name, core.with_rules(known))));
+    let (devices, mut signals) = (known.collect(), recovered.signals);
+    signals.retain(|signal| {
+        matches!(signal.phase, Phase::Firing | Phase::Cleared) && !site_panes::is_on_window(&settings, &signal.rule)
+    });
+    Ok(Recovered { panes, devices, signals, records: recovered.records, events: recovered.events })
 }
 
 /// The records that publish these panes in the journal of the node that took over.

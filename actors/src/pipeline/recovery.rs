@@ -6,7 +6,7 @@
 //! caller can exclude it and restart the recovery.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::ControlFlow,
     panic::{AssertUnwindSafe, catch_unwind},
 };
@@ -19,7 +19,7 @@ use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
     problem::SpecProblem,
-    record::{self, Class, Hlc, RecordKind},
+    record::{self, Class, Hlc, Homecoming, RecordKind},
     rule::Signal,
     time::Timestamp,
     window::{LateEvent, Pane, WindowEffect, decode_panes},
@@ -343,12 +343,13 @@ fn replay(
     left_out: &LeftOut,
 ) -> Result<(), RecoveryError> {
     let mut decoder = block::Decoder::new();
-    let mut poisoned = None;
+    let (mut poisoned, mut arrivals) = (None, arrivals(reader, cursor)?);
     reader.scan(Class::Raw, cursor.next(), |row| {
         recovered.hlc = recovered.hlc.max(row.hlc);
         if row.kind != RecordKind::Events {
             return ControlFlow::Continue(());
         }
+        take_over(recovered, &mut arrivals, row.seq);
         let received = row.committed_at();
         let batch = match decoder.decode(row.payload) {
             Ok(batch) => batch,
@@ -371,7 +372,31 @@ fn replay(
         recovered.events += u64::from(row.rows);
         ControlFlow::Continue(())
     })?;
+    take_over(recovered, &mut arrivals, Seq(u64::MAX));
     poisoned.map_or(Ok(()), Err)
+}
+
+/// The devices that have come from other nodes after the cursor, each with its record and the time of that.
+fn arrivals(reader: &Reader, cursor: Seq) -> Result<VecDeque<(Seq, Timestamp, Homecoming)>, ReadError> {
+    let mut arrivals = VecDeque::new();
+    reader.scan(Class::State, cursor.next(), |row| {
+        if row.kind == RecordKind::Homes {
+            let homes: Vec<Homecoming> = record::decode(row.payload).unwrap_or_default();
+            arrivals.extend(homes.into_iter().map(|home| (row.seq, row.committed_at(), home)));
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(arrivals)
+}
+
+/// Gives the rules the state of the devices that have arrived before a record.
+fn take_over(recovered: &mut Recovered, arrivals: &mut VecDeque<(Seq, Timestamp, Homecoming)>, before: Seq) {
+    for (_, at, Homecoming { device, rules, .. }) in
+        arrivals.drain(..arrivals.partition_point(|(seq, ..)| *seq < before))
+    {
+        let shard = shard_of(&device, recovered.shards.len());
+        rules.iter().for_each(|rules| recovered.shards[shard].take_over(&device, rules, at, &mut recovered.signals));
+    }
 }
 
 /// Events that are excluded from windows and rules are still known to the gate: when they are resent, they are

@@ -36,7 +36,7 @@ use millpond_core::{
     ids::device_hash,
     limits,
     planted::{self, Bug},
-    record::{self, Class, Hlc, RecordKind},
+    record::{self, Class, Hlc, Homecoming, RecordKind},
     sampling::Sampler,
     schema::Importances,
     time::{Span, Timestamp},
@@ -65,6 +65,7 @@ use crate::{
     journal::{JournalMsg, Unit, Verdict, Work, ages::Ages},
     monitoring::metrics::ShardMetrics,
     settings::Settings,
+    site::Site,
 };
 
 const TICK: Span = Span::from_millis(200);
@@ -102,6 +103,10 @@ pub enum ShardMsg {
         devices: Vec<String>,
         reply: oneshot::Sender<Vec<Known>>,
     },
+    /// Devices that begin to publish to this node, each with what other nodes know of its events.
+    Arrive(Vec<(Homecoming, Vec<Known>)>),
+    /// A peer has raised an alert about this device.
+    Resume(Arc<str>),
     /// The reply is sent when every submission received before has its verdict.
     Drain(oneshot::Sender<()>),
     /// A read of the shard's state, or a change of it that does not concern the data plane.
@@ -126,6 +131,7 @@ pub struct Arguments {
     pub credits: Arc<Credits>,
     pub ages: Arc<Ages>,
     pub metrics: ShardMetrics,
+    pub site: Arc<Site>,
 }
 
 pub struct State {
@@ -219,6 +225,12 @@ impl Actor for Shard {
                 state.answer_known();
             }
             ShardMsg::Known { devices, reply } => state.ask_known(devices, reply),
+            ShardMsg::Arrive(devices) => state.arrive(devices),
+            ShardMsg::Resume(device) => {
+                let mut out = state.args.core.outputs();
+                state.args.core.resume(&device, &state.args.alerted.unfinished(&device), &mut out.signals);
+                state.send(out);
+            }
             ShardMsg::Drain(reply) => {
                 state.flush();
                 state.drains.push(reply);
@@ -230,14 +242,16 @@ impl Actor for Shard {
                 let mut out = state.args.core.outputs();
                 let clocks = (state.args.env.now(), state.args.env.wall());
                 if let Some(by) = age::jump(std::mem::replace(&mut state.clocks, clocks), clocks.0, clocks.1) {
-                    state.args.core.clock_jumped(by);
+                    state.args.core.clock_jumped(by, clocks.1);
                     state.applied_until = state.applied_until.saturating_add(by);
                 }
                 // A device whose events wait for the disk is delayed, not idle.
                 if state.in_flight.is_empty() && state.gather.is_empty() {
                     state.applied_until = clocks.1;
                 }
-                state.args.core.tick(state.applied_until, &mut out);
+                let site = &state.args.site;
+                let is_here = |device: &str| !site.is_away(device);
+                state.args.core.tick(state.applied_until, site.view().trusts_absence().then_some(&is_here), &mut out);
                 state.send(out);
                 state.noisy.tick(clocks.0, &state.args.core.gate);
             }
@@ -492,6 +506,22 @@ impl State {
         Some(gate)
     }
 
+    fn arrive(&mut self, devices: Vec<(Homecoming, Vec<Known>)>) {
+        let (now, core) = (self.args.env.wall(), &mut self.args.core);
+        let mut out = core.outputs();
+        for (Homecoming { device, rules, .. }, known) in devices {
+            rules.iter().for_each(|rules| core.take_over(&device, rules, now, &mut out.signals));
+            known.iter().for_each(|known| core.gate.learn(known, now));
+            let alerts = self.args.alerted.unfinished(&device);
+            if !alerts.is_empty() {
+                core.register(&device, now);
+            }
+            core.resume(&device, &alerts, &mut out.signals);
+            core.expect(&device, now);
+        }
+        self.send(out);
+    }
+
     fn ask_known(&mut self, devices: Vec<String>, reply: oneshot::Sender<Vec<Known>>) {
         self.flush();
         self.questions.push((self.next_no - 1, devices, reply));
@@ -507,7 +537,13 @@ impl State {
         let gate = self.settled_gate();
         let gate = gate.as_ref().unwrap_or(&self.args.core.gate);
         for (_, devices, reply) in self.questions.extract_if(.., |(no, ..)| *no <= settled) {
-            let _ = reply.send(devices.iter().filter_map(|device| gate.known(device)).collect());
+            let _ = reply.send(
+                devices
+                    .iter()
+                    .filter_map(|device| gate.known(device))
+                    .map(|known| self.args.core.with_rules(known))
+                    .collect(),
+            );
         }
     }
 

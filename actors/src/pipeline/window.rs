@@ -1,6 +1,6 @@
 //! The actor of one window definition. It combines the deltas of all shards into panes and has fired panes journaled.
 //! Once they are on disk, it publishes them and evaluates the rules on them. Merged panes of other sites are handled in
-//! the same way.
+//! the same way. In a site with peers, [`SiteWindow`] merges them first.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -8,22 +8,29 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{self as api, Publisher};
 use millpond_core::{
+    ids::{Incarnation, Origin, Seq},
     record::{self, Blob, Class, RecordKind},
     rule::{PaneRules, Signal},
     time::{Span, Timestamp},
     window::{Change, Emit, LateEvent, Packer, Pane, Panes, WindowEffect, decode_panes},
 };
 use millpond_env::Env;
-use millpond_store::Append;
+use millpond_store::{Append, Reader};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
-use super::{Alignment, Party, Pipeline, alert::AlertMsg, firing::Firing, shard::ShardMsg, window_part};
+use super::{
+    Alignment, Party, Pipeline, alert::AlertMsg, alerted::Alerted, firing::Firing, shard::ShardMsg,
+    site_window::SiteWindow, window_part,
+};
 use crate::{
+    duties::DutyBoard,
     ingest::credits::{Credit, Credits},
     journal::{JournalMsg, Unit, Verdict, Work},
     monitoring::metrics::WindowMetrics,
+    panes::site_panes::{self, Source},
     settings::Settings,
+    site::Site,
 };
 
 const TICK: Span = Span::from_millis(250);
@@ -45,6 +52,12 @@ pub enum WindowMsg {
     Merged {
         panes: Vec<Pane>,
         stored: oneshot::Sender<bool>,
+    },
+    /// Partial panes that this window has not made: a record of a peer, or one on behalf of a failed node.
+    Parts {
+        by: (Origin, Incarnation),
+        record: Seq,
+        panes: Bytes,
     },
     /// The data plane that this window belongs to is complete.
     Pipeline(Arc<Pipeline>),
@@ -96,6 +109,11 @@ pub struct Arguments {
     pub alerts: ActorRef<AlertMsg>,
     pub publisher: Arc<dyn Publisher>,
     pub metrics: WindowMetrics,
+    pub site: Arc<Site>,
+    pub duties: Arc<DutyBoard>,
+    pub alerted: Alerted,
+    /// This node's journal.
+    pub own: ((Origin, Incarnation), Reader),
 }
 
 pub struct State {
@@ -105,6 +123,7 @@ pub struct State {
     in_flight: VecDeque<InFlight>,
     next_no: u64,
     packer: Packer,
+    of_site: Option<SiteWindow>,
 }
 
 /// Panes that are being written to disk.
@@ -128,7 +147,8 @@ impl Actor for Window {
         let backlog = std::mem::take(&mut args.backlog);
         let alignment = Alignment::new(args.settings.shards);
         let (in_flight, packer) = (VecDeque::new(), Packer::default());
-        let mut state = State { args, plane: None, alignment, in_flight, next_no: 1, packer };
+        let mut state = State { args, plane: None, alignment, in_flight, next_no: 1, packer, of_site: None };
+        state.follow_site();
         state.carry_out(backlog, None);
         Ok(state)
     }
@@ -158,6 +178,11 @@ impl Actor for Window {
                 panes.iter().for_each(|pane| firing.pane(pane));
                 state.append(firing, &[], Some(stored), None);
             }
+            WindowMsg::Parts { by, record, panes } => {
+                state.follow_site();
+                decode_panes(&panes).unwrap_or_default().into_iter().for_each(|pane| state.add_part(by, record, pane));
+                state.tell_merged();
+            }
             WindowMsg::Pipeline(plane) => state.plane = Some(plane),
             WindowMsg::Tick => {
                 let mut effects = Vec::new();
@@ -168,6 +193,11 @@ impl Actor for Window {
                 state.carry_out(effects, None);
                 let standing = state.args.core.rules.standing().collect();
                 state.signal(standing);
+                state.follow_site();
+                if let Some(of_site) = &mut state.of_site {
+                    of_site.read_past(&state.args).await;
+                }
+                state.tell_merged();
             }
         }
         Ok(())
@@ -179,6 +209,32 @@ impl State {
         let mut effects = Vec::new();
         self.args.core.panes.apply(shard, deltas, &mut effects);
         self.carry_out(effects, credit);
+    }
+
+    /// A node can get its first peer at any time.
+    fn follow_site(&mut self) {
+        let Arguments { site, settings, core, .. } = &self.args;
+        if self.of_site.is_none() && site.merges_panes() && site_panes::is_needed(settings, core.panes.spec()) {
+            self.of_site = SiteWindow::new(&self.args);
+        }
+    }
+
+    fn add_part(&mut self, journal: (Origin, Incarnation), record: Seq, pane: Pane) {
+        if let Some(of_site) = &mut self.of_site {
+            of_site.take(&self.args, Source { journal, record, is_past: false }, pane);
+        }
+    }
+
+    fn tell_merged(&mut self) {
+        let Some((panes, signals)) = self.of_site.as_mut().map(|of_site| of_site.news(self.args.env.now())) else {
+            return;
+        };
+        panes.iter().for_each(|pane| self.show(pane));
+        self.signal(signals);
+    }
+
+    fn shows_merged(&self) -> bool {
+        self.of_site.as_ref().is_some_and(SiteWindow::shows)
     }
 
     fn save(&self, checkpoint: u64) {
@@ -198,6 +254,11 @@ impl State {
         for effect in effects {
             match effect {
                 // Open panes are published but not stored, unless other nodes need them.
+                WindowEffect::Fire(pane) if pane.open && !self.keeps_open() && self.shows_merged() => {
+                    self.args.site.offer_open_pane(pane.clone());
+                    // The time orders the versions of one revision, as a record would.
+                    self.add_part(self.args.own.0, Seq(self.args.env.now().0), pane);
+                }
                 WindowEffect::Fire(pane) if pane.open && !self.keeps_open() => self.show(&pane),
                 WindowEffect::Fire(pane) => firing.pane(&pane),
                 WindowEffect::Complete { windows, shares } => firing.complete(&windows, shares),
@@ -237,7 +298,8 @@ impl State {
     fn verdict(&mut self, verdict: Verdict) {
         let mut signals: Vec<Signal> = Vec::new();
         let topic = format!("windows/{}", self.args.core.panes.spec().name);
-        let are_wanted = !self.args.core.rules.is_empty() || self.args.publisher.wanted_below(&topic);
+        let are_wanted =
+            self.of_site.is_some() || !self.args.core.rules.is_empty() || self.args.publisher.wanted_below(&topic);
         for no in verdict.units {
             let flying = self.in_flight.pop_front().filter(|flying| flying.no == no);
             let Some(InFlight { panes, stored, .. }) = flying else { continue };
@@ -251,13 +313,17 @@ impl State {
             }
             for pane in panes.iter().filter(|_| are_wanted).flat_map(|record| decode_panes(record).unwrap_or_default())
             {
-                if !pane.open {
+                if !pane.open && self.of_site.is_none() {
                     self.args.core.rules.apply(&pane, &mut signals);
                 }
-                self.show(&pane);
+                if !self.shows_merged() {
+                    self.show(&pane);
+                }
+                self.add_part(self.args.own.0, verdict.through, pane);
             }
         }
         self.signal(signals);
+        self.tell_merged();
     }
 
     fn signal(&self, signals: Vec<Signal>) {

@@ -48,6 +48,7 @@ use millpond_gateway::{
     mqtt,
 };
 use millpond_http as http;
+use millpond_proto::replication::JournalId;
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::Registry;
 use rustls::crypto::CryptoProvider;
@@ -206,7 +207,10 @@ impl Node {
         let tracer = Tracer::start(env, &config.node.name, &config.traces, &registry)?;
         let journal = OpenJournal::open(env.clone(), settings, tracer, registry).await?;
         let standing = Standing::find(env, config, &journal, found.map(|(identity, _)| identity)).await;
-        if let Ok(Standing { merged: Merged { config, .. }, .. }) = &standing {
+        if let Ok(Standing { merged: Merged { config, .. }, identity, known, .. }) = &standing {
+            let me = JournalId { origin: journal.opened.origin, incarnation: journal.opened.incarnation };
+            let has_peers = mesh::has_peers(&config.site, identity, known, me);
+            journal.site().begin(has_peers, matches!(options.role, Role::Cloud { .. }));
             // Before the data plane runs, so that alerts of the recovery reach the site's receivers.
             journal.settings().configure(config.receivers(), config.ingest.time_zone.clone());
         }

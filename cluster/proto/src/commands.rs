@@ -10,8 +10,8 @@
 //! at the deadline, from queued and sent: expired
 //! ```
 //!
-//! A command waits at the node to which its device subscribes or publishes, and moves when the device does
-//! ([`Effect::Move`]).
+//! Every node of a site has every command ([`Input::Merge`]). The node to which the device subscribes delivers it. Each
+//! node lets it expire by itself, so that a wrong clock stays that node's problem.
 //!
 //! This uses wall time, because deadlines must survive a restart.
 //!
@@ -19,7 +19,8 @@
 //! 1. A command is on disk before it is delivered, and its outcome before it is confirmed.
 //! 2. Nothing is delivered at or after its deadline.
 //! 3. A command has one outcome, and [`Effect::Confirm`] reports it at most once per start. After a crash between
-//!    saving and reporting it, the outcome is on disk and [`Commands::status`] returns it.
+//!    saving and reporting it, the outcome is on disk and [`Commands::status`] returns it. Of the outcomes that nodes
+//!    have found while they were apart, the device's response counts, and a success rather than a failure.
 //! 4. A device may receive a command more than once, if its response was lost. The id is the same each time, so that
 //!    the device or its protocol can detect the repetition.
 //! 5. Commands of a device are delivered in the order of (created, id).
@@ -31,8 +32,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
     ids::Origin,
+    planted::{self, Bug},
     record::Hlc,
-    time::{Span, Timestamp},
+    time::{Mono, Span, Timestamp},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -46,6 +48,7 @@ pub const FINISHED_MAX: usize = 10_000;
 /// The deadline of a command without one, and the latest one, in seconds.
 const DEADLINE_S: f64 = 3_600.0;
 const DEADLINE_S_MAX: f64 = 366.0 * 86_400.0;
+const RELOCATE_EVERY: Span = Span::from_millis(500);
 const ID_BYTES_MAX: usize = 128;
 const NAME_BYTES_MAX: usize = 256;
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -108,6 +111,16 @@ impl Status {
     pub fn is_final(&self) -> bool {
         !matches!(self, Status::Queued | Status::Sent)
     }
+
+    /// Of two statuses of one command, the greater one counts.
+    fn rank(&self) -> (u8, String) {
+        match self {
+            Status::Queued | Status::Sent => (0, String::new()),
+            Status::Expired => (1, String::new()),
+            Status::Failed(error) => (2, error.clone()),
+            Status::Delivered(answer) => (3, answer.to_string()),
+        }
+    }
 }
 
 /// A command and its status, as saved on disk.
@@ -129,11 +142,8 @@ pub enum Input {
         device: String,
         answer: Result<Json, String>,
     },
-    /// Responds to [`Effect::Move`]. `stored`: the other node has the command on disk and will deliver it.
-    Moved {
-        id: CommandId,
-        stored: bool,
-    },
+    /// A command as a peer has it.
+    Merge(Entry),
     /// Time has passed. Expected at least every second.
     Tick,
 }
@@ -144,7 +154,7 @@ pub enum Effect {
     /// is followed by one [`Input::Saved`].
     Save(CommandId, Option<Entry>),
     Deliver(Command),
-    /// Hand the command to the node where its device is. Then pass [`Input::Moved`].
+    /// Hand the command to the node of an earlier version where its device is. Pass the status there as [`Input::Merge`].
     Move {
         to: Origin,
         command: Command,
@@ -170,10 +180,8 @@ pub struct Commands {
     deadlines: BTreeSet<(Timestamp, CommandId)>,
     finished: BTreeSet<(Hlc, CommandId)>,
     up: BTreeSet<String>,
-    /// Commands that are being handed to another node.
-    moving: BTreeSet<CommandId>,
-    /// Those of them that a node has handed back meanwhile. That node deletes its own, so they must stay here.
-    returned: BTreeSet<CommandId>,
+    /// When commands were last handed to nodes of earlier versions.
+    relocated: Option<Mono>,
     clock: Hlc,
 }
 
@@ -216,7 +224,7 @@ impl Commands {
         Ok(Command { id, device, name, body, deadline, created })
     }
 
-    /// Checks a command that another node forwards, and will delete when this node has it.
+    /// Checks a command of another node.
     ///
     /// # Errors
     /// When this node would not have created it.
@@ -227,13 +235,17 @@ impl Commands {
             return Err(Invalid::Malformed);
         }
         self.clock = self.clock.max(command.created);
-        self.returned.extend(self.moving.get(&command.id).cloned());
+
         Ok(())
     }
 
     /// Whether the command or its outcome is being written to the disk.
     pub fn is_saving(&self, id: &CommandId) -> bool {
         self.all.get(id).is_some_and(|kept| kept.saving > 0)
+    }
+
+    pub fn entry(&self, id: &CommandId) -> Option<&Entry> {
+        self.all.get(id).map(|kept| &kept.entry)
     }
 
     pub fn status(&self, id: &CommandId) -> Option<&Status> {
@@ -265,48 +277,74 @@ impl Commands {
                 }
             }
             Input::Answered { id, device, answer } => {
-                let sent = self.all.get(&id).is_some_and(|kept| {
-                    kept.entry.command.device == device && kept.saving == 0 && !kept.entry.status.is_final()
-                });
+                let sent = self
+                    .all
+                    .get(&id)
+                    .is_some_and(|kept| kept.entry.command.device == device && !kept.entry.status.is_final());
                 if sent {
                     self.finish(&id, answer.map_or_else(Status::Failed, Status::Delivered), effects);
                 }
             }
-            Input::Moved { id, stored } => {
-                self.moving.remove(&id);
-                if !self.returned.remove(&id) && stored {
-                    self.moved(id, effects);
-                }
-            }
+            Input::Merge(entry) => self.merge(now, entry, effects),
             Input::Tick => {}
         }
     }
 
-    /// Moves commands to the nodes where their devices are now. `elsewhere` returns such a node if it can be reached.
-    pub fn relocate(&mut self, elsewhere: impl Fn(&str) -> Option<Origin>, effects: &mut Vec<Effect>) {
-        for (device, open) in &self.open {
-            let Some(to) = elsewhere(device) else { continue };
-            for kept in open.iter().filter_map(|(_, id)| self.all.get(id)).filter(|kept| kept.saving == 0) {
-                let command = &kept.entry.command;
-                if self.moving.insert(command.id.clone()) {
-                    effects.push(Effect::Move { to, command: command.clone() });
-                }
-            }
+    /// Hands commands to the nodes that `elsewhere` returns for their devices, again and again until they have an outcome.
+    pub fn relocate(&mut self, now: Mono, elsewhere: impl Fn(&str) -> Option<Origin>, effects: &mut Vec<Effect>) {
+        if self.relocated.is_some_and(|at| now.since(at) < RELOCATE_EVERY) {
+            return;
+        }
+        self.relocated = Some(now);
+        for (device, to) in self.open.keys().filter_map(|device| Some((device, elsewhere(device)?))) {
+            let saved = self.open(device).filter(|entry| !self.is_saving(&entry.command.id));
+            effects.extend(saved.map(|entry| Effect::Move { to, command: entry.command.clone() }));
         }
     }
 
-    fn moved(&mut self, id: CommandId, effects: &mut Vec<Effect>) {
-        let Some(kept) = self.all.get(&id).filter(|kept| !kept.entry.status.is_final()) else { return };
-        let command = &kept.entry.command;
-        self.deadlines.remove(&(command.deadline, id.clone()));
-        if let Some(open) = self.open.get_mut(&command.device) {
-            open.remove(&(command.created, id.clone()));
-            if open.is_empty() {
-                self.open.remove(&command.device);
+    /// Of two commands with one id and device, the first one counts. With different devices, each node keeps its own.
+    fn merge(&mut self, now: Timestamp, Entry { mut command, status }: Entry, effects: &mut Vec<Effect>) {
+        let is_response =
+            matches!(status, Status::Delivered(_) | Status::Failed(_)) && !planted::is(Bug::ForgetCommandOutcomes);
+        let mut status = if is_response { status } else { Status::Queued };
+        let (id, own) = (command.id.clone(), self.all.get(&command.id).map(|kept| kept.entry.clone()));
+        if self.accept(&command).is_err() || own.as_ref().is_some_and(|own| own.command.device != command.device) {
+            return;
+        }
+        if let Some(own) = &own {
+            if own.command.created <= command.created {
+                command = own.command.clone();
+            }
+            if own.status.rank() >= status.rank() {
+                status = own.status.clone();
             }
         }
-        self.all.remove(&id);
-        effects.push(Effect::Save(id, None));
+        if !status.is_final() && command.deadline <= now {
+            status = Status::Expired;
+        }
+        let is_forgotten = own.is_none()
+            && status.is_final()
+            && self.finished.len() >= FINISHED_MAX
+            && self.finished.first().is_some_and(|(oldest, _)| command.created <= *oldest);
+        let entry = Entry { command, status };
+        if is_forgotten || own.as_ref() == Some(&entry) {
+            return;
+        }
+        let saving = self.remove(&id).map_or(0, |kept| kept.saving) + 1;
+        effects.push(Effect::Save(id, Some(entry.clone())));
+        self.keep(Kept { confirmed: entry.status.is_final(), entry, saving });
+        self.make_room(effects);
+    }
+
+    fn remove(&mut self, id: &CommandId) -> Option<Kept> {
+        let kept = self.all.remove(id)?;
+        let (command, place) = (&kept.entry.command, (kept.entry.command.created, id.clone()));
+        self.deadlines.remove(&(command.deadline, id.clone()));
+        self.finished.remove(&place);
+        if self.open.get_mut(&command.device).is_some_and(|open| open.remove(&place) && open.is_empty()) {
+            self.open.remove(&command.device);
+        }
+        Some(kept)
     }
 
     fn submit(&mut self, now: Timestamp, command: Command, effects: &mut Vec<Effect>) {
@@ -374,26 +412,20 @@ impl Commands {
     }
 
     fn finish(&mut self, id: &CommandId, status: Status, effects: &mut Vec<Effect>) {
-        let Some(kept) = self.all.get_mut(id) else { return };
-        debug_assert!(!kept.entry.status.is_final(), "invariant 3");
-        kept.entry.status = status;
-        kept.saving += 1;
-        let (command, place) = (&kept.entry.command, (kept.entry.command.created, id.clone()));
-        self.deadlines.remove(&(command.deadline, id.clone()));
-        if let Some(open) = self.open.get_mut(&command.device) {
-            open.remove(&place);
-            if open.is_empty() {
-                self.open.remove(&command.device);
-            }
-        }
-        effects.push(Effect::Save(id.clone(), Some(kept.entry.clone())));
-        self.finished.insert(place);
+        let Some(Kept { entry, saving, confirmed }) = self.remove(id) else { return };
+        debug_assert!(!entry.status.is_final(), "invariant 3");
+        let entry = Entry { status, ..entry };
+        effects.push(Effect::Save(id.clone(), Some(entry.clone())));
+        self.keep(Kept { entry, saving: saving + 1, confirmed });
+        self.make_room(effects);
+    }
+
+    fn make_room(&mut self, effects: &mut Vec<Effect>) {
         // Only confirmed commands may be deleted. There are never many others.
         let oldest = self.finished.iter().find(|(_, id)| self.all.get(id).is_some_and(|kept| kept.confirmed)).cloned();
-        if let Some(oldest) = oldest.filter(|_| self.finished.len() > FINISHED_MAX) {
-            self.finished.remove(&oldest);
-            self.all.remove(&oldest.1);
-            effects.push(Effect::Save(oldest.1, None));
+        if let Some((_, oldest)) = oldest.filter(|_| self.finished.len() > FINISHED_MAX) {
+            self.remove(&oldest);
+            effects.push(Effect::Save(oldest, None));
         }
     }
 }

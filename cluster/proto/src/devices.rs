@@ -53,6 +53,8 @@ pub struct Devices {
     homes: BTreeMap<String, (u64, Origin)>,
     /// Devices of this node that another node has asked for.
     leaving: BTreeMap<String, Origin>,
+    /// Devices whose home this node is only according to a journal that it has lost.
+    inherited: BTreeSet<String>,
     /// The number of clients that are subscribed to this node as each device.
     subscribers: BTreeMap<String, u32>,
     /// Devices to be entered into the registry.
@@ -66,6 +68,7 @@ impl Devices {
             me,
             homes: BTreeMap::new(),
             leaving: BTreeMap::new(),
+            inherited: BTreeSet::new(),
             subscribers: BTreeMap::new(),
             newcomers: BTreeSet::new(),
             types,
@@ -79,8 +82,22 @@ impl Devices {
             return false;
         }
         self.leaving.remove(&home.device);
+        self.inherited.remove(&home.device);
         self.homes.insert(home.device.clone(), rank);
         true
+    }
+
+    /// `is_inherited`: the record that makes this node the device's home is not in its present journal.
+    pub fn set_inherited(&mut self, device: &str, is_inherited: bool) {
+        let _ = if is_inherited { self.inherited.insert(device.to_owned()) } else { self.inherited.remove(device) };
+    }
+
+    pub fn is_inherited(&self, device: &str) -> bool {
+        self.inherited.contains(device)
+    }
+
+    pub fn is_subscribed(&self, device: &str) -> bool {
+        self.subscribers.contains_key(device)
     }
 
     pub fn home(&self, device: &str) -> Option<Origin> {

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millpond_core::{
     admission::Known,
     ids::{Origin, Seq},
+    rule::Remains,
     time::{Mono, Span},
     window::Pane,
 };
@@ -119,6 +120,15 @@ impl Failover {
         let journal = self.all.get(&journal_id).filter(|journal| journal.events == events)?;
         let recovered = journal.recovered.as_ref()?;
         Some(devices.iter().filter_map(|device| recovered.devices.get(device)).cloned().collect())
+    }
+
+    /// What the last recovery from a replica has found about the rules of a device.
+    pub fn remains(&self, journal_id: JournalId, device: &str) -> Remains<'_> {
+        let journal = self.all.get(&journal_id).filter(|journal| !journal.busy);
+        let Some(recovered) = journal.and_then(|journal| journal.recovered.as_ref()) else {
+            return Remains::NotReadYet;
+        };
+        recovered.devices.get(device).map_or(Remains::Unknown, |known| Remains::Rules(known.rules.as_ref()))
     }
 
     /// The panes to publish. Each is returned once.

@@ -15,6 +15,7 @@ pub mod lineage;
 pub mod links;
 pub mod membership;
 pub mod mesh;
+pub mod outlook;
 pub mod paths;
 pub mod placement;
 pub mod promises;

@@ -38,6 +38,8 @@ const SILENT: Span = Span::from_secs(12);
 /// How long the node does not dial a peer without a common protocol version.
 const UNLIKE: Span = Span::from_secs(60);
 
+const CLOCKS_AGREE: Span = Span::from_secs(5);
+
 /// Identifies a connection since the start of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
@@ -95,6 +97,8 @@ pub struct Links {
     unlike: BTreeMap<SocketAddr, Mono>,
     dialled_at: Mono,
     pinged_at: Mono,
+    /// The wall clock of each peer, in ms, when this node's monotonic clock showed zero.
+    clocks: BTreeMap<Origin, i64>,
 }
 
 impl Links {
@@ -111,6 +115,7 @@ impl Links {
             unlike: BTreeMap::new(),
             dialled_at: Mono(0),
             pinged_at: now,
+            clocks: BTreeMap::new(),
         }
     }
 
@@ -164,6 +169,7 @@ impl Links {
             self.unlike.insert(peer.addr, now);
             return Greeting::Unlike;
         }
+        self.clocks.insert(from, hello.wall_ms.saturating_sub(now.since(Mono(0)).as_millis()));
         peer.hello = Some(hello);
         Greeting::Accepted { addr: peer.addr, again: self.unlike.remove(&peer.addr).is_some() }
     }
@@ -236,6 +242,27 @@ impl Links {
         let there = now.since(sent).as_millis() / 2;
         let ahead = wall_ms.saturating_sub(wall.as_millis() - there);
         self.peers.entry(from).and_modify(|peer| peer.clock_ahead_ms = Some(ahead));
+        self.clocks.insert(from, wall_ms.saturating_sub(now.since(Mono(0)).as_millis() - there));
+    }
+
+    /// What the wall clock of a linked peer shows now.
+    pub fn clock_of(&self, now: Mono, peer: Origin) -> Option<Timestamp> {
+        let zero = self.clocks.get(&peer).filter(|_| self.hello_of(peer).is_some())?;
+        Some(Timestamp(zero.saturating_mul(1_000_000)).saturating_add(now.since(Mono(0))))
+    }
+
+    /// This node's wall clock, unless most clocks of the site agree that it is wrong.
+    pub fn agreed_time(&self, now: Mono, own: Timestamp) -> Timestamp {
+        let mut clocks: Vec<Timestamp> =
+            self.peers.keys().filter_map(|peer| self.clock_of(now, *peer)).chain([own]).collect();
+        clocks.sort_unstable();
+        let median = clocks[clocks.len() / 2];
+        let agrees = |clock: &Timestamp| clock.since(median).0.saturating_abs() < CLOCKS_AGREE.0;
+        if !agrees(&own) && 2 * clocks.iter().filter(|clock| agrees(clock)).count() > clocks.len() {
+            median
+        } else {
+            own
+        }
     }
 
     /// Whether it is time to ping all peers.
@@ -391,5 +418,16 @@ mod tests {
         // Sent at 1 s, back at 3 s: the peer's clock was read one second ago.
         links.pong(at(3), Timestamp::from_millis(10_000), node(2), at(1), 9_500);
         assert_eq!(links.peer(node(2)).and_then(|peer| peer.clock_ahead_ms), Some(500));
+    }
+
+    #[test]
+    fn a_wrong_clock_is_outvoted_by_two_that_agree() {
+        let (mut links, time) = (links(), |seconds: i64| Timestamp::from_millis(seconds * 1000));
+        for (peer, agreed) in [(2, 9000), (3, 1010)] {
+            links.opened(node(peer), LinkId(peer.into()), addr(peer.into()));
+            links.hello(at(0), node(peer), Hello { wall_ms: 1_000_000, ..hello(1, 1) });
+            assert_eq!(links.agreed_time(at(10), time(9000)), time(agreed));
+        }
+        assert_eq!(links.agreed_time(at(10), time(1012)), time(1012));
     }
 }

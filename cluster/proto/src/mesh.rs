@@ -25,6 +25,7 @@ mod edits;
 mod effect;
 mod entries;
 mod members;
+mod outlook;
 mod peers;
 pub mod query_plan;
 mod records;
@@ -66,6 +67,7 @@ use crate::{
     forwarding::{Cursor, Forwarding},
     links::{self, LinkId, Links},
     membership::{self, Member, Membership, TimerToken},
+    outlook::Outlook,
     promises::{Promise, Promises},
     replication::{self, Copied, FetchEnd, FetchId, JournalId, Replication, RunKey},
     roster::{Listed, Roster},
@@ -260,6 +262,8 @@ pub enum Input {
         device: String,
         on: bool,
     },
+    /// Peers have told what they know about the commands of this device, or have had the time for it.
+    CommandsChecked(String),
     Command(commands::Input),
 }
 
@@ -302,6 +306,7 @@ pub struct MeshCore<R> {
     duties: Duties,
     forwarding: Forwarding,
     promises: Promises,
+    outlook: Outlook,
 }
 
 impl<R: RngExt> MeshCore<R> {
@@ -350,6 +355,7 @@ impl<R: RngExt> MeshCore<R> {
             duties: Duties::new(me.origin),
             forwarding: Forwarding::new(me, saved.head, saved.cursors),
             promises: Promises::new(saved.promises),
+            outlook: Outlook::new(now),
             troubles: Troubles::new(now, saved.last[Track::Raw as usize]),
         }
     }
@@ -427,6 +433,7 @@ impl<R: RngExt> MeshCore<R> {
             }
             Input::Defined { heads, problems } => self.defined(heads, problems, effects),
             Input::Subscribed { device, on } => self.subscribed(time, device, on, effects),
+            Input::CommandsChecked(device) => self.commands_checked(time, device, effects),
             Input::Command(input) => self.command(time, input, effects),
         }
     }

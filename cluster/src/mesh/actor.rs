@@ -17,6 +17,7 @@ use millpond_core::{
 };
 use millpond_env::{Env, StdRng};
 use millpond_proto::{
+    devices::homes_in,
     identity::Known,
     mesh::{Effect, Input, MeshCore, StateRecord, Time},
     replication::JournalId,
@@ -24,7 +25,6 @@ use millpond_proto::{
 };
 use millpond_query::budget::Budgets;
 use millpond_store::{ReadError, Reader};
-use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
@@ -41,6 +41,7 @@ use super::{
     journal_writer::{JournalQueues, Then},
     links::Connections,
     metrics::MeshMetrics,
+    outlook::Sharing,
     record_reader::{heads, state_records},
     replicas::{Done, Open, Replicas},
     replication, scrub, start,
@@ -103,14 +104,11 @@ pub(super) struct Arguments {
     pub options: RehearsalOptions,
     /// Replicas that were on disk at the start.
     pub found: Vec<(JournalId, Open)>,
-    pub shared: SharedReplicas,
+
     pub known: Known,
     pub published: Arc<Published>,
     pub sites: sites::Parts,
 }
-
-/// The open replicas, for readers outside the actor.
-pub(super) type SharedReplicas = Arc<Mutex<Vec<Replica>>>;
 
 /// What all parts of the mesh use.
 pub(super) struct Context {
@@ -140,7 +138,7 @@ pub(crate) struct Mesh {
     pub(super) core: MeshCore<StdRng>,
     pub(super) connections: Connections,
     pub(super) replicas: Replicas,
-    pub(super) shared: SharedReplicas,
+    pub(super) sharing: Sharing,
     pub(super) published: Arc<Published>,
     /// Where the questions of peers go, by subject.
     pub(super) questions: BTreeMap<&'static str, mpsc::UnboundedSender<Question>>,
@@ -181,7 +179,6 @@ impl Mesh {
             transport,
             options,
             found,
-            shared,
             sites,
             known,
             published,
@@ -204,7 +201,7 @@ impl Mesh {
         let sites = Sites::new(&node, me, transport.clone(), actor.clone(), sites)?;
         let mut mesh = Mesh {
             replicas: Replicas::new(env.clone(), node.ages.clone(), retention, tell),
-            shared,
+            sharing: Sharing::default(),
             published,
             questions: BTreeMap::new(),
             cursors_saved: env.now(),
@@ -248,7 +245,7 @@ impl Mesh {
         mesh.weigh_twins();
         mesh.tick();
         if !mesh.context.node.progress.is_alone() {
-            scrub::start(&mesh.context, mesh.shared.clone());
+            scrub::start(&mesh.context);
         }
         Ok(mesh)
     }
@@ -303,7 +300,13 @@ impl Mesh {
             Event::Datagram { from, bytes } => self.input(Input::Datagram { from, bytes }),
             Event::Message { from, link, frame, credit, .. } => {
                 match wire::decode::<Message>(&frame) {
-                    Ok(message) => self.input(Input::Message { from, link, message }),
+                    Ok(message) => {
+                        let is_hello = matches!(message, Message::Hello(_));
+                        self.input(Input::Message { from, link, message });
+                        if is_hello {
+                            self.share_rows_with(from);
+                        }
+                    }
                     Err(error) => {
                         self.context.metrics.malformed.inc();
                         tracing::debug!(%from, %error, "malformed membership message");
@@ -329,6 +332,7 @@ impl Mesh {
             self.input(Input::Committed { head, last });
         }
         self.review_duties();
+        self.review_site();
         self.maintain_credentials();
         self.answer_edits();
         self.share_replicas();
@@ -363,9 +367,13 @@ impl Mesh {
         }
         let (records, last) = state_records(&self.context.node.reader, self.read_to.next(), StateRecord::OWN)?;
         self.read_to = head.max(last);
+        let homes: Vec<_> = records.iter().flat_map(|record| homes_in(record.kind, &record.payload)).collect();
         if !records.is_empty() {
             self.input(Input::Own(records));
         }
+        // A device that was released during its arrival may have its home here all the same.
+        let here = homes.iter().filter(|home| self.core.devices().home(&home.device) == Some(self.context.me.origin));
+        here.for_each(|home| self.context.node.site.set_away(&home.device, false));
         Ok(())
     }
 
@@ -374,6 +382,7 @@ impl Mesh {
             match then {
                 Then::Document(id) => self.input(Input::DocumentSaved(id)),
                 Then::Command(id) => self.command_saved(id),
+                Then::Reply(reply) => drop(reply.send(Ok(()))),
                 Then::Report { device, change, reply, .. } => self.report_saved(&device, &change, stored, reply),
             }
         }
@@ -383,7 +392,7 @@ impl Mesh {
     /// Shows readers outside the actor which replicas are open.
     pub(super) fn share_replicas(&self) {
         let copies = self.replicas.readers().map(|(journal_id, reader)| self.copy_of(journal_id, reader));
-        *self.shared.lock() = copies.collect();
+        self.context.node.site.set_replicas(copies.collect());
     }
 
     pub(super) fn copy_of(&self, journal_id: JournalId, reader: &Reader) -> Replica {

@@ -37,7 +37,7 @@ impl Mesh {
             self.context.node.expect_peers();
             self.credentials.look_soon();
             self.journal_grew();
-            scrub::start(&self.context, self.shared.clone());
+            scrub::start(&self.context);
         }
     }
 }

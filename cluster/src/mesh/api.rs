@@ -27,7 +27,7 @@ use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    MeshMsg, SharedReplicas,
+    MeshMsg,
     actor::{Mesh, call},
     entries::Published,
     journal_writer::Reply,
@@ -79,7 +79,7 @@ pub struct MeshApi {
     pub(super) me: Peer,
     pub(super) has_saved_identity: bool,
     pub(super) actor: ActorRef<MeshMsg>,
-    pub(super) copies: SharedReplicas,
+
     pub(super) published: Arc<Published>,
     pub(super) sites: Sites,
 }
@@ -185,7 +185,7 @@ impl OtherSiteApi for MeshApi {
 impl MeshApi {
     /// The replicas on this node.
     pub fn copies(&self) -> Vec<Replica> {
-        self.copies.lock().clone()
+        self.node.site.replicas().unwrap_or_default()
     }
 
     /// Whether the site may have events outside of this node's journal.

@@ -1,9 +1,11 @@
-//! Commands to devices: accepts and delivers them, and forwards requests to the node where a device is.
+//! Commands to devices: accepts and delivers them. Every node has all of them as [rows](super::rows), but only the node
+//! where a device is knows which ones it has sent.
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use millpond_api::commands::{self as api, CommandApi, CommandStatus, NewCommand};
+use millpond_core::time::Span;
 use millpond_proto::{
     commands::{self, Command, CommandId, Draft, Effect, Entry, Status},
     mesh::{CommandError, Input, Placed},
@@ -20,6 +22,9 @@ use super::{
     journal_writer::{Job, Reply, Then},
     peer_requests::ask_json,
 };
+
+/// How long a command, or a response to one, waits for the peers that `site.ack` requires.
+const COPIES_TIMEOUT: Span = Span::from_secs(4);
 
 /// Callers whose commands, or whose responses to commands, are not on disk yet.
 #[derive(Default)]
@@ -39,7 +44,14 @@ impl PendingCommands {
 impl CommandApi for MeshApi {
     async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError> {
         let device = device.to_owned();
-        self.call(move |mesh, reply| mesh.send_command(&device, command, reply)).await
+        let status = self.call(move |mesh, reply| mesh.send_command(&device, command, reply)).await?;
+        if self.has_copies().await? {
+            return Ok(status);
+        }
+        Err(ApiError::Unconfirmed(format!(
+            "too few peers have stored the command. It may still reach the device: repeat it with the id `{}`",
+            status.id
+        )))
     }
 
     async fn commands(&self, device: &str, limit: usize) -> Result<api::Commands, ApiError> {
@@ -54,7 +66,18 @@ impl CommandApi for MeshApi {
 
     async fn answer_command(&self, device: &str, id: &str, answer: Json) -> Result<CommandStatus, ApiError> {
         let (device, id) = (device.to_owned(), id.to_owned());
-        self.call(move |mesh, reply| mesh.answer_command(device, id, answer, reply)).await
+        let status = self.call(move |mesh, reply| mesh.answer_command(device, id, answer, reply)).await?;
+        self.has_copies().await?.then_some(status).ok_or(ApiError::Unavailable)
+    }
+}
+
+impl MeshApi {
+    /// Waits until the peers have what is on this node's disk.
+    async fn has_copies(&self) -> Result<bool, ApiError> {
+        if self.node.progress.is_alone() {
+            return Ok(true);
+        }
+        Ok(self.node.site.rows.spread(self.read(|mesh| mesh.core.copies_of_commands()).await?, COPIES_TIMEOUT).await)
     }
 }
 
@@ -90,13 +113,16 @@ impl Mesh {
     }
 
     fn hand_over(&self, to: millpond_core::ids::Origin, command: Command) {
-        let (actor, id) = (self.context.actor.clone(), command.id.clone());
-        let report = move |answer: Result<Json, ApiError>| {
-            let moved = commands::Input::Moved { id, stored: answer.is_ok() };
-            let _ = actor.cast(MeshMsg::Input(Input::Command(moved)));
-        };
-        let Some(link) = self.connections.link(to).cloned() else { return report(Err(ApiError::Unavailable)) };
-        ask_json(&self.context.env, link, "command_here", &json!({ "command": command }), report);
+        let Some(link) = self.connections.link(to).cloned() else { return };
+        let (actor, question) = (self.context.actor.clone(), json!({ "command": command }));
+        ask_json(&self.context.env, link, "command_here", &question, move |answer: Result<CommandStatus, ApiError>| {
+            let status = match answer.map(|answer| answer.status) {
+                Ok(api::Status::Delivered { answer }) => Status::Delivered(answer),
+                Ok(api::Status::Failed { error }) => Status::Failed(error),
+                _ => return,
+            };
+            let _ = actor.cast(MeshMsg::Input(Input::Command(commands::Input::Merge(Entry { command, status }))));
+        });
     }
 
     /// A command or its outcome is on disk.
@@ -112,16 +138,13 @@ impl Mesh {
         let draft = Draft { id, device: device.to_owned(), name, body, deadline_s };
         let mut effects = Vec::new();
         match self.core.send_command(self.context.time(), draft, &mut effects) {
-            Ok((command, Placed::At(home))) => {
-                self.ask_node(home, "command_here", &json!({ "command": command }), reply);
-            }
             Ok((command, placed)) => self.placed(command.id, placed, reply),
             Err(error) => drop(reply.send(Err(refused(&error)))),
         }
         self.carry_out(effects);
     }
 
-    /// Accepts a command from another node.
+    /// Accepts a command from a node of an earlier version.
     pub(super) fn accept_command(&mut self, command: Command, reply: Reply<CommandStatus>) {
         let (id, mut effects) = (command.id.clone(), Vec::new());
         match self.core.accept_command(self.context.time(), command, &mut effects) {
@@ -134,7 +157,7 @@ impl Mesh {
     fn placed(&mut self, id: CommandId, placed: Placed, reply: Reply<CommandStatus>) {
         match placed {
             Placed::Known(status) => drop(reply.send(Ok(CommandStatus { id: id.0, status: status_of(&status) }))),
-            Placed::Here | Placed::At(_) => self.commands.add(id, reply),
+            Placed::Here => self.commands.add(id, reply),
         }
     }
 
@@ -151,15 +174,19 @@ impl Mesh {
     /// The unfinished commands of a device, from the node where it is.
     pub(super) fn commands_at_home(&self, device: &str, limit: usize, reply: Reply<api::Commands>) {
         let question = json!({ "device": device, "limit": limit });
-        self.ask_home(self.open_commands(device, limit), device, "commands", &question, reply);
+        self.ask_home(Ok(self.open_commands(device, limit)), device, "commands", &question, reply);
     }
 
     pub(super) fn status_at_home(&self, device: &str, id: &str, reply: Reply<CommandStatus>) {
         let question = json!({ "device": device, "id": id });
-        self.ask_home(self.command_status(&CommandId(id.to_owned())), device, "command_status", &question, reply);
+        let id = CommandId(id.to_owned());
+        if self.core.commands().status(&id).is_some_and(Status::is_final) {
+            return drop(reply.send(self.command_status(&id)));
+        }
+        self.ask_home(self.command_status(&id), device, "command_status", &question, reply);
     }
 
-    /// Forwards a request to the node where a device is, unless this node has an answer.
+    /// Forwards a request to the node where a device is. Without a response from there, `here` counts.
     fn ask_home<T: DeserializeOwned + Send + 'static>(
         &self,
         here: Result<T, ApiError>,
@@ -168,33 +195,17 @@ impl Mesh {
         question: &Json,
         reply: Reply<T>,
     ) {
-        if here.is_ok() {
+        let Some(link) = self.core.home_elsewhere(device).and_then(|home| self.connections.link(home)).cloned() else {
             return drop(reply.send(here));
-        }
-        match self.core.home_elsewhere(device) {
-            Ok(Some(home)) => self.ask_node(home, what, question, reply),
-            Ok(None) => drop(reply.send(here)),
-            Err(error) => drop(reply.send(Err(refused(&error)))),
-        }
+        };
+        ask_json(&self.context.env, link, what, question, move |there: Result<T, ApiError>| {
+            drop(reply.send(there.or(here)))
+        });
     }
 
-    fn ask_node<T: DeserializeOwned + Send + 'static>(
-        &self,
-        node: millpond_core::ids::Origin,
-        what: &'static str,
-        question: &Json,
-        reply: Reply<T>,
-    ) {
-        let Some(link) = self.connections.link(node).cloned() else { return };
-        ask_json(&self.context.env, link, what, question, move |answer| drop(reply.send(answer)));
-    }
-
-    pub(super) fn open_commands(&self, device: &str, limit: usize) -> Result<api::Commands, ApiError> {
-        let commands: Vec<api::Command> = self.core.commands().open(device).take(limit).map(shown).collect();
-        if commands.is_empty() && self.core.devices().elsewhere(device).is_some() {
-            return Err(ApiError::NotFound(format!("{device} is at another node")));
-        }
-        Ok(api::Commands { device_id: device.to_owned(), commands })
+    pub(super) fn open_commands(&self, device: &str, limit: usize) -> api::Commands {
+        let commands = self.core.commands().open(device).take(limit).map(shown).collect();
+        api::Commands { device_id: device.to_owned(), commands }
     }
 
     pub(super) fn command_status(&self, id: &CommandId) -> Result<CommandStatus, ApiError> {

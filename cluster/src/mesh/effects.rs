@@ -59,6 +59,7 @@ impl Mesh {
             Effect::Store(run) => {
                 self.context.metrics.kept(&run);
                 self.publish_alerts(&run);
+                self.merge_panes(&run);
                 self.replicas.keep(run);
             }
             Effect::StoreCheckpoint(checkpoint) => self.replicas.keep_checkpoint(checkpoint),
@@ -72,7 +73,12 @@ impl Mesh {
 
             Effect::QueryHomes(query) => self.query_homes(query),
             Effect::Excluded(record) => self.context.node.progress.has_left_out(record),
-            Effect::Release(devices) => self.context.node.handover.release(devices.iter().map(String::as_str)),
+            Effect::Release(devices) => {
+                self.context.node.handover.release(devices.iter().map(String::as_str));
+                let moved =
+                    devices.iter().filter(|device| self.core.devices().home(device) != Some(self.context.me.origin));
+                moved.for_each(|device| self.context.node.site.set_away(device, true));
+            }
             Effect::Recover(recovery) => self.recover_node(recovery),
             Effect::PublishPanes { of, panes } => self.publish_panes(of, &panes),
 
@@ -131,6 +137,7 @@ impl Mesh {
                 self.journal.insist(Job::put(Put { table: Table::Twins, key: device.into_bytes(), value: None }));
             }
             Effect::Retain(retain) => self.retain(&retain),
+            Effect::CheckCommands { device, ids } => self.check_commands(device, &ids),
             Effect::Command(effect) => self.command_effect(effect),
         }
     }

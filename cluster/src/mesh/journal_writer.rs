@@ -31,6 +31,7 @@ pub(super) struct Job {
 pub(crate) enum Then {
     Document(SaveId),
     Command(CommandId),
+    Reply(Reply<()>),
     /// The charge is for the row that waits to be written.
     Report {
         device: String,

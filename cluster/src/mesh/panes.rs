@@ -7,11 +7,15 @@ use millpond_actors::panes::site_windows::{self, Selected};
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
     ids::Origin,
-    record::{self, Track},
+    record::{self, RecordKind, Track},
     time::{Span, Timestamp},
     window::{Pane, WindowSpec},
 };
-use millpond_proto::{mesh::query_plan::Needed, replication::JournalId, wire::Reply};
+use millpond_proto::{
+    mesh::query_plan::Needed,
+    replication::JournalId,
+    wire::{Reply, Run},
+};
 use millpond_query::{
     ApiError,
     warnings::{Listed, Missing, Warning, Warnings},
@@ -29,6 +33,8 @@ use crate::transport::{Link, Replies};
 
 /// The request for the panes of a window.
 pub(super) const PANES: &str = "panes";
+/// Older panes of peers, which a node gets when it catches up, go to no rule and no subscriber.
+const MERGED_AGE_MAX: Span = Span::from_secs(300);
 const POLL: Span = Span::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
@@ -126,6 +132,20 @@ fn missing_of(track: Track) -> Missing {
 }
 
 impl Mesh {
+    /// Passes the panes in a run of a peer to the windows, for rules and subscribers.
+    pub(super) fn merge_panes(&self, run: &Run) {
+        let time = self.context.time();
+        let oldest =
+            self.core.links().clock_of(time.now, run.origin).unwrap_or(time.wall).saturating_sub(MERGED_AGE_MAX);
+        for record in run
+            .records
+            .iter()
+            .filter(|record| record.kind == RecordKind::Panes && record.hlc.wall_ms() >= oldest.as_millis())
+        {
+            self.context.node.merge_panes((run.origin, run.incarnation), record.seq, &record.payload);
+        }
+    }
+
     /// Reads the journal and the replicas of this node.
     fn select_panes(
         &self,

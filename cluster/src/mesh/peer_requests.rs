@@ -71,6 +71,7 @@ impl Mesh {
             }
             Request::Ask { what, body } if what == query_plan::QUERY => self.query_journals(&body, replies),
             Request::Ask { what, body } if what == survey::HOLDINGS => self.report_holdings(&body, replies),
+            Request::Ask { what, body } if what == super::rows::SHARED => self.shared_by(from, &body, replies),
             Request::Ask { what, body } if what == panes::PANES => self.report_panes(&body, replies),
             Request::Ask { what, body } if what == crate::sites::FIRMWARE => {
                 self.context.sites.respond_on_firmware(None, body, replies)
@@ -173,7 +174,7 @@ impl Mesh {
                 }
             }
             "commands" => {
-                let _ = self.answer_json(replies).send(self.open_commands(text("device"), limit));
+                let _ = self.answer_json(replies).send(Ok(self.open_commands(text("device"), limit)));
             }
             "command_status" => {
                 let _ = self.answer_json(replies).send(self.command_status(&CommandId(text("id").to_owned())));

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
-use millpond_actors::{Fill, journal::ages::Ages};
+use millpond_actors::{Fill, journal::ages::Ages, site::rows::Kind};
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     limits::STATE_KEY_BYTES_MAX,
@@ -359,9 +359,10 @@ pub fn replica_run(run: Run) -> ReplicaRun {
 /// When the journal cannot be read.
 pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, millpond_store::ReadError> {
     let mut rows = Vec::new();
-    for table in CHECKPOINT {
+    for table in CHECKPOINT.into_iter().filter(|table| *table != Table::Alerts) {
         reader.range(table, b"", |key, value| {
-            rows.push((table as u8, Bytes::copy_from_slice(key), value));
+            // Peers have the shared rows already.
+            rows.extend(Kind::of(table, key).is_none().then(|| (table as u8, Bytes::copy_from_slice(key), value)));
             std::ops::ControlFlow::Continue(())
         })?;
     }

@@ -8,9 +8,12 @@
 //!
 //! What cannot be repaired is reported, and retried.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use millpond_actors::Fill;
+use millpond_actors::{Fill, site::Site};
 use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
@@ -27,7 +30,7 @@ use ractor::{ActorRef, ActorStatus};
 
 use super::{
     MeshMsg,
-    actor::{Context, Mesh, SharedReplicas, call},
+    actor::{Context, Mesh, call},
     replicas::replica_run,
     replication::fetch,
 };
@@ -49,7 +52,7 @@ struct Scrub {
     env: Env,
     actor: ActorRef<MeshMsg>,
     own: (JournalId, Reader),
-    replicas: SharedReplicas,
+    site: Arc<Site>,
     repaired: IntCounter,
     /// The files that this pass has not finished.
     unchecked: BTreeMap<JournalId, Option<Position>>,
@@ -58,12 +61,12 @@ struct Scrub {
     broken: BTreeMap<JournalId, String>,
 }
 
-pub(super) fn start(context: &Context, replicas: SharedReplicas) {
+pub(super) fn start(context: &Context) {
     let scrub = Scrub {
         env: context.env.clone(),
         actor: context.actor.clone(),
         own: (context.me, context.node.reader.clone()),
-        replicas,
+        site: context.node.site.clone(),
         repaired: context.metrics.repaired.clone(),
         unchecked: BTreeMap::new(),
         holes: BTreeSet::new(),
@@ -107,7 +110,7 @@ impl Scrub {
     }
 
     fn files(&self) -> BTreeMap<JournalId, Reader> {
-        let replicas = self.replicas.lock();
+        let replicas = self.site.replicas().unwrap_or_default();
         let replicas = replicas
             .iter()
             .map(|copy| (JournalId { origin: copy.origin, incarnation: copy.incarnation }, copy.reader.clone()));

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use millpond_actors::settings::Ack;
 use millpond_core::{record, schema::Pattern};
 use millpond_proto::{
+    identity::Known,
     links::{self, Versions},
     mesh::{Saved, Settings},
     replication::JournalId,
@@ -14,7 +15,7 @@ use millpond_store::{ReadError, Reader, Table};
 use rand::RngExt;
 
 use super::{actor::Arguments, duties, links::advertised, promises, record_reader::heads, replicas::Open, roster};
-use crate::identity::NodeIdentity;
+use crate::{identity::NodeIdentity, settings::SiteSettings};
 
 pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
     let Arguments { env, config, identity, node, transport, options, .. } = args;
@@ -34,7 +35,7 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
             revoked: identity.revoked.clone(),
         },
         has_seeds: !config.seeds.is_empty(),
-        has_peers: has_peers(args, me),
+        has_peers: has_peers(config, identity, &args.known, me),
         copies: if config.ack == Ack::Site { u8::try_from(config.replicas).unwrap_or(u8::MAX) } else { 0 },
         replicas: config.replicas as usize,
         forward_alone_after: config.forward_alone_after,
@@ -48,7 +49,7 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
 }
 
 /// Whether the node has joined another one, has admitted one, or has lost a store and is configured to look for others.
-fn has_peers(Arguments { config, identity, known, .. }: &Arguments, me: JournalId) -> bool {
+pub fn has_peers(config: &SiteSettings, identity: &NodeIdentity, known: &Known, me: JournalId) -> bool {
     !identity.first_seeds.is_empty()
         || known.members.keys().any(|origin| *origin != me.origin && !identity.revoked.contains(origin))
         || !config.seeds.is_empty() && me.incarnation.founding() > 1

@@ -1,10 +1,13 @@
 //! Shows what is wrong in the site in health and metrics, and raises and ends the alerts about it. See
 //! [`millpond_proto::troubles`] for what is decided.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_api::{alerts::AlertApi, built_in_alerts};
-use millpond_core::time::{Mono, Span};
+use millpond_core::{
+    site::SiteView,
+    time::{Mono, Span},
+};
 use millpond_proto::{
     mesh::Facts,
     troubles::{Kind, Level, Trouble},
@@ -28,6 +31,8 @@ pub(super) struct Reports {
     /// in here, so that it is not raised again.
     raised: Option<Raised>,
     is_busy: bool,
+    /// The site at the last look at the alerts. Those of a node that is down since are for the others to end.
+    site: Arc<SiteView>,
     rests_until: Mono,
 }
 
@@ -48,21 +53,22 @@ impl Mesh {
     }
 
     fn update_alerts(&mut self, now: Mono, troubles: Vec<Trouble>) {
-        let Reports { raised, is_busy, rests_until, .. } = &mut self.reports;
+        let (Reports { raised, is_busy, rests_until, site, .. }, view) =
+            (&mut self.reports, self.context.node.site.view());
         let is_current = |raised: &Raised| due(&troubles, raised).is_empty() && over(&troubles, raised).is_empty();
-        if *is_busy || now < *rests_until || raised.as_ref().is_some_and(is_current) {
+        if *is_busy || now < *rests_until || raised.as_ref().is_some_and(is_current) && *site == view {
             return;
         }
         *is_busy = true;
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
         let (node, before) = (self.context.node.clone(), raised.clone());
         self.context.env.spawn(async move {
-            let after = update(&node, &troubles, before).await;
+            let after = update(&node, &troubles, before.unwrap_or_default()).await;
             let now = env.now();
             let _ = actor.cast(MeshMsg::Call(Box::new(move |mesh| {
                 mesh.reports.is_busy = false;
                 match after {
-                    Ok(raised) => mesh.reports.raised = Some(raised),
+                    Ok(raised) => (mesh.reports.raised, mesh.reports.site) = (Some(raised), view),
                     Err(_) => mesh.reports.rests_until = now.after(RETRY_AFTER),
                 }
             })));
@@ -87,12 +93,9 @@ fn over(troubles: &[Trouble], raised: &Raised) -> Raised {
 }
 
 /// After an error, the same call can be repeated.
-async fn update(node: &dyn AlertApi, troubles: &[Trouble], before: Option<Raised>) -> Result<Raised, ApiError> {
-    let mut raised = before.clone().unwrap_or_default();
-    if before.is_none() {
-        for (rule, _) in Kind::ALL.iter().filter_map(|kind| kind.alert()) {
-            raised.extend(built_in_alerts::firing(node, rule).await?.into_iter().map(|alert| (rule, alert.key)));
-        }
+async fn update(node: &dyn AlertApi, troubles: &[Trouble], mut raised: Raised) -> Result<Raised, ApiError> {
+    for (rule, _) in Kind::ALL.iter().filter_map(|kind| kind.alert()) {
+        raised.extend(built_in_alerts::firing(node, rule).await?.into_iter().map(|alert| (rule, alert.key)));
     }
     for ((rule, name), message) in due(troubles, &raised) {
         built_in_alerts::raise(node, rule, &name, message).await?;

@@ -40,7 +40,7 @@ pub fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -
         }
         Question::Alerts { state, rule, limit } => {
             let alerts = alerts(copies, state.as_deref(), rule.as_deref(), *limit)?;
-            Ok(json!(Alerts { alerts: alerts.iter().map(api::alerts::Alert::from).collect() }))
+            Ok(json!(Alerts { alerts: alerts.iter().map(api::alerts::Alert::from).collect(), ..Alerts::default() }))
         }
     }
 }
@@ -113,7 +113,8 @@ fn alerts_since(copies: &[Replica], start: Timestamp) -> Result<Vec<Alert>, ApiE
             if row.kind == RecordKind::Alerts && row.max_time >= start {
                 for alert in record::decode::<Vec<Alert>>(row.payload).unwrap_or_default() {
                     match all.get(&alert.id) {
-                        Some(known) if known.changed >= alert.changed => {}
+                        // Several nodes may change an alert, and their clocks differ. Its state never goes back.
+                        Some(known) if (known.state, known.changed) >= (alert.state, alert.changed) => {}
                         _ => drop(all.insert(alert.id.clone(), alert)),
                     }
                 }

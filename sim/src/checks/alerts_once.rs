@@ -2,6 +2,11 @@
 //!
 //! Delivery is at least once, so an identical notification may be repeated. The check is lenient where the node's disk
 //! was lost, and where a receiver was unreachable shortly before the end.
+//!
+//! The nodes of a site share their alerts, and each journals only the changes that it makes. So an alert can fire in one
+//! journal and end in another, and any node may notify.
+
+mod peers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +18,8 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 
+use self::peers::Peers;
+pub use self::peers::were_apart;
 use super::{
     journal::Journal,
     tally::{Findings, Tally, at, stamp, true_time},
@@ -31,9 +38,11 @@ const AROUND: Span = Span::from_secs(60);
 
 /// Returns how many notifications came more than once.
 pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) -> u64 {
-    life_cycles(journal, said);
+    let peers = Peers::of(node, evidence);
+    life_cycles(journal, peers.as_ref(), said);
+    table(journal, peers.as_ref(), said);
     let repeated = deliveries(node, journal, evidence, said);
-    breaks(node, journal, evidence, said);
+    breaks(node, journal, peers.is_some(), evidence, said);
     repeated
 }
 
@@ -43,7 +52,7 @@ pub fn asked(node: &NodeEvidence, evidence: &Evidence) -> BTreeSet<(u32, String)
     watched.into_iter().map(|watched| (watched.device, watched.metric)).collect()
 }
 
-fn life_cycles(journal: &Journal, said: &mut Findings) {
+fn life_cycles(journal: &Journal, peers: Option<&Peers>, said: &mut Findings) {
     let (mut back, mut shared, mut two_open) = (Tally::default(), Tally::default(), Tally::default());
     let mut known: BTreeMap<&str, &Alert> = BTreeMap::new();
     let mut open: BTreeMap<(&str, &str), &Alert> = BTreeMap::new();
@@ -61,17 +70,32 @@ fn life_cycles(journal: &Journal, said: &mut Findings) {
             if open.get(&subject).is_some_and(|other| other.id == alert.id) {
                 open.remove(&subject);
             }
-        } else if let Some(other) = open.insert(subject, alert).filter(|other| other.id != alert.id) {
+        } else if let Some(other) = open.insert(subject, alert).filter(|other| other.id != alert.id)
+            && !peers.is_some_and(|peers| peers.may_have_ended(other, journal))
+        {
             two_open.add(|| format!("{} while {} was", name(alert), name(other)));
         }
     }
     said.tell(&back, "alerts went back to an earlier state");
     said.tell(&shared, "alerts share their id");
     said.tell(&two_open, "alerts began while another of the same rule and device was open");
-    let mut otherwise = Tally::default();
+}
+
+fn table(journal: &Journal, peers: Option<&Peers>, said: &mut Findings) {
+    let known: BTreeMap<&str, &Alert> = journal.alerts.iter().map(|alert| (&*alert.id, alert)).collect();
+    let (mut otherwise, mut two_open, mut open) = (Tally::default(), Tally::default(), BTreeMap::new());
     for alert in &journal.alert_table {
+        if alert.state != AlertState::Resolved
+            && let Some(other) = open.insert((&alert.rule, &alert.key), alert).filter(|_| peers.is_some())
+        {
+            two_open.add(|| format!("{} and {}", name(other), name(alert)));
+        }
+        let is_of_peer = || peers.is_some_and(|peers| peers.may_have_journaled(alert));
         match known.get(&*alert.id) {
             Some(journaled) if journaled.state == alert.state => {}
+            // An alert that was withdrawn here may have fired at a node that had other events.
+            Some(journaled) if (journaled.state < alert.state || journaled.fired.is_none()) && is_of_peer() => {}
+            None if is_of_peer() => {}
             Some(journaled) => {
                 otherwise.add(|| format!("{} is {}, but {}", name(alert), journaled.state.name(), alert.state.name()));
             }
@@ -80,15 +104,22 @@ fn life_cycles(journal: &Journal, said: &mut Findings) {
         }
     }
     said.tell(&otherwise, "alerts are not in the journal as the table has them");
+    said.tell(&two_open, "pairs of alerts of the same rule and device are open in the table");
 }
 
 fn deliveries(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) -> u64 {
-    let told = own_notifications(node, evidence);
+    let told = own_notifications(node, journal, evidence);
+    let mates = evidence.mates(node);
     let (mut changed, mut repeated) = (Tally::default(), 0);
-    let wiped = is_hit(node, evidence, |fault| matches!(fault, Fault::Wipe { .. } | Fault::LyingDisk { .. }));
-    for ((receiver, key), all) in &told {
+    let is_lost = |fault: &Fault| matches!(fault, Fault::Wipe { .. } | Fault::LyingDisk { .. });
+    let wiped = mates.iter().any(|mate| is_hit(mate, evidence, is_lost));
+    // The first node of a site compares them for all.
+    for ((receiver, key), all) in told.iter().filter(|_| mates[0].name == node.name) {
         repeated += all.len() as u64 - 1;
-        if let Some(other) = all.iter().find(|other| other.body != all[0].body).filter(|_| !wiped) {
+        // Nodes that cannot reach each other may each make the notification.
+        let differs =
+            |other: &&&Notified| other.body != all[0].body && !were_apart(node, evidence, (all[0].at, other.at));
+        if let Some(other) = all.iter().find(differs).filter(|_| !wiped) {
             changed.add(|| format!("{key} to {receiver} at {} and, otherwise, at {}", at(all[0].at), at(other.at)));
         }
     }
@@ -134,16 +165,23 @@ fn deliveries(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said:
     repeated
 }
 
-/// By receiver and key, in order of time.
+/// Those of the node's site, by receiver and key, in order of time.
 fn own_notifications<'a>(
     node: &NodeEvidence,
+    journal: &Journal,
     evidence: &'a Evidence,
 ) -> BTreeMap<(&'a str, &'a str), Vec<&'a Notified>> {
     let alone = evidence.nodes.len() == 1;
+    let site = evidence.site_of(node);
+    let of_site = evidence.scenario.nodes.iter().filter(|spec| site.is_some() && spec.site.as_deref() == site);
+    let nodes: BTreeSet<&String> = of_site.map(|spec| &spec.name).chain([&node.name]).collect();
+    let ids: BTreeSet<&str> = journal.alerts.iter().chain(&journal.alert_table).map(|alert| &*alert.id).collect();
     let is_own = |told: &&Notified| {
-        let keys = told.body["alerts"].as_array().into_iter().flatten().filter_map(|alert| alert["key"].as_str());
-        let mut devices = keys.filter_map(|key| evidence.witness.by_name.get(key));
-        alone || devices.any(|device| evidence.witness.devices[*device as usize].node == node.name)
+        let alerts = || told.body["alerts"].as_array().into_iter().flatten();
+        let mut devices = alerts().filter_map(|alert| evidence.witness.by_name.get(alert["key"].as_str()?));
+        alone
+            || devices.any(|device| nodes.contains(&evidence.witness.devices[*device as usize].node))
+            || alerts().any(|alert| alert["id"].as_str().is_some_and(|id| ids.contains(id)))
     };
     let mut told: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for notified in evidence.witness.notifications.iter().filter(is_own) {
@@ -157,8 +195,12 @@ fn digest<'a>((_, all): (&(&str, &str), &Vec<&'a Notified>)) -> Option<(&'a str,
     (body["kind"] == "digest").then_some((body["rule"].as_str()?, body["at"].as_i64()?))
 }
 
-/// Whether the node could reach the receiver for long enough to retry every delivery.
-fn was_reachable(node: &NodeEvidence, receiver: &str, evidence: &Evidence) -> bool {
+/// Whether the node and its peers could reach the receiver for long enough to retry every delivery.
+pub fn was_reachable(node: &NodeEvidence, receiver: &str, evidence: &Evidence) -> bool {
+    evidence.mates(node).iter().all(|mate| reaches(mate, receiver, evidence))
+}
+
+fn reaches(node: &NodeEvidence, receiver: &str, evidence: &Evidence) -> bool {
     let since = evidence.ended.1.0.saturating_sub(RETRIED_WITHIN_NS);
     let concerns = |fault: &Fault| match fault {
         Fault::FailingReceiver { receiver: of, .. } => of == receiver,
@@ -182,6 +224,8 @@ struct Watched<'a> {
     begin: Timestamp,
     end: Timestamp,
     every: Span,
+    /// Other nodes may have some of its readings.
+    moves: bool,
 }
 
 fn watched<'a>(node: &'a NodeEvidence, evidence: &Evidence) -> Vec<Watched<'a>> {
@@ -209,6 +253,7 @@ fn watched<'a>(node: &'a NodeEvidence, evidence: &Evidence) -> Vec<Watched<'a>> 
                     begin,
                     end,
                     every: fleet.every,
+                    moves: !fleet.others.is_empty(),
                 });
             }
         }
@@ -224,7 +269,7 @@ fn device_of<'a>(broken: &Break, fleet: &str, evidence: &'a Evidence) -> Option<
     Some((at as u32, &evidence.witness.devices[at].name))
 }
 
-fn type_of<'a>(device: &str, node: &'a NodeEvidence) -> Option<&'a String> {
+pub fn type_of<'a>(device: &str, node: &'a NodeEvidence) -> Option<&'a String> {
     let is = |patterns: &[String]| patterns.iter().any(|pattern| Pattern::new(pattern).matches(device));
     node.config.device_types.iter().find(|spec| is(&spec.devices)).map(|spec| &spec.name)
 }
@@ -240,7 +285,7 @@ fn vibration_above(condition: &Condition) -> Option<f64> {
     }
 }
 
-fn breaks(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) {
+fn breaks(node: &NodeEvidence, journal: &Journal, has_peers: bool, evidence: &Evidence, said: &mut Findings) {
     let excused =
         |fault: &Fault| matches!(fault, Fault::Wipe { .. } | Fault::LyingDisk { .. } | Fault::FlipBits { .. });
     if journal.gave_up(Class::Alert) || journal.gave_up(Class::Raw) || is_hit(node, evidence, excused) {
@@ -256,7 +301,8 @@ fn breaks(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mu
             let end = alert.cleared.or(alert.resolved).unwrap_or(Timestamp::MAX);
             alert.fired.is_some() && alert.since <= *around.end() && end >= *around.start()
         };
-        let own = journal.alerts.iter().filter(|alert| *alert.rule == *watched.rule.name && *alert.key == **device);
+        let all = journal.alerts.iter().chain(journal.alert_table.iter().filter(|_| has_peers));
+        let own = all.filter(|alert| *alert.rule == *watched.rule.name && *alert.key == **device);
         let latest: BTreeMap<&str, &Alert> = own.map(|alert| (&*alert.id, alert)).collect();
         let fired = latest.values().copied().filter(overlaps).count();
         let (stretches, longest) = stretches(&within, watched.above);
@@ -266,7 +312,7 @@ fn breaks(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mu
         };
         if fired == 0 && longest > watched.rule.hold.0 + 2 * watched.every.0 {
             missing.add(|| format!("{}, though it held for {}", where_(), Span(longest)));
-        } else if fired > stretches.max(1) {
+        } else if fired > stretches.max(1) && !(has_peers && watched.moves) {
             many.add(|| format!("{}, and it began to hold {stretches} times", where_()));
         }
     }
@@ -296,10 +342,10 @@ fn stretches(series: &[(Timestamp, f64)], above: f64) -> (usize, i64) {
 }
 
 /// `http://host:port/path`
-fn host(url: &str) -> Option<&str> {
+pub fn host(url: &str) -> Option<&str> {
     url.split_once("://")?.1.split(['/', ':', '?']).next()
 }
 
-fn name(alert: &Alert) -> String {
+pub fn name(alert: &Alert) -> String {
     format!("{} of {} since {}", alert.rule, alert.key, stamp(alert.since))
 }

@@ -240,9 +240,12 @@ impl Journal {
         self.receipts.iter().any(|receipt| receipt.reason == DropReason::Damaged)
     }
 
-    pub fn alerts_fired(&self) -> u64 {
-        let fired: BTreeSet<&str> =
-            self.alerts.iter().filter(|alert| alert.fired.is_some()).map(|alert| &*alert.id).collect();
+    /// Without those that another surviving node has raised.
+    pub fn alerts_fired(&self, node: &NodeEvidence, evidence: &Evidence) -> u64 {
+        let peers = evidence.mates(node).into_iter().filter(|mate| mate.name != node.name);
+        let peers: BTreeSet<_> = peers.map(|peer| peer.journal_id.0).collect();
+        let own = self.alerts.iter().filter(|alert| alert.node.as_ref().is_none_or(|by| !peers.contains(&by.origin)));
+        let fired: BTreeSet<&str> = own.filter(|alert| alert.fired.is_some()).map(|alert| &*alert.id).collect();
         fired.len() as u64
     }
 

@@ -5,7 +5,7 @@ use crate::{evidence::Evidence, witness::Sent};
 
 pub fn check(node: &str, evidence: &Evidence, said: &mut Findings) {
     for (id, command) in evidence.witness.commands.iter().enumerate() {
-        if command.node == node && command.is_accepted && !command.has_arrived {
+        if command.node == node && command.is_accepted && command.arrivals.is_empty() {
             said.say(format!("command {id} did not reach {}", command.device));
         }
     }

@@ -154,8 +154,12 @@ impl<'a> Site<'a> {
 
     /// Whether a node belongs to the site, or did until it was destroyed.
     pub fn has(&self, name: &str) -> bool {
-        self.members.iter().any(|member| member.node.name == name)
-            || self.destroyed.iter().any(|node| node.name == name)
+        self.names().any(|own| own == name)
+    }
+
+    /// Of all nodes, including the destroyed ones.
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.members.iter().map(|member| &*member.node.name).chain(self.destroyed.iter().map(|node| node.name))
     }
 
     /// Each journal once.

@@ -19,6 +19,8 @@ use super::{Floor, Item, NodeAddresses, Queue, true_time};
 use crate::scenario::{FleetSpec, Via};
 
 const RETRY: Backoff = Backoff { first: Span::from_millis(500), max: Span::from_secs(10) };
+/// The tag of an answer is this plus the id of its command.
+const ANSWER_TAG: u64 = 1 << 63;
 /// Readings of one publish or request.
 const READINGS_MAX: usize = 500;
 
@@ -67,9 +69,10 @@ impl DeviceConnection {
             );
         }
         let mut flying: BTreeMap<u64, Content> = BTreeMap::new();
-        let (mut tag, mut at) = (0, 0);
+        let (mut tag, mut at, mut unanswered) = (0, 0, VecDeque::new());
         loop {
-            let error = self.publish(&mut connection, &mut flying, &mut tag).await;
+            let node = &self.addresses[at].host;
+            let error = self.publish(&mut connection, node, (&mut flying, &mut tag), &mut unanswered).await;
             self.floor.with_witness(|witness| {
                 witness.reconnects += 1;
                 witness.refusals += u64::from(error.is_some() && !flying.is_empty());
@@ -91,21 +94,37 @@ impl DeviceConnection {
                     self.back_off(&mut failures, &mut rng).await;
                 }
             }
+            if self.addresses[at].host != *node {
+                self.note_move(&self.addresses[at].host);
+            }
         }
+    }
+
+    fn note_move(&self, node: &str) {
+        let Some(profile) = self.queue.profile.get() else { return };
+        let lines = if self.spec.connections == 0 { self.spec.devices } else { self.spec.connections };
+        let at = true_time(&self.env);
+        self.floor.with_witness(|witness| {
+            for name in profile.names.iter().skip(self.number).step_by(lines as usize) {
+                witness.moves.entry(name.to_string()).or_default().push((at, node.to_owned()));
+            }
+        });
     }
 
     /// Publishes until the connection is lost, or a reconnect storm breaks it (`None`).
     async fn publish(
         &self,
         connection: &mut Connection,
-        flying: &mut BTreeMap<u64, Content>,
-        tag: &mut u64,
+        node: &str,
+        (flying, tag): (&mut BTreeMap<u64, Content>, &mut u64),
+        unanswered: &mut VecDeque<usize>,
     ) -> Option<MqttError> {
         // A gateway collects more readings before it publishes.
         let gathers = self.spec.gather.0 > 0;
         let mut due = None;
         loop {
             let now = self.env.now();
+            self.answer(connection.session(), unanswered);
             if due.is_none() && !self.queue.waiting.lock().is_empty() {
                 due = Some(if gathers { now.after(self.spec.gather) } else { now });
             }
@@ -124,7 +143,7 @@ impl DeviceConnection {
                 () = self.env.clock.timer(waiting.unwrap_or_default()), if waiting.is_some() => Ok(()),
             };
             self.note_acks(connection.session(), flying);
-            self.note_commands(connection.session());
+            self.note_commands(connection.session(), node, unanswered);
             if let Err(error) = pumped {
                 return Some(error);
             }
@@ -134,6 +153,13 @@ impl DeviceConnection {
     fn note_acks(&self, session: &mut Session, flying: &mut BTreeMap<u64, Content>) {
         let at = true_time(&self.env);
         for ack in session.acks() {
+            if let Some(id) = ack.tag.checked_sub(ANSWER_TAG) {
+                self.floor.with_witness(|witness| {
+                    let command = &mut witness.commands[id as usize];
+                    command.answered = command.answered.min(at);
+                });
+                continue;
+            }
             let content = flying.remove(&ack.tag).unwrap_or_default();
             self.floor.with_witness(|witness| {
                 witness.malformed_acked += u64::from(content.is_empty());
@@ -142,13 +168,26 @@ impl DeviceConnection {
         }
     }
 
-    /// The device sends no result, so its commands follow it from node to node until the end.
-    fn note_commands(&self, session: &mut Session) {
+    /// The commands of a device that does not answer follow it from node to node until the end.
+    fn note_commands(&self, session: &mut Session, node: &str, unanswered: &mut VecDeque<usize>) {
+        let at = true_time(&self.env);
         for message in session.messages() {
             let id = message.topic.rsplit_once("/commands/").and_then(|(_, id)| id.parse::<usize>().ok());
             if let Some(id) = id {
-                self.floor.with_witness(|witness| witness.commands[id].has_arrived = true);
+                self.floor.with_witness(|witness| witness.commands[id].arrivals.push((at, node.to_owned())));
+                unanswered.extend(self.spec.answers.then_some(id));
             }
+        }
+    }
+
+    fn answer(&self, session: &mut Session, unanswered: &mut VecDeque<usize>) {
+        while session.has_room()
+            && let Some(profile) = self.queue.profile.get()
+            && let Some(id) = unanswered.pop_front()
+        {
+            let topic = format!("devices/{}/commands/{id}/result", profile.names[self.number]);
+            let answer = serde_json::json!({ "command": id }).to_string();
+            session.publish(&topic.into(), answer.into(), ANSWER_TAG + id as u64, self.env.now());
         }
     }
 

@@ -60,6 +60,13 @@ impl DeviceProfile {
         }
     }
 
+    /// The value of a metric as this fleet sends it.
+    pub fn number(&self, reading: &Reading, metric: &str) -> Option<f64> {
+        let mut number = None;
+        self.each_metric(reading, |name, value| number = number.or(value.as_f64().filter(|_| name == metric)));
+        number
+    }
+
     /// The fingerprint of a reading as this fleet sends it.
     pub fn digest(&self, reading: &Reading) -> u64 {
         let mut digest = Digest::of(reading.ts);

@@ -1,8 +1,11 @@
 //! Takes the readings of a fleet's machines on time, applies its `Mischief`, and queues each for its connection.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    rule::Condition,
+    time::{Span, Timestamp},
+};
 use millpond_env::Env;
 use millpond_node::config::Config;
 use rand::RngExt;
@@ -37,6 +40,7 @@ pub(super) async fn supply(
     }
     let add = |name: &Arc<str>| floor.with_witness(|witness| witness.add(name, &spec.node, &spec.name));
     let devices: Vec<u32> = profile.names.iter().map(add).collect();
+    let judged = judged(&config);
     let mut trouble = DeliveryFaults::new(seed, mischief(&spec));
     let mut rng = env.rng(&format!("future/{}", spec.name));
     // A gateway that collects readings need not wake up for each one.
@@ -59,7 +63,14 @@ pub(super) async fn supply(
                 acked: Sent::NEVER,
                 digest: profile.digest(reading),
             };
-            floor.with_witness(|witness| witness.measured(devices[reading.machine as usize], reading.seq, sent));
+            let device = devices[reading.machine as usize];
+            floor.with_witness(|witness| {
+                witness.measured(device, reading.seq, sent);
+                for metric in &judged {
+                    let values = witness.values.entry((device, (*metric).to_owned())).or_default();
+                    values.push(profile.number(reading, metric));
+                }
+            });
         }
         trouble.pass(now, &mut readings, &mut deliveries);
         // A silent device buffers what it would have sent.
@@ -87,6 +98,16 @@ pub(super) async fn supply(
             () = env.sleep(pause) => {}
         }
     }
+}
+
+/// The metrics for which a node with peers has a threshold.
+fn judged(config: &Config) -> BTreeSet<&str> {
+    let rules = config.rules.iter().filter(|_| !config.site.seeds.is_empty());
+    let metrics = rules.filter_map(|rule| match &rule.when {
+        Condition::Threshold { metric, .. } => Some(metric.as_str()),
+        _ => None,
+    });
+    metrics.collect()
 }
 
 fn machine_of(delivery: &Delivery) -> Option<u32> {

@@ -1,9 +1,9 @@
-//! Sources, sinks and firmware keep their promises under faults, and the checkers find bugs in them.
+//! Sources, sinks, alerts, commands and firmware keep their promises under faults, and the checkers find bugs in them.
 
 use millpond_core::planted::{Bug, plant};
 
 use super::{Outcome, run};
-use crate::{checks, promise::Promise, scenario::shipped, world::core::Instant};
+use crate::{checks, promise::Promise, scenario::shipped, witness::Witness, world::core::Instant};
 
 /// The scenario keeps its promises, and breaks this one with the bug. Returns the run without the bug.
 fn check(name: &str, promise: Promise, bug: Bug) -> Outcome {
@@ -61,7 +61,55 @@ fn two_pollers_that_both_count_are_found() {
 
 #[test]
 fn a_site_that_forgets_the_backlog_of_a_lost_node_is_found() {
-    check("like_one_node", Promise::LikeOneNode, Bug::ForgetLostSinks);
+    assert_ne!(found_with(Bug::ForgetLostSinks), "");
+}
+
+/// The findings of `like_one_node` in its scenario, with a bug.
+fn found_with(bug: Bug) -> String {
+    plant(Some(bug));
+    let report = run(shipped("like_one_node").expect("it is shipped").text, 1).report;
+    plant(None);
+    let broken = report.broken.iter().filter(|broken| broken.promise == Some(Promise::LikeOneNode));
+    broken.map(|broken| format!("{}\n", broken.detail)).collect()
+}
+
+#[test]
+fn an_alert_that_is_lost_in_a_handover_is_found() {
+    let found = found_with(Bug::LoseAlertInHandover);
+    assert!(found.contains("episode"), "{found}");
+}
+
+#[test]
+fn a_command_that_runs_twice_is_found() {
+    let found = found_with(Bug::ForgetCommandOutcomes);
+    assert!(found.contains("commands came again"), "{found}");
+}
+
+/// Each change of the witness makes a sound run look wrong.
+#[test]
+fn wrong_silences_notifications_and_outcomes_are_found() {
+    let mut sound = run(shipped("like_one_node").expect("it is shipped").text, 1);
+    let mut finds = |expected: &str, change: &dyn Fn(&mut Witness)| {
+        let witness = &mut sound.evidence.witness;
+        let before = (witness.notifications.clone(), witness.commands.clone(), witness.polls.clone());
+        change(witness);
+        assert_found(&sound, expected);
+        let witness = &mut sound.evidence.witness;
+        (witness.notifications, witness.commands, witness.polls) = before;
+    };
+    finds("notifications did not arrive", &|witness| witness.notifications.clear());
+    finds("belong to no alert", &|witness| witness.notifications.iter_mut().for_each(|told| told.key.push('2')));
+    finds("before their beginnings", &|witness| witness.notifications.retain(|told| told.body["kind"] != "firing"));
+    finds("came again although", &|witness| witness.notifications.extend(witness.notifications.last().cloned()));
+    finds("did not reach their devices", &|witness| witness.commands.iter_mut().for_each(|of| of.arrivals.clear()));
+    finds("did not know the outcome", &|witness| {
+        witness.commands.iter_mut().flat_map(|of| of.statuses.values_mut()).for_each(|status| _ = status.take());
+    });
+    finds("went silent and no alert fires", &|witness| witness.polls.values_mut().for_each(|polls| polls.truncate(9)));
+    finds("reported silent while they sent", &|witness| {
+        let stranded = witness.by_name["c-press-0001"] as usize;
+        witness.devices[stranded].readings.iter_mut().for_each(|sent| sent.acked = sent.measured);
+    });
 }
 
 /// The records of a returning peer arrive while it still counts as down, and before it has excluded their duplicates.

@@ -64,11 +64,6 @@ fn events_without_numbers_that_are_stored_again_at_an_earlier_home_are_found() {
     );
 }
 
-#[test]
-fn a_command_that_stays_where_its_device_was_is_found() {
-    finds(DEVICES_MOVE, Bug::CountEachSubscription, Some(Promise::MessagesArrive));
-}
-
 /// No promise covers this, because the checker excuses the readings of a lost journal.
 #[test]
 fn duplicates_of_a_destroyed_node_are_found_in_its_replicas() {

@@ -1,21 +1,37 @@
-// One fault may raise many alerts: a person takes care of all that are shown, with one note.
+// One fault may raise many alerts: a person takes care of all that match the search, with one note.
 import { useState } from 'preact/hooks';
-import { path, send } from '../api';
+import { ApiError, get, path, send } from '../api';
 import { Dialog, Field } from '../parts/action';
 import { can } from '../session';
 import { t } from '../texts';
-import type { Alert } from '../types';
+import type { FoundAlerts } from '../types';
 
-export function AcknowledgeAll({ alerts, onChange }: { alerts: Alert[]; onChange: () => void }) {
+const PAGE_ALERTS = 10_000;
+
+interface Props {
+  /** The number of firing alerts that match the search and are not acknowledged. */
+  waiting: number;
+  search: string;
+  onChange: () => void;
+}
+
+export function AcknowledgeAll({ waiting, search, onChange }: Props) {
   const [isOpen, setOpen] = useState(false);
   const [note, setNote] = useState('');
-  const waiting = alerts.filter(({ state, acknowledged_by }) => state === 'firing' && !acknowledged_by);
-  if (!can('acknowledge') || (waiting.length < 2 && !isOpen)) return null;
+  if (!can('acknowledge') || (waiting < 2 && !isOpen)) return null;
+  const acknowledgeOne = (id: string) =>
+    send('POST', path(['alerts', id, 'acknowledge']), note.trim() ? { note: note.trim() } : {}).catch((error) => {
+      // An alert may end before its turn.
+      if (!(error instanceof ApiError && error.status === 404)) throw error;
+    });
   const acknowledge = async () => {
+    const url = path(['alerts'], { state: 'firing', acknowledged: 'false', search, limit: PAGE_ALERTS });
     try {
-      for (const { id } of waiting) {
-        await send('POST', path(['alerts', id, 'acknowledge']), note.trim() ? { note: note.trim() } : {});
-      }
+      let found: FoundAlerts;
+      do {
+        found = await get<FoundAlerts>(url);
+        for (const { id } of found.alerts) await acknowledgeOne(id);
+      } while (found.total > found.alerts.length);
     } finally {
       onChange();
     }
@@ -23,11 +39,11 @@ export function AcknowledgeAll({ alerts, onChange }: { alerts: Alert[]; onChange
   return (
     <>
       <button type="button" class="end" onClick={() => setOpen(true)}>
-        {t.alerts.acknowledgeAll(waiting.length)}
+        {t.alerts.acknowledgeAll(waiting)}
       </button>
       {isOpen && (
         <Dialog
-          title={t.alerts.acknowledgeAll(waiting.length)}
+          title={t.alerts.acknowledgeAll(waiting)}
           verb={t.alerts.acknowledge}
           action={acknowledge}
           onClose={() => setOpen(false)}

@@ -59,6 +59,12 @@ export function AlertDetail({ alert, onChange }: { alert: Alert; onChange: () =>
         <dd>
           <Time at={alert.since} /> (<Lasting from={alert.since} to={alert.resolved} />)
         </dd>
+        {alert.node && (
+          <>
+            <dt>{t.alerts.node}</dt>
+            <dd>{alert.node}</dd>
+          </>
+        )}
         {alert.resolved_by && (
           <>
             <dt>{t.alerts.resolvedBy}</dt>

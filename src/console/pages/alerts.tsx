@@ -4,6 +4,7 @@ import { AcknowledgeAll } from '../alerts/acknowledge-all';
 import { AlertDetail } from '../alerts/detail';
 import { Mutes } from '../alerts/mutes';
 import { Receivers } from '../alerts/receivers';
+import { path } from '../api';
 import { count } from '../format';
 import { useLoaded } from '../loaded';
 import { AlertList, byUrgency } from '../parts/alert-list';
@@ -11,45 +12,42 @@ import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
 import { route, setParams } from '../router';
 import { t } from '../texts';
-import type { Alert } from '../types';
+import type { Alert, FoundAlerts } from '../types';
 
 const OPEN_SHOWN = 500;
 const HISTORY_SHOWN = 50;
 const HISTORY_MAX = 10_000;
+const SEARCH_CHARS_MAX = 200;
 
-const useAlerts = (state: Alert['state'], limit: number, everyMs: number) =>
-  useLoaded<{ alerts: Alert[] }>(`/v1/alerts?state=${state}&limit=${limit}`, everyMs);
+const useAlerts = (state: Alert['state'], search: string, limit: number, everyMs: number) =>
+  useLoaded<FoundAlerts>(path(['alerts'], { state, search, limit }), everyMs);
 
-const has = (text: string) => {
-  const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-  return ({ message, key, rule }: Alert) => {
-    const alert = `${message} ${key} ${rule}`.toLowerCase();
-    return words.every((word) => alert.includes(word));
-  };
-};
+/** Says so when a list does not have all alerts that match. */
+const Newest = ({ shown, total }: { shown: number; total: number }) =>
+  total > shown ? <p>{t.alerts.newest(count(shown), count(total))}</p> : null;
 
 export function Alerts() {
   const [shown, setShown] = useState(HISTORY_SHOWN);
-  const { path, params } = route.value;
-  const [id, search] = [path[1], params.get('search') ?? ''];
-  const firing = useAlerts('firing', OPEN_SHOWN, 3000);
-  const pending = useAlerts('pending', OPEN_SHOWN, 3000);
-  // A search also finds older alerts.
-  const limit = search ? Math.max(shown, 1000) : shown;
-  const resolved = useAlerts('resolved', limit, 15_000);
-  const open = [...(firing.data?.alerts ?? []), ...(pending.data?.alerts ?? [])].filter(has(search)).sort(byUrgency);
-  const history = (resolved.data?.alerts ?? []).filter(has(search));
+  const [id, search] = [route.value.path[1], route.value.params.get('search') ?? ''];
+  const firing = useAlerts('firing', search, OPEN_SHOWN, 3000);
+  const pending = useAlerts('pending', search, OPEN_SHOWN, 3000);
+  const resolved = useAlerts('resolved', search, shown, 15_000);
+  const open = [...(firing.data?.alerts ?? []), ...(pending.data?.alerts ?? [])].sort(byUrgency);
+  const openTotal = (firing.data?.total ?? 0) + (pending.data?.total ?? 0);
+  const history = resolved.data?.alerts ?? [];
+  const historyTotal = resolved.data?.total ?? 0;
   const listed = [...open, ...history].find((alert) => alert.id === id);
   // A link may open an alert that is older than those in the list.
   const isOld = id !== undefined && !listed && firing.data && resolved.data;
-  const all = useLoaded<{ alerts: Alert[] }>(isOld ? `/v1/alerts?limit=${HISTORY_MAX}` : null).data?.alerts;
-  const chosen = listed ?? all?.find((alert) => alert.id === id);
+  const old = useLoaded<Alert>(isOld ? path(['alerts', id]) : null, 15_000);
+  const chosen = listed ?? (old.isCurrent ? old.data : undefined);
   const reload = () => {
     firing.reload();
     resolved.reload();
+    if (isOld) old.reload();
   };
   // An alert that is no longer open is in the history.
-  useEffect(() => resolved.reload(), [open.length]);
+  useEffect(() => resolved.reload(), [openTotal]);
   return (
     <>
       <h1>{t.pages.alerts}</h1>
@@ -61,12 +59,13 @@ export function Alerts() {
             placeholder={t.alerts.search}
             aria-label={t.alerts.search}
             value={search}
+            maxLength={SEARCH_CHARS_MAX}
             onInput={(event) => setParams({ search: event.currentTarget.value })}
             spellcheck={false}
             autoCapitalize="none"
           />
         </label>
-        <AcknowledgeAll alerts={open} onChange={reload} />
+        <AcknowledgeAll waiting={firing.data?.unacknowledged ?? 0} search={search} onChange={reload} />
       </div>
       <Problem error={firing.error} />
       {!firing.data && !firing.error && <Loading />}
@@ -74,7 +73,7 @@ export function Alerts() {
         <div class={`split ${id ? 'has-detail' : ''}`}>
           <div>
             <Card title={t.alerts.open}>
-              {firing.data.alerts.length === OPEN_SHOWN && <p>{t.alerts.tooMany(count(OPEN_SHOWN))}</p>}
+              <Newest shown={open.length} total={openTotal} />
               {open.length > 0 ? (
                 <AlertList alerts={open} chosen={id} />
               ) : (
@@ -89,15 +88,24 @@ export function Alerts() {
                 <Empty title={search ? t.alerts.noMatch : t.alerts.noHistory} />
               )}
               <AlertList alerts={history} chosen={id} />
-              {resolved.data?.alerts.length === limit && limit < HISTORY_MAX && (
-                <button type="button" onClick={() => setShown(Math.min(limit * 4, HISTORY_MAX))}>
+              <Newest shown={history.length} total={historyTotal} />
+              {historyTotal > history.length && shown < HISTORY_MAX && (
+                <button type="button" onClick={() => setShown(Math.min(shown * 4, HISTORY_MAX))}>
                   {t.alerts.older}
                 </button>
               )}
             </Card>
           </div>
           {chosen && <AlertDetail key={chosen.id} alert={chosen} onChange={reload} />}
-          {id && !chosen && (all ? <Empty title={t.alerts.gone}>{t.alerts.goneHelp}</Empty> : <Loading />)}
+          {id &&
+            !chosen &&
+            (old.error?.status === 404 ? (
+              <Empty title={t.alerts.gone}>{t.alerts.goneHelp}</Empty>
+            ) : old.error ? (
+              <Problem error={old.error} />
+            ) : (
+              <Loading />
+            ))}
         </div>
       )}
     </>

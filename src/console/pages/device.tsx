@@ -18,15 +18,17 @@ import { Icon } from '../parts/icon';
 import { go, href, route } from '../router';
 import { can } from '../session';
 import { t } from '../texts';
-import type { Alert, Device } from '../types';
+import type { Device, FoundAlerts } from '../types';
 
 const ALERTS_SHOWN = 5;
+/** The chart marks these. */
+const ALERTS_LOADED = 500;
 const SKEW_MS = 60_000;
 
 export function DevicePage({ device }: { device: string }) {
   const { data, error, reload } = useLoaded<Device>(path(['devices', device]), 5000);
-  const alerts = useLoaded<{ alerts: Alert[] }>('/v1/alerts?limit=500', 10_000).data?.alerts;
-  const own = useMemo(() => alerts?.filter((alert) => alert.key === device).sort(byOpen) ?? [], [alerts]);
+  const found = useLoaded<FoundAlerts>(path(['alerts'], { device, sort: 'urgent', limit: ALERTS_LOADED }), 10_000).data;
+  const own = useMemo(() => [...(found?.alerts ?? [])].sort(byOpen), [found]);
   const live = useMemo(() => new LiveDevice(device), []);
   useEffect(() => live.start(), []);
   const names = live.names.value ?? [];
@@ -81,6 +83,7 @@ export function DevicePage({ device }: { device: string }) {
             ) : (
               <AlertList alerts={own.slice(0, ALERTS_SHOWN)} />
             )}
+            {found && found.total > ALERTS_SHOWN && <p>{t.alerts.some(count(ALERTS_SHOWN), count(found.total))}</p>}
           </Card>
         </div>
       </div>

@@ -1,9 +1,9 @@
 // The plant at a glance: whether it works, what it does, and what needs attention.
-import { isReachable } from '../api';
+import { isReachable, path } from '../api';
 import { bytes, compact, count, roughly } from '../format';
 import { useLoaded } from '../loaded';
 import { health, isOverviewRefused, overview, rates } from '../node';
-import { AlertList, byUrgency } from '../parts/alert-list';
+import { AlertList } from '../parts/alert-list';
 import { Badge, Card, Empty, Loading, Name } from '../parts/basics';
 import { Curve } from '../parts/curve';
 import { FirstEvent } from '../parts/first-event';
@@ -14,7 +14,7 @@ import { Sites } from '../parts/sites';
 import { href } from '../router';
 import { session } from '../session';
 import { t } from '../texts';
-import type { Alert, Duty, Journal, Member, Overview as State, Uplink } from '../types';
+import type { Duty, FoundAlerts, Journal, Member, Overview as State, Uplink } from '../types';
 
 const ALERTS_SHOWN = 5;
 
@@ -124,11 +124,13 @@ function Disk({ state }: { state: State }) {
 }
 
 function OpenAlerts() {
-  const { data } = useLoaded<{ alerts: Alert[] }>('/v1/alerts?state=firing&limit=500', 5000);
-  const alerts = [...(data?.alerts ?? [])].sort(byUrgency).slice(0, ALERTS_SHOWN);
+  const url = path(['alerts'], { state: 'firing', sort: 'urgent', limit: ALERTS_SHOWN });
+  const { data } = useLoaded<FoundAlerts>(url, 5000);
+  const alerts = data?.alerts ?? [];
   return (
     <Card title={t.alerts.open} actions={<a href={href(['alerts'])}>{t.all}</a>}>
       {!data ? <Loading /> : alerts.length > 0 ? <AlertList alerts={alerts} /> : <Empty title={t.alerts.none} />}
+      {data && data.total > alerts.length && <p>{t.alerts.some(count(alerts.length), count(data.total))}</p>}
     </Card>
   );
 }

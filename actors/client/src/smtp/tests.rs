@@ -28,7 +28,7 @@ async fn server(env: &Env, responses: &'static [&'static str]) -> (u16, tokio::s
 async fn try_to_send(responses: &'static [&'static str], security: Security) -> (Result<String, MailError>, String) {
     let env = blank_env();
     let (port, told) = server(&env, responses).await;
-    let server = MailServer { host: "127.0.0.1", port, security, login: Some(("edge", "secret")) };
+    let server = MailServer { host: "127.0.0.1", port, security, hello: "north", login: Some(("edge", "secret")) };
     let mail = Written { from: "a@x".into(), to: "b@x".into(), content: b"Subject: hot\r\n\r\n.\r\n".into() };
     let trust = Trust::new(&env, None).expect("Mozilla's certificates");
     let sent = send(&env, &trust, &server, &mail, Span::from_secs(5)).await;
@@ -40,8 +40,7 @@ async fn without_encryption_a_mail_is_sent_and_a_password_is_not() {
     let responses = &["220 x", "250-x\r\n250 AUTH PLAIN", "250 ok", "250 ok", "354 go", "250 stored"];
     let (sent, told) = try_to_send(responses, Security::None).await;
     assert_eq!(sent.expect("it is stored"), "250 stored");
-    let expected =
-        "EHLO [127.0.0.1]\r\nMAIL FROM:<a@x>\r\nRCPT TO:<b@x>\r\nDATA\r\nSubject: hot\r\n\r\n..\r\n.\r\nQUIT\r\n";
+    let expected = "EHLO north\r\nMAIL FROM:<a@x>\r\nRCPT TO:<b@x>\r\nDATA\r\nSubject: hot\r\n\r\n..\r\n.\r\nQUIT\r\n";
     assert_eq!(told, expected);
 }
 
@@ -49,7 +48,7 @@ async fn without_encryption_a_mail_is_sent_and_a_password_is_not() {
 async fn a_server_without_starttls_gets_neither_password_nor_mail() {
     let (sent, told) = try_to_send(&["220 x", "250-x\r\n250 AUTH PLAIN"], Security::StartTls).await;
     assert!(matches!(sent, Err(MailError::NoStartTls)), "{sent:?}");
-    assert_eq!(told, "EHLO [127.0.0.1]\r\n");
+    assert_eq!(told, "EHLO north\r\n");
 }
 
 #[tokio::test]
@@ -72,4 +71,32 @@ async fn a_server_that_speaks_something_else_is_an_error() {
 fn a_line_with_a_dot_does_not_end_the_mail() {
     assert_eq!(with_end(b"a\r\n.\r\n..b\r\nc"), b"a\r\n..\r\n...b\r\nc\r\n.\r\n");
     assert_eq!(with_end(b"a\r\n"), b"a\r\n.\r\n");
+}
+
+#[test]
+fn every_name_of_a_node_makes_a_valid_greeting() {
+    let check = |node: &str, expected: &str| {
+        assert_eq!(hello_of(node), expected);
+        assert!(is_hello(expected), "{expected}");
+    };
+    check("north-1", "north-1");
+    check("_Hall_2-", "Hall-2");
+    check("a\r\nQUIT ü", "a--QUIT");
+    check("LocalHost", "millpond-LocalHost");
+    check("7", "millpond-7");
+    check("__", "millpond");
+    check(&format!("{}_b", "a".repeat(62)), &"a".repeat(62));
+    check(&format!("{}a", "1".repeat(63)), &format!("millpond-{}", "1".repeat(54)));
+}
+
+#[test]
+fn a_greeting_is_a_domain_or_an_address_in_brackets() {
+    for good in ["edge", "edge-1.example.com", "3m.example", "[192.0.2.1]", "[IPv6:2001:db8::1]"] {
+        assert!(is_hello(good), "{good}");
+    }
+    let (label, domain) = ("a".repeat(64), "a.".repeat(128) + "a");
+    for bad in ["", "a b", "a\r\nQUIT", "a_b", "-a", "a-.b", "a..b", "a.", "192.0.2.1", "[a]", "[::1]", &label, &domain]
+    {
+        assert!(!is_hello(bad), "{bad}");
+    }
 }

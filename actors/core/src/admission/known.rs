@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     planted::{self, Bug},
+    record::Blob,
     time::Timestamp,
 };
 
@@ -24,6 +25,9 @@ pub struct Known {
     pub previous: Option<(i64, Vec<(u64, u64)>)>,
     /// Hashes of events that can only be identified by their content.
     pub ring: Vec<u64>,
+    /// What the rules know after these events ([`RuleBook::hand_over`](crate::rule::RuleBook::hand_over)). The gate ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<Blob>,
 }
 
 impl Gate {
@@ -77,6 +81,7 @@ fn known(device: &str, slot: &Slot) -> Known {
         seen: slot.seen.ranges(),
         previous: slot.seen.previous().map(|previous| (previous.until, previous.seen.ranges())),
         ring: slot.ring.as_ref().map(|ring| ring.keys()).unwrap_or_default(),
+        rules: None,
     }
 }
 
@@ -159,8 +164,16 @@ mod tests {
     fn any_known() -> impl Strategy<Value = Known> {
         let ranges = || prop::collection::vec((0u64..60, 0u64..60), 0..6);
         let previous = prop::option::of((0i64..100, ranges()));
-        (0i64..100, ranges(), previous, prop::collection::vec(0u64..50, 0..6))
-            .prop_map(|(last_time, seen, previous, ring)| Known { device: "d".into(), last_time, seen, previous, ring })
+        (0i64..100, ranges(), previous, prop::collection::vec(0u64..50, 0..6)).prop_map(
+            |(last_time, seen, previous, ring)| Known {
+                device: "d".into(),
+                last_time,
+                seen,
+                previous,
+                ring,
+                rules: None,
+            },
+        )
     }
 
     proptest! {

@@ -119,6 +119,7 @@ mod tests {
             notified: None,
             digested: false,
             end_due: None,
+            node: None,
             changed: Timestamp(0),
         };
         Notification {
@@ -127,6 +128,7 @@ mod tests {
             // A Saturday.
             at: "2026-12-26T12:00:00Z".parse().expect("a time"),
             stamp: None,
+            sender: None,
             rule: "hot".into(),
             severity: Severity::Warning,
             alerts: vec![alert],

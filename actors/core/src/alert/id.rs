@@ -27,6 +27,17 @@ pub(super) fn is_reported(id: &str) -> bool {
     id.starts_with(REPORTED)
 }
 
+/// Begins the ids of alerts about a window by node in a site. All its nodes have the same key there.
+const OF_NODE: &str = "n-";
+
+/// The id of such an alert. `key` includes the node.
+pub(super) fn of_node(rule: &str, key: &str, since: Timestamp) -> String {
+    format!("{OF_NODE}{}", of(rule, key, since))
+}
+
+pub(super) fn is_of_node(id: &str) -> bool {
+    id.starts_with(OF_NODE)
+}
 #[cfg(test)]
 mod tests {
     use super::*;

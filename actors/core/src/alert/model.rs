@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{rule::Severity, time::Timestamp};
+use crate::{ids::Origin, rule::Severity, time::Timestamp};
 
 /// One occurrence of a rule's condition for one key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -46,6 +46,32 @@ pub struct Alert {
     pub end_due: Option<Timestamp>,
     /// Time of the last change, by the node's clock.
     pub changed: Timestamp,
+    /// The node that raised it, in a site with peers. It reports what is delayed, as long as it is up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<Raiser>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Raiser {
+    pub origin: Origin,
+    pub name: String,
+}
+
+impl Alert {
+    pub fn origin(&self) -> Option<Origin> {
+        self.node.as_ref().map(|node| node.origin)
+    }
+
+    /// Whether it has fired, and no rule has seen its condition end.
+    pub fn is_unfinished(&self) -> bool {
+        let is_by_hand = self.resolved_by.as_deref().is_some_and(|by| by != super::REMOVED_RULE);
+        self.state == AlertState::Firing || is_by_hand && self.cleared.is_none()
+    }
+
+    /// Whether its beginning had a notification of its own, so that its end gets one too.
+    pub fn is_told(&self) -> bool {
+        self.notified.is_some() && !self.digested
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -70,6 +96,8 @@ pub struct Acknowledged {
 pub enum AlertEffect {
     /// Store, journal and publish the alert as it is now.
     Changed(Alert),
+    /// Store the alert as it is now. Another node has journaled the change.
+    Merged(Alert),
     /// Delete the alert with this id from the store.
     Forget(String),
     /// Put the notification into the outbox. It comes after the change that caused it.
@@ -88,6 +116,9 @@ pub struct Notification {
     /// The [age time](crate::age) at which it was put into the outbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stamp: Option<Timestamp>,
+    /// The node that sends it, as long as that is up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sender: Option<Origin>,
     pub rule: Arc<str>,
     pub severity: Severity,
     /// The alert; in a digest up to [`DIGEST_ALERTS_MAX`](crate::limits::DIGEST_ALERTS_MAX) alerts.
@@ -135,7 +166,7 @@ impl AlertState {
 
 impl Notification {
     /// A notification about one alert.
-    pub(super) fn of(kind: NotificationKind, at: Timestamp, alert: &Alert) -> Notification {
+    pub fn of(kind: NotificationKind, at: Timestamp, alert: &Alert) -> Notification {
         let (suffix, message) = match kind {
             NotificationKind::Resolved => ("resolved", format!("resolved: {}", alert.message)),
             _ => ("firing", alert.message.clone()),
@@ -145,6 +176,7 @@ impl Notification {
             kind,
             at,
             stamp: None,
+            sender: None,
             rule: alert.rule.clone(),
             severity: alert.severity,
             alerts: vec![alert.clone()],

@@ -100,6 +100,23 @@ impl Voice {
         }
     }
 
+    /// Schedules the report of a resolution anew.
+    pub fn end_later(&mut self, due: Timestamp, id: String) {
+        self.ends.insert((due, id));
+    }
+
+    /// Counts a notification that another node has sent toward the storm of its rule.
+    pub fn count_in_storm(&mut self, rule: &Arc<str>, at: Timestamp, most: u32) {
+        let recent = &mut self.storms.entry(rule.clone()).or_default().recent;
+        recent.push_back(at);
+        recent.drain(..recent.len().saturating_sub(most as usize));
+    }
+
+    /// When the subject was last reported.
+    pub fn told_at(&self, subject: &Subject) -> Option<Timestamp> {
+        self.told.get(subject).map(|told| told.at)
+    }
+
     /// Removes and returns the alerts whose resolution must be reported now.
     pub fn ends_due(&mut self, now: Timestamp) -> Vec<String> {
         let latest = now.saturating_add(self.quiet_longest);
@@ -261,6 +278,7 @@ impl Alerts {
             kind: NotificationKind::Digest,
             at: now,
             stamp: None,
+            sender: None,
             rule: rule.clone(),
             severity,
             alerts,

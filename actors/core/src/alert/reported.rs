@@ -9,7 +9,7 @@ use super::{
 use crate::{limits::ALERTS_OPEN_MAX, rule::Severity, time::Timestamp};
 
 /// Maximum length of all notes on an alert together. Older ones are cut off.
-const NOTES_CHARS_MAX: usize = 4000;
+pub(super) const NOTES_CHARS_MAX: usize = 4000;
 
 /// An alert that another system reports. It fires until an operator resolves it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +76,7 @@ impl Alerts {
             notified: None,
             digested: false,
             end_due: None,
+            node: self.raiser(),
             changed: now,
         };
         self.put_open(subject.clone(), alert);

@@ -38,6 +38,7 @@ fn told(effects: &[AlertEffect]) -> Vec<String> {
     let line = |effect: &AlertEffect| match effect {
         AlertEffect::Changed(alert) => format!("{} {}", alert.state.name(), alert.key),
         AlertEffect::Forget(_) => "forget".to_owned(),
+        AlertEffect::Merged(alert) => format!("merged {}", alert.key),
         AlertEffect::Notify(note) => match note.kind {
             NotificationKind::Digest => format!("DIGEST {}", note.total),
             kind => format!("{kind:?} {}", note.alerts[0].key).to_uppercase(),
@@ -377,6 +378,7 @@ impl World {
                     }
                 }
                 AlertEffect::Forget(id) => drop(self.store.remove(&id)),
+                AlertEffect::Merged(alert) => panic!("{} comes from no peer", alert.id),
                 AlertEffect::Notify(note) => self.notes.push(note),
             }
         }
@@ -512,3 +514,5 @@ proptest! {
         prop_assert_eq!(facts(&once), facts(&twice));
     }
 }
+
+mod peers;

@@ -3,14 +3,17 @@
 //! The comparison runs in rounds. Each device contributes its mean, and the median and the median absolute deviation
 //! of the means describe the fleet. A round ends when one device has reported for its length, so the clocks of the
 //! devices need not agree.
+//!
+//! A shard has some of the devices. It adds the [parts](FleetPart) that the other shards of the site have reported last,
+//! if their events are of about the same time.
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Finding, LearnedSpec, Reading, entry, episodes::Episodes, finding::Baseline, range::Range, regression::Regression,
-    sampling::Sampler,
+    Against, Finding, LearnedSpec, Reading, entry, episodes::Episodes, finding::Baseline, range::Range,
+    regression::Regression, sampling::Sampler,
 };
-use crate::time::Span;
+use crate::time::{Span, Timestamp};
 
 /// Fewer devices have no reliable majority.
 const DEVICES_MIN: usize = 5;
@@ -34,10 +37,45 @@ pub(super) struct Fleet {
     /// Of all devices together.
     regression: Regression,
     rounds: u32,
-    /// The number of devices in the last round.
+    /// The number of this shard's devices in the last round.
     size: u32,
     median: f64,
     spread: f64,
+    /// Their means in that round, unless it is long ago.
+    #[serde(default)]
+    means: Vec<f64>,
+    /// The time of the last reading.
+    #[serde(default)]
+    heard: Timestamp,
+    /// The time and the means of each other part.
+    #[serde(default)]
+    others: Vec<(Timestamp, Vec<f64>)>,
+    /// The regression of all parts together, if there are others.
+    #[serde(default)]
+    pooled: Option<Regression>,
+}
+
+/// What the devices of one shard contribute to a fleet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FleetPart {
+    pub(super) rule: u64,
+    pub(super) device_type: String,
+    heard: Timestamp,
+    means: Vec<f64>,
+    rounds: u32,
+    spread: f64,
+    regression: Regression,
+}
+
+impl LearnedSpec {
+    /// The length of a round, if the condition is against the fleet.
+    pub fn fleet_round(&self) -> Option<Span> {
+        (self.against == Against::Fleet).then_some(Span(self.learn.0 / ROUNDS_PER_LEARN))
+    }
+
+    fn are_close(&self, one: Timestamp, other: Timestamp) -> bool {
+        one.since(other).0.saturating_abs() <= self.pause().0
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -61,14 +99,20 @@ impl Fleet {
         let member = entry(&mut self.members, reading.index);
         let sample = member.sampler.sample(spec, reading)?;
         let given = spec.given.len();
-        let predicted = if given == 0 { Some(0.0) } else { self.regression.predict(given, &sample) };
+        self.heard = reading.at;
+        if !self.others.is_empty() && self.others.iter().all(|(heard, _)| !spec.are_close(*heard, reading.at)) {
+            (self.others, self.pooled) = (Vec::new(), None);
+        }
+        let regression = self.pooled.as_ref().unwrap_or(&self.regression);
+        let predicted = if given == 0 { Some(0.0) } else { regression.predict(given, &sample) };
         if given > 0 && (member.streak == 0 || predicted.is_none()) {
             let weight = sample.elapsed.0 as f64 / spec.memory.0 as f64 / f64::from(self.size.max(1));
             self.regression.learn(given, &sample, weight);
         }
         let predicted = predicted?;
         member.waited = if member.count > 0.0 { member.waited.saturating_add(sample.elapsed.0) } else { 0 };
-        if member.waited >= spec.learn.0 / ROUNDS_PER_LEARN && self.reported.len() >= DEVICES_MIN {
+        let elsewhere = || self.others.iter().map(|(_, means)| means.len()).sum::<usize>();
+        if member.waited >= spec.learn.0 / ROUNDS_PER_LEARN && self.reported.len() + elsewhere() >= DEVICES_MIN {
             self.end_round(spec);
         }
         let member = entry(&mut self.members, reading.index);
@@ -78,6 +122,7 @@ impl Fleet {
         if member.waited > spec.pause().0 {
             // Too few devices report for a comparison.
             member.streak = 0;
+            self.means.clear();
         }
         member.sum += sample.value - predicted;
         member.count += 1.0;
@@ -105,15 +150,56 @@ impl Fleet {
         }
     }
 
-    fn end_round(&mut self, spec: &LearnedSpec) {
+    pub fn hand_over(&self, index: u32) -> Option<Vec<u8>> {
+        rmp_serde::to_vec(self.members.get(index as usize)?.as_ref()?).ok()
+    }
+
+    /// The device begins its round anew.
+    pub fn take_over(&mut self, index: u32, state: &[u8]) {
+        let Ok(member) = rmp_serde::from_slice::<Member>(state) else { return };
+        self.forget(index);
+        *entry(&mut self.members, index) = Member { sum: 0.0, count: 0.0, waited: 0, ..member };
+    }
+
+    pub fn part(&self, rule: u64, device_type: &str) -> FleetPart {
+        FleetPart {
+            rule,
+            device_type: device_type.to_owned(),
+            heard: self.heard,
+            means: if self.means.is_empty() { self.means_so_far() } else { self.means.clone() },
+            rounds: self.rounds,
+            spread: self.spread,
+            regression: self.regression.clone(),
+        }
+    }
+
+    pub fn join<'a>(&mut self, spec: &LearnedSpec, others: impl Iterator<Item = &'a FleetPart>) {
+        let others: Vec<_> = others.filter(|part| spec.are_close(part.heard, self.heard)).collect();
+        self.others = others.iter().map(|part| (part.heard, part.means.clone())).collect();
+        // A shard that gets its first devices need not learn the spread again.
+        if let Some(elder) = others.iter().find(|part| part.rounds == ROUNDS_MIN && self.rounds < ROUNDS_MIN) {
+            (self.rounds, self.spread) = (elder.rounds, elder.spread);
+        }
+        let own = (&self.regression, self.reported.len().max(self.means.len()));
+        let parts: Vec<_> = others.iter().map(|part| (&part.regression, part.means.len())).chain([own]).collect();
+        self.pooled = if others.is_empty() { None } else { Regression::pooled(spec.given.len(), &parts) };
+    }
+
+    fn means_so_far(&self) -> Vec<f64> {
         let members = self.reported.iter().filter_map(|index| self.members.get(*index as usize)?.as_ref());
-        let mut values: Vec<f64> = members.map(|member| member.sum / member.count).collect();
+        members.map(|member| member.sum / member.count).collect()
+    }
+
+    fn end_round(&mut self, spec: &LearnedSpec) {
+        self.means = self.means_so_far();
+        let mut values: Vec<f64> =
+            self.others.iter().flat_map(|(_, means)| means).chain(&self.means).copied().collect();
         self.median = median(&mut values);
         values.iter_mut().for_each(|value| *value = (*value - self.median).abs());
         let spread = median(&mut values);
-        (self.rounds, self.size) = (self.rounds.saturating_add(1).min(ROUNDS_MIN), values.len() as u32);
+        (self.rounds, self.size) = (self.rounds.saturating_add(1).min(ROUNDS_MIN), self.means.len() as u32);
         self.spread += (spread - self.spread) / f64::from(self.rounds);
-        let margin = spec.tolerance * MARGIN * (1.0 + SMALL_FLEET / f64::from(self.size)) * spread.max(self.spread);
+        let margin = spec.tolerance * MARGIN * (1.0 + SMALL_FLEET / values.len() as f64) * spread.max(self.spread);
         for index in self.reported.drain(..) {
             let Some(Some(member)) = self.members.get_mut(index as usize) else { continue };
             member.deviation = member.sum / member.count - self.median;

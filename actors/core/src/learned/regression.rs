@@ -20,7 +20,7 @@ const GLITCH: f64 = 6.0;
 /// The given metrics, and directly after them the predicted one.
 type Point = [f64; GIVEN_MAX + 1];
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Regression {
     count: u64,
     /// A sample is learned when both its neighbors are known.
@@ -85,6 +85,44 @@ impl Regression {
         if self.count.is_multiple_of(REFIT) {
             self.factorize(last);
         }
+    }
+
+    /// The model of all parts together, each with its number of devices. `None` while none has learned enough.
+    pub fn pooled(given: usize, parts: &[(&Regression, usize)]) -> Option<Regression> {
+        let last = 2 * given;
+        let parts = || parts.iter().filter(|(part, _)| part.count >= REFIT && part.covariance.len() == row(last).end);
+        let mut all = Regression {
+            origin: parts().next()?.0.origin,
+            covariance: vec![0.0; row(last).end],
+            ..Regression::default()
+        };
+        let mut devices = 0.0;
+        for (part, size) in parts() {
+            devices += (*size).max(1) as f64;
+            let weight = (*size).max(1) as f64 / devices;
+            // With an origin that is less by d, the term x becomes x + d, and x² becomes x² + 2dx + d².
+            let shift = |at: usize| if at < last { part.origin[at / 2] - all.origin[at / 2] } else { 0.0 };
+            let mix = |at: usize| [(at, 1.0), (at - at % 2, 2.0 * shift(at) * (at % 2) as f64)];
+            let cell = |a: usize, b: usize| part.covariance[row(a.max(b)).start + a.min(b)];
+            let mut deltas = [0.0; TERMS_MAX];
+            for (at, delta) in deltas.iter_mut().enumerate().take(last + 1) {
+                let constant = if at % 2 == 0 { shift(at) } else { shift(at) * shift(at) };
+                *delta =
+                    mix(at).iter().map(|(term, by)| part.means[*term] * by).sum::<f64>() + constant - all.means[at];
+            }
+            let mut covariance = std::mem::take(&mut all.covariance);
+            for (a, b) in (0..=last).flat_map(|a| (0..=a).map(move |b| (a, b))) {
+                let theirs: f64 =
+                    mix(a).iter().flat_map(|(x, by_x)| mix(b).map(|(y, by_y)| cell(*x, y) * by_x * by_y)).sum();
+                let own = &mut covariance[row(a).start + b];
+                *own = (1.0 - weight) * (*own + weight * deltas[a] * deltas[b]) + weight * theirs;
+            }
+            all.covariance = covariance;
+            all.means.iter_mut().zip(deltas).for_each(|(mean, delta)| *mean += weight * delta);
+            all.count = all.count.saturating_add(part.count);
+        }
+        all.factorize(last);
+        Some(all)
     }
 
     fn factorize(&mut self, last: usize) {

@@ -20,6 +20,8 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
+pub(super) mod handover;
+
 /// Evaluates events in the order of the journal, for the devices of one shard; see [`crate::rule`].
 #[derive(Debug)]
 pub struct RuleBook {
@@ -38,6 +40,8 @@ pub struct RuleBook {
     started: Option<Timestamp>,
     /// No device can become silent before this.
     quiet_until: Timestamp,
+    /// When the last events were received.
+    clock: Timestamp,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -94,6 +98,7 @@ impl RuleBook {
             since: Vec::new(),
             started: None,
             quiet_until: Timestamp::MIN,
+            clock: Timestamp::MAX,
         })
     }
 
@@ -139,8 +144,9 @@ impl RuleBook {
     }
 
     /// Shifts the times of receipt after a jump of the node's clock, so that no device counts as silent because of it.
-    pub fn clock_jumped(&mut self, by: Span) {
-        self.heard.iter_mut().for_each(|heard| heard.received = heard.received.saturating_add(by));
+    /// Those from after the jump become `now`.
+    pub fn clock_jumped(&mut self, by: Span, now: Timestamp) {
+        self.heard.iter_mut().for_each(|heard| heard.received = heard.received.saturating_add(by).min(now));
         self.started = self.started.map(|started| started.saturating_add(by));
         self.quiet_until = Timestamp::MIN;
     }
@@ -148,11 +154,14 @@ impl RuleBook {
     /// Reports changed values of firing alerts, and evaluates silence. `now` is the node's wall clock. Call it about
     /// once a second.
     pub fn tick(&mut self, now: Timestamp, out: &mut Vec<Signal>) {
+        self.tick_watching(now, Some(&|_| true), out);
+    }
+
+    /// The same, with silence only for the devices that are `watched`. With `None`, silence is evaluated later.
+    pub fn tick_watching(&mut self, now: Timestamp, watched: Option<&dyn Fn(&str) -> bool>, out: &mut Vec<Signal>) {
         out.extend(self.rules.iter_mut().flat_map(|rule| std::mem::take(&mut rule.standing).into_values()));
         let started = *self.started.get_or_insert(now);
-        if now < self.quiet_until {
-            return;
-        }
+        let Some(is_watched) = watched.filter(|_| now >= self.quiet_until) else { return };
         self.quiet_until = Timestamp::MAX;
         for rule in &mut self.rules {
             let Test::Silence { after } = rule.test else { continue };
@@ -163,6 +172,9 @@ impl RuleBook {
                 let since = device.received.min(now).max(started).saturating_add(after);
                 if now < since {
                     self.quiet_until = self.quiet_until.min(since);
+                    continue;
+                }
+                if !is_watched(&device.name) {
                     continue;
                 }
                 let silence = now.since(device.received).as_secs_f64();
@@ -257,6 +269,9 @@ impl RuleBook {
         received: Timestamp,
         out: &mut Vec<Signal>,
     ) {
+        if received < std::mem::replace(&mut self.clock, received) {
+            self.heard.iter_mut().for_each(|heard| heard.received = heard.received.min(received));
+        }
         for (run, device) in batch.runs().iter().zip(devices) {
             if rows.is_some_and(|rows| !rows[run.rows()].contains(&true)) {
                 continue;
@@ -277,7 +292,9 @@ impl RuleBook {
             heard.since_start |= live;
             heard.device_type = device.device_type;
             heard.received = heard.received.max(received);
-            for rule in self.rules.iter_mut().filter(|rule| matches!(rule.test, Test::Silence { .. })) {
+            for rule in &mut self.rules {
+                let Test::Silence { after } = rule.test else { continue };
+                self.quiet_until = self.quiet_until.min(received.saturating_add(after));
                 let step = rule.abandon(device.index);
                 let precaution = Step { phase: Phase::Cleared, since: received, peak: 0.0 };
                 if let Some(step) = step.or(first.then_some(precaution)) {

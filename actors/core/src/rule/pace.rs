@@ -36,6 +36,10 @@ impl Pace {
         *self = Pace { newest: high, behind_since: None };
         Timestamp::MIN
     }
+
+    pub fn newest(&self) -> Timestamp {
+        self.newest
+    }
 }
 
 #[cfg(test)]

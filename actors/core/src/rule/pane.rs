@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Condition, LoadError, Phase, RuleSpec, Signal,
-    phase::{Levels, Slot},
+    Condition, LoadError, Phase, RuleSpec, Signal, Unfinished,
+    phase::{Levels, Slot, Step},
 };
 use crate::{
     limits::RULE_KEYS_MAX,
@@ -85,6 +85,28 @@ impl PaneRules {
         std::mem::take(&mut self.standing).into_values()
     }
 
+    /// Continues an alert that another node has raised. Panes from before its beginning change nothing any more.
+    pub fn resume(&mut self, key: &str, Unfinished { rule, since, peak }: &Unfinished, out: &mut Vec<Signal>) {
+        let Some(rule) = self.rules.iter_mut().find(|own| own.name == *rule) else { return };
+        if rule.keys.len() >= RULE_KEYS_MAX && !rule.keys.contains_key(key) {
+            return;
+        }
+        let state = rule.keys.entry(key.into()).or_insert(Key { newest: *since, slot: Slot::default(), judged: None });
+        state.newest = state.newest.max(*since);
+        let (end, at) = (state.slot.resume(*since, *peak), state.newest);
+        out.extend(end.map(|step| rule.signal(key, step, at, step.peak)));
+    }
+
+    /// Repeats the signals of the conditions that hold.
+    pub fn repeat(&self, out: &mut Vec<Signal>) {
+        for rule in &self.rules {
+            let mut active: Vec<_> =
+                rule.keys.iter().filter_map(|(name, key)| Some((name, key.slot.active()?, key.newest))).collect();
+            active.sort_by_key(|(name, ..)| *name);
+            out.extend(active.into_iter().map(|(name, step, at)| rule.signal(name, step, at, step.peak)));
+        }
+    }
+
     /// The state as MessagePack.
     pub fn save(&self) -> Vec<u8> {
         let mut saved: Vec<(&str, Vec<(&str, &Key)>)> = Vec::new();
@@ -154,16 +176,11 @@ impl PaneRule {
             None if pane.is_retraction() && pane.end == key.newest => key.slot.end(f64::NAN, self.levels.worse()),
             None => None,
         }?;
-        Some(Signal {
-            rule: self.name.clone(),
-            key: pane.key.as_str().into(),
-            phase: step.phase,
-            at: pane.end,
-            since: step.since,
-            metric: self.metric.clone(),
-            value: value.unwrap_or(step.peak),
-            peak: step.peak,
-            facts: Vec::new(),
-        })
+        Some(self.signal(&pane.key, step, pane.end, value.unwrap_or(step.peak)))
+    }
+
+    fn signal(&self, key: &str, Step { phase, since, peak }: Step, at: Timestamp, value: f64) -> Signal {
+        let (rule, metric) = (self.name.clone(), self.metric.clone());
+        Signal { rule, key: key.into(), phase, at, since, metric, value, peak, facts: Vec::new() }
     }
 }

@@ -148,6 +148,22 @@ impl Slot {
         Some(self.step(phase))
     }
 
+    /// The signal that has led to the present stage, while the condition holds.
+    pub fn active(&self) -> Option<Step> {
+        let phase = if self.stage == Stage::Firing { Phase::Firing } else { Phase::Pending };
+        self.is_active().then(|| self.step(phase))
+    }
+
+    /// Continues an occurrence that has fired at another node. Returns its end, if that was seen here.
+    pub fn resume(&mut self, since: Timestamp, peak: f64) -> Option<Step> {
+        match self.stage {
+            Stage::Inactive if self.since >= since => return Some(Step { phase: Phase::Cleared, since, peak }),
+            Stage::Firing => {}
+            Stage::Inactive | Stage::Pending => *self = Slot { stage: Stage::Firing, since, peak },
+        }
+        None
+    }
+
     /// A unique beginning: events of the same instant may raise, clear and raise again.
     fn fresh(&self, at: Timestamp) -> Timestamp {
         let instant = at.0..at.0.saturating_add(1_000);

@@ -574,3 +574,20 @@ fn a_firing_alert_says_how_it_stands() {
     judge.tick(at(5.0), &mut out);
     assert!(out.is_empty());
 }
+
+mod handover;
+
+#[test]
+fn a_clock_that_is_set_right_neither_raises_nor_hides_silence() {
+    let (mut judge, mut out) =
+        (book(vec![spec("silent", Condition::Silence { after: Span::from_secs(10) })]), Vec::new());
+    judge.tick(at(0.0), &mut out);
+    apply(&mut judge, &batch(&[("a", 5.0, 1.0)]), 5.0);
+    // The clock jumps by 1000 s. An event is committed before the next tick finds that.
+    apply(&mut judge, &batch(&[("b", 6.0, 1.0)]), 1006.0);
+    judge.clock_jumped(Span::from_secs(1000), at(1006.0));
+    judge.tick(at(1014.0), &mut out);
+    assert_eq!(out, []);
+    judge.tick(at(1016.0), &mut out);
+    assert_eq!(told(&out), ["silent a Firing 1015 1015 11", "silent b Firing 1016 1016 10"]);
+}

@@ -83,7 +83,7 @@ fn the_last_session_of_a_silent_device_ends() {
 fn a_clock_that_jumps_ahead_makes_nobody_idle() {
     let mut rig = Rig::new(WindowSpec { by: GroupBy::Node, ..tumbling(10) }, 1);
     push(&mut rig, 100, 100, 1.0);
-    rig.slicers[0].clock_jumped(Span::from_secs(3600));
+    rig.slicers[0].clock_jumped(Span::from_secs(3600), crate::time::Timestamp::from_millis(3_600_100));
     rig.tick(ms(3_600_101));
     assert!(rig.fired.is_empty());
     rig.tick(ms(3_700_000));

@@ -75,6 +75,15 @@ pub fn decode_panes(bytes: &[u8]) -> Result<Vec<Pane>, Undecodable> {
     packed.panes()?.ok_or_else(|| Undecodable::new("the columns do not contain panes"))
 }
 
+/// The window of the panes in a record, found without decoding them. `None` for records that are not in columns.
+pub fn window_of(bytes: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Head {
+        window: String,
+    }
+    is_packed(bytes).then(|| record::decode::<Head>(bytes).ok()).flatten().map(|head| head.window)
+}
+
 /// Whether panes are encoded in columns, which earlier versions cannot read.
 pub fn is_packed(bytes: &[u8]) -> bool {
     // The column format is a map; single panes are a list.

@@ -257,8 +257,10 @@ impl Slicer {
         let to = self.grid.watermark(now.0);
         let from = Timestamp(self.keys.iter().map(|key| key.watermark).max().unwrap_or(to));
         for source in &mut self.sources {
-            source.high = source.high.min(now.0);
+            (source.high, source.received) = (source.high.min(now.0), source.received.min(now.0));
         }
+        self.keys.iter_mut().for_each(|key| key.received = key.received.min(now.0));
+        self.idle_check = i64::MIN;
         for key in 0..self.keys.len() as u32 {
             if self.keys[key as usize].watermark > to {
                 self.set_back(key, to, Progress::SetBack { from, to: Timestamp(to) }, out);
@@ -276,9 +278,11 @@ impl Slicer {
     }
 
     /// Shifts the times of receipt after a jump of the node's clock, so that no device counts as silent because of it.
-    pub fn clock_jumped(&mut self, by: Span) {
-        self.keys.iter_mut().for_each(|key| key.received = key.received.saturating_add(by.0));
-        self.sources.iter_mut().for_each(|source| source.received = source.received.saturating_add(by.0));
+    /// Those from after the jump become `now`.
+    pub fn clock_jumped(&mut self, by: Span, now: Timestamp) {
+        let shift = |received: &mut i64| *received = received.saturating_add(by.0).min(now.0);
+        self.keys.iter_mut().for_each(|key| shift(&mut key.received));
+        self.sources.iter_mut().for_each(|source| shift(&mut source.received));
         self.idle_check = i64::MIN;
     }
 

@@ -179,7 +179,7 @@ impl Server {
             Err(ApiError::Invalid(_) | ApiError::NotFound(_) | ApiError::TooLarge(_)) => {
                 self.ingest(&topic, None, payload, login).await
             }
-            Err(ApiError::Unavailable | ApiError::Busy(_) | ApiError::Failed(_)) => false,
+            Err(ApiError::Unavailable | ApiError::Unconfirmed(_) | ApiError::Busy(_) | ApiError::Failed(_)) => false,
         }
     }
 

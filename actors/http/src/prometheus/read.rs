@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millpond_api::alerts::{Alert, AlertQuery};
+use millpond_api::alerts::{Alert, AlertOrder, AlertQuery};
 use millpond_core::{
     limits::LIST_LINES_MAX,
     time::{Span, Timestamp},
@@ -229,8 +229,9 @@ async fn values(asking: &Asking<'_>, leaf: &Leaf, chosen: &Chosen, all: Range, p
         return Ok(Values { devices: Vec::new(), alerts: Vec::new(), combined, first, range, part });
     }
     if leaf.selector.metric == ALERTS {
-        let asked =
-            AlertQuery { tenant: Some(asking.tenant.to_owned()), limit: LIST_LINES_MAX, ..AlertQuery::default() };
+        // An alert that has been open for long must not give way to newer ones that are over.
+        let (tenant, order) = (Some(asking.tenant.to_owned()), AlertOrder::Urgent);
+        let asked = AlertQuery { tenant, order, limit: LIST_LINES_MAX, ..AlertQuery::default() };
         let alerts = asking.server.node.alerts.alerts(asked).await?;
         return Ok(Values { devices: Vec::new(), alerts, combined: Vec::new(), first, range, part });
     }
@@ -449,6 +450,7 @@ mod tests {
                 notified: None,
                 digested: false,
                 end_due: None,
+                node: None,
                 changed: Timestamp(0),
             });
             (alert.since, alert.fired, alert.resolved) = (since, fired, resolved);

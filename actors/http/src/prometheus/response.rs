@@ -34,7 +34,9 @@ pub fn bad(error: impl Into<String>) -> Refused {
 impl From<ApiError> for Refused {
     fn from(error: ApiError) -> Refused {
         let (status, kind) = match error {
-            ApiError::Unavailable | ApiError::Busy(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            ApiError::Unavailable | ApiError::Unconfirmed(_) | ApiError::Busy(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
+            }
             ApiError::Invalid(_) => (StatusCode::BAD_REQUEST, "bad_data"),
             ApiError::NotFound(_) => (StatusCode::NOT_FOUND, "not_found"),
             ApiError::TooLarge(_) | ApiError::Failed(_) => (StatusCode::UNPROCESSABLE_ENTITY, "execution"),

@@ -1,7 +1,7 @@
 //! Routes: alerts, and the notifications about them.
 
 use millpond_api::{
-    alerts::{Alert, AlertAction, AlertQuery, Alerts},
+    alerts::{Alert, AlertAction, AlertOrder, AlertQuery, Alerts},
     other_sites::{OfSite, Question},
 };
 use millpond_core::alert::AlertState;
@@ -15,6 +15,9 @@ use crate::{
     Call, Code, LIMIT, OptionalBody, Problem, Route, SITE, TENANT, endpoint, endpoint_with_body, limit, only, param,
 };
 
+/// Each word of a search is looked for in every alert.
+const SEARCH_CHARS_MAX: usize = 200;
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AlertsOf {
@@ -22,26 +25,40 @@ struct AlertsOf {
     state: Option<String>,
     rule: Option<String>,
     device: Option<String>,
+    search: Option<String>,
+    acknowledged: Option<bool>,
+    sort: Option<AlertOrder>,
     limit: Option<usize>,
     site: Option<String>,
 }
 
 async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
-    let AlertsOf { tenant, state, rule, device, limit: lines, site } = call.params()?;
+    let AlertsOf { tenant, state, rule, device, search, acknowledged, sort, limit: lines, site } = call.params()?;
     let tenant = call.who.tenant_here(tenant, site.as_deref())?;
     if state.as_deref().is_some_and(|state| AlertState::from_name(state).is_none()) {
         return Err(Problem::new(Code::BadParameter).because("`state` must be `pending`, `firing` or `resolved`"));
     }
+    if search.as_ref().is_some_and(|search| search.chars().count() > SEARCH_CHARS_MAX) {
+        let why = format!("`search` can have up to {SEARCH_CHARS_MAX} characters");
+        return Err(Problem::new(Code::BadParameter).because(why));
+    }
     let limit = limit(lines);
     if let Some(site) = &site {
-        if device.is_some() {
-            return Err(Problem::new(Code::BadParameter).because("`device` cannot be combined with `site`"));
+        let only_here = [
+            ("device", device.is_some()),
+            ("search", search.is_some()),
+            ("acknowledged", acknowledged.is_some()),
+            ("sort", sort.is_some()),
+        ];
+        if let Some((name, _)) = only_here.iter().find(|(_, is_set)| *is_set) {
+            return Err(Problem::new(Code::BadParameter).because(format!("`{name}` cannot be combined with `site`")));
         }
         let question = Question::Alerts { state, rule, limit };
         return Ok(OfSite::Other(call.site().query_other_site(site, question).await?));
     }
-    let alerts = call.node().alerts.alerts(AlertQuery { state, rule, key: device, id: None, tenant, limit }).await?;
-    Ok(OfSite::Own(Alerts { alerts }))
+    let (key, is_acknowledged, order) = (device, acknowledged, sort.unwrap_or_default());
+    let asked = AlertQuery { state, rule, key, tenant, search, is_acknowledged, order, limit, ..AlertQuery::default() };
+    Ok(OfSite::Own(call.node().alerts.counted_alerts(asked).await?))
 }
 
 async fn one(call: Call) -> Result<Alert, Problem> {
@@ -73,13 +90,16 @@ pub(super) fn summary(alert: Value) -> Value {
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        endpoint("get", "/v1/alerts", Viewer, "Lists alerts, newest first.", list)
+        endpoint("get", "/v1/alerts", Viewer, "Lists alerts, newest first, and counts all that match.", list)
             .params(
                 const {
                     &[
                         param("state", "pending, firing or resolved."),
                         param("rule", "Only alerts of this rule."),
                         param("device", "Only alerts about this device."),
+                        param("search", "Only alerts with all these words in message, device or rule, in any case."),
+                        param("acknowledged", "true or false: only alerts that are acknowledged, or that are not."),
+                        param("sort", "newest (default), or urgent: open, unacknowledged and severe alerts first."),
                         LIMIT,
                         SITE,
                         TENANT,

@@ -11,9 +11,6 @@ use millpond_query::ApiError;
 
 use crate::{Access::Viewer, Problem, Route, Server, endpoint, peers::View};
 
-/// Maximum number of alerts that are counted.
-const ALERTS_MAX: usize = 10_000;
-
 /// Maximum number of topics that are counted.
 const TOPICS_MAX: usize = 10_000;
 
@@ -40,9 +37,10 @@ pub(super) fn routes() -> Vec<Route> {
             counted.extend(
                 call.server().ask_peers(View::Counts, PATIENCE).await.given.into_iter().map(|(_, counts)| counts),
             );
+            // Every node has all alerts of the site, so the peers are not asked for theirs.
             let count = async |state: &str| {
-                let asked = AlertQuery { state: Some(state.into()), limit: ALERTS_MAX, ..AlertQuery::default() };
-                Ok::<_, Problem>(node.alerts.alerts(asked).await?.len())
+                let asked = AlertQuery { state: Some(state.into()), limit: 0, ..AlertQuery::default() };
+                Ok::<_, Problem>(node.alerts.counted_alerts(asked).await?.total.unwrap_or_default())
             };
             Ok(Overview {
                 status: health.status,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use millpond_api::{
     Services,
-    alerts::{Alert, AlertAction, AlertApi, AlertQuery},
+    alerts::{Alert, AlertAction, AlertApi, AlertOrder, AlertQuery, Alerts},
     audit::Author,
     configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, Replay, Replayed},
@@ -123,6 +123,7 @@ fn alert(id: &str) -> alert::Alert {
         notified: None,
         digested: false,
         end_due: None,
+        node: None,
         changed: Timestamp(0),
     }
 }
@@ -310,11 +311,14 @@ impl WindowApi for MemoryBackend {
 
 #[async_trait]
 impl AlertApi for MemoryBackend {
-    async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError> {
-        let AlertQuery { state, rule, tenant, limit, .. } = asked;
+    async fn counted_alerts(&self, asked: AlertQuery) -> Result<Alerts, ApiError> {
+        let AlertQuery { state, rule, tenant, search, is_acknowledged, order, limit, .. } = asked;
         let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
-        self.called(format!("alerts {state:?} {rule:?} {limit}{tenant}"));
-        Ok(vec![])
+        let search = search.map_or(String::new(), |search| format!(" with {search}"));
+        let acknowledged = is_acknowledged.map_or(String::new(), |is| format!(" acknowledged {is}"));
+        let order = if order == AlertOrder::Urgent { " urgent" } else { "" };
+        self.called(format!("alerts {state:?} {rule:?} {limit}{tenant}{search}{acknowledged}{order}"));
+        Ok(Alerts { alerts: vec![], total: Some(0), unacknowledged: Some(0) })
     }
 
     async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, ApiError> {

@@ -65,7 +65,7 @@ impl Site {
         let config: Config = toml::from_str(&format!("{rule}{receivers}")).expect("a configuration");
         let memory = Memory::default();
         let clock = Arc::new(Shifted { clock: testing::env(&memory).clock, by: AtomicI64::new(0) });
-        let service = Service { status: 200, text: "ok", requests: Arc::default() };
+        let service = Service { status: 200, text: "ok", requests: Arc::default(), refusing: Arc::default() };
         let node = open(&memory, &config, &clock, &service).await;
         Site { memory, config, clock, service, node }
     }
@@ -195,5 +195,47 @@ async fn a_test_tells_what_the_other_side_said() {
     let test = site.node.test_receiver("chat").await.expect("a receiver").remove(0);
     assert_eq!((test.delivered, test.answer.as_str()), (false, "the webhook returned status 400: no_text"));
     assert!(test.hint.expect("a hint").contains("`format`"));
+    site.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_receiver_that_refuses_is_reported_and_then_gets_the_end_after_the_beginning() {
+    let site = Site::start("[[webhooks]]\nname = \"chat\"\nurl = \"http://chat/\"\n[[webhooks]]\nname = \"pager\"\nurl = \"http://pager/\"\n").await;
+    site.service.refusing.lock().insert("pager".into(), 403);
+    site.event("press", true).await;
+    site.event("press", false).await;
+    site.got("pager", 2).await;
+    site.forward(6);
+    assert_eq!(site.got("chat", 3).await, ["firing press", "resolved press", "firing pager"]);
+    site.service.refusing.lock().clear();
+    site.forward(6);
+    assert_eq!(site.got("chat", 4).await[3], "resolved pager");
+    let mut got = Vec::new();
+    while got.last().is_none_or(|last| last == "firing press") {
+        got = site.got("pager", got.len() + 1).await;
+    }
+    assert!(got.len() > 4 && got.pop().is_some_and(|last| last == "resolved press"), "{got:?}");
+    assert!(got.iter().all(|told| told == "firing press"), "{got:?}");
+    site.node.stop().await;
+}
+
+#[tokio::test]
+async fn alertmanager_is_told_again_what_still_fires() {
+    let site = Site::start("[[webhooks]]\nname = \"am\"\nformat = \"alertmanager\"\nurl = \"http://am\"\n").await;
+    for (device, is_cold) in [("over", true), ("over", false), ("stays", true)] {
+        site.event(device, is_cold).await;
+    }
+    site.got("am", 3).await;
+    site.forward(1);
+    site.got("am", 4).await;
+    site.forward(1);
+    site.got("am", 5).await;
+    let alerts: Vec<Value> = site.service.requests.lock().iter().map(|request| request.json()[0].clone()).collect();
+    let first = alerts.iter().find(|alert| alert["labels"]["device"] == "stays").expect("its beginning");
+    assert!(
+        alerts[3..]
+            .iter()
+            .all(|again| (&again["labels"], &again["startsAt"]) == (&first["labels"], &first["startsAt"]))
+    );
     site.node.stop().await;
 }

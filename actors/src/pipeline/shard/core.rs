@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use millpond_core::{
-    admission::{Admitted, Gate, Sender},
+    admission::{Admitted, Gate, Known, Sender},
     batch::{Batch, DeviceRef},
     expr::Expr,
+    planted::{self, Bug},
     problem::SpecProblem,
     quality::Qualities,
     record::Blob,
-    rule::{RuleBook, Signal},
+    rule::{RuleBook, Signal, Unfinished},
     time::{Span, Timestamp},
     window::{Change, Slicer, WindowSpec},
 };
@@ -22,7 +23,7 @@ use crate::settings::Settings;
 pub struct ShardCore {
     pub gate: Gate,
     slicers: Vec<Window>,
-    rules: RuleBook,
+    pub rules: RuleBook,
     mask: Vec<bool>,
     types: Arc<[String]>,
     trips: Trips,
@@ -110,26 +111,63 @@ impl ShardCore {
 
     /// The shard's references to the devices of a checked batch: one per run.
     pub fn refs(&self, batch: &Batch) -> Vec<DeviceRef> {
-        let of = |run| {
-            let index = self.gate.find(batch.device(run)).unwrap_or(DeviceRef::UNKNOWN.index);
-            let device_type =
-                (index != DeviceRef::UNKNOWN.index).then(|| self.gate.device(index).device_type).flatten();
-            DeviceRef { index, device_type: device_type.unwrap_or(DeviceRef::UNTYPED) }
-        };
-        batch.runs().iter().map(of).collect()
+        let unknown = DeviceRef { index: DeviceRef::UNKNOWN.index, device_type: DeviceRef::UNTYPED };
+        batch.runs().iter().map(|run| self.find(batch.device(run)).unwrap_or(unknown)).collect()
     }
 
-    pub fn tick(&mut self, now: Timestamp, out: &mut Outputs) {
+    fn find(&self, device: &str) -> Option<DeviceRef> {
+        let index = self.gate.find(device)?;
+        Some(DeviceRef { index, device_type: self.gate.device(index).device_type.unwrap_or(DeviceRef::UNTYPED) })
+    }
+
+    /// Enters a device of which this node has no events.
+    pub fn register(&mut self, device: &str, received: Timestamp) {
+        self.gate.learn(&Known { device: device.to_owned(), last_time: i64::MIN, ..Known::default() }, received);
+    }
+
+    /// Adds the state of the rules to what the gate knows about a device.
+    pub fn with_rules(&self, known: Known) -> Known {
+        Known { rules: self.gate.find(&known.device).and_then(|index| self.rules.hand_over(index)), ..known }
+    }
+
+    /// Continues the rules of a device from the state of its former home node, unless this one has seen later events.
+    pub fn take_over(
+        &mut self,
+        device: &str,
+        (newest, rules): &(Timestamp, Blob),
+        received: Timestamp,
+        out: &mut Vec<Signal>,
+    ) {
+        self.register(device, received);
+        let is_behind = self.gate.known(device).is_some_and(|own| own.last_time > newest.0);
+        if let Some(found) = self.find(device).filter(|_| !is_behind && !planted::is(Bug::LoseAlertInHandover)) {
+            self.rules.take_over(found, device, &rules.0, out);
+            self.rules.expect(found, device, received);
+        }
+    }
+
+    /// A device begins to publish here.
+    pub fn expect(&mut self, device: &str, now: Timestamp) {
+        self.find(device).into_iter().for_each(|found| self.rules.expect(found, device, now));
+    }
+
+    pub fn resume(&mut self, device: &str, alerts: &[Unfinished], out: &mut Vec<Signal>) {
+        let Some(index) = self.gate.find(device) else { return };
+        alerts.iter().for_each(|alert| self.rules.resume(index, device, alert, out));
+    }
+
+    /// See [`RuleBook::tick_watching`] for `watched`.
+    pub fn tick(&mut self, now: Timestamp, watched: Option<&dyn Fn(&str) -> bool>, out: &mut Outputs) {
         for (window, deltas) in self.slicers.iter_mut().zip(&mut out.deltas) {
             window.slicer.tick(now, deltas);
         }
-        self.rules.tick(now, &mut out.signals);
+        self.rules.tick_watching(now, watched, &mut out.signals);
     }
 
     /// Reports that the node's clock has jumped by this much.
-    pub fn clock_jumped(&mut self, by: Span) {
-        self.slicers.iter_mut().for_each(|window| window.slicer.clock_jumped(by));
-        self.rules.clock_jumped(by);
+    pub fn clock_jumped(&mut self, by: Span, now: Timestamp) {
+        self.slicers.iter_mut().for_each(|window| window.slicer.clock_jumped(by, now));
+        self.rules.clock_jumped(by, now);
     }
 
     /// Outputs everything that the slicers still hold back.

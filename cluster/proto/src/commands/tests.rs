@@ -74,49 +74,54 @@ fn after_a_start_what_was_open_is_delivered_in_order() {
     assert_eq!(order, [true, false]);
 }
 
-#[test]
-fn a_command_that_another_node_has_is_delivered_there() {
-    let mut commands = Commands::default();
-    let id = CommandId("1".to_string());
-    give(&mut commands, 0, Input::Submit(command("1", "press", 9_000, 1)));
-    give(&mut commands, 0, Input::Saved(id.clone()));
-    assert_eq!(give(&mut commands, 1, Input::Moved { id: id.clone(), stored: true }), [Effect::Save(id.clone(), None)]);
-    assert_eq!(give(&mut commands, 2, Input::DeviceUp("press".to_string())), []);
-    assert_eq!(give(&mut commands, 9_000, Input::Tick), []);
-    assert_eq!((commands.status(&id), commands.open("press").count()), (None, 0));
+fn of_peer(status: Status) -> Input {
+    Input::Merge(Entry { command: command("1", "press", 9_000, 1), status })
 }
 
 #[test]
-fn a_command_moves_once_at_a_time_to_where_its_device_is() {
-    let (home, id) = (Origin([2; 16]), CommandId("1".to_string()));
-    let restart = command("1", "press", 9_000, 1);
-    let mut commands = Commands::default();
-    let moves = |commands: &mut Commands, to: Option<Origin>| {
+fn a_command_of_a_peer_is_delivered_unless_it_was_answered_there() {
+    let (mut commands, id) = (Commands::default(), CommandId("1".to_string()));
+    give(&mut commands, 0, Input::DeviceUp("press".to_string()));
+    assert_eq!(give(&mut commands, 0, of_peer(Status::Expired)).len(), 1, "the peer's clock is wrong");
+    assert_eq!(give(&mut commands, 1, Input::Saved(id.clone())), [Effect::Deliver(command("1", "press", 9_000, 1))]);
+    assert_eq!(give(&mut commands, 2, of_peer(Status::Queued)), []);
+    give(&mut commands, 3, Input::DeviceDown("press".to_string()));
+    give(&mut commands, 3, of_peer(Status::Delivered(json!(1))));
+    give(&mut commands, 4, Input::Saved(id.clone()));
+    assert_eq!(give(&mut commands, 5, Input::DeviceUp("press".to_string())), []);
+    assert_eq!(give(&mut commands, 6, Input::Submit(command("1", "press", 9_000, 2))), []);
+    assert_eq!(commands.status(&id), Some(&Status::Delivered(json!(1))));
+}
+
+#[test]
+fn outcomes_agree_in_any_order() {
+    let all = [Status::Queued, Status::Expired, Status::Failed("worn".to_string()), Status::Delivered(json!(1))];
+    for first in 0..all.len() {
+        let mut commands = Commands::default();
+        all.iter()
+            .cycle()
+            .skip(first)
+            .take(all.len())
+            .for_each(|status| drop(give(&mut commands, 9_000, of_peer(status.clone()))));
+        assert_eq!(commands.status(&CommandId("1".to_string())), all.last());
+    }
+}
+
+#[test]
+fn a_node_of_an_earlier_version_is_handed_a_command_until_that_has_an_outcome() {
+    let (home, mut commands) = (Origin([2; 16]), Commands::default());
+    let moves = |commands: &mut Commands, ms: u64| {
         let mut effects = Vec::new();
-        commands.relocate(|_| to, &mut effects);
+        commands.relocate(Mono(ms * 1_000_000), |_| Some(home), &mut effects);
         effects
     };
-    give(&mut commands, 0, Input::Submit(restart.clone()));
-    assert_eq!(moves(&mut commands, Some(home)), [], "it is not on disk yet");
-    give(&mut commands, 0, Input::Saved(id.clone()));
-    assert_eq!(moves(&mut commands, None), [], "the device is here, or its node cannot be reached");
-    let moved = [Effect::Move { to: home, command: restart }];
-    assert_eq!(moves(&mut commands, Some(home)), moved);
-    assert_eq!(moves(&mut commands, Some(home)), [], "it is on its way");
-    assert_eq!(give(&mut commands, 1, Input::Moved { id: id.clone(), stored: false }), []);
-    assert_eq!(moves(&mut commands, Some(home)), moved, "the other node did not respond");
-}
-
-#[test]
-fn a_command_that_two_nodes_hand_to_each_other_is_not_deleted_by_both() {
-    let restart = command("1", "press", 9_000, 1);
-    let mut commands = Commands::new([Entry { command: restart.clone(), status: Status::Queued }]);
-    let moved = || Input::Moved { id: restart.id.clone(), stored: true };
-    commands.relocate(|_| Some(Origin([2; 16])), &mut Vec::new());
-    assert_eq!(commands.accept(&restart), Ok(()));
-    assert_eq!(give(&mut commands, 1, moved()), []);
-    commands.relocate(|_| Some(Origin([2; 16])), &mut Vec::new());
-    assert_eq!(give(&mut commands, 2, moved()), [Effect::Save(restart.id.clone(), None)]);
+    give(&mut commands, 0, Input::Submit(command("1", "press", 9_000, 1)));
+    assert_eq!(moves(&mut commands, 0), [], "it is not on disk yet");
+    give(&mut commands, 0, Input::Saved(CommandId("1".to_string())));
+    let moved = || vec![Effect::Move { to: home, command: command("1", "press", 9_000, 1) }];
+    assert_eq!([500, 600, 1_000].map(|ms| moves(&mut commands, ms)), [moved(), vec![], moved()]);
+    give(&mut commands, 1, of_peer(Status::Delivered(json!(1))));
+    assert_eq!(moves(&mut commands, 2_000), []);
 }
 
 #[test]

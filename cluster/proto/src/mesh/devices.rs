@@ -8,7 +8,6 @@ use super::{Effect, MeshCore, Time};
 use crate::{
     commands::{self, Command, CommandId, Draft, Invalid, Status},
     documents::Kind,
-    membership::Health,
     twins::{self, Write},
 };
 
@@ -22,8 +21,6 @@ pub enum Placed {
     Here,
     /// It was known before.
     Known(Status),
-    /// It belongs to this node, to which its device publishes.
-    At(Origin),
 }
 
 /// Why a command was not accepted.
@@ -33,8 +30,7 @@ pub enum CommandError {
     Invalid(#[from] Invalid),
     #[error("{0} was deleted")]
     Deleted(String),
-    #[error("the home node of {device} is {home}, which cannot be reached now")]
-    Unreachable { device: String, home: String },
+
     #[error("no command with the id `{0}` here")]
     Unknown(String),
     #[error("no command `{0}` is waiting for a response here")]
@@ -108,25 +104,43 @@ impl<R: RngExt> MeshCore<R> {
         self.twins.touch(device.clone());
         // Commands that were published before the device subscribed have reached no client.
         self.command(time, commands::Input::DeviceDown(device.clone()), effects);
-        if any {
+        if !any {
+            return;
+        }
+        // The device may have answered them at the node that it comes from.
+        let ids: Vec<CommandId> = self.commands.open(&device).map(|entry| entry.command.id.clone()).collect();
+        if ids.is_empty() || self.listed().next().is_none() {
+            self.commands_checked(time, device, effects);
+        } else {
+            effects.push(Effect::CheckCommands { device, ids });
+        }
+    }
+
+    pub(super) fn commands_checked(&mut self, time: Time, device: String, effects: &mut Vec<Effect>) {
+        if self.devices.is_subscribed(&device) {
             self.command(time, commands::Input::DeviceUp(device), effects);
         }
     }
 
     pub(super) fn command(&mut self, time: Time, input: commands::Input, effects: &mut Vec<Effect>) {
         let mut out = Vec::new();
-        self.commands.handle(time.wall, input, &mut out);
+        self.commands.handle(self.links.agreed_time(time.now, time.wall), input, &mut out);
         effects.extend(out.into_iter().map(Effect::Command));
     }
 
-    /// Hands commands to the nodes where their devices are now.
+    /// Nodes of earlier versions share no commands, so they are handed those of their devices.
     pub(super) fn tick_commands(&mut self, time: Time, effects: &mut Vec<Effect>) {
         self.command(time, commands::Input::Tick, effects);
-        let mut out = Vec::new();
-        let (devices, links, membership) = (&self.devices, &self.links, &self.membership);
-        let is_reachable =
-            |home: &Origin| links.peer(*home).is_some() && membership.health(*home) != Some(Health::Down);
-        self.commands.relocate(|device| devices.elsewhere(device).filter(is_reachable), &mut out);
+        let outdated: Vec<Origin> = self.outdated_peers().filter(|peer| self.is_reachable(*peer)).collect();
+        if outdated.is_empty() {
+            return;
+        }
+        let (devices, mut out) = (&self.devices, Vec::new());
+        self.commands.relocate(
+            time.now,
+            |device| devices.elsewhere(device).filter(|home| outdated.contains(home)),
+            &mut out,
+        );
         effects.extend(out.into_iter().map(Effect::Command));
     }
 
@@ -140,12 +154,12 @@ impl<R: RngExt> MeshCore<R> {
         draft: Draft,
         effects: &mut Vec<Effect>,
     ) -> Result<(Command, Placed), CommandError> {
-        let command = self.commands.create(time.wall, self.me.origin, draft)?;
-        let placed = self.place(time, command.clone(), false, effects)?;
+        let command = self.commands.create(self.links.agreed_time(time.now, time.wall), self.me.origin, draft)?;
+        let placed = self.place(time, command.clone(), effects)?;
         Ok((command, placed))
     }
 
-    /// Accepts a command that another node forwards. It stays here, even if the device has moved on.
+    /// Accepts a command that a node of an earlier version forwards.
     ///
     /// # Errors
     /// See [`CommandError`].
@@ -156,16 +170,10 @@ impl<R: RngExt> MeshCore<R> {
         effects: &mut Vec<Effect>,
     ) -> Result<Placed, CommandError> {
         self.commands.accept(&command)?;
-        self.place(time, command, true, effects)
+        self.place(time, command, effects)
     }
 
-    fn place(
-        &mut self,
-        time: Time,
-        command: Command,
-        is_forwarded: bool,
-        effects: &mut Vec<Effect>,
-    ) -> Result<Placed, CommandError> {
+    fn place(&mut self, time: Time, command: Command, effects: &mut Vec<Effect>) -> Result<Placed, CommandError> {
         if self.documents.is_deleted(&command.device) {
             return Err(CommandError::Deleted(command.device));
         }
@@ -174,23 +182,14 @@ impl<R: RngExt> MeshCore<R> {
             Some(status) => return Ok(Placed::Known(status.clone())),
             None => {}
         }
-        if !is_forwarded && let Some(home) = self.home_elsewhere(&command.device)? {
-            return Ok(Placed::At(home));
-        }
+
         self.command(time, commands::Input::Submit(command), effects);
         Ok(Placed::Here)
     }
 
-    /// The other node where a device is, unless the device is subscribed here.
-    ///
-    /// # Errors
-    /// When that node cannot be reached.
-    pub fn home_elsewhere(&self, device: &str) -> Result<Option<Origin>, CommandError> {
-        let Some(home) = self.devices.elsewhere(device) else { return Ok(None) };
-        if self.is_reachable(home) {
-            return Ok(Some(home));
-        }
-        Err(CommandError::Unreachable { device: device.to_owned(), home: self.name_of(home) })
+    /// The other node where a device is, if that can be reached and the device is not subscribed here.
+    pub fn home_elsewhere(&self, device: &str) -> Option<Origin> {
+        self.devices.elsewhere(device).filter(|home| self.is_reachable(*home))
     }
 
     /// Records the response of a device to a command. An object with the key `error` means that the command failed. The
@@ -217,7 +216,7 @@ impl<R: RngExt> MeshCore<R> {
             answer => Ok(answer),
         };
         self.command(time, commands::Input::Answered { id: id.clone(), device, answer }, effects);
-        // The command belongs to another device, or is not on disk yet.
+        // The command belongs to another device.
         if is_open(self.commands.status(id)) { Err(CommandError::NotWaitingForThis(id.0.clone())) } else { Ok(()) }
     }
 }

@@ -195,6 +195,12 @@ pub enum Effect {
     DesiredChanged(String),
     /// Replace or remove a retained message.
     Retain(Retain),
+    /// Get the outcomes that peers have of these commands. Then pass
+    /// [`Input::CommandsChecked`](super::Input::CommandsChecked).
+    CheckCommands {
+        device: String,
+        ids: Vec<commands::CommandId>,
+    },
     /// See [`commands::Effect`]. The inputs are passed as [`Input::Command`](super::Input::Command).
     Command(commands::Effect),
 }

@@ -129,6 +129,7 @@ impl<R: RngExt> MeshCore<R> {
             for home in homes_in(record.kind, &record.payload) {
                 self.dedup.arrived(record.seq, &home);
                 self.devices.learn(self.me.origin, &home);
+                self.devices.set_inherited(&home.device, false);
                 if self.devices.is_first_here(&home.device) && self.documents.is_unknown(&home.device) {
                     self.devices.expect(&home.device);
                 }
@@ -148,7 +149,9 @@ impl<R: RngExt> MeshCore<R> {
         let moved = homes.iter().filter(|home| self.devices.learn(origin, home)).map(|home| home.device.clone());
         let moved: Vec<String> = moved.collect();
         moved.iter().for_each(|device| self.twins.touch(device.clone()));
-        if !moved.is_empty() && origin != self.me.origin {
+        if origin == self.me.origin {
+            moved.iter().for_each(|device| self.devices.set_inherited(device, true));
+        } else if !moved.is_empty() {
             effects.push(Effect::Release(moved));
         }
     }

@@ -64,18 +64,18 @@ fn a_device_is_registered_by_its_first_home_and_its_delta_follows_it() {
 }
 
 #[test]
-fn a_command_goes_to_where_its_device_is_and_follows_it() {
+fn every_node_has_a_command_and_the_one_where_its_device_subscribes_delivers_it() {
     let mut site = Site::new(3, 3);
     site.run(4_000);
     site.publish(0, "press", true);
     site.run(2_000);
     site.command(1, "press", "stop");
     site.run(1_000);
-    assert_eq!(site.core(0).commands().open("press").count(), 1, "the home of the device has it");
+
     site.publish(2, "press", true);
     site.run(2_000);
     let open = |at| site.core(at).commands().open("press").count();
-    assert_eq!([open(0), open(1), open(2)], [0, 0, 1]);
+    assert_eq!([open(0), open(1), open(2)], [1, 1, 1]);
     site.subscribe(2, "press");
     site.run(100);
     assert_eq!(site.delivered, [(2, "stop".to_owned())]);

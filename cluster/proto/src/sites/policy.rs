@@ -17,7 +17,7 @@ use millpond_core::{
     batch::Batch,
     block,
     planted::{self, Bug},
-    record::{self, Class, Home, LeftOut, RecordKind, Track},
+    record::{self, Class, Home, Homecoming, LeftOut, RecordKind, Track},
     rule::{Condition, RuleSpec},
     schema::Pattern,
     summary::Summary,
@@ -195,7 +195,7 @@ impl Filter {
         if !self.classes.contains(&class_of(record.kind)) {
             return None;
         }
-        let record = self.of_devices(record)?;
+        let record = self.of_devices(without_rules(record))?;
         match &self.masking {
             Some(masking) => masking.record(record, &self.by_device, &mut self.decoder),
             None => Some(record),
@@ -252,4 +252,13 @@ fn part_of_list<T: Serialize + DeserializeOwned>(record: Record, wanted: impl Fn
         kept if kept == before => Some(record),
         _ => Some(Record { payload: Bytes::from(record::encode(&list)), ..record }),
     }
+}
+
+/// The state of rules that a device has brought along has values of its events. It is only for the nodes of the site.
+fn without_rules(record: Record) -> Record {
+    let is_bare = |homes: Vec<Homecoming>| homes.iter().all(|home| home.rules.is_none());
+    if record.kind != RecordKind::Homes || record::decode(&record.payload).is_ok_and(is_bare) {
+        return record;
+    }
+    Record { payload: record::encode(&crate::devices::homes_in(record.kind, &record.payload)).into(), ..record }
 }

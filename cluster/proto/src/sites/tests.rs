@@ -167,6 +167,13 @@ fn alerts_of_rules_on_groups_stay() {
 }
 
 #[test]
+fn the_state_of_rules_stays_in_the_site() {
+    let home = |rules| record::encode(&[record::Homecoming { device: "press-1".into(), moves: 2, rules }]);
+    let with_rules = of(RecordKind::Homes, home(Some((Timestamp(1), record::Blob(b"peak".to_vec())))));
+    assert_eq!(filter(&terms(&Class::ALL, &["*"])).record(with_rules).expect("it leaves").payload, home(None));
+}
+
+#[test]
 fn bytes_that_cannot_be_read_stay_unless_everything_may_leave() {
     for kind in [RecordKind::Events, RecordKind::Panes, RecordKind::Alerts, RecordKind::Late, RecordKind::Twin] {
         let record = of(kind, b"rubbish".to_vec());

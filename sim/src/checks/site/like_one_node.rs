@@ -1,18 +1,30 @@
-//! A site's queries, panes, sources and sinks are those of one node that never failed.
+//! A site's queries, panes, sources, sinks, alerts and commands are those of one node that never failed.
 //!
 //! Queries, panes and sinks have their own checkers, which this one calls. It adds the sources that several nodes have.
-//! Their gaps are checked only if all faults are nodes that go down, links that break and receivers that fail.
+//! Their gaps are checked only if all faults are nodes that go down, links and connections that break, and receivers
+//! that fail.
 //!
 //! Nodes find duplicates only when they meet again. Until then a query may return the readings of both pollers.
+//!
+//! Alerts, notifications and commands are checked if all faults are nodes that go down, links that break, devices that
+//! reconnect or pause, and receivers that fail. With `ack = "local"`, no node may be destroyed.
+
+mod alerts;
+mod commands;
+mod episodes;
+mod notifications;
+mod silence;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_actors::settings::Ack;
+use millpond_cluster::rehearsal::Dialect;
 use millpond_core::time::{Span, Timestamp};
 
 use super::{
     Member, Reading, Site, answers, cut_off, panes,
     survivors::{is_cut, is_up},
+    twice::LINKS_NS,
 };
 use crate::{
     checks::{
@@ -20,7 +32,7 @@ use crate::{
         connectors,
         tally::{Findings, Tally, at, stamp, true_time},
     },
-    scenario::Fault,
+    scenario::{ClockSettings, DiskSettings, Fault},
     world::{clock::EPOCH, core::Instant},
 };
 
@@ -55,6 +67,48 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         }
         Err(error) => said.say(format!("the site's events cannot be read: {error}")),
     }
+    if site.names().count() > 1 && has_plain_faults(site) {
+        alerts::check(site, said);
+        commands::check(site, said);
+    }
+}
+
+fn has_plain_faults(site: &Site<'_>) -> bool {
+    let mut nodes = site.evidence.scenario.nodes.iter().filter(|spec| site.has(&spec.name));
+    let mut faults = site.evidence.injections.iter().map(|injection| &injection.fault);
+    nodes.all(|spec| {
+        spec.certificate_life.is_none()
+            && spec.wire == Dialect::Own
+            && spec.disk == DiskSettings::default()
+            && spec.clock == ClockSettings::default()
+    }) && faults.all(|fault| match fault {
+        Fault::Destroy { .. } => site.members.iter().all(|member| member.node.config.site.ack != Ack::Local),
+        Fault::PowerLoss { .. }
+        | Fault::Kill { .. }
+        | Fault::Restart { .. }
+        | Fault::Partition { .. }
+        | Fault::ReconnectStorm { .. }
+        | Fault::Silence { .. }
+        | Fault::FailingReceiver { .. } => true,
+        _ => false,
+    })
+}
+
+/// Whether a node reached fewer than half of the site, or may not have been linked again since.
+fn is_minority(site: &Site<'_>, node: &str, time: Instant) -> bool {
+    let before = (Instant(time.0.saturating_sub(LINKS_NS)), time);
+    let is_up = |peer: &str| match site.members.iter().find(|member| member.node.name == peer) {
+        Some(member) => is_up(member, (time, time)),
+        None => site.destroyed.iter().any(|lost| lost.name == peer && time < lost.at),
+    };
+    let reached = site.names().filter(|peer| *peer == node || is_up(peer) && !is_cut(site, node, peer, before));
+    2 * reached.count() < site.names().count()
+}
+
+/// When a device has moved to such a node.
+fn moves_to_minority<'a>(site: &'a Site<'_>, device: &str) -> impl Iterator<Item = Instant> + 'a {
+    let moves = site.evidence.witness.moves.get(device).into_iter().flatten();
+    moves.filter(|(time, node)| is_minority(site, node, *time)).map(|(time, _)| *time)
 }
 
 fn read(site: &Site<'_>) -> Result<Sources, String> {
@@ -126,6 +180,7 @@ fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
                 | Fault::Restart { .. }
                 | Fault::Destroy { .. }
                 | Fault::Partition { .. }
+                | Fault::ReconnectStorm { .. }
                 | Fault::FailingReceiver { .. }
         )
     });

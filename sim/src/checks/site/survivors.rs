@@ -3,7 +3,10 @@
 //! It checks sites whose only faults are nodes that go down and links that break. Slow disks and poor links have no
 //! limit in time.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use millpond_cluster::rehearsal::Dialect;
 use millpond_core::{
@@ -103,19 +106,20 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
     if is_recent || site.members.len() <= needed || !site.members.iter().all(|member| is_up(member, last_minute)) {
         return;
     }
-    let mut firing: BTreeMap<(String, String), usize> = BTreeMap::new();
+    // The ids, by rule and key.
+    let mut firing: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
     for member in &site.members {
         // What cannot be read was reported elsewhere.
         let _ = member.reader.range(Table::Alerts, b"", |_, row| {
             let alert = record::decode::<Alert>(&row).ok().filter(|alert| alert.state == AlertState::Firing);
             if let Some(alert) = alert.filter(|alert| alert.rule.starts_with("millpond-")) {
-                *firing.entry((alert.rule.to_string(), alert.key.to_string())).or_default() += 1;
+                firing.entry((alert.rule.to_string(), alert.key.to_string())).or_default().insert(alert.id);
             }
             ControlFlow::Continue(())
         });
     }
     for node in &site.destroyed {
-        let count = firing.remove(&("millpond-node-down".to_owned(), node.name.to_owned())).unwrap_or(0);
+        let count = firing.remove(&("millpond-node-down".to_owned(), node.name.to_owned())).map_or(0, |ids| ids.len());
         // Both sides of a partition raise it, and so does a node whose peer stays down.
         let was_apart = |member: &Member<'_>| {
             let is_long = |pair: &[(Instant, Instant)]| pair[0].1.after(LINKED_NS / 2) < pair[1].0;

@@ -27,7 +27,7 @@ use crate::{
 /// The time for which a node queries its peers about a device, plus a margin.
 const ASKS_NS: u64 = 7_000_000_000;
 /// How long after a fault nodes may need to be linked again.
-const LINKS_NS: u64 = 15_000_000_000;
+pub const LINKS_NS: u64 = 15_000_000_000;
 const CLOCKS_NS: u64 = 1_000_000_000;
 /// A link with less loss is poor, but not cut.
 const CUT_LOSS: f64 = 0.5;

@@ -7,12 +7,13 @@ use millpond_core::{
 use millpond_store::{Commit, Put, Table};
 
 use super::{
+    site::Pair,
     stage::{alert, notified, second},
     *,
 };
 use crate::{
     checks,
-    promise::Promise::AlertsOnce,
+    promise::Promise::{AlertsOnce, LikeOneNode},
     scenario::{Fault, Injection, Range},
 };
 
@@ -81,6 +82,7 @@ fn what_should_have_been_told_was_told_or_waits_for_a_receiver_that_is_not_there
         kind: NotificationKind::Resolved,
         at: Timestamp(T0),
         stamp: None,
+        sender: None,
         rule: "worn".into(),
         severity: Severity::Warning,
         alerts: Vec::new(),
@@ -110,4 +112,35 @@ fn a_machine_that_breaks_raises_one_alert() {
     let mut two = Stage::honest();
     two.alerts(&[Alert { id: "a2".to_owned(), notified: None, ..alert(AlertState::Resolved) }]);
     check(&mut two, "more alerts than they broke");
+}
+
+/// An alert fires at `edge` and ends at `west`.
+fn handed_over() -> Pair {
+    let mut pair = Pair::honest();
+    pair.edge.alerts(&[alert(AlertState::Firing)]);
+    pair.west.alerts(&[alert(AlertState::Resolved)]);
+    pair
+}
+
+/// As a peer's row arrives: without a record.
+fn merge(stage: &mut Stage, alert: &Alert) {
+    let (key, value) = (alert.id.clone().into_bytes(), Some(record::encode(alert).into()));
+    stage.commit(&Commit { puts: vec![Put { table: Table::Alerts, key, value }], ..Commit::default() });
+}
+
+#[test]
+fn in_a_site_the_table_has_what_any_journal_has() {
+    let mut pair = handed_over();
+    merge(&mut pair.edge, &alert(AlertState::Resolved));
+    pair.edge.alerts(&[Alert { id: "a2".to_owned(), ..alert(AlertState::Firing) }]);
+    let mut stage = pair.stage();
+    assert_eq!(said(&mut stage, AlertsOnce), [""; 0]);
+    merge(&mut stage, &Alert { id: "a3".to_owned(), ..alert(AlertState::Resolved) });
+    check(&mut stage, "not in the journal as the table has them");
+}
+
+#[test]
+fn all_nodes_of_a_site_have_the_same_alerts() {
+    let said = super::site::said(&mut handed_over().stage(), LikeOneNode);
+    assert!(said[0].contains("worn of d1 since 0:00:50 is firing at edge, resolved at west"), "{said:?}");
 }

@@ -171,6 +171,7 @@ pub fn alert(state: AlertState) -> Alert {
         notified: Some(at(55)),
         digested: false,
         end_due: None,
+        node: None,
         changed: at(55),
     }
 }

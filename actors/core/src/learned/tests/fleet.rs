@@ -68,3 +68,26 @@ fn a_difference_that_is_normal_may_stay_but_not_grow() {
     run(&mut plant, 8, 2 * DAY..3 * DAY, third_at(15.0));
     assert_eq!((plant.steps(Phase::Cleared), &plant.fired()[1..]), (vec![DAY], &[2 * DAY + 3][..]));
 }
+
+/// Twelve devices in three shards, of which the first has only the faulty one and the second has three.
+#[test]
+fn a_fleet_is_that_of_all_shards() {
+    for keys in [FLEET.to_owned(), format!("{FLEET}\n{GIVEN}")] {
+        let mut shards = [(); 3].map(|()| Plant::new(&keys));
+        let slope = f64::from(u8::from(keys.contains(GIVEN)));
+        for step in 0..DAY {
+            for index in 0..12 {
+                let (load, fault) = (10.0 * uniform(index, step / 3), if index == 0 { 4.0 } else { 0.0 });
+                let cells = [("vibration", slope * load + fault + noise(index, step)), ("load", load)];
+                shards[index.div_ceil(3).min(2) as usize].send(index, step, &cells);
+            }
+            let parts = shards.each_ref().map(|shard| shard.book.fleet_parts());
+            for (own, shard) in shards.iter_mut().enumerate() {
+                let others = parts.iter().enumerate().filter(|(at, _)| *at != own).flat_map(|(_, parts)| parts);
+                shard.book.join_fleets(&others.collect::<Vec<_>>());
+            }
+        }
+        let keys = shards.iter().flat_map(|shard| &shard.signals).map(|signal| &*signal.key);
+        assert_eq!(keys.collect::<Vec<_>>(), ["press-0"]);
+    }
+}

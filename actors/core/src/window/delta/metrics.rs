@@ -298,7 +298,7 @@ mod tests {
                     let squares = stats.extra.as_ref().map(|extra| extra.squares.pair());
                     let rest = stats.extra.as_ref().map(|extra| (extra.first, extra.last, extra.sketch.clone()));
                     let rise = stats.extra.as_ref().and_then(|extra| extra.counter.increase());
-                    (name.clone(), (*count, *skipped, *min, *max), stats.sum.pair(), squares, rest, rise)
+                    (name.clone(), (*count, *skipped, *min + 0.0, *max + 0.0), stats.sum.pair(), squares, rest, rise)
                 };
                 list.iter().map(all).collect::<Vec<_>>()
             };

@@ -127,7 +127,7 @@ enum Event {
         from: usize,
         to: usize,
         link: u64,
-        command: Box<commands::Command>,
+        entry: Box<Entry>,
     },
     Save {
         at: usize,
@@ -315,13 +315,8 @@ impl Site {
                 let reported = Reported { from: node(to), link, incarnation, homes, through };
                 self.with(from, |core, _, effects| core.homes_reported(&reported, effects));
             }
-            Event::Command { from, to, link, command } if self.network.link(from, to) == Some(link) => {
-                let id = command.id.clone();
-                let stored = self.with(to, |core, time, effects| core.accept_command(time, *command, effects).ok());
-                // The response comes when the command is on disk.
-                let moved = commands::Input::Moved { id, stored: stored.is_some() };
-                let (boot, input) = (self.nodes[from].boots, Box::new(Input::Command(moved)));
-                self.network.after(60 * MS, Event::Input { at: from, boot, input });
+            Event::Command { from, to, link, entry } if self.network.link(from, to) == Some(link) => {
+                self.input(to, Input::Command(commands::Input::Merge(*entry)));
             }
             Event::Save { at, boot, save } if self.nodes[at].boots == boot => self.save(at, *save),
             _ => {}
@@ -436,19 +431,19 @@ impl Site {
             },
             Effect::Command(commands::Effect::Save(id, entry)) => self.save_later(at, Save::Command(id, entry)),
             Effect::Command(commands::Effect::Deliver(command)) => self.delivered.push((at, command.name)),
-            Effect::Command(commands::Effect::Move { to, command }) => self.forward(at, to, command),
+            Effect::CheckCommands { device, .. } => self.network.after(10 * MS, later(Input::CommandsChecked(device))),
+            // As often as real nodes compare their rows.
+            Effect::Ping => self.nodes[at].disk.commands.clone().values().for_each(|entry| self.share(at, entry)),
             _ => {}
         }
     }
 
-    fn forward(&mut self, from: usize, to: Origin, command: commands::Command) {
-        let (to, id) = (number(to), command.id.clone());
-        if let Some(link) = self.network.link(from, to) {
-            self.network.after(5 * MS, Event::Command { from, to, link, command: Box::new(command) });
+    fn share(&mut self, from: usize, entry: &Entry) {
+        for to in (0..self.nodes.len()).filter(|to| *to != from) {
+            if let Some(link) = self.network.link(from, to) {
+                self.network.after(5 * MS, Event::Command { from, to, link, entry: Box::new(entry.clone()) });
+            }
         }
-        // Without a response, the node tries again.
-        let (boot, lost) = (self.nodes[from].boots, commands::Input::Moved { id, stored: false });
-        self.network.after(3_000 * MS, Event::Input { at: from, boot, input: Box::new(Input::Command(lost)) });
     }
 
     fn save_later(&mut self, at: usize, save: Save) {
@@ -479,7 +474,8 @@ impl Site {
                 match entry {
                     Some(entry) => {
                         self.accepted.insert(entry.command.name.clone());
-                        disk.commands.insert(id.0.clone(), entry);
+                        disk.commands.insert(id.0.clone(), entry.clone());
+                        self.share(at, &entry);
                     }
                     None => drop(disk.commands.remove(&id.0)),
                 }

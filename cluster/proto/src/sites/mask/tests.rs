@@ -284,6 +284,7 @@ fn alert() -> Alert {
         notified: None,
         digested: false,
         end_due: None,
+        node: None,
         changed: Timestamp(0),
     }
 }

@@ -157,6 +157,8 @@ fn refusal(error: ApiError) -> Refusal {
         ApiError::TooLarge(_) => {
             (BadRequest, "the twin exceeds memory.device_twin_bytes_max or memory.twins_bytes_max")
         }
-        ApiError::Unavailable | ApiError::Busy(_) | ApiError::Failed(_) => (ServiceUnavailable, "retry later"),
+        ApiError::Unavailable | ApiError::Unconfirmed(_) | ApiError::Busy(_) | ApiError::Failed(_) => {
+            (ServiceUnavailable, "retry later")
+        }
     }
 }

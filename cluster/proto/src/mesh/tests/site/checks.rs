@@ -1,8 +1,6 @@
 //! What must be true at the end.
 
-use std::collections::BTreeSet;
-
-use super::{Site, node};
+use super::Site;
 
 impl Site {
     /// Ends all faults, waits, and checks the site.
@@ -27,17 +25,10 @@ impl Site {
             return Err(format!("node {at}: {:?}, node 0: {first:?}", state(at)));
         }
         self.check_events()?;
-        let mut open: BTreeSet<&String> = BTreeSet::new();
-        for (at, node_of) in self.nodes.iter().enumerate() {
-            for entry in node_of.disk.commands.values() {
-                let home = self.core(at).devices().home(&entry.command.device);
-                if home.is_some_and(|home| home != node(at)) {
-                    return Err(format!("node {at} has the command {} of a device elsewhere", entry.command.name));
-                }
-                open.insert(&entry.command.name);
-            }
-        }
-        let lost: Vec<&String> = self.accepted.iter().filter(|name| !open.contains(name)).collect();
+        let is_everywhere = |name: &String| {
+            self.nodes.iter().all(|node| node.disk.commands.values().any(|entry| entry.command.name == *name))
+        };
+        let lost: Vec<&String> = self.accepted.iter().filter(|name| !is_everywhere(name)).collect();
         if lost.is_empty() { Ok(()) } else { Err(format!("lost commands: {lost:?}")) }
     }
 }

@@ -6,10 +6,10 @@ use millpond_core::{
 };
 use serde_json::{Value as Json, json};
 
-use super::{Core, Event, MS, Save, Site, node, number};
+use super::{Core, Save, Site, node, number};
 use crate::{
     commands::Draft,
-    mesh::{EditError, Effect, Input, Placed, Seen, Time},
+    mesh::{EditError, Effect, Input, Seen, Time},
 };
 
 impl Site {
@@ -74,11 +74,7 @@ impl Site {
     pub fn command(&mut self, at: usize, device: &str, name: &str) {
         let (device, name) = (device.to_owned(), name.to_owned());
         let draft = Draft { id: None, device, name, body: json!({}), deadline_s: Some(1e6) };
-        let placed = self.with(at, |core, time, effects| core.send_command(time, draft, effects).ok());
-        if let Some((command, Placed::At(home))) = placed {
-            let (to, link) = (number(home), self.network.link(at, number(home)).expect("it is reachable"));
-            self.network.after(5 * MS, Event::Command { from: at, to, link, command: Box::new(command) });
-        }
+        self.with(at, |core, time, effects| core.send_command(time, draft, effects).ok());
     }
 
     pub fn try_edit(

@@ -1,0 +1,49 @@
+//! What a node knows about the other nodes of its site, and which shared work is its own because of that.
+
+use std::collections::BTreeSet;
+
+use crate::ids::Origin;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SiteView {
+    pub me: Origin,
+    pub name: String,
+    pub has_peers: bool,
+    /// The peers that are not down. `None` after a start or a stall, until the node has learned what they did meanwhile.
+    pub live: Option<BTreeSet<Origin>>,
+    /// The node reaches so few peers that it is more likely cut off than they are down.
+    pub is_outnumbered: bool,
+}
+
+impl SiteView {
+    /// Whether the node knows what its peers have done.
+    pub fn is_current(&self) -> bool {
+        !self.has_peers || self.live.is_some()
+    }
+
+    /// Whether a node or a device that is not heard of may be taken for gone.
+    pub fn trusts_absence(&self) -> bool {
+        self.is_current() && !self.is_outnumbered
+    }
+
+    /// What earlier versions have stored names no node.
+    pub fn is_own(&self, of: Option<Origin>) -> bool {
+        of.is_none_or(|origin| origin == self.me)
+    }
+
+    /// Whether the work of another node is left to the rest of the site.
+    pub fn is_orphaned(&self, of: Option<Origin>) -> bool {
+        let is_live = |origin| self.live.as_ref().is_some_and(|live| live.contains(&origin));
+        !self.is_own(of) && self.trusts_absence() && !of.is_some_and(is_live)
+    }
+
+    pub fn is_own_or_orphaned(&self, of: Option<Origin>) -> bool {
+        self.is_own(of) || self.is_orphaned(of)
+    }
+
+    /// Whether this node does the work: its own, and if it is the first of the live nodes, that of those which are down.
+    pub fn continues(&self, of: Option<Origin>) -> bool {
+        let is_first = || self.live.iter().flatten().all(|peer| *peer > self.me);
+        self.is_own(of) && self.is_current() || self.is_orphaned(of) && is_first()
+    }
+}

@@ -1,0 +1,77 @@
+use millpond_core::{
+    batch::{BatchBuilder, DeviceRef},
+    value::Value,
+    window::{Panes, Slicer, WindowEffect},
+};
+
+use super::*;
+
+const SECOND: i64 = 1_000_000_000;
+
+fn spec() -> Arc<WindowSpec> {
+    Arc::new(
+        toml::from_str("name = 'total'\nsize = '1s'\nby = 'site'\nbound = '0s'\naggregates = ['sum']")
+            .expect("a window"),
+    )
+}
+
+/// The closed partial pane of a node that has seen 40 in this second.
+fn part(second: i64) -> Pane {
+    let (mut slicer, mut builder) = (Slicer::new(spec(), &[]).expect("a window"), BatchBuilder::default());
+    for at in [second, second + 1] {
+        builder.begin("press");
+        builder.time(Timestamp(at * SECOND));
+        builder.cell("power", Value::F64(40.0));
+        builder.end();
+    }
+    let (mut deltas, mut effects, mut panes) = (Vec::new(), Vec::new(), Panes::new(spec(), 1).with_shares(true));
+    let device = DeviceRef { index: 0, device_type: DeviceRef::UNTYPED };
+    slicer.apply(&builder.finish()[0], &[device], None, Timestamp(9_000 * SECOND), &mut deltas);
+    slicer.tick(Timestamp(9_000 * SECOND), &mut deltas);
+    panes.apply(0, deltas, &mut effects);
+    let fired = effects.into_iter().flat_map(|effect| match effect {
+        WindowEffect::Fire(pane) => vec![pane],
+        WindowEffect::Complete { windows, shares } => windows.panes(&spec(), shares).collect(),
+        _ => Vec::new(),
+    });
+    fired.into_iter().find(|pane| !pane.open).expect("a closed pane")
+}
+
+/// Adds the parts of these nodes to the pane of a second. Returns the ends and sums of the news.
+fn step(panes: &mut SitePanes, now: u64, live: &[u8], second: i64, nodes: &[u8]) -> Vec<(i64, f64)> {
+    let now = Mono(now * SECOND as u64);
+    for node in nodes {
+        panes.take(
+            now,
+            Source { journal: (Origin([*node; 16]), Incarnation(1)), record: Seq(1), is_past: false },
+            part(second),
+        );
+    }
+    let site = SiteView {
+        has_peers: true,
+        live: Some(live.iter().map(|node| Origin([*node; 16])).collect()),
+        ..SiteView::default()
+    };
+    let sum = |Merged { pane, .. }| (pane.end.0 / SECOND, pane.aggregate("power", "sum").expect("a sum"));
+    panes.news(now, &site).into_iter().map(sum).collect()
+}
+
+#[test]
+fn a_pane_waits_for_the_nodes_that_had_a_part_before() {
+    let panes = &mut SitePanes::new(spec(), Origin([0; 16]));
+    assert_eq!(step(panes, 1, &[1, 2], 0, &[0, 1]), []);
+    assert_eq!(step(panes, 1, &[1, 2], 0, &[2]), [(1, 120.0)]);
+    assert_eq!(step(panes, 2, &[1, 2], 1, &[0, 1]), []);
+    assert_eq!(step(panes, 9, &[1, 2], 2, &[0, 1]), []);
+    assert_eq!(step(panes, 9, &[1, 2], 1, &[2, 2]), [(2, 120.0)]);
+    assert_eq!(step(panes, 13, &[1], 2, &[]), [(3, 80.0)], "a node that is down is awaited briefly");
+    assert_eq!(step(panes, 13, &[1], 3, &[0, 1]), [(4, 80.0)], "and not again");
+    assert_eq!(step(panes, 20, &[1, 2], 2, &[2]), [(3, 120.0)], "a late part gives a revision");
+}
+
+#[test]
+fn a_node_without_devices_delays_only_the_first_pane() {
+    let panes = &mut SitePanes::new(spec(), Origin([0; 16]));
+    assert_eq!(step(panes, 1, &[1, 2], 0, &[1]), []);
+    assert_eq!(step(panes, 2, &[1, 2], 1, &[1]), [(1, 40.0), (2, 40.0)]);
+}

@@ -1,0 +1,108 @@
+//! What the mesh and the data plane tell each other about the site, without waiting for each other.
+
+pub mod rows;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use millpond_core::{
+    ids::{Origin, device_hash},
+    map::FixedSet,
+    site::SiteView,
+    time::{Mono, Span},
+    window::Pane,
+};
+use millpond_env::Env;
+use parking_lot::{Mutex, RwLock};
+
+use self::rows::SharedRows;
+use crate::journal::replica::Replica;
+
+/// An older view shows that the node has stalled. Its peers may have taken it for down.
+pub const VIEW_AGE_MAX: Span = Span::from_secs(2);
+/// Maximum number of open panes that wait for the mesh.
+const OPEN_PANES_MAX: usize = 10_000;
+
+pub struct Site {
+    env: Env,
+    /// With the time at which the mesh confirmed it.
+    view: RwLock<(Arc<SiteView>, Mono)>,
+    /// A cloud merges panes by itself.
+    is_cloud: AtomicBool,
+    /// Hashes of the devices whose home is another node.
+    away: RwLock<FixedSet<u64>>,
+    /// The replicas of peers' journals; `None` until they are open.
+    replicas: Mutex<Option<Vec<Replica>>>,
+    /// Panes that peers need, but that are not journaled.
+    open_panes: Mutex<Vec<Pane>>,
+    pub rows: SharedRows,
+}
+
+impl Site {
+    pub(crate) fn new(env: &Env, me: Origin, name: &str) -> Site {
+        Site {
+            env: env.clone(),
+            view: RwLock::new((Arc::new(SiteView { me, name: name.to_owned(), ..SiteView::default() }), env.now())),
+            is_cloud: AtomicBool::new(false),
+            away: RwLock::default(),
+            replicas: Mutex::default(),
+            open_panes: Mutex::default(),
+            rows: SharedRows::new(env),
+        }
+    }
+
+    /// Sets what the identity shows, before the data plane runs.
+    pub fn begin(&self, has_peers: bool, is_cloud: bool) {
+        self.is_cloud.store(is_cloud, Ordering::Release);
+        self.set_view(SiteView { has_peers, ..(*self.view()).clone() });
+    }
+
+    pub fn view(&self) -> Arc<SiteView> {
+        let (view, confirmed) = self.view.read().clone();
+        let is_stale = view.live.is_some() && view.has_peers && self.env.now().since(confirmed) > VIEW_AGE_MAX;
+        if is_stale { Arc::new(SiteView { live: None, ..(*view).clone() }) } else { view }
+    }
+
+    pub fn set_view(&self, view: SiteView) {
+        let (known, confirmed) = &mut *self.view.write();
+        *confirmed = self.env.now();
+        if **known != view {
+            *known = Arc::new(view);
+        }
+    }
+
+    /// Whether this node's panes are only parts of those of the site.
+    pub(crate) fn merges_panes(&self) -> bool {
+        self.view.read().0.has_peers && !self.is_cloud.load(Ordering::Acquire)
+    }
+
+    pub fn set_away(&self, device: &str, is_away: bool) {
+        let (mut away, hash) = (self.away.write(), device_hash(device));
+        let _ = if is_away { away.insert(hash) } else { away.remove(&hash) };
+    }
+
+    pub(crate) fn is_away(&self, device: &str) -> bool {
+        self.away.read().contains(&device_hash(device))
+    }
+
+    pub fn set_replicas(&self, replicas: Vec<Replica>) {
+        *self.replicas.lock() = Some(replicas);
+    }
+
+    pub fn replicas(&self) -> Option<Vec<Replica>> {
+        self.replicas.lock().clone()
+    }
+
+    pub(crate) fn offer_open_pane(&self, pane: Pane) {
+        let mut panes = self.open_panes.lock();
+        if panes.len() < OPEN_PANES_MAX {
+            panes.push(pane);
+        }
+    }
+
+    pub fn take_open_panes(&self) -> Vec<Pane> {
+        std::mem::take(&mut self.open_panes.lock())
+    }
+}

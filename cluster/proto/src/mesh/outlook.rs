@@ -1,0 +1,69 @@
+//! What the data plane must know about the site, and the devices that this node watches for failed ones.
+
+use std::collections::BTreeMap;
+
+use millpond_core::{ids::Origin, rule::Remains, site::SiteView, time::Span};
+use rand::RngExt;
+
+use super::{MeshCore, Time};
+use crate::{outlook::Peers, placement};
+
+impl<R: RngExt> MeshCore<R> {
+    /// Expected with every tick. A longer gap than `stall` shows that the node has not run.
+    pub fn view(&mut self, time: Time, stall: Span) -> SiteView {
+        let (members, live): (Vec<Origin>, _) =
+            (self.listed().map(|member| member.origin).collect(), self.live_peers());
+        let are_linked = members.iter().all(|peer| self.links.hello_of(*peer).is_some());
+        let peers = Peers {
+            members: members.len(),
+            live: live.len(),
+            sharing: self.sharing_peers(),
+            have_met: self.has_met || are_linked && (!members.is_empty() || !self.has_peers),
+        };
+        let (is_current, is_outnumbered) = self.outlook.review(time.now, stall, &peers);
+        SiteView {
+            me: self.me.origin,
+            name: self.name.clone(),
+            has_peers: self.has_peers || self.roster.iter().next().is_some(),
+            live: is_current.then(|| self.up_to_date(live).collect()),
+            is_outnumbered,
+        }
+    }
+
+    /// A peer has found that this node has all its rows.
+    pub fn caught_up(&mut self, peer: Origin) {
+        self.outlook.caught_up(peer);
+    }
+
+    /// The linked peers that share alerts and commands.
+    pub fn sharing_peers(&self) -> Vec<Origin> {
+        self.links.peers().map(|(peer, _)| peer).filter(|peer| self.has_duties(*peer)).collect()
+    }
+
+    /// How many peers must have a command before it counts as accepted. Those of earlier versions cannot store it.
+    pub fn copies_of_commands(&self) -> usize {
+        let copies = self.copies.get(&self.me.origin).copied().map_or(0, usize::from);
+        if self.outdated_peers().next().is_some() { copies.min(self.sharing_peers().len()) } else { copies }
+    }
+
+    /// The devices whose home node is down and has this one as its first holder, and those that this node has lost with
+    /// its disk.
+    pub fn orphaned_devices(&self) -> impl Iterator<Item = (&str, Remains<'_>)> {
+        let up: Vec<Origin> = self.up_to_date(self.live_peers()).chain([self.me.origin]).collect();
+        let mut is_adopted = BTreeMap::new();
+        let orphans = self.devices.homes().filter(move |(device, home)| {
+            let adopts = || self.is_down(*home) && placement::holders(*home, &up, 1) == [self.me.origin];
+            (*is_adopted.entry(*home).or_insert_with(adopts) || self.devices.is_inherited(device))
+                && !self.documents.is_deleted(device)
+        });
+        orphans.map(|(device, home)| {
+            let replica =
+                self.failover.held(home).last().filter(|journal_id| !self.replication.has_better_replica(*journal_id));
+            (device, replica.map_or(Remains::Unknown, |journal_id| self.failover.remains(journal_id, device)))
+        })
+    }
+
+    fn up_to_date(&self, peers: Vec<Origin>) -> impl Iterator<Item = Origin> {
+        peers.into_iter().filter(|peer| self.links.hello_of(*peer).is_none_or(|hello| hello.has_duties))
+    }
+}

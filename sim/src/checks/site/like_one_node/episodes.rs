@@ -1,0 +1,123 @@
+//! Each episode in which a device's readings exceed a threshold gives one alert, with the times of those readings.
+//!
+//! The model judges what the device has sent, up to its last acknowledged reading. Later ones may or may not have
+//! arrived. An episode may be split if its device moves to a node that reaches fewer than half of the site, because
+//! the state of the rule cannot follow it there.
+
+use millpond_core::{
+    alert::Alert,
+    rule::Condition,
+    time::{Span, Timestamp},
+};
+
+use super::{alerts::Subject, moves_to_minority};
+use crate::{
+    checks::{
+        site::Site,
+        tally::{Findings, Tally, stamp, true_time},
+    },
+    witness::Sent,
+};
+
+/// The condition holds without a break. All times are those of readings.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Episode {
+    since: Timestamp,
+    fired: Option<Timestamp>,
+    ended: Option<Timestamp>,
+}
+
+pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
+    let (mut missing, mut invented, mut mistimed) = (Tally::default(), Tally::default(), Tally::default());
+    for subject in subjects {
+        let Subject { rule, number, device, alerts } = subject;
+        let Condition::Threshold { metric, op, value, clear } = &rule.when else { continue };
+        let Some(values) = site.evidence.witness.values.get(&(*number, metric.clone())) else { continue };
+        let Some(last) = device.readings.iter().rposition(Sent::is_acked) else { continue };
+        let known_until = device.readings[last].stamp;
+        let series = device.readings[..=last].iter().zip(values).filter_map(|(sent, own)| Some((sent.stamp, (*own)?)));
+        let holds = |own: f64, is_active: bool| op.holds(own, clear.filter(|_| is_active).unwrap_or(*value));
+        let episodes = episodes(series, holds, rule.hold);
+        let (split, whole): (Vec<&Episode>, _) = episodes.iter().partition(|episode| is_split(site, subject, episode));
+        for episode in whole.iter().filter(|episode| episode.fired.is_some()) {
+            let describe = || format!("{} of {} {}", rule.name, device.name, episode.describe());
+            match alerts.iter().map(|alert| Episode::of(alert, known_until)).find(|of| of.since == episode.since) {
+                None => missing.add(describe),
+                Some(alert) if alert != **episode => {
+                    mistimed.add(|| format!("{}, not {}", describe(), alert.describe()));
+                }
+                Some(_) => {}
+            }
+        }
+        for alert in alerts {
+            let own = Episode::of(alert, known_until);
+            let is_it = |episode: &&Episode| episode.fired.is_some() && episode.since == own.since;
+            if own.fired.is_some() && !whole.iter().any(is_it) && !split.iter().any(|episode| episode.covers(&own)) {
+                invented.add(|| format!("{} of {} {}", rule.name, device.name, own.describe()));
+            }
+        }
+    }
+    said.tell(&missing, "episodes raised no alert");
+    said.tell(&invented, "alerts belong to no episode");
+    said.tell(&mistimed, "alerts did not fire and end with their episodes");
+}
+
+/// `holds` gets a value, and whether the condition held for the previous one.
+fn episodes(
+    series: impl Iterator<Item = (Timestamp, f64)>,
+    holds: impl Fn(f64, bool) -> bool,
+    hold: Span,
+) -> Vec<Episode> {
+    let (mut all, mut open) = (Vec::new(), None::<Episode>);
+    for (time, value) in series {
+        if holds(value, open.is_some()) {
+            let episode = open.get_or_insert(Episode { since: time, fired: None, ended: None });
+            episode.fired = episode.fired.or((time.since(episode.since) >= hold).then_some(time));
+        } else {
+            all.extend(open.take().map(|episode| Episode { ended: Some(time), ..episode }));
+        }
+    }
+    all.extend(open);
+    all
+}
+
+/// The new node judges the readings from the first unacknowledged one on.
+fn is_split(site: &Site<'_>, subject: &Subject<'_>, episode: &Episode) -> bool {
+    moves_to_minority(site, &subject.device.name).any(|moved| {
+        let resent = subject.device.readings.iter().find(|sent| sent.acked > moved);
+        episode.since <= true_time(moved)
+            && resent.is_some_and(|sent| episode.ended.is_none_or(|end| sent.stamp <= end))
+    })
+}
+
+impl Episode {
+    /// As far as the acknowledged readings explain it.
+    fn of(alert: &Alert, known_until: Timestamp) -> Episode {
+        let whole = |time: Timestamp| Timestamp::from_millis(time.as_millis());
+        let known = |time: Option<Timestamp>| time.map(whole).filter(|time| *time <= known_until);
+        Episode { since: whole(alert.since), fired: known(alert.fired), ended: known(alert.resolved) }
+    }
+
+    fn covers(&self, part: &Episode) -> bool {
+        self.since <= part.since && part.ended.unwrap_or(Timestamp::MAX) <= self.ended.unwrap_or(Timestamp::MAX)
+    }
+
+    fn describe(&self) -> String {
+        let time = |time: Option<Timestamp>| time.map_or("never".to_owned(), stamp);
+        format!("since {}, fired {}, ended {}", stamp(self.since), time(self.fired), time(self.ended))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_episode_fires_after_its_hold_and_ends_below_its_clear() {
+        let series = (0..).map(Timestamp).zip([1.0, 10.0, 5.0, 10.0, 7.0, 7.0, 10.0, 5.0, 7.0, 10.0]);
+        let found = episodes(series, |value, is_active| value > if is_active { 6.0 } else { 9.0 }, Span(2));
+        let found: Vec<_> =
+            found.iter().map(|of| (of.since.0, of.fired.map(|at| at.0), of.ended.map(|at| at.0))).collect();
+        assert_eq!(found, [(1, None, Some(2)), (3, Some(5), Some(7)), (9, None, None)]);
+    }
+}

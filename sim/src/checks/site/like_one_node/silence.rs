@@ -1,0 +1,80 @@
+//! A device that kept sending raises no silence. One that stopped raises one alert, also if its node died with it.
+//!
+//! A node hears a reading between its measurement and its acknowledgement. Nodes cannot tell a peer that is cut off
+//! for the whole of `after` from one that has died, so they may raise silence for its devices.
+
+use std::collections::BTreeSet;
+
+use millpond_core::{alert::AlertState, rule::Condition, time::Timestamp};
+
+use super::alerts::Subject;
+use crate::{
+    checks::{
+        alerts_once::name,
+        site::{Site, survivors::is_cut},
+        tally::{Findings, Tally, at},
+    },
+    witness::Sent,
+    world::{clock::EPOCH, core::Instant},
+};
+
+/// The resolution of the times at which devices were heard.
+const SLACK_NS: u64 = 2_000_000_000;
+/// The time to find that a node is down, and to take over its devices.
+const RAISED_WITHIN_NS: u64 = 30_000_000_000;
+
+pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
+    let (mut needless, mut twice) = (Tally::default(), Tally::default());
+    let (mut missing, mut endless) = (Tally::default(), Tally::default());
+    let stopped = site.evidence.stopped();
+    for subject in subjects {
+        let Condition::Silence { after } = subject.rule.when else { continue };
+        let (after, heard) = (after.0 as u64, heard(site, subject));
+        let mut silences = BTreeSet::new();
+        for alert in &subject.alerts {
+            let since = instant(alert.since);
+            let from = Instant(since.0.saturating_sub(after)).after(SLACK_NS);
+            if alert.state == AlertState::Firing
+                && heard.iter().any(|(sent, acked)| *sent > since && acked.after(RAISED_WITHIN_NS) < stopped)
+            {
+                endless.add(|| name(alert));
+            }
+            if was_cut_off(site, subject, (from, since)) {
+                continue;
+            }
+            if let Some((_, acked)) = heard.iter().find(|(sent, acked)| from < *sent && acked.after(SLACK_NS) < since) {
+                needless.add(|| format!("{}, though it was heard at {}", name(alert), at(*acked)));
+            } else if !silences.insert(heard.iter().filter(|(_, acked)| *acked < from).count()) {
+                twice.add(|| name(alert));
+            }
+        }
+        // A polled device is never acknowledged, so the model does not know when it was heard last.
+        let Some(last) = heard.iter().map(|(_, acked)| *acked).max() else { continue };
+        let due = last.after(after + subject.rule.hold.0 as u64 + RAISED_WITHIN_NS);
+        let fires = subject.alerts.iter().any(|alert| alert.state == AlertState::Firing && instant(alert.since) < due);
+        if due < stopped && !fires {
+            missing.add(|| format!("{} of {} after {}", subject.rule.name, subject.device.name, at(last)));
+        }
+    }
+    said.tell(&needless, "devices were reported silent while they sent");
+    said.tell(&twice, "silences raised a second alert");
+    said.tell(&endless, "alerts of silence did not end when their devices sent again");
+    said.tell(&missing, "devices went silent and no alert fires");
+}
+
+/// The earliest and the latest time at which each reading that certainly arrived was heard.
+fn heard(site: &Site<'_>, subject: &Subject<'_>) -> Vec<(Instant, Instant)> {
+    let polls = site.evidence.witness.polls.get(&subject.number).into_iter().flatten();
+    let acked = subject.device.readings.iter().filter(|sent| Sent::is_acked(sent));
+    acked.map(|sent| (sent.measured, sent.acked)).chain(polls.map(|poll| (*poll, *poll))).collect()
+}
+
+/// Whether the device's node was cut off from a peer at both ends of the period.
+fn was_cut_off(site: &Site<'_>, subject: &Subject<'_>, (from, to): (Instant, Instant)) -> bool {
+    let node = site.evidence.witness.node_at(subject.device, from);
+    site.names().any(|peer| peer != node && [from, to].iter().all(|time| is_cut(site, node, peer, (*time, *time))))
+}
+
+fn instant(time: Timestamp) -> Instant {
+    Instant(time.since(EPOCH).0.max(0) as u64)
+}
