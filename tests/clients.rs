@@ -62,13 +62,9 @@ fn mosquittos_clients_publish_subscribe_and_keep_retained_messages() {
     subscriber.hears(r#"devices/m/telemetry {"v":3}"#);
     let dying = Subscriber::start(
         &node,
-        &["-t", "x", "--will-topic", "line/status", "--will-payload", "gone", "--will-qos", "1"],
+        &["-t", "line/status", "--will-topic", "line/status", "--will-payload", "gone", "--will-qos", "1"],
     );
-    node.wait_for("its session", |node| {
-        let metrics =
-            ureq::get(format!("http://{}/metrics", node.http)).call().expect("metrics").body_mut().read_to_string();
-        metrics.expect("text").contains("millpond_mqtt_connections 2").then_some(())
-    });
+    dying.hears("line/status running");
     drop(dying);
     subscriber.hears("line/status gone");
     node.terminate();

@@ -94,8 +94,7 @@ pub enum Bug {
     CompareOnlyNumbered,
     /// Prefers a node's own older events of a returning device to those that its last home node reports.
     ForgetReportedEvents,
-    /// Counts a device as connected once for each of its subscriptions, and as gone once for its connection.
-    CountEachSubscription,
+
     /// Makes events final without comparing them with the replicas of absent nodes.
     IgnoreAbsentJournals,
     /// Offers firmware to all devices of a rollout, also to those of later waves.

@@ -176,6 +176,7 @@ impl SitePanes {
     /// Finds the newest complete pane. Those before it get nothing more in time, and are complete too.
     fn advance(&self, now: Mono, site: &SiteView, key: &mut Key) {
         let after = key.complete.as_ref().map_or(Timestamp::MIN, |(end, _)| Timestamp(end.0.saturating_add(1)));
+        // After a start, the panes of the past show which nodes have parts.
         let mut before: Option<BTreeSet<Origin>> = None;
         for ((end, _), parts) in key.panes.range((after, Timestamp::MIN)..) {
             let Some(waited) = parts.closed_at.map(|at| now.since(at)) else { continue };
@@ -194,7 +195,9 @@ impl SitePanes {
             if is_complete {
                 key.complete = Some((*end, parts.closers()));
             }
-            before.get_or_insert_default().extend(parts.closers());
+            if !parts.is_new {
+                before.get_or_insert_default().extend(parts.closers());
+            }
         }
     }
 }

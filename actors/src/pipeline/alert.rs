@@ -172,6 +172,7 @@ impl State {
     fn handle_all(&mut self, signals: Vec<Signal>) {
         let (now, mut effects) = (self.args.env.wall(), Vec::new());
         for signal in signals {
+            self.correct_stage(&signal);
             self.args.alerts.handle(now, signal, &mut effects);
         }
         self.carry_out(effects);
@@ -240,6 +241,19 @@ impl State {
         self.in_flight.push_back((self.next_no, changed, notified));
         self.next_no += 1;
         let _ = self.args.journal.cast(JournalMsg::Append(unit));
+    }
+
+    /// A device may have brought the stage of an alert that has ended.
+    fn correct_stage(&self, signal: &Signal) {
+        let Some((end, plane)) =
+            self.args.alerts.end_of(signal).and_then(|end| Some((end, self.args.ingress.plane()?)))
+        else {
+            return;
+        };
+        let Signal { rule, key, since, .. } = signal.clone();
+        let _ = plane.shards[shard_of(&key, plane.shards.len())].cast(ShardMsg::Ask(Box::new(move |core| {
+            core.gate.find(&key).into_iter().for_each(|index| core.rules.ended_elsewhere(index, &rule, since, end));
+        })));
     }
 
     /// Has the rules continue the alerts that peers have raised about these keys.

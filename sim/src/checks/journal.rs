@@ -12,6 +12,7 @@ use millpond_core::{
     batch::{Batch, Run},
     block,
     record::{self, Class, DropRange, DropReason, LeftOut, RecordKind},
+    rule::Condition,
     time::{Span, Timestamp},
 };
 use millpond_store::{Reader, RecordRef, Table, Usage};
@@ -20,7 +21,7 @@ use super::{
     alerts_once,
     bits::Bits,
     letters,
-    tally::{Tally, stamp},
+    tally::{Tally, stamp, true_time},
 };
 use crate::{
     evidence::{Evidence, NodeEvidence},
@@ -240,12 +241,20 @@ impl Journal {
         self.receipts.iter().any(|receipt| receipt.reason == DropReason::Damaged)
     }
 
-    /// Without those that another surviving node has raised.
+    /// Without those that another surviving node has raised, and without the silence that the end of the run causes by
+    /// stopping all devices.
     pub fn alerts_fired(&self, node: &NodeEvidence, evidence: &Evidence) -> u64 {
         let peers = evidence.mates(node).into_iter().filter(|mate| mate.name != node.name);
         let peers: BTreeSet<_> = peers.map(|peer| peer.journal_id.0).collect();
         let own = self.alerts.iter().filter(|alert| alert.node.as_ref().is_none_or(|by| !peers.contains(&by.origin)));
-        let fired: BTreeSet<&str> = own.filter(|alert| alert.fired.is_some()).map(|alert| &*alert.id).collect();
+        let pause = evidence.scenario.fleets.iter().map(|fleet| fleet.every).max().unwrap_or_default();
+        let last_readings = true_time(evidence.ended.0).saturating_sub(pause + pause);
+        let is_of_end = |alert: &Alert| {
+            let rule = node.config.rules.iter().find(|rule| *rule.name == *alert.rule);
+            matches!(rule.map(|rule| &rule.when), Some(Condition::Silence { after }) if alert.since.saturating_sub(*after) >= last_readings)
+        };
+        let fired: BTreeSet<&str> =
+            own.filter(|alert| alert.fired.is_some() && !is_of_end(alert)).map(|alert| &*alert.id).collect();
         fired.len() as u64
     }
 

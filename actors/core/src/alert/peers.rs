@@ -8,7 +8,7 @@ use super::{Alert, AlertEffect, AlertState, Alerts, Raiser, Subject, id, id_of, 
 use crate::{
     ids::Origin,
     limits::ALERTS_OPEN_MAX,
-    rule::Signal,
+    rule::{Phase, Signal},
     site::SiteView,
     time::{Span, Timestamp},
 };
@@ -103,6 +103,13 @@ impl Alerts {
         for subject in left.map(subject).collect::<Vec<_>>() {
             self.withdraw(now, &subject, now, out);
         }
+    }
+
+    /// When the occurrence ended of which a signal says that it holds, if the site knows that.
+    pub fn end_of(&self, signal: &Signal) -> Option<Timestamp> {
+        let holds = self.site.has_peers && matches!(signal.phase, Phase::Pending | Phase::Firing);
+        let alert = holds.then(|| self.last_before(&self.subject_of(signal), signal.since))??;
+        alert.cleared.filter(|_| alert.since == signal.since)
     }
 
     pub(super) fn raiser(&self) -> Option<Raiser> {

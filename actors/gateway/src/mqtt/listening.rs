@@ -4,7 +4,6 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_api::ingest::IngestApi;
-use millpond_core::planted::{self, Bug};
 
 use super::{connection::Connection, ingest::device_of};
 
@@ -31,7 +30,7 @@ impl Connection {
         let Some(device) = device_of(filter).filter(|device| self.may_report(device)) else { return };
         // Each report makes the site publish the waiting commands again, which an earlier filter may not have matched.
         self.listening.node.listens(device, true);
-        if !self.listening.devices.insert(device.to_owned()) && !planted::is(Bug::CountEachSubscription) {
+        if !self.listening.devices.insert(device.to_owned()) {
             self.listening.node.listens(device, false);
         }
     }

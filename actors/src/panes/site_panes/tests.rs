@@ -70,8 +70,9 @@ fn a_pane_waits_for_the_nodes_that_had_a_part_before() {
 }
 
 #[test]
-fn a_node_without_devices_delays_only_the_first_pane() {
+fn a_node_without_devices_delays_only_the_first_panes() {
     let panes = &mut SitePanes::new(spec(), Origin([0; 16]));
     assert_eq!(step(panes, 1, &[1, 2], 0, &[1]), []);
-    assert_eq!(step(panes, 2, &[1, 2], 1, &[1]), [(1, 40.0), (2, 40.0)]);
+    assert_eq!(step(panes, 2, &[1, 2], 1, &[1]), []);
+    assert_eq!(step(panes, 4, &[1, 2], 2, &[1]), [(1, 40.0), (2, 40.0), (3, 40.0)]);
 }

@@ -112,6 +112,17 @@ impl RuleBook {
         out.extend(end.map(|step| rule.signal(name, step, at, step.peak)));
     }
 
+    /// Ends an occurrence that another node has seen end at `end`, unless later events were evaluated here. The state came
+    /// from a replica that lacks the last events.
+    pub fn ended_elsewhere(&mut self, index: u32, rule: &str, since: Timestamp, end: Timestamp) {
+        let is_behind = self.paces.get(index as usize).is_none_or(|pace| pace.newest() < end);
+        let Some(rule) = self.rules.iter_mut().find(|own| *own.name == *rule).filter(|_| is_behind) else { return };
+        if rule.slot(index).active().is_some_and(|step| step.since == since) {
+            rule.abandon(index);
+            rule.standing.remove(&index);
+        }
+    }
+
     /// What the devices of this shard contribute to the fleets of learned rules.
     pub fn fleet_parts(&self) -> Vec<FleetPart> {
         self.rules.iter().flat_map(|rule| rule.models.fleet_parts(fleet_id(rule))).collect()

@@ -33,6 +33,18 @@ fn an_alert_of_the_table_is_ended_by_a_node_without_its_state() {
 }
 
 #[test]
+fn an_outdated_stage_does_not_keep_a_condition_in_its_hysteresis() {
+    for (end, expected) in [(5.0, vec![]), (1.0, vec!["hot a Standing 9 1 75"])] {
+        let (mut judge, mut out) = (book(vec![spec("hot", above(80.0, Some(70.0)))]), Vec::new());
+        apply(&mut judge, &batch(&[("a", 1.0, 90.0)]), 1.0);
+        judge.ended_elsewhere(0, "hot", at(1.0), at(end));
+        apply(&mut judge, &batch(&[("a", 9.0, 75.0)]), 9.0);
+        judge.tick(at(9.0), &mut out);
+        assert_eq!(told(&out), expected);
+    }
+}
+
+#[test]
 fn a_device_is_silent_only_where_it_is_watched_and_each_time() {
     let (mut judge, mut out) = (book(vec![silence()]), Vec::new());
     judge.tick(at(0.0), &mut out);
