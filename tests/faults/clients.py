@@ -66,7 +66,8 @@ class MqttDevice(Device):
         while time.time() < end:
             if not flying:
                 heard = time.time()
-            for v, event in self.measure():
+            # A new event must not overtake those that are sent again after the CONNACK.
+            for v, event in self.measure() if client.is_connected() else ():
                 flying[client.publish(f"devices/{self.name}/telemetry", event, 1).mid] = v
             try:
                 if not is_open:

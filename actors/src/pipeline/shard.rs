@@ -149,7 +149,7 @@ pub struct State {
     refused_for: Refusal,
     /// Everything received before this time has been applied.
     applied_until: Timestamp,
-    /// Both clocks at the last tick.
+    /// Both clocks when they were last read.
     clocks: (Mono, Timestamp),
     /// Requests that wait for the verdict on the unit with this number.
     questions: Vec<(u64, Vec<String>, oneshot::Sender<Vec<Known>>)>,
@@ -218,6 +218,8 @@ impl Actor for Shard {
                 }
             }
             ShardMsg::Verdict(verdict) => {
+                // Its events may have a time from after a jump, which must not be shifted.
+                state.read_clocks();
                 state.verdict(verdict).await;
                 if !state.gather.is_empty() {
                     state.flush();
@@ -240,11 +242,7 @@ impl Actor for Shard {
             ShardMsg::Ask(question) => question(&mut state.args.core),
             ShardMsg::Tick => {
                 let mut out = state.args.core.outputs();
-                let clocks = (state.args.env.now(), state.args.env.wall());
-                if let Some(by) = age::jump(std::mem::replace(&mut state.clocks, clocks), clocks.0, clocks.1) {
-                    state.args.core.clock_jumped(by, clocks.1);
-                    state.applied_until = state.applied_until.saturating_add(by);
-                }
+                let clocks = state.read_clocks();
                 // A device whose events wait for the disk is delayed, not idle.
                 if state.in_flight.is_empty() && state.gather.is_empty() {
                     state.applied_until = clocks.1;
@@ -264,6 +262,16 @@ impl Actor for Shard {
 }
 
 impl State {
+    /// Also follows a jump of the wall clock.
+    fn read_clocks(&mut self) -> (Mono, Timestamp) {
+        let clocks = (self.args.env.now(), self.args.env.wall());
+        if let Some(by) = age::jump(std::mem::replace(&mut self.clocks, clocks), clocks.0, clocks.1) {
+            self.args.core.clock_jumped(by, clocks.1);
+            self.applied_until = self.applied_until.saturating_add(by);
+        }
+        clocks
+    }
+
     fn is_critical(&self, part: &Part) -> bool {
         let is_critical = |batch: &Batch| {
             let gate = &self.args.core.gate;

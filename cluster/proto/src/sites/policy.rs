@@ -195,7 +195,8 @@ impl Filter {
         if !self.classes.contains(&class_of(record.kind)) {
             return None;
         }
-        let record = self.of_devices(without_rules(record))?;
+        let gets_all_values = self.classes.contains(&Class::Raw) && self.masking.is_none() && self.devices.is_none();
+        let record = self.of_devices(if gets_all_values { record } else { without_rules(record) })?;
         match &self.masking {
             Some(masking) => masking.record(record, &self.by_device, &mut self.decoder),
             None => Some(record),
@@ -254,7 +255,7 @@ fn part_of_list<T: Serialize + DeserializeOwned>(record: Record, wanted: impl Fn
     }
 }
 
-/// The state of rules that a device has brought along has values of its events. It is only for the nodes of the site.
+/// The state of rules that a device has brought along has values of its events. It goes only where all events go.
 fn without_rules(record: Record) -> Record {
     let is_bare = |homes: Vec<Homecoming>| homes.iter().all(|home| home.rules.is_none());
     if record.kind != RecordKind::Homes || record::decode(&record.payload).is_ok_and(is_bare) {

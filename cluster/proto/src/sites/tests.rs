@@ -167,10 +167,10 @@ fn alerts_of_rules_on_groups_stay() {
 }
 
 #[test]
-fn the_state_of_rules_stays_in_the_site() {
+fn the_state_of_rules_goes_only_where_all_events_go() {
     let home = |rules| record::encode(&[record::Homecoming { device: "press-1".into(), moves: 2, rules }]);
     let with_rules = of(RecordKind::Homes, home(Some((Timestamp(1), record::Blob(b"peak".to_vec())))));
-    assert_eq!(filter(&terms(&Class::ALL, &["*"])).record(with_rules).expect("it leaves").payload, home(None));
+    assert_eq!(filter(&terms(&[Class::State], &["*"])).record(with_rules).expect("it leaves").payload, home(None));
 }
 
 #[test]
