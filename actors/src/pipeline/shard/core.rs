@@ -24,6 +24,7 @@ pub struct ShardCore {
     pub gate: Gate,
     slicers: Vec<Window>,
     pub rules: RuleBook,
+    has_rules: bool,
     mask: Vec<bool>,
     types: Arc<[String]>,
     trips: Trips,
@@ -73,6 +74,7 @@ impl ShardCore {
             gate: Gate::new(settings.ingest.clone(), settings.device_types.clone(), settings.schemas.clone())?,
             rules: RuleBook::new(settings.rules.clone(), &types)?,
             slicers,
+            has_rules: !settings.rules.is_empty(),
             mask: Vec::new(),
             types,
             trips: trips.clone(),
@@ -106,7 +108,10 @@ impl ShardCore {
             window.slicer.set_clock(received, deltas);
             window.slicer.apply(batch, devices, is_partial.then_some(&self.mask[..]), received, deltas);
         }
-        self.rules.apply(batch, devices, None, received, &mut out.signals);
+        match self.has_rules.then(|| in_time_order(batch)).flatten() {
+            Some(sorted) => self.rules.apply(&sorted, &self.refs(&sorted), None, received, &mut out.signals),
+            None => self.rules.apply(batch, devices, None, received, &mut out.signals),
+        }
     }
 
     /// The shard's references to the devices of a checked batch: one per run.
@@ -209,6 +214,21 @@ impl ShardCore {
     }
 }
 
+/// The batch with the rows of each run sorted by time, unless they are. After a reconnection, clients send a new event
+/// ahead of those that they send again. In that order it would raise an alert, and the older ones would end it.
+fn in_time_order(batch: &Batch) -> Option<Batch> {
+    if batch.runs().iter().all(|run| batch.times[run.rows()].is_sorted()) {
+        return None;
+    }
+    let mut sorted = Batch::empty(batch.shape.clone());
+    for run in batch.runs() {
+        let mut rows: Vec<usize> = run.rows().collect();
+        rows.sort_by_key(|row| batch.times[*row]);
+        rows.into_iter().for_each(|row| sorted.push_row_of(batch, batch.device(run), row));
+    }
+    Some(sorted)
+}
+
 /// Devices whose data fails on purpose, so that simulations and tests can observe the effect on others.
 #[derive(Clone, Debug, Default)]
 pub struct Trips {
@@ -226,5 +246,31 @@ fn trip(over: &Option<String>, batch: &Batch) {
     if let Some(device) = over {
         let found = batch.runs().iter().any(|run| batch.device(run) == device);
         assert!(!found, "injected panic: the data of {device} makes its shard fail");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millpond_core::{batch::BatchBuilder, value::Value};
+
+    use super::*;
+
+    #[test]
+    fn an_event_that_has_overtaken_older_ones_raises_no_alert_of_its_own() {
+        let rule = "name = 'hot'\nwhen = { type = 'threshold', metric = 'v', op = '>', value = 80.0 }";
+        let settings =
+            Settings { rules: vec![toml::from_str(rule).expect("a rule")], ..crate::data_plane::tests::settings(1) };
+        let (mut core, mut rows) =
+            (ShardCore::new(&settings, &Trips::default()).expect("good settings"), BatchBuilder::default());
+        for (at, value) in [(3, 95.0), (1, 20.0), (2, 95.0)] {
+            rows.begin("press");
+            rows.time(Timestamp(at));
+            rows.cell("v", Value::F64(value));
+            rows.end();
+        }
+        let (batch, mut devices, mut out) = (rows.finish().remove(0), Vec::new(), core.outputs());
+        core.gate.observe(Timestamp(9), &batch, &mut devices);
+        core.apply(&batch, &devices, Timestamp(9), &mut out);
+        assert_eq!(out.signals.iter().map(|signal| signal.since).collect::<Vec<_>>(), [Timestamp(2)]);
     }
 }
