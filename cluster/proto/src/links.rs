@@ -425,7 +425,7 @@ mod tests {
         let (mut links, time) = (links(), |seconds: i64| Timestamp::from_millis(seconds * 1000));
         for (peer, agreed) in [(2, 9000), (3, 1010)] {
             links.opened(node(peer), LinkId(peer.into()), addr(peer.into()));
-            links.hello(at(0), node(peer), Hello { wall_ms: 1_000_000, ..hello(1, 1) });
+            links.hello(at(0), node(peer), Hello { wall_ms: 1_000_000, ..hello(3, 2) });
             assert_eq!(links.agreed_time(at(10), time(9000)), time(agreed));
         }
         assert_eq!(links.agreed_time(at(10), time(1012)), time(1012));

@@ -113,6 +113,8 @@ fn alerts_since(copies: &[Replica], start: Timestamp) -> Result<Vec<Alert>, ApiE
             if row.kind == RecordKind::Alerts && row.max_time >= start {
                 for alert in record::decode::<Vec<Alert>>(row.payload).unwrap_or_default() {
                     match all.get(&alert.id) {
+                        // Of changes with one time the first counts, as in earlier versions.
+                        Some(known) if known.changed == alert.changed => {}
                         // Several nodes may change an alert, and their clocks differ. Its state never goes back.
                         Some(known) if (known.state, known.changed) >= (alert.state, alert.changed) => {}
                         _ => drop(all.insert(alert.id.clone(), alert)),
