@@ -387,7 +387,7 @@ impl Alerts {
         self.open.values()
     }
 
-    /// Each node of a site has its own alerts about a window by node. One from before it had peers goes on as it is.
+    /// Each node of a site has its own alerts about a window by node. One from before it had peers keeps its id.
     fn subject_of(&self, signal: &Signal) -> Subject {
         let subject = (signal.rule.clone(), signal.key.clone());
         let is_of_node = self.site.has_peers

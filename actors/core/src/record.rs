@@ -148,8 +148,8 @@ pub struct Home {
     pub moves: u64,
 }
 
-/// A [`Home`] with what the rules of the former home node knew, so that a recovery continues from that too. Whoever reads
-/// it as a `Home` does not see the rest, and that does not leave the site.
+/// A [`Home`] with what the rules of the former home node knew, so that a recovery continues from that too. Code that reads
+/// it as a `Home` ignores the rest. Only a site that gets all events unmasked receives it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Homecoming {
     pub device: String,

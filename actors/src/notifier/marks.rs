@@ -22,7 +22,7 @@ const KEEP: Span = Span::from_secs(3 * 86_400);
 /// Of two marks the greater one counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Mark {
-    /// It was sent, or was given up after attempts. Otherwise the receiver did not need it.
+    /// The node sent it, or abandoned it after attempts. Otherwise the receiver did not need it.
     pub is_told: bool,
     pub at: Timestamp,
     /// The key that the notification had in the outbox.

@@ -1,7 +1,7 @@
 //! The rows of the store that all nodes of a site have: alerts, notifications, mutes and commands.
 //!
 //! The journal reports every commit. This module knows from that a hash of each row, and which rows each linked peer has
-//! not confirmed. The mesh sends them, and the owner of a row joins a peer's version with its own. Nobody sends deletions:
+//! not confirmed. The mesh sends them, and the owner of a row joins a peer's version with its own. No node sends deletions:
 //! all nodes delete by the same rules.
 
 use std::{

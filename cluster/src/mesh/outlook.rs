@@ -37,7 +37,7 @@ pub(super) struct Sharing {
     signals: Vec<Signal>,
     watched: Mono,
     glimpsed: Mono,
-    /// Whether peers were last told of pending alerts.
+    /// Whether the last message to the peers had pending alerts.
     has_pending: Arc<AtomicBool>,
     fleets_joined: Mono,
     pub fleets: BTreeMap<Origin, Vec<FleetPart>>,

@@ -183,7 +183,7 @@ fn total(sums: &[u64]) -> u64 {
     sums.iter().fold(0, |total, sum| total.wrapping_add(*sum))
 }
 
-/// Ends with the link. After an error it begins anew, with a comparison.
+/// Ends with the link. After an error it restarts with a comparison.
 async fn share(node: DataPlaneHandle, link: Link) {
     while !link.is_closed() {
         let outcome = match node.site.rows.link(&node.reader, link.peer()) {
