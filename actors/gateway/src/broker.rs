@@ -124,6 +124,13 @@ pub struct Rival {
     pub peer: SocketAddr,
 }
 
+impl Rival {
+    /// Whether both may be of one client: they have the same login and host.
+    pub fn resembles(&self, other: &Rival) -> bool {
+        (&self.login, self.peer.ip()) == (&other.login, other.peer.ip())
+    }
+}
+
 /// A connection's request for the session of its client.
 #[derive(Debug)]
 pub struct Attach {
@@ -154,7 +161,7 @@ pub struct Attached {
     /// Wills of the client's earlier connections that are being published. They must be published before anything that
     /// the client publishes.
     pub before: Vec<CancellationToken>,
-    /// Another connection with the same client id, from another address or user.
+    /// An open connection with the same client id: one from another address or user, if there is any.
     pub rival: Option<Rival>,
 }
 

@@ -33,7 +33,9 @@ mod listening;
 mod metrics;
 mod pending;
 mod presence;
+mod quota;
 mod requests;
+mod rivalries;
 mod server;
 mod settings;
 #[cfg(test)]
@@ -122,6 +124,7 @@ async fn sweep(server: Arc<Server>) {
         for will in server.broker.sweep(server.env.now()) {
             server.publish_will(will);
         }
+        server.rivalries.lock().forget_old(server.env.now());
         server.broker.purge().await;
     }
 }

@@ -117,8 +117,7 @@ impl Broker {
         let mut wills = Vec::new();
         let mut sessions = self.sessions.lock();
         let own = Rival { login: request.login.clone(), peer: request.peer };
-        let is_rival = |other: &Rival| (&other.login, other.peer.ip()) != (&own.login, own.peer.ip());
-        let rival = sessions.connected(&request.client_id).find(is_rival);
+        let rival = sessions.connected(&request.client_id).min_by_key(|other| other.resembles(&own));
         let mut old = sessions.find(&request);
         if let Some(session) = &old {
             let mut outbox = session.outbox.lock();

@@ -304,8 +304,8 @@ fn a_session_belongs_to_its_user() {
     assert_eq!(taken(&broker, &first), [line("a", "secret", 1, false, false)]);
     broker.detach(&other.session, other.epoch, true, None, Mono(0));
     assert_eq!(broker.connected(), 1);
-    // The same client from the same address is not a rival.
-    assert_eq!(attach(&broker, "press-1", false, 60).rival, None);
+    assert_eq!(attach(&broker, "press-1", false, 60).rival, other.rival);
+    assert_eq!(attach(&broker, "press-2", false, 60).rival, None);
 }
 
 #[test]

@@ -14,6 +14,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::{
     connection::{Connection, Ended},
     presence::Presence,
+    quota::RECEIVE_MAX,
+    rivalries::Meeting,
     server::Server,
     traffic::Traffic,
 };
@@ -113,16 +115,24 @@ async fn arrive(server: &Arc<Server>, arrival: Arrival) -> Option<Client> {
     admitted.presence =
         Presence::device_of(&admitted.login, &admitted.client_id).map(|device| Presence::begin(server, device));
     server.broker.restrict(&attached.session, &admitted.login);
-    if let Some(Rival { login, peer: other }) = &attached.rival {
-        server.metrics.shared_ids.inc();
-        let (client, own) = (&admitted.client_id, &admitted.login.name);
-        tracing::warn!(
-            %client, %peer, login = %own, other_peer = %other, other_login = %Login::name_in(login),
-            "two connections use the same client id"
-        );
+    if let Some(open) = &attached.rival {
+        report_rival(server, &admitted.client_id, &Rival { login: admitted.login.id().clone(), peer }, open);
     }
     tracing::debug!(%peer, client = %admitted.client_id, login = %admitted.login.name, ?version, "connected");
     Some(Client { stream, buffer, admitted, attached, answer })
+}
+
+/// Counts and logs a connection that has met an open one with its identifier, unless that was its client's own.
+fn report_rival(server: &Server, client: &Arc<str>, new: &Rival, open: &Rival) {
+    let Meeting::Fight { warns } = server.rivalries.lock().meet(client, new, open, server.env.now()) else { return };
+    server.metrics.shared_ids.inc();
+    if warns {
+        let (login, other_login) = (Login::name_in(&new.login), Login::name_in(&open.login));
+        tracing::warn!(
+            %client, peer = %new.peer, %login, other_peer = %open.peer, %other_login,
+            "two connections use the same client id; give each device its own"
+        );
+    }
 }
 
 /// Publishes the due wills, and prepares the CONNACK.
@@ -328,10 +338,6 @@ fn answer(server: &Server, version: Version, assigned: Option<&str>, expiry_s: O
     properties.extend(expiry_s.map(|seconds| Property { id: id::SESSION_EXPIRY, value: Value::U32(seconds) }));
     properties.into_iter().collect()
 }
-
-/// Maximum number of unacknowledged publishes of a client with 5.0.
-pub(super) const RECEIVE_MAX: u16 = limits::MQTT_PENDING_MAX as u16;
-const _: () = assert!(limits::MQTT_PENDING_MAX <= u16::MAX as usize);
 
 fn is_about_login(reason: Reason) -> bool {
     matches!(reason, Reason::BadUserOrPassword | Reason::NotAuthorized | Reason::BadAuthenticationMethod)

@@ -42,6 +42,7 @@ use super::{
     listening::Listening,
     pending::{Entry, Fate, Item, Pending},
     presence::Presence,
+    quota::Quota,
     requests::{Chunk, KnownTopic},
     server::{NAME, Server},
     traffic::Traffic,
@@ -128,8 +129,7 @@ pub(super) struct Connection {
     pub pending: Pending,
     /// Answers that wait until something is on disk.
     pub answers: Answers,
-    /// Number of publishes with QoS 1 and 2 that have no answer yet.
-    pub unanswered: usize,
+    pub quota: Quota,
 
     keep_alive: Option<Span>,
     last_heard: Mono,
@@ -200,7 +200,7 @@ impl Connection {
             ingest: Ingest::default(),
             pending: Pending::default(),
             answers: Answers::default(),
-            unanswered: 0,
+            quota: Quota::default(),
             keep_alive,
             last_heard: now,
             timer: keep_alive.map(|span| server.env.clock.timer(now.after(span))),
@@ -457,12 +457,12 @@ impl Connection {
         for answer in answers {
             match answer {
                 Answer::Publish { id, qos, reason, is_final } => {
-                    self.unanswered -= usize::from(id != 0);
                     let (reason, is_final) = if reason.is_success() && !is_stored {
                         (Reason::QuotaExceeded, false)
                     } else {
                         (reason, is_final)
                     };
+                    self.quota.answered(id, qos, reason.is_success());
                     if reason.is_success() {
                         acknowledged += self.acknowledge(id, qos, reason);
                     } else if let Err(ended) = self.reject((id, qos), reason, is_final) {

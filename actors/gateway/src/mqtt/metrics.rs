@@ -87,7 +87,7 @@ impl MqttMetrics {
             )?,
             shared_ids: counter(
                 "millpond_mqtt_shared_client_ids_total",
-                "Connections whose client id another connection, from another address or user, was using",
+                "Connections whose client id another connection was using: from another address or user, or repeatedly",
             )?,
             received_bytes: counter("millpond_mqtt_received_bytes_total", "Bytes read from MQTT clients")?,
             sent_bytes: counter("millpond_mqtt_sent_bytes_total", "Bytes written to MQTT clients")?,

@@ -13,7 +13,6 @@ use millpond_query::budget::Charge;
 
 use super::{
     answers::Answer,
-    connect::RECEIVE_MAX,
     connection::{Connection, Ended, compact, release},
     ingest::{Held, Route, route},
     pending::{Entry, Fate, Item},
@@ -148,6 +147,7 @@ impl Connection {
                 self.answer_when(stored, vec![Answer::Packet(release(ack.id))])
             }
             Packet::PubRel(ack) => {
+                self.quota.released(ack.id);
                 let stored = self.server.broker.released(&self.session, self.epoch, ack.id);
                 let complete = Ack { id: ack.id, reason: 0, properties: Properties::default() };
                 self.answer_when(stored, vec![Answer::Packet(Packet::PubComp(complete))])
@@ -164,9 +164,11 @@ impl Connection {
     }
 
     fn published(&mut self, mut publish: Publish, chunk_bytes: usize) -> Result<(), Ended> {
+        let (packet_id, qos) = (publish.id.unwrap_or(0), publish.qos);
+        let is_first = self.quota.take(packet_id, qos);
         if self.version.is_5() {
             self.resolve_alias(&mut publish)?;
-            if self.unanswered >= usize::from(RECEIVE_MAX) && publish.qos > 0 {
+            if self.quota.is_exceeded() {
                 return Err(Ended::told(Reason::ReceiveMaximumExceeded));
             }
         }
@@ -176,9 +178,7 @@ impl Connection {
         }
         self.chunk.publishes += 1;
         self.chunk.bytes += publish.payload.len() + publish.topic.len();
-        let (packet_id, qos) = (publish.id.unwrap_or(0), publish.qos);
-        self.unanswered += usize::from(packet_id != 0);
-        if qos == 2 && self.has_received(packet_id) {
+        if qos == 2 && (self.session.has_received(packet_id) || !is_first && self.is_processing(packet_id)) {
             self.chunk.items.push(Item { id: packet_id, qos, fate: Fate::Known, message: None });
         } else if !self.known.allowed {
             self.chunk.items.push(Item::denied((packet_id, qos), Reason::NotAuthorized));
@@ -222,11 +222,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether a QoS 2 publish with this identifier was accepted before, or is being processed.
-    fn has_received(&self, id: u16) -> bool {
-        self.session.has_received(id)
-            || self.pending.has(id)
-            || self.chunk.items.iter().any(|item| item.id == id && item.qos == 2)
+    /// Whether a QoS 2 publish with this identifier has no outcome yet.
+    fn is_processing(&self, id: u16) -> bool {
+        self.pending.has(id) || self.chunk.items.iter().any(|item| item.id == id && item.qos == 2)
     }
 
     /// Starts to store a retained message. When the login has reached its share, the message loses its flag instead.

@@ -19,6 +19,7 @@ use millpond_client::mqtt::codec::Text;
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_query::{ApiError, budget::UNKNOWN};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,7 @@ use super::{
     MqttMetrics, MqttSettings,
     ingest::{Held, Ingest, Route, route},
     presence::Connected,
+    rivalries::Rivalries,
     topics::{Address, setting_for},
 };
 use crate::{
@@ -44,6 +46,7 @@ pub(super) struct Server {
     pub settings: MqttSettings,
     pub metrics: MqttMetrics,
     pub connected: Connected,
+    pub rivalries: Mutex<Rivalries>,
 
     /// Number of topics that were logged because their messages are not stored.
     logged: AtomicU64,
@@ -67,7 +70,8 @@ impl Server {
         let logged = AtomicU64::new(0);
         broker.set_topics(&settings.topics);
         let (connected, named) = (Connected::default(), AtomicU64::new(0));
-        Server { env, node, broker, auth, settings, metrics, connected, logged, stop, boot, named }
+        let rivalries = Mutex::default();
+        Server { env, node, broker, auth, settings, metrics, connected, rivalries, logged, stop, boot, named }
     }
 
     /// Resolves when the listener closes.

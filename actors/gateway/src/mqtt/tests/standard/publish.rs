@@ -172,3 +172,53 @@ async fn a_client_gets_no_more_aliases_than_it_accepts() {
         }
     }
 }
+
+/// Publishes with QoS 2 until the node's receive maximum is reached, and releases none. Returns that maximum.
+async fn use_up_quota(client: &mut Client, answer: &ConnAck) -> u16 {
+    let most = answer.properties.number(id::RECEIVE_MAX).expect("it has a limit") as u16;
+    for id in 1..=most {
+        client.send(&Packet::Publish(to_publish("a", 2, id, "x"))).await;
+    }
+    for id in 1..=most {
+        assert!(matches!(client.next().await, Packet::PubRec(ack) if ack.id == id && ack.reason < 0x80));
+    }
+    most
+}
+
+/// MQTT-3.3.4-7
+#[tokio::test]
+async fn a_publish_beyond_the_receive_maximum_ends_the_connection() {
+    for qos in [1, 2] {
+        let served = Served::open();
+        let (mut client, answer) = open(&served, resumed("c")).await;
+        let most = use_up_quota(&mut client, &answer).await;
+        client.send(&Packet::Publish(to_publish("a", qos, most + 1, "x"))).await;
+        assert_eq!(client.next().await, disconnect(0x93));
+    }
+}
+
+/// Section 4.9
+#[tokio::test]
+async fn only_unfinished_publishes_of_the_connection_count_against_the_receive_maximum() {
+    let served = Served::open();
+    let (mut client, answer) = open(&served, resumed("c")).await;
+    let most = use_up_quota(&mut client, &answer).await;
+    client.send(&Packet::Publish(to_publish("a", 0, 0, "x"))).await;
+    client.send(&Packet::Publish(Publish { dup: true, ..to_publish("a", 2, 1, "x") })).await;
+    assert!(matches!(client.next().await, Packet::PubRec(ack) if ack.id == 1));
+    client.send(&Packet::PubRel(Ack { id: 1, reason: 0, properties: Properties::default() })).await;
+    assert!(matches!(client.next().await, Packet::PubComp(ack) if ack.id == 1));
+
+    // One place is free, and neither a refused nor an acknowledged publish keeps it.
+    client.send(&Packet::Publish(to_publish("$SYS/a", 2, most + 1, "x"))).await;
+    assert!(matches!(client.next().await, Packet::PubRec(ack) if ack.reason == 0x87));
+    for qos in [1, 1, 2] {
+        client.send(&Packet::Publish(to_publish("a", qos, 1, "x"))).await;
+        assert!(matches!(client.next().await, Packet::PubAck(ack) | Packet::PubRec(ack) if ack.id == 1));
+    }
+
+    let (mut client, answer) = open(&served, resumed("c")).await;
+    assert!(answer.session_present);
+    client.send(&Packet::Publish(to_publish("a", 2, most + 1, "x"))).await;
+    assert!(matches!(client.next().await, Packet::PubRec(ack) if ack.id == most + 1));
+}
