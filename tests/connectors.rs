@@ -207,6 +207,10 @@ python_tests! {
     summaries, "needs Python with tests/requirements.txt" {
         every_minute_of_an_outage_keeps_its_extremes,
     }
+    one_broker, "needs Python with tests/requirements.txt" {
+        messages_arrive_in_order_while_each_node_is_lost_with_its_disk,
+        local_topics_stay_on_their_node,
+    }
     survivors, "needs Python with tests/requirements.txt" {
         two_nodes_forward_copy_and_report_without_the_founder,
         damaged_files_are_replaced_from_the_peers,

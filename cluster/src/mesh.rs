@@ -23,6 +23,7 @@ mod alerts;
 mod alone;
 mod api;
 mod authority;
+mod broker;
 mod commands;
 mod credentials;
 mod dedup;
@@ -60,7 +61,7 @@ mod twins;
 use std::{net::SocketAddr, sync::Arc};
 
 use millpond_actors::DataPlaneHandle;
-use millpond_api::{Publisher, audit::AuditApi, peers::Peer};
+use millpond_api::{Publisher, audit::AuditApi, broker::SiteBroker, peers::Peer};
 use millpond_core::{definitions::DefinitionSet, time::Span};
 use millpond_env::{Env, catalog::Register};
 use millpond_proto::{documents::Kind, identity::Known};
@@ -123,6 +124,7 @@ pub struct Parts {
     /// The definitions of this node, below those of the site.
     pub definitions: DefinitionSet,
     pub publisher: Arc<dyn Publisher>,
+    pub broker: Arc<dyn SiteBroker>,
     pub budgets: Arc<Budgets>,
     pub sites: sites::Parts,
 }
@@ -154,8 +156,18 @@ impl MeshHandle {
         config: &SiteSettings,
         parts: Parts,
     ) -> Result<MeshHandle, MeshError> {
-        let Parts { identity, known, has_saved_identity, provider, options, definitions, publisher, budgets, sites } =
-            parts;
+        let Parts {
+            identity,
+            known,
+            has_saved_identity,
+            provider,
+            options,
+            definitions,
+            publisher,
+            broker,
+            budgets,
+            sites,
+        } = parts;
         let env = running.env.clone();
         let port = Options { listen: config.listen, identity: identity.clone(), provider: provider.clone() };
         let (transport, mut events) = Transport::dormant(&env, port, links::network(config, &running.registry)?)?;
@@ -184,6 +196,7 @@ impl MeshHandle {
             identity,
             provider,
             publisher,
+            broker,
             budgets,
             options,
             found,

@@ -4,6 +4,7 @@
 pub mod alerts;
 pub mod audit;
 pub mod backup;
+pub mod broker;
 pub mod built_in_alerts;
 pub mod certificates;
 pub mod cloud;
@@ -30,7 +31,7 @@ pub mod windows;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+pub use broker::{Publisher, Reach};
 use millpond_query::ApiError;
 
 /// The node as its listeners and connectors see it.
@@ -73,16 +74,4 @@ pub trait SiteApi:
     + other_sites::OtherSiteApi
     + twins::TwinApi
 {
-}
-
-/// Where the node's parts send messages for MQTT clients.
-pub trait Publisher: Send + Sync {
-    /// Retained messages are only in memory. Wildcards in `topic`, which may come from the name of a device, become `_`.
-    fn publish(&self, topic: &str, payload: Bytes, qos: u8, retain: bool);
-
-    /// Whether a subscription matches `topic`. Very cheap when there are no subscriptions.
-    fn wanted(&self, topic: &str) -> bool;
-
-    /// Whether a subscription covers topics below `topic`.
-    fn wanted_below(&self, topic: &str) -> bool;
 }

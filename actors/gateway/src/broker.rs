@@ -8,7 +8,10 @@
 //! Messages reach subscribers in the order of their [`SessionKey`]s, which is the order in which their sessions began.
 //! A session belongs to a client id and a login: another user with the same client id has a session of their own.
 //!
-//! Locks are taken in the order `order` → sessions → tree → outbox → retained messages. Any of them may be skipped.
+//! In a site, [`site`] makes the brokers of all nodes act as one.
+//!
+//! Locks are taken in the order `order` → sessions → tree → outbox → retained messages → those of the site. Any of them
+//! may be skipped.
 
 mod counts;
 mod delivery;
@@ -19,6 +22,7 @@ mod restore;
 mod retained;
 mod session;
 mod sessions;
+mod site;
 mod small_map;
 pub mod store;
 #[cfg(test)]
@@ -39,7 +43,7 @@ use std::{
 use bytes::Bytes;
 use counts::Counts;
 pub use inbox::Inbox;
-use millpond_api::Publisher;
+use millpond_api::{Publisher, Reach};
 use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
 use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
 use millpond_env::{Mono, catalog::Register};
@@ -51,6 +55,8 @@ use retained::Retained;
 pub use session::{Outgoing, Sending, Session, SessionKey, Signal};
 pub use sessions::SessionState;
 use sessions::Sessions;
+use site::{Site, Stamp};
+
 use store::{Part, Storage, Subscription, delete, put};
 pub use store::{Row, Store, Written};
 use tokio::sync::oneshot;
@@ -80,12 +86,14 @@ pub struct Message {
     pub expires: Option<Mono>,
     /// The login that is charged while the message is retained.
     pub retainer: Option<Arc<str>>,
+    /// Orders the retained messages of a topic in a site.
+    pub stamp: Option<Stamp>,
 }
 
 impl Message {
     fn new(topic: &str, payload: Bytes, qos: u8, retain: bool) -> Message {
         let (topic, properties) = (topic.into(), Properties::default());
-        Message { topic, payload, qos, retain, properties, expires: None, retainer: None }
+        Message { topic, payload, qos, retain, properties, expires: None, retainer: None, stamp: None }
     }
 
     pub fn is_expired(&self, now: Mono) -> bool {
@@ -118,7 +126,7 @@ pub struct DueWill {
 }
 
 /// A connection that uses a client id.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Rival {
     pub login: Arc<str>,
     pub peer: SocketAddr,
@@ -200,6 +208,8 @@ pub struct Broker {
     order: Mutex<()>,
     /// Messages of members that have left a shared subscription.
     left: Mutex<Vec<Outgoing>>,
+    /// `None` when the broker is separate from those of other nodes.
+    site: Option<Arc<Site>>,
 }
 
 impl Default for Broker {
@@ -227,6 +237,7 @@ impl Broker {
             storage: None,
             order: Mutex::default(),
             left: Mutex::default(),
+            site: None,
         }
     }
 
@@ -275,10 +286,11 @@ impl Broker {
             rows.push(put(session.key, Part::Subscription(filter), value.into()));
         }
         outbox.filters.insert(filter.into(), subscription);
-        tree.insert(filter, Subscriber { session: session.clone(), options, id, _charge });
+        tree.insert(filter, Subscriber { session: session.clone(), options, id, is_elsewhere: false, _charge });
         if is_new {
             self.count_subscriptions(1);
         }
+        self.announce(session);
         self.generation.fetch_add(1, Ordering::AcqRel);
         let is_shared = tree::shared(filter).is_some();
         if !is_shared && (options.retain_handling == 0 || (options.retain_handling == 1 && is_new)) {
@@ -306,6 +318,7 @@ impl Broker {
         }
         outbox.replays.remove(filter);
         tree.remove(filter, session.key);
+        self.announce(session);
         self.count_subscriptions(-1);
         self.generation.fetch_add(1, Ordering::AcqRel);
         true
@@ -338,7 +351,7 @@ impl Broker {
             for message in page {
                 let subscription_ids = if replay.id == 0 { Vec::new() } else { vec![replay.id] };
                 let qos = message.qos.min(replay.qos);
-                outbox.queue.replay(Outgoing { message, qos, retain: true, subscription_ids, group: None });
+                outbox.queue.replay(Outgoing { message, qos, retain: true, subscription_ids, group: None, id: None });
                 self.counts.delivered.inc();
             }
             if after.is_some() {
@@ -360,12 +373,13 @@ impl Broker {
 }
 
 impl Publisher for Broker {
-    fn publish(&self, topic: &str, payload: Bytes, qos: u8, retain: bool) {
+    fn publish(&self, reach: Reach, topic: &str, payload: Bytes, qos: u8, retain: bool) {
         let plain =
             if topic.contains(['+', '#']) { Cow::Owned(topic.replace(['+', '#'], "_")) } else { Cow::Borrowed(topic) };
         let mut message = Message::new(&plain, payload, qos, retain);
-        let reserved = retain.then(|| self.reserve(&NODE.into(), &mut message).ok()).flatten();
-        self.deliver([Message { retain: reserved.is_some(), ..message }], None, Vec::new());
+        let reserved = retain.then(|| self.reserve_here(&NODE.into(), &mut message).ok()).flatten();
+        let from = delivery::Publishing { reach, session: None, is_bridge: false };
+        self.deliver_from([Message { retain: reserved.is_some(), ..message }], from, Vec::new());
     }
 
     fn wanted(&self, topic: &str) -> bool {

@@ -77,6 +77,7 @@ pub async fn serve(
     let all = settings.connections_max.try_into().unwrap_or(u32::MAX);
     let server = Arc::new(Server::new(env, node, broker, auth, settings, metrics, stop));
     server.env.spawn(sweep(server.clone()));
+    server.env.spawn(publish_wills_of_moved(server.clone()));
     accept(&server, listeners, &slots).await;
     // Each connection holds a slot until it ends.
     let _ = slots.acquire_many(all).await;
@@ -116,6 +117,12 @@ async fn accept(server: &Arc<Server>, mut listeners: Listeners, slots: &Arc<Sema
 fn refuse(server: &Server, stream: Box<dyn Stream>) {
     server.metrics.refused.with_label_values(&["limit"]).inc();
     drop(stream);
+}
+
+async fn publish_wills_of_moved(server: Arc<Server>) {
+    while let Some(wills) = server.unless_stopped(server.broker.wills_of_moved()).await {
+        wills.into_iter().for_each(|will| server.publish_will(will));
+    }
 }
 
 /// Ends expired sessions, and publishes wills that are due.

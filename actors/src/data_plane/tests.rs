@@ -67,7 +67,7 @@ pub(crate) fn settings(shards: usize) -> Settings {
 struct NoSubscribers;
 
 impl Publisher for NoSubscribers {
-    fn publish(&self, _: &str, _: Bytes, _: u8, _: bool) {}
+    fn publish(&self, _: millpond_api::Reach, _: &str, _: Bytes, _: u8, _: bool) {}
 
     fn wanted(&self, _: &str) -> bool {
         false

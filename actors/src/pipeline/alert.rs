@@ -290,7 +290,7 @@ impl State {
     fn show(&self, alert: &Alert) {
         let topic = format!("alerts/{}/{}", alert.rule, alert.key);
         if let Ok(json) = serde_json::to_vec(&api::alerts::Alert::from(alert)) {
-            self.args.publisher.publish(&topic, Bytes::from(json), 1, false);
+            self.args.publisher.publish(millpond_api::Reach::Site, &topic, Bytes::from(json), 1, false);
         }
     }
 }

@@ -344,10 +344,11 @@ impl State {
 
     fn show(&self, pane: &Pane) {
         let topic = format!("windows/{}/{}", pane.window, pane.key);
+        let reach = if self.shows_merged() { millpond_api::Reach::EachNode } else { millpond_api::Reach::Site };
         if self.args.publisher.wanted(&topic)
             && let Ok(json) = serde_json::to_vec(&api::windows::Pane::from(pane))
         {
-            self.args.publisher.publish(&topic, Bytes::from(json), 0, false);
+            self.args.publisher.publish(reach, &topic, Bytes::from(json), 0, false);
         }
     }
 

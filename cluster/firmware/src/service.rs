@@ -246,7 +246,13 @@ impl Service {
         if let Some((_, last)) = self.state.lock().subscribers.get_mut(device) {
             *last = version_of(offer);
         }
-        self.publisher.publish(&format!("devices/{device}/firmware/offer"), json!(offer).to_string().into(), 1, false);
+        self.publisher.publish(
+            millpond_api::Reach::Node,
+            &format!("devices/{device}/firmware/offer"),
+            json!(offer).to_string().into(),
+            1,
+            false,
+        );
     }
 
     /// The registry entry and the reported state, if the device's rollout has conditions.

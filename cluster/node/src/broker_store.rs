@@ -3,11 +3,14 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use async_trait::async_trait;
-use bytes::Bytes;
+
 use millpond_actors::{JournalWriter, OpenJournal, journal::ages::Ages};
 use millpond_core::record::Class;
 use millpond_env::Env;
-use millpond_gateway::broker::{Row, Store, Written, store::BrokerTable};
+use millpond_gateway::broker::{
+    Row, Store, Written,
+    store::{BrokerTable, Page},
+};
 use millpond_store::{Put, Reader, Table};
 
 pub struct BrokerStore {
@@ -31,7 +34,7 @@ impl Store for BrokerStore {
         Box::pin(self.writer.write(Class::State, Vec::new(), rows.into_iter().map(put).collect()))
     }
 
-    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Vec<(Vec<u8>, Bytes)> {
+    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Option<Page> {
         let reader = self.reader.clone();
         let read = move || {
             let (mut rows, mut size) = (Vec::new(), 0);
@@ -42,10 +45,11 @@ impl Store for BrokerStore {
             });
             if let Err(error) = found {
                 tracing::error!(%error, ?table, "cannot read what MQTT clients wait for");
+                return None;
             }
-            rows
+            Some(rows)
         };
-        self.env.unblock(read).await.unwrap_or_default()
+        self.env.unblock(read).await.flatten()
     }
 
     fn age_ms(&self) -> i64 {

@@ -100,6 +100,7 @@ pub struct Node {
 /// The parts that have started after the data plane.
 #[derive(Default)]
 struct Parts {
+    broker: Option<Arc<Broker>>,
     trail: Option<Trail>,
     cloud: Option<Cloud>,
     mesh: Option<MeshHandle>,
@@ -214,6 +215,7 @@ impl Node {
             // Before the data plane runs, so that alerts of the recovery reach the site's receivers.
             journal.settings().configure(config.receivers(), config.ingest.time_zone.clone());
         }
+        broker.share(env, journal.opened.origin, &config.mqtt.local_topics);
         broker.open(env.clone(), Arc::new(BrokerStore::of(env, &journal)), config.mqtt.stored_max()).await;
         let broker = Arc::new(broker);
         let (plane, mut parts) = (journal.start(broker.clone()).await?, Parts::default());
@@ -248,6 +250,7 @@ impl Parts {
         users: Vec<UserSettings>,
     ) -> Result<(Arc<Services>, Addresses), OpenError> {
         let (env, Options { role, crypto, rehearsal, models, read_config, .. }) = (&plane.env, options);
+        self.broker = Some(broker.clone());
         let trail = Trail::open(plane, config.cloud.sites.clone());
         let trail = trail.map_err(|error| StartError::Tree(format!("the audit trail cannot be read: {error}")))?;
         self.trail = Some(trail.clone());
@@ -269,6 +272,7 @@ impl Parts {
             options: rehearsal,
             definitions: carried.on_top_of(file.definitions()),
             publisher: broker.clone(),
+            broker: broker.clone(),
             budgets: broker.budgets.clone(),
             sites: sites::Parts {
                 replicas: replicas.clone(),
@@ -359,6 +363,7 @@ impl Parts {
         if let Some(listeners) = self.listeners {
             listeners.close().await;
         }
+        self.broker.iter().for_each(|broker| broker.leave_site());
         if let Some(trail) = self.trail {
             trail.close().await;
         }

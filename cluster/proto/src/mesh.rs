@@ -99,6 +99,8 @@ pub struct Settings {
     pub links: links::Settings,
     /// Whether the configuration names nodes of the site, or how to find them.
     pub has_seeds: bool,
+    /// The broker of this node works with those of its peers.
+    pub shares_broker: bool,
     /// Whether the node's identity shows that the site has other nodes.
     pub has_peers: bool,
     /// How many other nodes have an event before this one acknowledges it.
@@ -272,6 +274,7 @@ pub struct MeshCore<R> {
     me: JournalId,
     name: String,
     has_seeds: bool,
+    shares_broker: bool,
     has_peers: bool,
     /// [`Settings::copies`] of this node, and of the peers that it has met since its start.
     copies: BTreeMap<Origin, u8>,
@@ -313,7 +316,7 @@ impl<R: RngExt> MeshCore<R> {
     /// Starts with what is on disk. Then pass the records of the journal ([`Input::Own`]) and of each replica
     /// ([`Input::ReplicaOpened`], [`Input::Replica`]).
     pub fn new(now: Mono, settings: Settings, saved: Saved, mut rng: R) -> MeshCore<R> {
-        let Settings { me, boots, name, links, has_seeds, replicas, .. } = settings;
+        let Settings { me, boots, name, links, has_seeds, shares_broker, replicas, .. } = settings;
         let boot = (u64::from(me.incarnation.0) << 32) | u64::from(boots);
         let member = Member::new(me.origin, links.addr, boot, &name);
         let documents = Documents::new(me.origin, settings.document_life, saved.documents);
@@ -324,6 +327,7 @@ impl<R: RngExt> MeshCore<R> {
             me,
             name,
             has_seeds,
+            shares_broker,
             has_peers: settings.has_peers,
             copies: BTreeMap::from([(me.origin, settings.copies)]),
             started: now,

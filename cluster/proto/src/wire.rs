@@ -110,6 +110,9 @@ pub struct Hello {
     /// It shares the site's configuration and takes duties. Earlier versions do neither.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_duties: bool,
+    /// Its broker works with those of its peers.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub shares_broker: bool,
 }
 
 /// The records of one track of a journal that a node has, as ranges of sequence numbers, ascending, with gaps between

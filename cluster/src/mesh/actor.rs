@@ -8,7 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use millpond_actors::{DataPlaneHandle, journal::replica::Replica};
-use millpond_api::{Publisher, peers::Question};
+use millpond_api::{Publisher, broker::SiteBroker, peers::Question};
 use millpond_core::{
     definitions::DefinitionSet,
     ids::Seq,
@@ -99,6 +99,7 @@ pub(super) struct Arguments {
     pub provider: Arc<CryptoProvider>,
     pub node: DataPlaneHandle,
     pub publisher: Arc<dyn Publisher>,
+    pub broker: Arc<dyn SiteBroker>,
     pub budgets: Arc<Budgets>,
     pub transport: Transport,
     pub options: RehearsalOptions,
@@ -117,6 +118,7 @@ pub(super) struct Context {
 
     pub node: DataPlaneHandle,
     pub publisher: Arc<dyn Publisher>,
+    pub broker: Arc<dyn SiteBroker>,
     pub budgets: Arc<Budgets>,
     pub actor: ActorRef<MeshMsg>,
     pub transport: Transport,
@@ -175,6 +177,7 @@ impl Mesh {
             provider,
             node,
             publisher,
+            broker,
             budgets,
             transport,
             options,
@@ -226,6 +229,7 @@ impl Mesh {
                 config,
                 node,
                 publisher,
+                broker,
                 budgets,
                 actor,
                 transport,
@@ -304,6 +308,7 @@ impl Mesh {
                         let is_hello = matches!(message, Message::Hello(_));
                         self.input(Input::Message { from, link, message });
                         if is_hello {
+                            self.link_broker(from);
                             self.share_rows_with(from);
                         }
                     }

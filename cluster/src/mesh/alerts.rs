@@ -68,7 +68,7 @@ impl Mesh {
             for alert in record::decode::<Vec<Alert>>(&record.payload).unwrap_or_default() {
                 if let Ok(json) = serde_json::to_vec(&api::alerts::Alert::from(&alert)) {
                     let topic = format!("peers/{node}/alerts/{}/{}", alert.rule, alert.key);
-                    self.context.publisher.publish(&topic, json.into(), 1, false);
+                    self.context.publisher.publish(millpond_api::Reach::Node, &topic, json.into(), 1, false);
                 }
             }
         }

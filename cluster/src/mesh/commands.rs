@@ -109,7 +109,7 @@ impl Mesh {
             "body": command.body,
             "deadline": command.deadline.as_millis(),
         });
-        self.context.publisher.publish(&topic, payload.to_string().into(), 1, false);
+        self.context.publisher.publish(millpond_api::Reach::Node, &topic, payload.to_string().into(), 1, false);
     }
 
     fn hand_over(&self, to: millpond_core::ids::Origin, command: Command) {

@@ -70,6 +70,7 @@ impl Mesh {
         let view = self.core.view(time, VIEW_AGE_MAX);
         self.sharing.fleets.retain(|peer, _| !self.core.is_down(*peer));
         self.context.node.site.set_view(view.clone());
+        self.review_broker(&view);
         self.join_fleets(time.now, view.has_peers);
         if !view.has_peers {
             return;

@@ -72,6 +72,7 @@ impl Mesh {
             Request::Ask { what, body } if what == query_plan::QUERY => self.query_journals(&body, replies),
             Request::Ask { what, body } if what == survey::HOLDINGS => self.report_holdings(&body, replies),
             Request::Ask { what, body } if what == super::rows::SHARED => self.shared_by(from, &body, replies),
+            Request::Ask { what, body } if what == super::broker::BROKER => self.ask_broker(from, body, replies),
             Request::Ask { what, body } if what == panes::PANES => self.report_panes(&body, replies),
             Request::Ask { what, body } if what == crate::sites::FIRMWARE => {
                 self.context.sites.respond_on_firmware(None, body, replies)

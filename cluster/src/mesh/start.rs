@@ -34,6 +34,7 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
             first: identity.first_seeds.clone(),
             revoked: identity.revoked.clone(),
         },
+        shares_broker: args.broker.is_shared(),
         has_seeds: !config.seeds.is_empty(),
         has_peers: has_peers(config, identity, &args.known, me),
         copies: if config.ack == Ack::Site { u8::try_from(config.replicas).unwrap_or(u8::MAX) } else { 0 },

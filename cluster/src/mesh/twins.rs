@@ -134,7 +134,7 @@ impl Mesh {
     pub(super) fn retain(&self, retain: &Retain) {
         let topic = format!("devices/{}/twin/delta", retain.device);
         let delta = retain.delta.as_ref().map_or_else(Bytes::new, |delta| delta.to_string().into());
-        self.context.publisher.publish(&topic, delta, 1, true);
+        self.context.publisher.publish(millpond_api::Reach::Node, &topic, delta, 1, true);
     }
 
     pub(super) fn twin(&self, device: &str) -> Result<api::Twin, ApiError> {

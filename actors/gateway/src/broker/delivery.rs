@@ -7,21 +7,41 @@ use std::{
 };
 
 use bytes::Bytes;
+use millpond_api::Reach;
 use millpond_query::budget::{Charge, Exceeded};
 use tokio::sync::oneshot;
 
 use super::{
     Broker, Message, Outgoing, Row, Session, SessionKey, Stored, Written,
     queue::{Queued, Received},
+    site::Passing,
     store::{BrokerTable, Part, delete, key_of, put, read_key},
     tree::{Match, Subscriber},
 };
 
 /// Bytes that are read from disk at once.
 pub(super) const READ_BYTES: usize = 256 << 10;
+/// The pause after a failed read.
+const READ_AGAIN: millpond_core::time::Span = millpond_core::time::Span::from_secs(1);
 
-/// Messages that are being written, with their positions.
-type Writing = Vec<(Arc<Session>, u64, Outgoing)>;
+/// What queued messages still need.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub rows: Vec<Row>,
+    /// Messages that are being written, with their positions.
+    writing: Vec<(Arc<Session>, u64, Outgoing)>,
+    pub passing: Passing,
+    /// A publisher waits for the outcome.
+    is_awaited: bool,
+}
+
+/// Where messages come from.
+#[derive(Clone, Copy)]
+pub(super) struct Publishing {
+    pub reach: Reach,
+    pub session: Option<SessionKey>,
+    pub is_bridge: bool,
+}
 
 impl Broker {
     /// Reserves the memory to retain a message, and notes in it who is charged. Keep the reservation until the message
@@ -30,6 +50,12 @@ impl Broker {
     /// # Errors
     /// When the login has reached its share. The message must not be retained.
     pub fn reserve(&self, login: &Arc<str>, message: &mut Message) -> Result<Charge, Exceeded> {
+        let reserved = self.reserve_here(login, message)?;
+        message.stamp = self.site.as_ref().filter(|site| site.shares(&message.topic)).map(|site| site.stamp());
+        Ok(reserved)
+    }
+
+    pub(super) fn reserve_here(&self, login: &Arc<str>, message: &mut Message) -> Result<Charge, Exceeded> {
         let growth = self.retained.lock().growth(message);
         let reserved = self.budgets.retained.take(login, growth).inspect_err(|_| self.counts.not_retained.inc())?;
         message.retainer = Some(login.clone());
@@ -39,7 +65,7 @@ impl Broker {
     /// Writes a retained message to disk. [`deliver`](Self::deliver) it when that is done.
     pub fn retain(&self, message: &Message) -> Written {
         match self.storage.as_ref() {
-            Some((storage, _)) => storage.store.write(vec![storage.retained(message)]),
+            Some((storage, _)) => storage.store.write(storage.retained(message)),
             None => Box::pin(async { true }),
         }
     }
@@ -50,29 +76,57 @@ impl Broker {
     pub fn deliver(
         &self,
         messages: impl IntoIterator<Item = Message>,
-        from: Option<SessionKey>,
-        mut rows: Vec<Row>,
+        from: Option<&Session>,
+        rows: Vec<Row>,
+    ) -> Option<Stored> {
+        let is_bridge = self.site.is_some()
+            && from.is_some_and(|from| from.outbox.lock().filters.values().any(|one| one.is_of_bridge()));
+        self.deliver_from(
+            messages,
+            Publishing { reach: Reach::Site, session: from.map(|from| from.key), is_bridge },
+            rows,
+        )
+    }
+
+    pub(super) fn deliver_from(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+        from: Publishing,
+        rows: Vec<Row>,
     ) -> Option<Stored> {
         let _order = self.order.lock();
-        let mut writing = Writing::new();
+        let mut batch = Batch { rows, is_awaited: true, ..Batch::default() };
         for message in messages {
             let message = Arc::new(message);
             if message.retain {
-                let mut retained = self.retained.lock();
-                retained.put(message.clone(), &self.budgets.retained);
-                self.counts.retained.set(retained.len() as i64);
+                self.put_retained(&message, &mut batch);
             }
             if self.subscriptions.load(Ordering::Acquire) > 0 {
+                let id = self.site.as_ref().filter(|_| message.qos > 0).and_then(|site| site.message_id());
                 for (session, outgoing) in self.receivers(&message, from) {
-                    self.queue(&session, outgoing, &mut rows, &mut writing);
+                    self.queue(&session, Outgoing { id: id.filter(|_| outgoing.qos > 0), ..outgoing }, &mut batch);
                 }
             }
         }
-        self.write(rows, writing)
+        self.write(batch)
+    }
+
+    fn put_retained(&self, message: &Arc<Message>, batch: &mut Batch) {
+        let mut retained = self.retained.lock();
+        if !retained.has_later(message) {
+            retained.put(message.clone(), &self.budgets.retained);
+            self.counts.retained.set(retained.len() as i64);
+        }
+        let (Some(site), Some((storage, _)), Some(_)) = (&self.site, &self.storage, message.stamp) else { return };
+        // The row of a peer's message may have been written after this one's.
+        if let Some(latest) = retained.latest(&message.topic).filter(|_| site.has_heard_since(message)) {
+            batch.rows.extend(storage.retained(latest));
+        }
+        batch.passing.news = site.tell_retained(&message.topic);
     }
 
     /// The message once for each subscriber, and once for each shared subscription.
-    fn receivers(&self, message: &Arc<Message>, from: Option<SessionKey>) -> Vec<(Arc<Session>, Outgoing)> {
+    fn receivers(&self, message: &Arc<Message>, from: Publishing) -> Vec<(Arc<Session>, Outgoing)> {
         let mut receivers: BTreeMap<SessionKey, (&Arc<Session>, Outgoing)> = BTreeMap::new();
         let mut shared = Vec::new();
         let tree = self.tree.read();
@@ -82,11 +136,19 @@ impl Broker {
             retain: message.retain && subscriber.options.retain_as_published,
             subscription_ids: if subscriber.id == 0 { Vec::new() } else { vec![subscriber.id] },
             group: group.cloned(),
+            id: None,
+        };
+        let leaves = from.reach == Reach::Site && self.site.as_ref().is_some_and(|site| site.shares(&message.topic));
+        // Bridges of one broker to two nodes would pass a message around for ever.
+        let is_allowed = |to: &Subscriber| {
+            !to.is_elsewhere || leaves && !(from.is_bridge && to.options.no_local && to.options.retain_as_published)
         };
         tree.visit(&message.topic, &mut |found| {
             match found {
                 Match::One(subscriber) => {
-                    if subscriber.options.no_local && from == Some(subscriber.session.key) {
+                    if subscriber.options.no_local && from.session == Some(subscriber.session.key)
+                        || !is_allowed(subscriber)
+                    {
                         return true;
                     }
                     let more = outgoing(subscriber, None);
@@ -99,8 +161,9 @@ impl Broker {
                         None => drop(receivers.insert(subscriber.session.key, (&subscriber.session, more))),
                     }
                 }
+                Match::Shared(_, group) if from.reach == Reach::EachNode && !group.is_led_here() => {}
                 Match::Shared(filter, group) => {
-                    let member = group.next();
+                    let member = group.next(is_allowed);
                     shared.extend(member.map(|member| (member.session.clone(), outgoing(member, Some(filter)))));
                 }
             }
@@ -109,22 +172,31 @@ impl Broker {
         receivers.into_values().map(|(session, outgoing)| (session.clone(), outgoing)).chain(shared).collect()
     }
 
-    fn queue(&self, session: &Arc<Session>, outgoing: Outgoing, rows: &mut Vec<Row>, writing: &mut Writing) {
+    fn queue(&self, session: &Arc<Session>, outgoing: Outgoing, batch: &mut Batch) {
+        let behind = if self.site.is_some() { Self::carrier_before(session) } else { None };
+        self.queue_at(behind.as_ref().unwrap_or(session), outgoing, batch);
+    }
+
+    pub(super) fn queue_at(&self, session: &Arc<Session>, outgoing: Outgoing, batch: &mut Batch) {
         let storage = self.storage.as_ref();
         let mut outbox = session.outbox.lock();
         if outbox.ended {
             return self.counts.dropped.inc();
         }
         let (is_connected, survives) = (outbox.connected.is_some(), outbox.survives());
-        match (outbox.queue.add(&outgoing, is_connected, survives, storage.map(|(_, max)| *max)), storage) {
+        let queued = outbox.queue.add(&outgoing, is_connected, survives, storage.map(|(_, max)| *max));
+        if let (Some(carrier), Some(id)) = (&outbox.carrier, outgoing.id.filter(|_| queued != Queued::Dropped)) {
+            batch.passing.add(session.key, carrier, id);
+        }
+        match (queued, storage) {
             (Queued::InMemory, _) => {
-                outbox.signal.set();
+                outbox.wake(session);
                 self.counts.delivered.inc();
             }
             (Queued::OnDisk(position), Some((storage, _))) => {
-                rows.push(put(session.key, Part::Message(position), storage.message(&outgoing)));
+                batch.rows.push(put(session.key, Part::Message(position), storage.message(&outgoing)));
                 outbox.is_stored = true;
-                writing.push((session.clone(), position, outgoing));
+                batch.writing.push((session.clone(), position, outgoing));
                 self.counts.delivered.inc();
             }
             (Queued::OnDisk(_) | Queued::Dropped, _) => {
@@ -141,17 +213,31 @@ impl Broker {
     }
 
     /// Writes rows, and makes messages available to their connections afterwards.
-    fn write(&self, rows: Vec<Row>, writing: Writing) -> Option<Stored> {
-        let (storage, _) = self.storage.as_ref().filter(|_| !rows.is_empty())?;
-        let written = storage.store.write(rows);
+    pub(super) fn write(&self, Batch { rows, writing, passing, is_awaited }: Batch) -> Option<Stored> {
+        let (storage, _) = self.storage.as_ref().filter(|_| !rows.is_empty() || is_awaited && !passing.is_empty())?;
+        let written = (!rows.is_empty()).then(|| storage.store.write(rows));
+        // This includes the rows above.
+        let site =
+            self.site.clone().filter(|_| is_awaited).map(|site| (written.is_some().then(|| site.mirror.last()), site));
         let (reply, stored) = oneshot::channel();
         storage.env.spawn(async move {
-            let is_stored = written.await;
+            let is_stored = match written {
+                Some(written) => written.await,
+                None => true,
+            };
             for (session, position, outgoing) in writing {
                 let mut outbox = session.outbox.lock();
-                let is_connected = outbox.connected.is_some();
-                outbox.queue.written(position, outgoing, is_connected, is_stored);
-                outbox.signal.set();
+                let is_read = outbox.is_read();
+                outbox.queue.written(position, outgoing, is_read, is_stored);
+                outbox.wake(&session);
+            }
+            let mut reply = reply;
+            if let Some((write, site)) = site.filter(|_| is_stored) {
+                tokio::select! {
+                    biased;
+                    () = reply.closed() => {}
+                    () = site.passed(write, passing) => {}
+                }
             }
             let _ = reply.send(is_stored);
         });
@@ -160,7 +246,7 @@ impl Broker {
 
     /// Writes rows that belong to no message.
     pub fn save(&self, rows: Vec<Row>) -> Option<Stored> {
-        self.write(rows, Writing::new())
+        self.write(Batch { rows, ..Batch::default() })
     }
 
     /// Gives messages of members that have left a shared subscription to the others.
@@ -170,19 +256,20 @@ impl Broker {
             return;
         }
         let _order = self.order.lock();
-        let (mut rows, mut writing) = (Vec::new(), Writing::new());
+        let mut batch = Batch::default();
         for outgoing in left {
             let member = {
                 let tree = self.tree.read();
                 let group = outgoing.group.as_deref().and_then(|filter| tree.group(filter));
-                group.and_then(|group| group.next()).map(|member| (member.session.clone(), member.options.qos))
+                group.and_then(|group| group.next(|_| true)).map(|member| (member.session.clone(), member.options.qos))
             };
             if let Some((session, qos)) = member {
                 let qos = outgoing.message.qos.min(qos);
-                self.queue(&session, Outgoing { qos, ..outgoing }, &mut rows, &mut writing);
+                let id = self.site.as_ref().filter(|_| qos > 0).and_then(|site| site.message_id());
+                self.queue(&session, Outgoing { qos, id, ..outgoing }, &mut batch);
             }
         }
-        self.write(rows, writing);
+        self.write(batch);
     }
 
     /// Reads the next messages of a session from disk, if there are any and none are in memory. The connection's signal
@@ -196,7 +283,10 @@ impl Broker {
         let session = session.clone();
         Some(Box::pin(async move {
             let from = key_of(session.key, Part::Message(from));
-            let rows = storage.store.read(BrokerTable::Sessions, from, READ_BYTES).await;
+            let Some(rows) = storage.store.read(BrokerTable::Sessions, from, READ_BYTES).await else {
+                storage.env.sleep(READ_AGAIN).await;
+                return session.outbox.lock().wake(&session);
+            };
             let mut messages = Vec::new();
             let mut is_end = rows.is_empty();
             for (key, value) in &rows {
@@ -209,8 +299,9 @@ impl Broker {
             }
             let mut outbox = session.outbox.lock();
             if outbox.epoch == epoch {
+                messages.retain(|(position, _)| *position < until);
                 outbox.queue.read(messages, is_end.then_some(until));
-                outbox.signal.set();
+                outbox.wake(&session);
             }
         }))
     }

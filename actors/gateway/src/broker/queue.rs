@@ -20,6 +20,8 @@ use super::session::{Outgoing, Sending};
 
 /// Identifiers from here on belong to messages that are not on disk.
 const UNSTORED_IDS: u16 = 0x8000;
+/// What a message takes on its way to another node, besides its weight.
+const CARRIED_BYTES: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Queue {
@@ -34,9 +36,9 @@ pub(super) struct Queue {
 }
 
 #[derive(Debug)]
-struct Waiting {
-    position: Option<u64>,
-    outgoing: Outgoing,
+pub(super) struct Waiting {
+    pub position: Option<u64>,
+    pub outgoing: Outgoing,
 }
 
 #[derive(Debug)]
@@ -60,7 +62,7 @@ pub(super) struct Stored {
     /// Messages from this one on are not in memory.
     unread: u64,
     /// Messages before this one may have been sent on an earlier connection.
-    sent: u64,
+    pub sent: u64,
     pub count: u64,
     pub bytes: u64,
     /// Finished messages whose rows exist until the next [`Queue::finished`], and until that is on disk.
@@ -314,6 +316,47 @@ impl Queue {
         for position in positions {
             self.stored.deleting.remove(position);
         }
+    }
+
+    /// Takes up to about `bytes` for another node, whatever is in flight. Call [`carried`](Self::carried) for them, or
+    /// [`put_back`](Self::put_back).
+    pub fn carry(&mut self, bytes: &mut usize) -> Vec<Waiting> {
+        let mut taken = Vec::new();
+        while *bytes > 0
+            && let Some(next) = self.waiting.pop_front()
+        {
+            self.waiting_bytes -= next.outgoing.weight();
+            *bytes = bytes.saturating_sub(next.outgoing.weight() + CARRIED_BYTES);
+            taken.push(next);
+        }
+        taken
+    }
+
+    pub fn carried(&mut self, taken: &[Waiting]) {
+        for Waiting { position, outgoing } in taken {
+            position.iter().for_each(|position| self.stored.finish(*position, outgoing.weight()));
+        }
+    }
+
+    pub fn put_back(&mut self, taken: Vec<Waiting>) {
+        for waiting in taken.into_iter().rev().filter(|waiting| waiting.outgoing.qos > 0) {
+            self.waiting_bytes += waiting.outgoing.weight();
+            self.waiting.push_front(waiting);
+        }
+    }
+
+    /// Whether nothing waits, in memory or on disk.
+    pub fn is_drained(&self) -> bool {
+        self.waiting.is_empty() && self.stored.unread >= self.stored.next
+    }
+
+    /// Forgets what was sent to the client and cannot be sent again from disk: the session goes on at another node.
+    pub fn leave(&mut self) {
+        self.park();
+        for position in self.inflight.drain(..).filter_map(|inflight| inflight.position) {
+            self.stored.finish(position, 0);
+        }
+        self.unsent = 0;
     }
 
     /// Removes the messages of shared subscriptions that are only in memory: another member gets them.

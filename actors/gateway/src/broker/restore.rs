@@ -1,6 +1,6 @@
 //! Reads what the broker has written before a restart.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use millpond_core::{record, time::Span};
@@ -9,8 +9,7 @@ use millpond_env::Env;
 use super::{
     Broker, Session, SessionKey, Store, StoredMax,
     delivery::READ_BYTES,
-    session::Outbox,
-    store::{BrokerTable, Head, Part, Storage, Subscription, read_key},
+    store::{BrokerTable, Head, Part, Storage, read_key},
     tree::{self, Subscriber},
 };
 
@@ -19,22 +18,52 @@ use super::{
 const RETURN_WAIT: Span = Span::from_secs(60);
 
 /// A session whose rows are being read.
-struct RestoredSession {
-    key: SessionKey,
-    head: Option<Head>,
-    session: Session,
+pub(super) struct RestoredSession {
+    pub key: SessionKey,
+    pub head: Option<Head>,
+    pub session: Session,
+    /// The names of its messages, if it comes from another node.
+    pub queued: Vec<super::site::MessageId>,
+}
+
+impl RestoredSession {
+    pub fn new(key: SessionKey) -> RestoredSession {
+        RestoredSession {
+            key,
+            head: None,
+            session: Session::new(key, Arc::from(""), Arc::from("")),
+            queued: Vec::new(),
+        }
+    }
+
+    pub fn add(&mut self, part: Part<'_>, value: &Bytes) {
+        let mut outbox = self.session.outbox.lock();
+        match part {
+            Part::Head => self.head = record::decode(value).ok(),
+            Part::Subscription(filter) => {
+                if let Ok(subscription) = record::decode(value) {
+                    outbox.filters.insert(filter.into(), subscription);
+                }
+            }
+            Part::Received(id) => drop(outbox.received.insert(id)),
+            Part::Message(position) => outbox.queue.restore(position, (!value.is_empty()).then_some(value.len())),
+            Part::Seen => outbox.seen = record::decode(value).unwrap_or_default(),
+        }
+    }
 }
 
 impl Broker {
     /// Continues with the sessions and retained messages in the store, and writes to it from now on. `max` limits
     /// the messages that wait on disk for each client.
     pub async fn open(&mut self, env: Env, store: Arc<dyn Store>, max: StoredMax) {
+        let store = self.site.as_ref().map_or(store.clone(), |site| site.mirrored(store));
         let storage = Storage { env, store };
         let each = async |table, mut each: Box<dyn FnMut(&[u8], &Bytes) + Send + '_>| {
             let mut from = Vec::new();
             loop {
-                let page = storage.store.read(table, from, READ_BYTES).await;
-                let Some((last, _)) = page.last() else { return };
+                let page = storage.store.read(table, from, READ_BYTES).await.unwrap_or_default();
+                let is_own = |key: &[u8]| table == BrokerTable::Retained || read_key(key).is_some();
+                let Some((last, _)) = page.last().filter(|_| is_own(&page[0].0)) else { return };
                 from = [last, &[0][..]].concat();
                 page.iter().for_each(|(key, value)| each(key, value));
             }
@@ -48,36 +77,39 @@ impl Broker {
                 if found.as_ref().is_none_or(|found| found.key != number) {
                     found.take().into_iter().for_each(|found| self.restore(&storage, found));
                 }
-                let found = found.get_or_insert_with(|| RestoredSession {
-                    key: number,
-                    head: None,
-                    session: Session::new(number, Arc::from(""), Arc::from("")),
-                });
-                if part == Part::Head {
-                    found.head = record::decode(value).ok();
-                } else {
-                    restore_part(&mut found.session.outbox.lock(), part, value);
-                }
+                found.get_or_insert_with(|| RestoredSession::new(number)).add(part, value);
             }),
         )
         .await;
         found.into_iter().for_each(|found| self.restore(&storage, found));
+        if let Some(site) = &self.site {
+            site.open(&storage).await;
+        }
         self.storage = Some((storage, max));
     }
 
     fn restore_retained(&self, storage: &Storage, key: &[u8], value: &Bytes) {
         let mut retained = self.retained.lock();
-        let is_kept =
-            storage.read_retained(key, value).map(|message| retained.put(message, &self.budgets.retained)).is_some();
+        let message = storage.read_retained(key, value).map(|message| self.stamped(message));
+        let is_kept = message.map(|message| retained.put(message, &self.budgets.retained)).is_some();
         self.counts.retained.set(retained.len() as i64);
         self.counts.not_retained.inc_by(u64::from(!is_kept));
     }
 
-    fn restore(&self, storage: &Storage, RestoredSession { key, head, session }: RestoredSession) {
+    fn restore(&self, storage: &Storage, RestoredSession { key, head, session, .. }: RestoredSession) {
         let mut sessions = self.sessions.lock();
         sessions.began = sessions.began.max(key.0);
         // Only the rows of a session that has ended have no head.
-        let Some(head) = head else { return sessions.ended.push(key) };
+        let Some(head) = head.filter(|head| head.at.is_none() || self.site.is_some()) else {
+            return sessions.ended.push((key, true));
+        };
+        let at = head.at;
+        let session = Self::revive(storage, head, session);
+        self.place(&mut sessions, &session, at);
+    }
+
+    /// A session whose node has stopped. Its client has some time to return.
+    pub(super) fn revive(storage: &Storage, head: Head, session: Session) -> Arc<Session> {
         let now = storage.env.now();
         let session = Arc::new(session.named(head.login.clone(), head.client.clone()));
         let mut outbox = session.outbox.lock();
@@ -98,29 +130,29 @@ impl Broker {
             (None, seconds) => Some(now.after(Span::from_secs(seconds.into()))),
         };
         (outbox.is_restored, outbox.is_stored) = (head.ends_ms.is_none(), true);
-        let filters: BTreeMap<Box<str>, Subscription> = outbox.filters.clone();
+        outbox.tenure = head.tenure;
         drop(outbox);
-        let mut tree = self.tree.write();
-        for (filter, subscription) in &filters {
-            let (options, id) = (subscription.options(), subscription.id);
-            let _charge = self.budgets.subscriptions.count(&session.login, tree::bytes_of(filter));
-            tree.insert(filter, Subscriber { session: session.clone(), options, id, _charge });
-        }
-        self.count_subscriptions(filters.len() as isize);
-        sessions.by_client.insert((head.client, head.login), session);
-        self.counts.sessions.set(sessions.by_client.len() as i64);
+        session
     }
-}
 
-fn restore_part(outbox: &mut Outbox, part: Part<'_>, value: &Bytes) {
-    match part {
-        Part::Head => {}
-        Part::Subscription(filter) => {
-            if let Ok(subscription) = record::decode(value) {
-                outbox.filters.insert(filter.into(), subscription);
+    /// Puts the subscriptions of a session into the tree, or takes them out.
+    pub(super) fn route_to(&self, session: &Arc<Session>, is_routed: bool) {
+        let mut tree = self.tree.write();
+        let mut outbox = session.outbox.lock();
+        let (is_elsewhere, count) = (outbox.carrier.is_some(), outbox.filters.len() as isize);
+        for (filter, subscription) in &outbox.filters {
+            if is_routed {
+                let (options, id) = (subscription.options(), subscription.id);
+                let _charge = self.budgets.subscriptions.count(&session.login, tree::bytes_of(filter));
+                tree.insert(filter, Subscriber { session: session.clone(), options, id, is_elsewhere, _charge });
+            } else {
+                tree.remove(filter, session.key);
             }
         }
-        Part::Received(id) => drop(outbox.received.insert(id)),
-        Part::Message(position) => outbox.queue.restore(position, (!value.is_empty()).then_some(value.len())),
+        if !is_routed {
+            outbox.filters.clear();
+        }
+        self.count_subscriptions(if is_routed { count } else { -count });
+        self.generation.fetch_add(u64::from(count > 0), Ordering::AcqRel);
     }
 }

@@ -9,10 +9,12 @@ use std::{
 use millpond_env::Mono;
 use millpond_query::budget::{Budget, Charge, UNKNOWN};
 
-use super::{Message, topic};
+use super::{Message, site::Stamp, topic};
 
 /// The memory of a retained message without its topic, payload and properties.
 const MESSAGE_BYTES: usize = 384;
+/// Beyond this number the oldest deletions are forgotten.
+const DELETIONS_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Retained {
@@ -21,6 +23,10 @@ pub(super) struct Retained {
     /// When messages expire, with their topics. Some may have been replaced since.
     expiries: BTreeSet<(Mono, Arc<str>)>,
     changes: u64,
+    /// Deletions that other nodes may not know yet.
+    deletions: BTreeMap<Arc<str>, Arc<Message>>,
+    /// The same by their age.
+    deleted: BTreeSet<(Option<Stamp>, Arc<str>)>,
 }
 
 impl Retained {
@@ -39,9 +45,49 @@ impl Retained {
         if message.payload.is_empty() { 0 } else { (MESSAGE_BYTES + message.weight()).saturating_sub(freed) }
     }
 
+    /// The retained message of a topic, or its deletion.
+    pub(super) fn latest(&self, topic: &str) -> Option<&Arc<Message>> {
+        self.messages.get(topic).map(|(_, message, _)| message).or_else(|| self.deletions.get(topic))
+    }
+
+    /// The topics of all messages and deletions that the site shares, with their stamps.
+    pub(super) fn stamps(&self) -> impl Iterator<Item = (&Arc<str>, Stamp)> {
+        let all = self.messages.values().map(|(_, message, _)| message).chain(self.deletions.values());
+        all.filter_map(|message| Some((&message.topic, message.stamp?)))
+    }
+
+    /// Whether the site has a later message on the topic.
+    pub(super) fn has_later(&self, message: &Message) -> bool {
+        message.stamp.is_some() && self.latest(&message.topic).is_some_and(|latest| latest.stamp > message.stamp)
+    }
+
+    /// Adds a message that was published at another node. A subscription that has begun meanwhile may have missed it,
+    /// so it counts as an old one.
+    pub(super) fn put_of_peer(&mut self, message: Arc<Message>, budget: &Budget) {
+        let topic = message.topic.clone();
+        self.put(message, budget);
+        self.messages.get_mut(&topic).into_iter().for_each(|(change, ..)| *change = 0);
+    }
+
+    /// Forgets the oldest deletions, and returns their topics.
+    pub(super) fn forget_deletions(&mut self) -> Vec<Arc<str>> {
+        let excess = self.deletions.len().saturating_sub(DELETIONS_MAX);
+        let topics: Vec<_> =
+            std::iter::from_fn(|| self.deleted.pop_first()).take(excess).map(|(_, topic)| topic).collect();
+        topics.iter().for_each(|topic| drop(self.deletions.remove(topic)));
+        topics
+    }
+
     /// Replaces the retained message of the topic; an empty message only removes it.
     pub(super) fn put(&mut self, message: Arc<Message>, budget: &Budget) {
         self.changes += 1;
+        if let Some(old) = self.deletions.remove(&message.topic) {
+            self.deleted.remove(&(old.stamp, old.topic.clone()));
+        }
+        if message.payload.is_empty() && message.stamp.is_some() {
+            self.deleted.insert((message.stamp, message.topic.clone()));
+            self.deletions.insert(message.topic.clone(), message.clone());
+        }
         if let Some((_, old, _)) = self.messages.remove(&message.topic)
             && let Some(at) = old.expires
         {
@@ -55,16 +101,10 @@ impl Retained {
         }
     }
 
-    /// Removes expired messages, and returns their topics.
-    pub(super) fn expired(&mut self, now: Mono) -> Vec<Arc<str>> {
-        let mut topics = Vec::new();
-        while self.expiries.first().is_some_and(|(at, _)| *at <= now)
-            && let Some((_, topic)) = self.expiries.pop_first()
-        {
-            self.messages.remove(&topic);
-            topics.push(topic);
-        }
-        topics
+    /// The deletions for messages that have expired. Each keeps the stamp of its message, so that no older one returns.
+    pub(super) fn expired(&mut self, now: Mono) -> Vec<Message> {
+        let due = self.expiries.iter().take_while(|(at, _)| *at <= now).filter_map(|(_, topic)| self.latest(topic));
+        due.map(|old| Message { stamp: old.stamp, ..Message::new(&old.topic, bytes::Bytes::new(), 0, true) }).collect()
     }
 
     /// Returns at most `limit` messages that match `filter`, ordered by topic, starting after the topic `after`. The

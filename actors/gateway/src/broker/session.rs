@@ -17,7 +17,13 @@ use futures_util::task::AtomicWaker;
 use millpond_env::Mono;
 use parking_lot::Mutex;
 
-use super::{Message, Rival, Will, queue::Queue, replays::Replays, store::Subscription};
+use super::{
+    Message, Rival, Will,
+    queue::Queue,
+    replays::Replays,
+    site::{Carrier, MessageId, Seen, Tenure},
+    store::Subscription,
+};
 
 /// Numbers sessions in the order they began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,12 +72,14 @@ pub struct Outgoing {
     pub subscription_ids: Vec<u32>,
     /// The filter with its group (`$share/…`), if the client got the message as a member of a group.
     pub group: Option<Arc<str>>,
+    /// Its name in a site, unless it has QoS 0.
+    pub id: Option<MessageId>,
 }
 
 impl Outgoing {
     pub(super) fn plain(message: Arc<Message>) -> Outgoing {
         let (qos, retain) = (message.qos, message.retain);
-        Outgoing { message, qos, retain, subscription_ids: Vec::new(), group: None }
+        Outgoing { message, qos, retain, subscription_ids: Vec::new(), group: None, id: None }
     }
 
     pub(super) fn weight(&self) -> usize {
@@ -121,12 +129,34 @@ pub(super) struct Outbox {
     pub is_stored: bool,
     /// Messages that exceeded a limit.
     pub dropped: u64,
+    pub tenure: Tenure,
+    /// The messages that have come from other nodes.
+    pub seen: Seen,
+    /// Set when the client's session is at another node, and this one only takes messages there.
+    pub carrier: Option<Box<Carrier>>,
+    /// The carrier from before the session came to this node. New messages queue behind its own.
+    pub behind: Option<Arc<Session>>,
+    /// Another node is copying the session. Messages from other nodes wait there meanwhile.
+    pub leaves_until: Option<Mono>,
 }
 
 impl Outbox {
     /// Whether the session and its messages must survive a restart of the node.
     pub fn survives(&self) -> bool {
         self.expiry_s > 0
+    }
+
+    /// Whether messages are taken from the queue soon, so that they should stay in memory.
+    pub fn is_read(&self) -> bool {
+        self.connected.is_some() || self.carrier.is_some()
+    }
+
+    /// There may be something to send. `session` is the one of this outbox.
+    pub fn wake(&self, session: &Arc<Session>) {
+        match &self.carrier {
+            Some(carrier) => carrier.wake(session),
+            None => self.signal.set(),
+        }
     }
 
     /// Whether the session has ended with its last connection, and exists only until its will is published.
@@ -155,6 +185,11 @@ impl Session {
             queue: Queue::new(),
             is_stored: false,
             dropped: 0,
+            tenure: Tenure::default(),
+            seen: Seen::default(),
+            carrier: None,
+            behind: None,
+            leaves_until: None,
         };
         Session { key, login, client_id, outbox: Mutex::new(outbox) }
     }

@@ -14,28 +14,33 @@ use super::{
     Attach, Attached, Broker, DueWill, Rival, Row, Session, SessionKey, Signal, Will,
     delivery::READ_BYTES,
     session::Outbox,
-    store::{BrokerTable, Head, Part, delete, put, read_key},
+    store::{BrokerTable, Head, OTHER, Part, delete, put, read_key},
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     pub by_client: BTreeMap<ClientKey, Arc<Session>>,
     pub began: u64,
+    /// The carriers for sessions at other nodes. The last one of a client has its subscriptions.
+    pub carriers: BTreeMap<ClientKey, Vec<Arc<Session>>>,
     /// Wills that are being published, by client id.
     wills: BTreeMap<Arc<str>, Vec<CancellationToken>>,
     /// Sessions that have ended, and whose rows must be deleted.
-    pub ended: Vec<SessionKey>,
+    /// With `true`, other members get the messages of their shared subscriptions.
+    pub ended: Vec<(SessionKey, bool)>,
 }
 
 /// Client id and login.
-type ClientKey = (Arc<str>, Arc<str>);
+pub(super) type ClientKey = (Arc<str>, Arc<str>);
 
 impl Sessions {
     /// Connections with this client id, of all users.
-    fn connected<'a>(&'a self, client_id: &'a Arc<str>) -> impl Iterator<Item = Rival> + 'a {
+    pub fn connected<'a>(&'a self, client_id: &'a Arc<str>) -> impl Iterator<Item = Rival> + 'a {
         let all = self.by_client.range((client_id.clone(), Arc::from(""))..);
         let all = all.take_while(move |((id, _), _)| id == client_id);
-        all.filter_map(|(_, session)| session.outbox.lock().connected.clone())
+        let carriers = self.carriers.range((client_id.clone(), Arc::from(""))..);
+        let carriers = carriers.take_while(move |((id, _), _)| id == client_id).filter_map(|(_, all)| all.last());
+        all.map(|(_, session)| session).chain(carriers).filter_map(|session| session.outbox.lock().connected.clone())
     }
 
     /// The session that a client had before.
@@ -47,7 +52,7 @@ impl Sessions {
     }
 
     /// Marks the will as due. Until it is published, the client's own messages wait.
-    fn due(&mut self, client_id: &Arc<str>, will: Will) -> DueWill {
+    pub fn due(&mut self, client_id: &Arc<str>, will: Will) -> DueWill {
         let token = CancellationToken::new();
         let under_way = self.wills.entry(client_id.clone()).or_default();
         under_way.retain(|token| !token.is_cancelled());
@@ -55,7 +60,7 @@ impl Sessions {
         DueWill { will, client_id: client_id.clone(), _published: token.drop_guard() }
     }
 
-    fn wills_before(&mut self, client_id: &Arc<str>) -> Vec<CancellationToken> {
+    pub fn wills_before(&mut self, client_id: &Arc<str>) -> Vec<CancellationToken> {
         let all = self.wills.get(client_id).into_iter().flatten();
         all.filter(|token| !token.is_cancelled()).cloned().collect()
     }
@@ -137,6 +142,7 @@ impl Broker {
             Some(session) => session,
             None => self.begin(&mut sessions, request.client_id, request.login, &mut wills)?,
         };
+        self.take_tenure(&mut sessions, &session, request.clean);
         let mut outbox = session.outbox.lock();
         // When a new connection takes the session over, the old connection's will is due, unless it has a delay: then
         // the client is back in time.
@@ -144,6 +150,7 @@ impl Broker {
         let due = outbox.will.take_if(|will| was_connected && will.delay_s == 0);
         wills.extend(due.map(|will| sessions.due(&session.client_id, will)));
         outbox.epoch += 1;
+        outbox.leaves_until = None;
         (outbox.expiry_s, outbox.keep_alive_s) = (request.expiry_s, request.keep_alive_s);
         outbox.will = request.will;
         (outbox.ends_at, outbox.will_at) = (None, None);
@@ -161,7 +168,10 @@ impl Broker {
     }
 
     /// The row of a session, if it must survive a restart or has a will.
-    fn head(&self, session: &Session, outbox: &mut Outbox) -> Vec<Row> {
+    pub(super) fn head(&self, session: &Session, outbox: &mut Outbox) -> Vec<Row> {
+        if outbox.carrier.is_none() {
+            self.announce(session);
+        }
         let Some((storage, _)) = self.storage.as_ref() else { return Vec::new() };
         if !outbox.survives() && outbox.will.is_none() {
             // Whatever the row contained before is over.
@@ -177,6 +187,8 @@ impl Broker {
             ends_ms: outbox.ends_at.map(|at| storage.to_age(at)),
             will: outbox.will.as_ref().map(Into::into),
             will_ms: outbox.will_at.map(|at| storage.to_age(at)),
+            tenure: outbox.tenure,
+            at: outbox.carrier.as_ref().map(|carrier| carrier.node),
         };
         vec![put(session.key, Part::Head, record::encode(&head).into())]
     }
@@ -241,17 +253,18 @@ impl Broker {
         for session in expired {
             self.remove(&mut sessions, &session);
         }
+        self.sweep_carriers(&mut sessions, now);
         self.delete_finished(&sessions);
         sessions.wills.retain(|_, under_way| under_way.iter().any(|token| !token.is_cancelled()));
         let wills = wills.into_iter().map(|(client_id, will)| sessions.due(&client_id, will)).collect();
         drop(sessions);
         let mut retained = self.retained.lock();
-        let expired = retained.expired(now);
-        rows.extend(expired.iter().map(|topic| Row {
-            table: BrokerTable::Retained,
-            key: topic.as_bytes().to_vec(),
-            value: None,
-        }));
+        for deletion in retained.expired(now) {
+            rows.extend(self.storage.iter().flat_map(|(storage, _)| storage.retained(&deletion)));
+            retained.put(Arc::new(deletion), &self.budgets.retained);
+        }
+        let forgotten = retained.forget_deletions().into_iter().map(|topic| [&[OTHER], topic.as_bytes()].concat());
+        rows.extend(forgotten.map(|key| Row { table: BrokerTable::Retained, key, value: None }));
         self.counts.retained.set(retained.len() as i64);
         drop(retained);
         self.save(rows);
@@ -277,10 +290,10 @@ impl Broker {
         self.delete_finished(&self.sessions.lock());
     }
 
-    fn delete_finished(&self, sessions: &Sessions) {
+    pub(super) fn delete_finished(&self, sessions: &Sessions) {
         let Some((storage, _)) = self.storage.as_ref() else { return };
         let (mut rows, mut finished, mut waiting) = (Vec::new(), Vec::new(), 0);
-        for session in sessions.by_client.values() {
+        for session in sessions.by_client.values().chain(sessions.carriers.values().flatten()) {
             let mut outbox = session.outbox.lock();
             let positions = outbox.queue.finished();
             waiting += outbox.queue.stored.count;
@@ -330,6 +343,7 @@ impl Broker {
         let mut tree = self.tree.write();
         let mut outbox = session.outbox.lock();
         outbox.ended = true;
+        (outbox.behind, outbox.carrier) = (None, None);
         let filters = std::mem::take(&mut outbox.filters);
         for filter in filters.keys() {
             tree.remove(filter, session.key);
@@ -340,13 +354,19 @@ impl Broker {
         self.left.lock().extend(outbox.queue.shared());
         if outbox.is_stored {
             self.save(vec![delete(session.key, Part::Head)]);
-            sessions.ended.push(session.key);
+            sessions.ended.push((session.key, true));
         }
         drop(outbox);
         drop(tree);
         let key = (session.client_id.clone(), session.login.clone());
         if sessions.by_client.get(&key).is_some_and(|held| Arc::ptr_eq(held, session)) {
             sessions.by_client.remove(&key);
+            self.announce(session);
+        } else if let Some(carriers) = sessions.carriers.get_mut(&key) {
+            carriers.retain(|held| !Arc::ptr_eq(held, session));
+            if carriers.is_empty() {
+                sessions.carriers.remove(&key);
+            }
         }
         self.counts.sessions.set(sessions.by_client.len() as i64);
     }
@@ -355,19 +375,23 @@ impl Broker {
     pub async fn purge(&self) {
         let Some((storage, _)) = self.storage.as_ref() else { return };
         loop {
-            let Some(session) = self.sessions.lock().ended.pop() else { return };
+            let Some((session, passes_on)) = self.sessions.lock().ended.pop() else { return };
             // After this, everything that was written for the session before is on disk.
             storage.store.write(vec![delete(session, Part::Head)]).await;
             let mut from = session.0.to_be_bytes().to_vec();
             loop {
-                let page = storage.store.read(BrokerTable::Sessions, from, READ_BYTES).await;
+                let Some(page) = storage.store.read(BrokerTable::Sessions, from, READ_BYTES).await else {
+                    return self.sessions.lock().ended.push((session, passes_on));
+                };
                 let is_own = |key: &[u8]| read_key(key).is_some_and(|(number, _)| number == session);
                 let own: Vec<_> = page.into_iter().take_while(|(key, _)| is_own(key)).collect();
                 let Some((last, _)) = own.last() else { break };
                 from = [last, &[0][..]].concat();
                 let messages = own.iter().filter(|(key, _)| matches!(read_key(key), Some((_, Part::Message(_)))));
                 let messages = messages.filter_map(|(_, value)| storage.read_message(value));
-                self.left.lock().extend(messages.filter(|message| message.group.is_some()));
+                if passes_on {
+                    self.left.lock().extend(messages.filter(|message| message.group.is_some()));
+                }
                 let row = |(key, _)| Row { table: BrokerTable::Sessions, key, value: None };
                 storage.store.write(own.into_iter().map(row).collect()).await;
             }

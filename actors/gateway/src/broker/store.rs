@@ -7,6 +7,9 @@
 //! | | number, 1, filter | [`Subscription`] |
 //! | | number, 2, packet identifier | nothing: the client has published it with QoS 2 and not released it yet |
 //! | | number, 3, position | a message, or nothing when the client has it and only its PUBCOMP is missing |
+//! | | number, 4 | [`Seen`](super::site::Seen) |
+//! | | 0xff, … | the copies of other nodes' sessions |
+//! | retained | 0xff, topic | a deletion, as an empty message |
 //!
 //! Numbers are big-endian, so that the rows of a session are together and its messages in order. Times are those of
 //! [`Store::age_ms`].
@@ -16,12 +19,18 @@ use std::{fmt, pin::Pin, sync::Arc};
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
-use millpond_core::{record, time::Span};
+use millpond_core::{ids::Origin, record, time::Span};
 use millpond_env::{Env, Mono};
 use serde::{Deserialize, Serialize};
 
-use super::{Message, Outgoing, SessionKey, Will};
+use super::{
+    Message, Outgoing, SessionKey, Will,
+    site::{MessageId, Stamp, Tenure},
+};
 use crate::auth::Credential;
+
+/// Begins the keys that are neither a topic nor of an own session.
+pub(super) const OTHER: u8 = 0xff;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BrokerTable {
@@ -40,6 +49,9 @@ pub struct Row {
 /// Resolves to true when the rows are on disk.
 pub type Written = Pin<Box<dyn Future<Output = bool> + Send>>;
 
+/// Keys with their values.
+pub type Page = Vec<(Vec<u8>, Bytes)>;
+
 /// The disk, as the broker uses it.
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
@@ -47,7 +59,8 @@ pub trait Store: Send + Sync + 'static {
     fn write(&self, rows: Vec<Row>) -> Written;
 
     /// Rows from key `from` on, in the order of their keys: at least one if there is any, and about `bytes` at most.
-    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Vec<(Vec<u8>, Bytes)>;
+    /// `None` when they cannot be read.
+    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Option<Page>;
 
     /// Milliseconds on a clock that continues after a restart and does not follow jumps of the wall clock.
     fn age_ms(&self) -> i64;
@@ -67,6 +80,11 @@ impl fmt::Debug for Storage {
 }
 
 impl Storage {
+    /// After this, reads see everything that was written before.
+    pub async fn barrier(&self) {
+        self.store.write(vec![Row { table: BrokerTable::Sessions, key: vec![OTHER], value: None }]).await;
+    }
+
     /// The same time on the clock of the store.
     pub fn to_age(&self, at: Mono) -> i64 {
         let now = self.env.now();
@@ -80,8 +98,12 @@ impl Storage {
     }
 
     pub fn message(&self, outgoing: &Outgoing) -> Bytes {
+        record::encode(&self.saved(outgoing)).into()
+    }
+
+    pub fn saved(&self, outgoing: &Outgoing) -> SavedMessage {
         let message = &outgoing.message;
-        let saved = SavedMessage {
+        SavedMessage {
             topic: message.topic.clone(),
             payload: message.payload.clone(),
             qos: outgoing.qos,
@@ -91,31 +113,39 @@ impl Storage {
             subscriptions: outgoing.subscription_ids.clone(),
             group: outgoing.group.clone(),
             retainer: message.retainer.clone(),
-        };
-        record::encode(&saved).into()
+            stamp: message.stamp,
+            id: outgoing.id,
+        }
     }
 
     /// `None` when the value is not a message.
     pub fn read_message(&self, value: &[u8]) -> Option<Outgoing> {
-        let saved: SavedMessage = record::decode(value).ok()?;
+        record::decode(value).ok().map(|saved| self.outgoing(saved, 0))
+    }
+
+    /// `behind_ms` is how far the clock of the store that saved it is behind this one's.
+    pub fn outgoing(&self, saved: SavedMessage, behind_ms: i64) -> Outgoing {
         let message = Message {
             topic: saved.topic,
             payload: saved.payload,
             qos: saved.qos,
             retain: saved.retain,
             properties: Properties::saved(saved.properties),
-            expires: saved.expires_ms.map(|at| self.to_mono(at)),
+            expires: saved.expires_ms.map(|at| self.to_mono(at.saturating_add(behind_ms))),
             retainer: saved.retainer,
+            stamp: saved.stamp,
         };
         let (qos, retain, group) = (saved.qos, saved.retain, saved.group);
-        Some(Outgoing { message: Arc::new(message), qos, retain, subscription_ids: saved.subscriptions, group })
+        Outgoing { message: Arc::new(message), qos, retain, subscription_ids: saved.subscriptions, group, id: saved.id }
     }
 
-    /// The row of a retained message; an empty one deletes it.
-    pub fn retained(&self, message: &Message) -> Row {
-        let outgoing = Outgoing::plain(Arc::new(message.clone()));
-        let value = (!message.payload.is_empty()).then(|| self.message(&outgoing));
-        Row { table: BrokerTable::Retained, key: message.topic.as_bytes().to_vec(), value }
+    /// The rows of a retained message. An empty one deletes it, and in a site that is remembered.
+    pub fn retained(&self, message: &Message) -> Vec<Row> {
+        let value = self.message(&Outgoing::plain(Arc::new(message.clone())));
+        let (is_deletion, topic) = (message.payload.is_empty(), message.topic.as_bytes());
+        let row = |key, value| Row { table: BrokerTable::Retained, key, value };
+        let deletion = message.stamp.map(|_| row([&[OTHER], topic].concat(), is_deletion.then(|| value.clone())));
+        deletion.into_iter().chain([row(topic.to_vec(), (!is_deletion).then_some(value))]).collect()
     }
 
     /// Version 0.1.0 wrote the QoS and the payload.
@@ -130,8 +160,8 @@ impl Storage {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-struct SavedMessage {
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct SavedMessage {
     topic: Arc<str>,
     payload: Bytes,
     qos: u8,
@@ -140,13 +170,17 @@ struct SavedMessage {
     #[serde(default, skip_serializing_if = "Bytes::is_empty")]
     properties: Bytes,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    expires_ms: Option<i64>,
+    pub expires_ms: Option<i64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     subscriptions: Vec<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     group: Option<Arc<str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retainer: Option<Arc<str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stamp: Option<Stamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<MessageId>,
 }
 
 /// A session without its subscriptions and messages.
@@ -164,6 +198,11 @@ pub(super) struct Head {
     /// When the will is due; unset while the client is connected.
     #[serde(default)]
     pub will_ms: Option<i64>,
+    #[serde(default)]
+    pub tenure: Tenure,
+    /// Set in a carrier: the node that has the session.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Origin>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -205,7 +244,7 @@ impl From<SavedWill> for Will {
         let SavedWill { topic, payload, qos, retain, properties, expires_s, delay_s, retainer, login, credential } =
             saved;
         let properties = Properties::saved(properties);
-        let message = Message { topic, payload, qos, retain, properties, expires: None, retainer };
+        let message = Message { topic, payload, qos, retain, properties, expires: None, retainer, stamp: None };
         Will { message, expires_s, delay_s, login, credential }
     }
 }
@@ -225,6 +264,11 @@ impl Subscription {
         Subscription { qos, no_local, retain_as_published, id }
     }
 
+    /// Whether it has the options with which one broker subscribes at another.
+    pub fn is_of_bridge(self) -> bool {
+        self.no_local && self.retain_as_published
+    }
+
     pub fn options(self) -> SubscribeOptions {
         let Subscription { qos, no_local, retain_as_published, .. } = self;
         SubscribeOptions { qos, no_local, retain_as_published, retain_handling: 0 }
@@ -239,12 +283,14 @@ pub(super) enum Part<'a> {
     /// A packet identifier of the client.
     Received(u16),
     Message(u64),
+    Seen,
 }
 
 pub(super) fn key_of(session: SessionKey, part: Part<'_>) -> Vec<u8> {
     let mut key = session.0.to_be_bytes().to_vec();
     match part {
         Part::Head => key.push(0),
+        Part::Seen => key.push(4),
         Part::Subscription(filter) => {
             key.push(1);
             key.extend_from_slice(filter.as_bytes());
@@ -263,13 +309,14 @@ pub(super) fn key_of(session: SessionKey, part: Part<'_>) -> Vec<u8> {
 
 /// `None` when the key is not one of a session.
 pub(super) fn read_key(key: &[u8]) -> Option<(SessionKey, Part<'_>)> {
-    let (number, rest) = key.split_first_chunk()?;
+    let (number, rest) = key.split_first_chunk().filter(|(number, _)| number[0] != OTHER)?;
     let (kind, rest) = rest.split_first()?;
     let part = match kind {
         0 => Part::Head,
         1 => Part::Subscription(std::str::from_utf8(rest).ok()?),
         2 => Part::Received(u16::from_be_bytes(rest.try_into().ok()?)),
         3 => Part::Message(u64::from_be_bytes(rest.try_into().ok()?)),
+        4 => Part::Seen,
         _ => return None,
     };
     Some((SessionKey(u64::from_be_bytes(*number)), part))

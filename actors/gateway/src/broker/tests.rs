@@ -4,7 +4,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_api::Publisher;
+use millpond_api::{Publisher, Reach};
 use millpond_core::limits::{MQTT_INFLIGHT_OUT_MAX, MQTT_QUEUE_MAX, MQTT_SUBSCRIPTIONS_MAX};
 use millpond_env::Mono;
 use proptest::{collection::vec, prelude::*};
@@ -133,7 +133,7 @@ proptest! {
         let levels: Vec<&str> = topic.split('/').collect();
         let expected: Vec<usize> = live.into_iter().filter(|at| naive(&filters[*at].split('/').collect::<Vec<_>>(), &levels, true)).collect();
         prop_assert_eq!(broker.wanted(&topic), !expected.is_empty());
-        broker.publish(&topic, Bytes::from_static(b"x"), 0, true);
+        broker.publish(Reach::Site, &topic, Bytes::from_static(b"x"), 0, true);
         let found: Vec<usize> = (0..filters.len()).filter(|at| !taken(&broker, &clients[*at]).is_empty()).collect();
         prop_assert_eq!(&found, &expected);
         // The same in the other direction: retained messages found by a filter.
@@ -151,7 +151,7 @@ fn a_message_comes_once_with_the_best_qos_of_overlapping_subscriptions() {
     let client = attach(&broker, "c", true, 0);
     subscribe_with(&broker, &client, "a/#", options(0), 3).expect("it may");
     subscribe_with(&broker, &client, "a/+", options(2), 4).expect("it may");
-    broker.publish("a/b", Bytes::from_static(b"x"), 1, false);
+    broker.publish(Reach::Site, "a/b", Bytes::from_static(b"x"), 1, false);
     let out = take(&broker, &client, 0);
     assert_eq!(out.len(), 1);
     assert_eq!(out[0].2.qos, 1);
@@ -161,16 +161,16 @@ fn a_message_comes_once_with_the_best_qos_of_overlapping_subscriptions() {
 #[test]
 fn retained_messages_are_replaced_removed_and_replayed() {
     let broker = Broker::new();
-    broker.publish("a/old", Bytes::from_static(b"1"), 1, true);
-    broker.publish("a/x", Bytes::from_static(b"2"), 0, true);
-    broker.publish("a/x", Bytes::from_static(b"3"), 0, true);
-    broker.publish("a/y", Bytes::from_static(b"4"), 0, true);
-    broker.publish("a/y", Bytes::new(), 0, true);
+    broker.publish(Reach::Site, "a/old", Bytes::from_static(b"1"), 1, true);
+    broker.publish(Reach::Site, "a/x", Bytes::from_static(b"2"), 0, true);
+    broker.publish(Reach::Site, "a/x", Bytes::from_static(b"3"), 0, true);
+    broker.publish(Reach::Site, "a/y", Bytes::from_static(b"4"), 0, true);
+    broker.publish(Reach::Site, "a/y", Bytes::new(), 0, true);
     let client = attach(&broker, "c", true, 0);
     subscribe(&broker, &client, "a/#", 1);
     assert_eq!(taken(&broker, &client), [line("a/old", "1", 1, true, false), line("a/x", "3", 0, true, false)]);
     // A live message does not have the retain flag.
-    broker.publish("a/x", Bytes::from_static(b"5"), 0, true);
+    broker.publish(Reach::Site, "a/x", Bytes::from_static(b"5"), 0, true);
     assert_eq!(taken(&broker, &client), [line("a/x", "5", 0, false, false)]);
 }
 
@@ -179,7 +179,7 @@ fn thousands_of_retained_messages_reach_a_subscriber_page_by_page() {
     let broker = Broker::new();
     let many = MQTT_QUEUE_MAX * 2;
     for n in 0..many {
-        broker.publish(&format!("r/{n:05}"), Bytes::from_static(b"x"), 0, true);
+        broker.publish(Reach::Site, &format!("r/{n:05}"), Bytes::from_static(b"x"), 0, true);
     }
     let client = attach(&broker, "c", true, 0);
     subscribe(&broker, &client, "r/+", 0);
@@ -197,7 +197,7 @@ fn thousands_of_retained_messages_reach_a_subscriber_page_by_page() {
 fn retain_handling_says_when_retained_messages_come() {
     let check = |handling: u8, first: usize, again: usize| {
         let broker = Broker::new();
-        broker.publish("a", Bytes::from_static(b"x"), 0, true);
+        broker.publish(Reach::Site, "a", Bytes::from_static(b"x"), 0, true);
         let client = attach(&broker, "c", true, 0);
         let options = SubscribeOptions { retain_handling: handling, ..options(0) };
         for expected in [first, again] {
@@ -216,7 +216,7 @@ fn no_local_keeps_the_own_messages_away() {
     let client = attach(&broker, "c", true, 0);
     let options = SubscribeOptions { no_local: true, retain_as_published: true, ..options(0) };
     subscribe_with(&broker, &client, "a", options, 0).expect("it may");
-    broker.deliver([Message::new("a", Bytes::from_static(b"mine"), 0, false)], Some(client.session.key), Vec::new());
+    broker.deliver([Message::new("a", Bytes::from_static(b"mine"), 0, false)], Some(&client.session), Vec::new());
     broker.deliver([Message::new("a", Bytes::from_static(b"other"), 0, true)], None, Vec::new());
     assert_eq!(taken(&broker, &client), [line("a", "other", 0, true, false)]);
 }
@@ -228,13 +228,13 @@ fn a_session_goes_on_where_its_connection_broke_off() {
     assert!(!first.present);
     subscribe(&broker, &first, "a", 1);
     for payload in ["1", "2", "3"] {
-        broker.publish("a", payload.into(), 1, false);
+        broker.publish(Reach::Site, "a", payload.into(), 1, false);
     }
     let sent = take(&broker, &first, 0);
     first.session.acknowledged(first.epoch, sent[1].0);
     assert!(broker.detach(&first.session, first.epoch, false, None, Mono(0)).0);
-    broker.publish("a", "4".into(), 1, false);
-    broker.publish("a", "lost".into(), 0, false);
+    broker.publish(Reach::Site, "a", "4".into(), 1, false);
+    broker.publish(Reach::Site, "a", "lost".into(), 0, false);
     let second = attach(&broker, "c", false, 60);
     assert!(second.present);
     assert_eq!(
@@ -266,7 +266,7 @@ fn a_newer_connection_takes_the_session_over() {
         assert_eq!(second.present, !clean);
         assert!(first.session.is_lost(first.epoch));
         assert!(!second.session.is_lost(second.epoch));
-        broker.publish("a", "x".into(), 1, false);
+        broker.publish(Reach::Site, "a", "x".into(), 1, false);
         assert!(take(&broker, &first, 0).is_empty());
         assert!(subscribe_with(&broker, &first, "b", options(0), 0).is_err());
         assert!(!broker.detach(&first.session, first.epoch, false, None, Mono(0)).0);
@@ -284,7 +284,7 @@ fn each_connection_is_woken_when_its_session_is_taken_over() {
     assert!(is_set(&first) && !is_set(&first));
     let second = attach(&broker, "c", false, 60);
     assert!(is_set(&first) && is_set(&second));
-    broker.publish("a", "x".into(), 1, false);
+    broker.publish(Reach::Site, "a", "x".into(), 1, false);
     assert!(!is_set(&first) && is_set(&second));
     assert_eq!(taken(&broker, &second).len(), 1);
 }
@@ -294,7 +294,7 @@ fn a_session_belongs_to_its_user() {
     let broker = Broker::new();
     let first = attach(&broker, "press-1", false, 60);
     subscribe(&broker, &first, "a", 1);
-    broker.publish("a", "secret".into(), 1, false);
+    broker.publish(Reach::Site, "a", "secret".into(), 1, false);
     let peer = (Ipv4Addr::new(10, 0, 0, 9), 50_000).into();
     let other = broker.attach(Attach { login: "visitor".into(), peer, clean: false, ..request("press-1") }).unwrap();
     assert!(!other.present);
@@ -330,7 +330,7 @@ fn messages_beyond_the_limit_are_dropped_and_counted() {
     let slow = attach(&broker, "slow", false, 60);
     subscribe(&broker, &slow, "a", 1);
     for _ in 0..MQTT_QUEUE_MAX + 3 {
-        broker.publish("a", "x".into(), 1, false);
+        broker.publish(Reach::Site, "a", "x".into(), 1, false);
     }
     assert!(!slow.session.is_lost(slow.epoch));
     assert_eq!(slow.session.outbox.lock().dropped, 3);
@@ -344,7 +344,7 @@ fn unacknowledged_messages_are_bounded_by_what_the_client_takes() {
         let to = broker.attach(Attach { receive_max, ..request(client) }).expect("there is room");
         subscribe(&broker, &to, "a", 1);
         for _ in 0..MQTT_INFLIGHT_OUT_MAX + 10 {
-            broker.publish("a", "x".into(), 1, false);
+            broker.publish(Reach::Site, "a", "x".into(), 1, false);
         }
         let out = take(&broker, &to, 0);
         assert_eq!(out.len(), expected);

@@ -24,6 +24,8 @@ pub(super) struct Subscriber {
     pub options: SubscribeOptions,
     /// The subscription identifier that the client set; 0 for none.
     pub id: u32,
+    /// The session is a carrier.
+    pub is_elsewhere: bool,
     pub _charge: Charge,
 }
 
@@ -61,11 +63,21 @@ pub(super) fn bytes_of(filter: &str) -> usize {
 }
 
 impl Group {
+    /// Whether the member with the first name is at this node. All nodes agree on that.
+    pub(super) fn is_led_here(&self) -> bool {
+        let state = |member: &Subscriber| {
+            let (session, outbox) = (&member.session, member.session.outbox.lock());
+            (outbox.connected.is_none(), session.client_id.clone(), session.login.clone(), outbox.carrier.is_some())
+        };
+        self.members.values().map(state).min().is_some_and(|(.., is_elsewhere)| !is_elsewhere)
+    }
+
     /// The member that gets the next message: the members in turn, those with a connection first.
-    pub(super) fn next(&self) -> Option<&Subscriber> {
-        let connected = self.members.values().filter(|member| member.session.outbox.lock().connected.is_some());
+    pub(super) fn next(&self, is_allowed: impl Fn(&Subscriber) -> bool) -> Option<&Subscriber> {
+        let allowed: Vec<&Subscriber> = self.members.values().filter(|member| is_allowed(member)).collect();
+        let connected = allowed.iter().copied().filter(|member| member.session.outbox.lock().connected.is_some());
         let connected: Vec<&Subscriber> = connected.collect();
-        let all = if connected.is_empty() { self.members.values().collect() } else { connected };
+        let all = if connected.is_empty() { allowed } else { connected };
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         all.get(turn.checked_rem(all.len())?).copied()
     }

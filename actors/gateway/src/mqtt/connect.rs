@@ -108,14 +108,16 @@ async fn arrive(server: &Arc<Server>, arrival: Arrival) -> Option<Client> {
         }
     };
     let version = admitted.version;
-    let Some(attached) = server.broker.attach(attach) else {
+    let closed = server.unless_stopped(server.broker.claim(&attach)).await?;
+    let Some(mut attached) = server.broker.attach(attach) else {
         refuse(server, &mut stream, &Refused { version, reason: Reason::QuotaExceeded }).await;
         return None;
     };
     admitted.presence =
         Presence::device_of(&admitted.login, &admitted.client_id).map(|device| Presence::begin(server, device));
     server.broker.restrict(&attached.session, &admitted.login);
-    if let Some(open) = &attached.rival {
+    attached.stored = server.broker.announced(attached.stored.take());
+    if let Some(open) = closed.as_ref().or(attached.rival.as_ref()) {
         report_rival(server, &admitted.client_id, &Rival { login: admitted.login.id().clone(), peer }, open);
     }
     tracing::debug!(%peer, client = %admitted.client_id, login = %admitted.login.name, ?version, "connected");
@@ -312,6 +314,7 @@ fn will(connect: &Connect, client_id: &str, login: &Login) -> Result<Option<Will
         properties: will.properties.of_message(),
         expires: None,
         retainer: Some(login.id().clone()),
+        stamp: None,
     };
     Ok(Some(Will {
         message,

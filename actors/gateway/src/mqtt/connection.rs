@@ -434,7 +434,7 @@ impl Connection {
             }
         }
         self.chunk.recycle(entry.items);
-        let stored = self.server.broker.deliver(messages, Some(self.session.key), rows);
+        let stored = self.server.broker.deliver(messages, Some(&self.session), rows);
         self.answer_when(stored, answers)
     }
 

@@ -309,6 +309,7 @@ impl Connection {
             properties: publish.properties.of_message(),
             expires: expires.map(|seconds| self.server.env.now().after(Span::from_secs(seconds.into()))),
             retainer: None,
+            stamp: None,
         }
     }
 
@@ -330,7 +331,7 @@ impl Connection {
             });
         }
         let answer = SubAck { id: packet.id, properties: Properties::default(), codes };
-        let stored = self.server.broker.save(rows);
+        let stored = self.server.broker.announced(self.server.broker.save(rows));
         self.answer_when(stored, vec![Answer::Packet(Packet::SubAck(answer))])
     }
 
@@ -384,7 +385,7 @@ impl Connection {
         }
         self.stop_listening();
         let answer = SubAck { id: packet.id, properties: Properties::default(), codes };
-        let stored = self.server.broker.save(rows);
+        let stored = self.server.broker.announced(self.server.broker.save(rows));
         self.answer_when(stored, vec![Answer::Packet(Packet::UnsubAck(answer))])
     }
 

@@ -39,6 +39,10 @@ pub struct MqttSettings {
     pub session_bytes_max: u64,
     /// Additional topics whose messages are events. Default: none.
     pub topics: Vec<TopicSettings>,
+    /// Filters of topics whose messages stay on the node at which they are published. With `#` the node is a broker of its
+    /// own, also for sessions. Default: none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub local_topics: Vec<String>,
 }
 
 impl Default for MqttSettings {
@@ -54,6 +58,7 @@ impl Default for MqttSettings {
             session_messages_max: 100_000,
             session_bytes_max: 64 << 20,
             topics: Vec::new(),
+            local_topics: Vec::new(),
         }
     }
 }
@@ -62,6 +67,11 @@ impl MqttSettings {
     /// All values that are out of range.
     pub fn problems(&self) -> Vec<SpecProblem> {
         let checks = [
+            (
+                "local_topics",
+                self.local_topics.iter().all(|filter| crate::broker::topic::is_filter(filter)),
+                "must be topic filters, such as `line/1/#`",
+            ),
             ("connections_max", (1..=1_000_000).contains(&self.connections_max), "must be from 1 to 1000000"),
             (
                 "connections_per_address_max",

@@ -363,7 +363,7 @@ async fn a_session_is_resumed_with_what_came_in_between() {
     client.subscribe("a", 1).await;
     drop(client);
     served_until(&served, &[("c", true), ("c", false)]).await;
-    served.broker.publish("a", Bytes::from_static(b"x"), 1, false);
+    served.broker.publish(millpond_api::Reach::Site, "a", Bytes::from_static(b"x"), 1, false);
     let (mut client, present) = connect(false).await;
     assert!(present);
     let Packet::Publish(publish) = client.next().await else { panic!("no PUBLISH") };
@@ -468,7 +468,7 @@ async fn a_client_may_get_aliases_for_topics() {
     client.subscribe("#", 0).await;
     let mut got = Vec::new();
     for topic in ["a", "b", "a"] {
-        served.broker.publish(topic, Bytes::from_static(b"x"), 0, false);
+        served.broker.publish(millpond_api::Reach::Site, topic, Bytes::from_static(b"x"), 0, false);
         let publish = published(&mut client, 0).await;
         got.push((publish.topic.to_string(), publish.properties.number(id::TOPIC_ALIAS)));
     }

@@ -94,6 +94,7 @@ mod tests {
             members: Vec::new(),
             copies: Some(1),
             has_duties: true,
+            shares_broker: true,
         };
         let held = Held { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, ranges: vec![(1, 2)], floor: 0 };
         let stored =

@@ -62,6 +62,7 @@ fn message() -> impl Strategy<Value = Message> {
     let hello = hello.prop_map(|(version, oldest, incarnation, name, wall_ms)| Hello {
         copies: None,
         has_duties: version % 2 == 0,
+        shares_broker: version % 3 == 0,
         version,
         oldest,
         incarnation: Incarnation(incarnation),

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use async_trait::async_trait;
-use millpond_api::Publisher;
+use millpond_api::{Publisher, Reach};
 use millpond_env::testing;
 
 use super::*;
@@ -59,7 +59,7 @@ impl Store for MemoryStore {
         Box::pin(async move { is_written })
     }
 
-    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Vec<(Vec<u8>, Bytes)> {
+    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Option<Vec<(Vec<u8>, Bytes)>> {
         let memory = self.0.lock();
         let mut left = bytes as i64;
         let range = memory.rows.range((Bound::Included((table, from)), Bound::Unbounded));
@@ -69,7 +69,7 @@ impl Store for MemoryStore {
             left -= value.len() as i64;
             fits
         });
-        fitting.map(|((_, key), value)| (key.clone(), value.clone())).collect()
+        Some(fitting.map(|((_, key), value)| (key.clone(), value.clone())).collect())
     }
 
     fn age_ms(&self) -> i64 {
@@ -135,7 +135,7 @@ async fn thousands_of_messages_wait_for_a_client_through_restarts() {
     drop(broker);
     let broker = start(&store).await;
     assert!(broker.wanted("a/x"));
-    broker.publish("a/b", "6000".into(), 1, false);
+    broker.publish(Reach::Site, "a/b", "6000".into(), 1, false);
     let client = attach(&broker, "historian", false, 3600);
     assert!(client.present);
     assert_eq!(receive(&broker, &client, true).await, numbers(0..6001));
@@ -159,10 +159,10 @@ async fn a_slow_reader_gets_everything_from_disk() {
     subscribe(&broker, &client, "a", 1);
     let many = MQTT_QUEUE_MAX * 3;
     for n in 0..many {
-        broker.publish("a", n.to_string().into(), 1, false);
+        broker.publish(Reach::Site, "a", n.to_string().into(), 1, false);
     }
     assert_eq!(receive(&broker, &client, true).await, numbers(0..many));
-    broker.publish("a", "last".into(), 1, false);
+    broker.publish(Reach::Site, "a", "last".into(), 1, false);
     assert_eq!(receive(&broker, &client, true).await, ["last"]);
     broker.detach(&client.session, client.epoch, false, None, Mono(0));
     broker.purge().await;
@@ -192,7 +192,7 @@ async fn exactly_once_holds_at_every_step_across_a_restart() {
         let broker = start(&store).await;
         let client = attach(&broker, "c", false, 60);
         subscribe(&broker, &client, "a", 2);
-        broker.publish("a", "x".into(), 2, false);
+        broker.publish(Reach::Site, "a", "x".into(), 2, false);
         settle().await;
         let mut id = 0;
         if steps > 0 {
@@ -307,7 +307,7 @@ fn members_of_a_group_share_messages_and_leave_them_to_each_other() {
     members.iter().for_each(|member| subscribe(&broker, member, "$share/workers/jobs/+", 1));
     let other = attach(&broker, "other", true, 0);
     subscribe(&broker, &other, "jobs/#", 1);
-    (0..9).for_each(|n: i32| broker.publish("jobs/a", n.to_string().into(), 1, false));
+    (0..9).for_each(|n: i32| broker.publish(Reach::Site, "jobs/a", n.to_string().into(), 1, false));
     assert_eq!(taken(&broker, &other).len(), 9);
     let got: Vec<usize> = members.iter().map(|member| taken(&broker, member).len()).collect();
     assert_eq!(got, [3, 3, 3]);
@@ -317,6 +317,6 @@ fn members_of_a_group_share_messages_and_leave_them_to_each_other() {
     assert_eq!(got.iter().sum::<usize>(), 3, "{got:?}");
     assert_eq!(got[0], 0);
     assert!(unsubscribe(&broker, &members[1], "$share/workers/jobs/+"));
-    broker.publish("jobs/a", "x".into(), 1, false);
+    broker.publish(Reach::Site, "jobs/a", "x".into(), 1, false);
     assert_eq!(taken(&broker, &members[2]).len(), 1);
 }

@@ -212,6 +212,7 @@ impl Site {
             name: format!("node-{at}"),
             links: links::Settings { me: me.origin, addr: addr(at), versions, first, revoked },
             has_seeds: true,
+            shares_broker: true,
             has_peers: true,
             copies: 1,
             replicas: REPLICAS,

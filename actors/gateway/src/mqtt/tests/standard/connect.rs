@@ -1,6 +1,6 @@
 //! CONNECT, CONNACK and DISCONNECT.
 
-use millpond_api::Publisher;
+use millpond_api::{Publisher, Reach};
 
 use super::*;
 
@@ -89,7 +89,7 @@ async fn a_session_lasts_as_long_as_the_client_asked() {
     client.subscribe("a", 1).await;
     drop(client);
     tokio::time::sleep(std::time::Duration::from_secs(3000)).await;
-    served.broker.publish("a", Bytes::from_static(b"x"), 1, false);
+    served.broker.publish(Reach::Site, "a", Bytes::from_static(b"x"), 1, false);
     let (mut client, answer) = open(&served, resumed("c")).await;
     assert!(answer.session_present);
     assert_eq!(&client.expect_publish().await.payload[..], b"x");
@@ -101,7 +101,7 @@ async fn a_session_lasts_as_long_as_the_client_asked() {
     drop(client);
     let (mut client, answer) = open(&served, Connect { clean_start: true, ..resumed("c") }).await;
     assert!(!answer.session_present);
-    served.broker.publish("a", Bytes::from_static(b"x"), 1, false);
+    served.broker.publish(Reach::Site, "a", Bytes::from_static(b"x"), 1, false);
     client.ping().await;
 }
 

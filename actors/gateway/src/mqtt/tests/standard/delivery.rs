@@ -1,6 +1,6 @@
 //! Delivery with QoS 0, 1 and 2: acknowledgements, repetitions, order and quotas.
 
-use millpond_api::Publisher;
+use millpond_api::{Publisher, Reach};
 
 use super::*;
 
@@ -118,7 +118,7 @@ async fn a_message_that_a_subscriber_refuses_is_not_sent_again() {
         let (mut reader, _) = open(&served, resumed("reader")).await;
         let (mut other, _) = open(&served, resumed("other")).await;
         reader.subscribe("$share/g/a", qos).await;
-        served.broker.publish("a", Bytes::from_static(b"x"), qos, false);
+        served.broker.publish(Reach::Site, "a", Bytes::from_static(b"x"), qos, false);
         let id = reader.expect_publish().await.id.expect("an id");
         other.subscribe("$share/g/a", qos).await;
         let refusal = Ack { reason: 0x80, ..ack(id) };
@@ -137,7 +137,7 @@ async fn a_shared_qos_2_message_stays_with_its_client() {
     let served = Served::open();
     let (mut reader, _) = open(&served, resumed("reader")).await;
     reader.subscribe("$share/g/a", 2).await;
-    served.broker.publish("a", Bytes::from_static(b"x"), 2, false);
+    served.broker.publish(Reach::Site, "a", Bytes::from_static(b"x"), 2, false);
     let id = reader.expect_publish().await.id;
     let (mut other, _) = open(&served, resumed("other")).await;
     other.subscribe("$share/g/a", 0).await;
@@ -148,7 +148,7 @@ async fn a_shared_qos_2_message_stays_with_its_client() {
     drop(reader);
     open(&served, Connect { clean_start: true, ..resumed("reader") }).await;
     other.ping().await;
-    served.broker.publish("a", Bytes::from_static(b"y"), 2, false);
+    served.broker.publish(Reach::Site, "a", Bytes::from_static(b"y"), 2, false);
     assert_eq!(other.expect_publish().await.qos, 0);
 }
 
@@ -177,7 +177,7 @@ async fn a_subscriber_gets_no_more_at_once_than_it_accepts() {
     let (mut reader, _) = open(&served, Connect { properties: limits, ..hello(Version::V5, "reader") }).await;
     reader.subscribe("#", 2).await;
     for qos in [1, 2, 1] {
-        served.broker.publish("a", qos.to_string().into(), qos, false);
+        served.broker.publish(Reach::Site, "a", qos.to_string().into(), qos, false);
     }
     let (first, second) = (reader.expect_publish().await, reader.expect_publish().await);
     // Other packets are not held back.

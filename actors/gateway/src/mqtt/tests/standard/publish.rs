@@ -1,6 +1,6 @@
 //! PUBLISH: its fields, its properties, and retained messages.
 
-use millpond_api::Publisher;
+use millpond_api::{Publisher, Reach};
 
 use super::*;
 
@@ -149,7 +149,7 @@ async fn a_message_that_is_too_large_for_its_subscriber_counts_as_sent() {
     let (mut reader, _) = open(&served, Connect { properties: limits, ..hello(Version::V5, "reader") }).await;
     reader.subscribe("a", 1).await;
     for payload in ["x".repeat(60), "small".into()] {
-        served.broker.publish("a", payload.into(), 1, false);
+        served.broker.publish(Reach::Site, "a", payload.into(), 1, false);
     }
     assert_eq!(&reader.expect_publish().await.payload[..], b"small");
 }
@@ -166,7 +166,7 @@ async fn a_client_gets_no_more_aliases_than_it_accepts() {
         let (mut reader, _) = open(&served, connect).await;
         reader.subscribe("#", 0).await;
         for topic in ["a", "b", "c", "a"] {
-            served.broker.publish(topic, Bytes::from_static(b"x"), 0, false);
+            served.broker.publish(Reach::Site, topic, Bytes::from_static(b"x"), 0, false);
             let alias = reader.expect_publish().await.properties.number(id::TOPIC_ALIAS);
             assert!(alias.is_none_or(|alias| (1..=u32::from(most)).contains(&alias)), "{alias:?}");
         }

@@ -1,6 +1,6 @@
 //! SUBSCRIBE, UNSUBSCRIBE, and which topics a filter matches.
 
-use millpond_api::Publisher;
+use millpond_api::{Publisher, Reach};
 
 use super::*;
 
@@ -72,7 +72,7 @@ async fn after_unsubscribing_only_what_was_begun_is_finished() {
     let served = Served::open();
     let mut client = served.connect(Version::V5, "c").await;
     client.subscribe("a/+", 2).await;
-    served.broker.publish("a/b", Bytes::from_static(b"x"), 2, false);
+    served.broker.publish(Reach::Site, "a/b", Bytes::from_static(b"x"), 2, false);
     let id = client.expect_publish().await.id.expect("QoS 2");
     let unsubscribe = async |client: &mut Client, filter: &str| {
         let filters = vec![Text::from(filter)];
@@ -82,7 +82,7 @@ async fn after_unsubscribing_only_what_was_begun_is_finished() {
     };
     assert_eq!(unsubscribe(&mut client, "a/b").await, [0x11], "filters are compared as text");
     assert_eq!(unsubscribe(&mut client, "a/+").await, [0]);
-    served.broker.publish("a/b", Bytes::from_static(b"y"), 2, false);
+    served.broker.publish(Reach::Site, "a/b", Bytes::from_static(b"y"), 2, false);
     client.send(&Packet::PubRec(ack(id))).await;
     assert_eq!(client.next().await, Packet::PubRel(ack(id)));
     client.send(&Packet::PubComp(ack(id))).await;
@@ -97,10 +97,10 @@ async fn wildcards_do_not_match_topics_of_the_server() {
     for filter in ["#", "+/a"] {
         client.subscribe(filter, 0).await;
     }
-    served.broker.publish("$x/a", Bytes::from_static(b"x"), 0, false);
+    served.broker.publish(Reach::Site, "$x/a", Bytes::from_static(b"x"), 0, false);
     client.ping().await;
     client.subscribe("$x/#", 0).await;
-    served.broker.publish("$x/a", Bytes::from_static(b"x"), 0, false);
+    served.broker.publish(Reach::Site, "$x/a", Bytes::from_static(b"x"), 0, false);
     assert_eq!(&*client.expect_publish().await.topic, "$x/a");
     // The node accepts topics of up to 1024 bytes.
     assert_eq!(client.subscribe(&"a".repeat(1025), 0).await, [0x8f]);

@@ -1,6 +1,6 @@
 //! The statements of the MQTT 3.1.1 standard that a server must meet. Their numbers differ from those of 5.0.
 
-use millpond_api::Publisher;
+use millpond_api::{Publisher, Reach};
 
 use super::*;
 
@@ -202,13 +202,13 @@ async fn a_refused_client_is_not_heard_and_a_second_one_replaces_the_first() {
 #[tokio::test]
 async fn a_session_that_is_kept_gets_what_was_published_meanwhile() {
     let served = Served::open();
-    served.broker.publish("kept", Bytes::from_static(b"retained"), 1, true);
+    served.broker.publish(Reach::Site, "kept", Bytes::from_static(b"retained"), 1, true);
     let (mut client, answer) = open(&served, kept("c")).await;
     assert!(!answer.session_present);
     client.subscribe("a/+", 2).await;
     drop(client);
     for qos in [1, 2] {
-        served.broker.publish("a/b", Bytes::from_static(b"x"), qos, false);
+        served.broker.publish(Reach::Site, "a/b", Bytes::from_static(b"x"), qos, false);
     }
     let (mut client, answer) = open(&served, kept("c")).await;
     assert!(answer.session_present);
@@ -216,7 +216,7 @@ async fn a_session_that_is_kept_gets_what_was_published_meanwhile() {
     drop(client);
     let (mut client, answer) = open(&served, hello(Version::V311, "c")).await;
     assert!(!answer.session_present);
-    served.broker.publish("a/b", Bytes::from_static(b"x"), 1, false);
+    served.broker.publish(Reach::Site, "a/b", Bytes::from_static(b"x"), 1, false);
     client.ping().await;
     drop(client);
     let (mut client, answer) = open(&served, kept("c")).await;
@@ -431,13 +431,13 @@ async fn after_unsubscribing_only_what_was_begun_is_finished() {
     let served = Served::open();
     let mut client = served.connect(Version::V311, "c").await;
     client.subscribe("a/+", 2).await;
-    served.broker.publish("a/b", Bytes::from_static(b"x"), 2, false);
+    served.broker.publish(Reach::Site, "a/b", Bytes::from_static(b"x"), 2, false);
     let id = client.expect_publish().await.id.expect("QoS 2");
     for (filter, is_over) in [("a/b", false), ("a/+", true)] {
         let filters = vec![Text::from(filter)];
         client.send(&Packet::Unsubscribe(Unsubscribe { id: 3, properties: Properties::default(), filters })).await;
         assert!(matches!(client.next().await, Packet::UnsubAck(_)));
-        served.broker.publish("a/b", Bytes::from_static(b"y"), 0, false);
+        served.broker.publish(Reach::Site, "a/b", Bytes::from_static(b"y"), 0, false);
         if !is_over {
             client.expect_publish().await;
         }
@@ -473,10 +473,10 @@ async fn wildcards_do_not_match_topics_of_the_server() {
     for filter in ["#", "+/a"] {
         client.subscribe(filter, 0).await;
     }
-    served.broker.publish("$x/a", Bytes::from_static(b"x"), 0, false);
+    served.broker.publish(Reach::Site, "$x/a", Bytes::from_static(b"x"), 0, false);
     client.ping().await;
     client.subscribe("$x/#", 0).await;
-    served.broker.publish("$x/a", Bytes::from_static(b"x"), 0, false);
+    served.broker.publish(Reach::Site, "$x/a", Bytes::from_static(b"x"), 0, false);
     assert_eq!(&*client.expect_publish().await.topic, "$x/a");
     // The node accepts topics of up to 1024 bytes.
     assert_eq!(client.subscribe(&"a".repeat(1025), 0).await, [0x80]);

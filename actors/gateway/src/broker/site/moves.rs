@@ -1,0 +1,246 @@
+//! Brings a session to the node of its client, and takes over the sessions of a node that is gone.
+//!
+//! Both copy rows and keep the positions of messages, and with them their packet identifiers. The head is written last,
+//! so an interrupted move leaves no session. The old node keeps its own until it hears of the later tenure.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millpond_core::{ids::Origin, record, time::Span};
+
+use super::{
+    AGAIN, PATIENCE, Peer, REQUEST_BYTES, Site, copies,
+    wire::{Claim, Released, Request, Rows},
+};
+use crate::broker::{
+    Attach, Broker, Rival, Session, SessionKey,
+    restore::RestoredSession,
+    sessions::ClientKey,
+    store::{BrokerTable, Part, SavedMessage, Storage, put, read_key},
+};
+
+/// How long a client waits after the start for the node to learn where the sessions are.
+const START_WAIT: Span = Span::from_secs(3);
+/// A node that takes longer to give up a session is treated as gone.
+const CLAIM_WAIT: Span = Span::from_secs(3);
+/// How long a client waits for a session that cannot be found. Then it gets a new one.
+const SEARCH_WAIT: Span = Span::from_secs(8);
+/// How long a session waits to be copied before it takes messages from other nodes again.
+const LEAVING: Span = Span::from_secs(30);
+
+/// The rows of a session from a key on.
+pub(super) async fn rows(storage: &Storage, number: u64, from: Bytes) -> Option<Rows> {
+    let start = number.to_be_bytes();
+    let page = storage.store.read(BrokerTable::Sessions, [&start, &from[..]].concat(), REQUEST_BYTES).await?;
+    let own = page.into_iter().filter(|(key, _)| key.starts_with(&start) && read_key(key).is_some());
+    Some(Rows { clock_ms: storage.store.age_ms(), rows: own.map(|(key, value)| (key.into(), value)).collect() })
+}
+
+impl Broker {
+    /// Closes the client's connection to another node and fetches its session. Call it before [`attach`](Self::attach).
+    /// Returns the connection that was closed.
+    pub async fn claim(&self, request: &Attach) -> Option<Rival> {
+        let (site, storage) = self.in_site()?;
+        let is_informed = || {
+            let (view, heard) = (site.view.lock(), site.heard_all.lock());
+            view.as_ref().is_none_or(|view| view.live.is_some() && view.reachable.is_subset(&heard))
+        };
+        let (began, key) = (site.env.now(), (request.client_id.clone(), request.login.clone()));
+        if began < site.started.after(START_WAIT) && !is_informed() {
+            let _ = site.env.timeout(site.started.after(START_WAIT).since(began), site.until(is_informed)).await;
+        }
+        let mut rival = None;
+        while site.env.now().since(began) < SEARCH_WAIT {
+            let Some(stand_in) = self.sessions.lock().stand_in(&key).cloned() else { break };
+            let (node, goes_on) = {
+                let outbox = stand_in.outbox.lock();
+                (outbox.carrier.as_ref()?.node, !request.clean && outbox.survives())
+            };
+            let peer = site.reachable().into_iter().find(|peer| peer.origin == node);
+            let claim = Request::Claim(Claim { key: key.clone(), clean: request.clean });
+            let answer = match &peer {
+                Some(peer) => {
+                    peer.ask::<Option<Released>>(&claim, if goes_on { CLAIM_WAIT } else { super::PROMPT }).await
+                }
+                None => None,
+            };
+            match (peer, answer) {
+                (Some(peer), Some(Some(released))) => {
+                    rival = rival.or(released.rival);
+                    let Some(number) = released.number else { break };
+                    if self.fetch(storage, &peer, number, released.sent).await.is_some() {
+                        break;
+                    }
+                }
+                _ if !goes_on => break,
+                (_, Some(None)) => {}
+                _ if !self.have_adopted(site, node, &key).await => break,
+                _ => {}
+            }
+            site.env.sleep(AGAIN).await;
+        }
+        let is_restored = self.sessions.lock().by_client.get(&key).is_some_and(|own| own.outbox.lock().is_restored);
+        if is_restored {
+            self.flush_carriers(site).await;
+        }
+        rival
+    }
+
+    /// Whether any node has taken over the sessions of `node`.
+    async fn have_adopted(&self, site: &Site, node: Origin, key: &ClientKey) -> bool {
+        let mut is_adopted = self.adopt(node).await == Some(true);
+        for peer in site.reachable().into_iter().filter(|peer| peer.origin != node) {
+            is_adopted = is_adopted || peer.ask(&Request::Adopt(node), PATIENCE).await == Some(true);
+        }
+        is_adopted || self.sessions.lock().holder(key, site.me).is_some_and(|(_, at)| at != node)
+    }
+
+    /// Ends the connection of a client that has connected to a peer. Its will comes before anything of the new one.
+    pub(super) async fn release(&self, Claim { key, clean }: Claim) -> Option<Option<Released>> {
+        let (site, storage) = self.in_site()?;
+        let (released, wills) = {
+            let mut sessions = self.sessions.lock();
+            let Some(session) = sessions.by_client.get(&key).cloned() else { return Some(None) };
+            let mut outbox = session.outbox.lock();
+            let (rival, goes_on) = (outbox.connected.take(), !clean && outbox.survives());
+            let is_restored = std::mem::take(&mut outbox.is_restored);
+            let will =
+                outbox.will.take().filter(|will| !is_restored && (!goes_on || rival.is_some() && will.delay_s == 0));
+            outbox.epoch += 1;
+            outbox.signal.set();
+            outbox.queue.park();
+            let now = site.env.now();
+            let ends_at = now.after(Span::from_secs(outbox.expiry_s.into()).max(LEAVING));
+            (outbox.will_at, outbox.ends_at, outbox.leaves_until) = (None, Some(ends_at), Some(now.after(LEAVING)));
+            let released = Released { rival, number: goes_on.then_some(session.key.0), sent: outbox.queue.stored.sent };
+            self.save(self.head(&session, &mut outbox));
+            drop(outbox);
+            let due = will.map(|will| sessions.due(&key.0, will));
+            site.wills.lock().extend(due);
+            site.has_wills.notify_one();
+            self.delete_finished(&sessions);
+            (released, sessions.wills_before(&key.0))
+        };
+        let _ = site
+            .env
+            .timeout(super::PROMPT, futures_util::future::join_all(wills.iter().map(|will| will.cancelled())))
+            .await;
+        if released.number.is_some() {
+            storage.barrier().await;
+            self.flush_carriers(site).await;
+        }
+        Some(Some(released))
+    }
+
+    async fn fetch(&self, storage: &Storage, peer: &Peer, number: u64, sent: u64) -> Option<()> {
+        let (mut arriving, mut from) = (self.arriving(), Bytes::new());
+        let copied = async {
+            loop {
+                let Rows { clock_ms, rows } = peer.ask(&Request::Rows { number, from: from.clone() }, PATIENCE).await?;
+                let Some((last, _)) = rows.last() else { return Some(()) };
+                from = [last.get(8..)?, &[0][..]].concat().into();
+                let rows = rows.iter().map(|(key, value)| (&key[..], value));
+                copy_rows(storage, &mut arriving, rows, storage.store.age_ms().saturating_sub(clock_ms)).await?;
+            }
+        };
+        if copied.await.is_none() {
+            self.sessions.lock().ended.push((arriving.key, false));
+            return None;
+        }
+        arriving.session.outbox.lock().queue.stored.sent = sent;
+        self.arrive(storage, arriving, None).map(drop)
+    }
+
+    /// Takes over the sessions and carriers in the copy of a node. `false` when there is none.
+    pub(super) async fn adopt(&self, node: Origin) -> Option<bool> {
+        let (site, storage) = self.in_site()?;
+        let _alone = site.copies.adopting.lock().await;
+        let Some(held) = site.copies.close(node) else { return Some(false) };
+        storage.barrier().await;
+        let start = copies::prefix(node, Some(held.generation));
+        let (mut from, mut found, mut count) = (start.clone(), None::<(SessionKey, RestoredSession)>, 0);
+        loop {
+            let page = storage.store.read(BrokerTable::Sessions, from, REQUEST_BYTES).await?;
+            let rows: Vec<_> =
+                page.iter().filter_map(|(key, value)| Some((key.strip_prefix(&start[..])?, value))).collect();
+            let Some((last, _)) = rows.last() else { break };
+            from = [&start[..], last, &[0]].concat();
+            for rows in rows.chunk_by(|one, next| one.0.get(..8) == next.0.get(..8)) {
+                let Some((number, _)) = read_key(rows[0].0) else { continue };
+                if let Some((_, complete)) = found.take_if(|(other, _)| *other != number) {
+                    count += usize::from(self.arrive(storage, complete, Some(held.generation)).is_some());
+                }
+                let (_, arriving) = found.get_or_insert_with(|| (number, self.arriving()));
+                copy_rows(storage, arriving, rows.iter().copied(), held.behind_ms).await?;
+            }
+        }
+        count += usize::from(found.and_then(|(_, last)| self.arrive(storage, last, Some(held.generation))).is_some());
+        if count > 0 {
+            tracing::info!(node = %node.short(), count, "took over the MQTT sessions of a node that does not answer");
+        }
+        site.told(site.news.load(std::sync::atomic::Ordering::Acquire)).await;
+        site.copies.remove(storage, node).await.map(|()| true)
+    }
+
+    fn arriving(&self) -> RestoredSession {
+        let mut sessions = self.sessions.lock();
+        sessions.began += 1;
+        RestoredSession::new(SessionKey(sessions.began))
+    }
+
+    /// All rows but the head are written. `copy` is the generation from which they were taken over.
+    fn arrive(&self, storage: &Storage, arriving: RestoredSession, copy: Option<u64>) -> Option<Arc<Session>> {
+        let RestoredSession { key, head, session, queued } = arriving;
+        let mut sessions = self.sessions.lock();
+        let me = self.site.as_ref()?.me;
+        // An old copy may have sessions that have ended since.
+        let Some(mut head) =
+            head.filter(|head| sessions.holder(&(head.client.clone(), head.login.clone()), me).is_some())
+        else {
+            sessions.ended.push((key, false));
+            return None;
+        };
+        // A carrier only drains: it loses to whatever is known here.
+        let at = head.at.map(|_| Origin::default());
+        head.tenure.moves = if at.is_some() { 0 } else { head.tenure.moves.saturating_add(1) };
+        head.tenure.copy = copy.filter(|_| at.is_none()).unwrap_or(0);
+        let session = Self::revive(storage, head, session);
+        let mut outbox = session.outbox.lock();
+        queued.into_iter().for_each(|id| _ = outbox.seen.add(id));
+        outbox.seen.close();
+        let mut rows = self.head(&session, &mut outbox);
+        rows.push(put(key, Part::Seen, record::encode(&outbox.seen).into()));
+        drop(outbox);
+        self.save(rows);
+        self.place(&mut sessions, &session, at);
+        Some(session)
+    }
+}
+
+/// Writes rows under the number of the arriving session, with their times on this node's clock.
+async fn copy_rows(
+    storage: &Storage,
+    arriving: &mut RestoredSession,
+    rows: impl Iterator<Item = (&[u8], &Bytes)>,
+    behind_ms: i64,
+) -> Option<()> {
+    let mut written = Vec::new();
+    for (key, value) in rows {
+        let (_, part) = read_key(key)?;
+        let mut value = value.clone();
+        if let (Part::Message(_), Ok(mut saved)) = (part, record::decode::<SavedMessage>(&value)) {
+            arriving.queued.extend(saved.id);
+            if let Some(at) = &mut saved.expires_ms {
+                *at = at.saturating_add(behind_ms);
+                value = record::encode(&saved).into();
+            }
+        }
+        arriving.add(part, &value);
+        if let (Part::Head, Some(head)) = (part, &mut arriving.head) {
+            head.ends_ms.iter_mut().chain(&mut head.will_ms).for_each(|at| *at = at.saturating_add(behind_ms));
+        } else {
+            written.push(put(arriving.key, part, value));
+        }
+    }
+    (written.is_empty() || storage.store.write(written).await).then_some(())
+}
