@@ -49,7 +49,7 @@ use millpond_core::{
 use millpond_env::{Env, Mono};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::{carriers::Ready, copies::Copies, mirror::Mirror, news::Feed, wire::Request};
@@ -101,11 +101,32 @@ pub(super) struct Site {
     /// The task for carriers whose session is here has started.
     carries_here: AtomicBool,
     /// Peers have confirmed something, or have changed.
-    progress: watch::Sender<()>,
+    progress: Pulse,
     /// Wills of connections that a client has replaced at another node.
     wills: Mutex<Vec<DueWill>>,
     has_wills: Notify,
     stopped: CancellationToken,
+}
+
+/// Wakes tasks that wait for a condition, in the order in which they began to wait. Tokio's `watch` wakes them in a
+/// random one, which the simulation could not repeat.
+#[derive(Clone, Debug, Default)]
+struct Pulse(Arc<Notify>);
+
+impl Pulse {
+    fn send(&self) {
+        self.0.notify_waiters();
+    }
+
+    async fn until(&self, is_met: impl Fn() -> bool) {
+        loop {
+            let sent = self.0.notified();
+            if is_met() {
+                return;
+            }
+            sent.await;
+        }
+    }
 }
 
 /// A peer, for as long as one link lasts.
@@ -185,8 +206,7 @@ impl Site {
     }
 
     async fn until(&self, is_met: impl Fn() -> bool) {
-        let mut progress = self.progress.subscribe();
-        while !is_met() && progress.changed().await.is_ok() {}
+        self.progress.until(is_met).await;
     }
 
     /// Waits until a publish may be acknowledged. `write` is the mirror's number for its rows.
@@ -217,7 +237,7 @@ impl Broker {
             return;
         }
         let seed = env.entropy.seed("mqtt.site");
-        let progress = watch::Sender::new(());
+        let progress = Pulse::default();
         self.site = Some(Arc::new(Site {
             env: env.clone(),
             me,
@@ -305,7 +325,7 @@ impl SiteBroker for Broker {
         site.mirror.review(&peers, site.env.now());
         if site.view.lock().replace(peers.clone()).as_ref() != Some(&peers) {
             self.sweep_carriers(&mut self.sessions.lock(), site.env.now());
-            site.progress.send_replace(());
+            site.progress.send();
         }
         for node in site.copies.nodes().into_iter().filter(|node| site.is_gone(*node)) {
             if site.copies.is_idle() {

@@ -11,10 +11,9 @@ use std::{
 use millpond_core::{ids::Origin, record};
 use millpond_env::Mono;
 use parking_lot::Mutex;
-use tokio::sync::watch;
 
 use super::{
-    AGAIN, MessageId, PATIENCE, PROMPT, Peer, REQUEST_BYTES, Site,
+    AGAIN, MessageId, PATIENCE, PROMPT, Peer, Pulse, REQUEST_BYTES, Site,
     wire::{Item, Load, Request, Run, Taken},
 };
 use crate::broker::{
@@ -50,7 +49,7 @@ struct Progress {
 
 /// The carriers that may have something to send, by the node that gets it.
 #[derive(Debug, Default)]
-pub(super) struct Ready(watch::Sender<()>, Mutex<BTreeMap<Origin, BTreeMap<SessionKey, Arc<Session>>>>);
+pub(super) struct Ready(Pulse, Mutex<BTreeMap<Origin, BTreeMap<SessionKey, Arc<Session>>>>);
 
 /// What peers must have before a publish is acknowledged.
 #[derive(Default)]
@@ -91,7 +90,7 @@ impl Carrier {
 
     pub fn wake(&self, session: &Arc<Session>) {
         if self.ready.1.lock().entry(self.node).or_default().insert(session.key, session.clone()).is_none() {
-            self.ready.0.send_replace(());
+            self.ready.0.send();
         }
     }
 }
@@ -138,11 +137,11 @@ impl Broker {
     pub(super) async fn carry(self: Arc<Self>, peer: Option<Arc<Peer>>) {
         let Some((site, storage)) = self.in_site() else { return };
         let (node, ended) = peer.as_ref().map_or((site.me, &site.stopped), |peer| (peer.origin, &peer.ended));
-        let mut changes = site.ready.0.subscribe();
+
         while !ended.is_cancelled() {
             let ready = site.ready.1.lock().remove(&node).unwrap_or_default();
             if ready.is_empty() {
-                ended.run_until_cancelled(changes.changed()).await;
+                ended.run_until_cancelled(site.ready.0.until(|| site.ready.1.lock().contains_key(&node))).await;
                 continue;
             }
             let mut taken = Vec::new();
@@ -167,7 +166,7 @@ impl Broker {
                 has_progressed |= answer != Taken::Later;
                 self.settle_load(site, node, &session, messages, answer);
             }
-            site.progress.send_replace(());
+            site.progress.send();
             if !has_progressed {
                 site.env.sleep(AGAIN).await;
             }

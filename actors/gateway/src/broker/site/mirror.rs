@@ -14,10 +14,10 @@ use millpond_api::broker::BrokerPeers;
 use millpond_core::{ids::Origin, time::Span};
 use millpond_env::Mono;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::{
-    PATIENCE, Peer, REQUEST_BYTES, Site,
+    PATIENCE, Peer, Pulse, REQUEST_BYTES, Site,
     wire::{Change, Changes, Request},
 };
 use crate::broker::{
@@ -33,7 +33,7 @@ const REST: Span = Span::from_secs(2);
 pub(in crate::broker) struct Mirror {
     me: Origin,
     state: Mutex<State>,
-    progress: watch::Sender<()>,
+    progress: Pulse,
 }
 
 #[derive(Default)]
@@ -98,7 +98,7 @@ impl Store for Mirrored {
 }
 
 impl Mirror {
-    pub(super) fn new(me: Origin, progress: watch::Sender<()>) -> Mirror {
+    pub(super) fn new(me: Origin, progress: Pulse) -> Mirror {
         Mirror { me, state: Mutex::default(), progress }
     }
 
@@ -116,12 +116,11 @@ impl Mirror {
     }
 
     async fn until(&self, write: u64, needed: impl Fn(&State) -> usize) {
-        let mut progress = self.progress.subscribe();
         let is_met = || {
             let state = self.state.lock();
             state.keepers.values().filter(|keeper| keeper.confirmed >= Some(write)).count() >= needed(&state)
         };
-        while !is_met() && progress.changed().await.is_ok() {}
+        self.progress.until(is_met).await;
     }
 
     /// Chooses the keepers.
@@ -143,7 +142,7 @@ impl Mirror {
         }
         before.values().for_each(|keeper| keeper.written.notify_one());
         if has_changed || !before.is_empty() {
-            self.progress.send_replace(());
+            self.progress.send();
         }
     }
 
@@ -170,7 +169,7 @@ pub(super) async fn feed(site: Arc<Site>, storage: Storage, peer: Arc<Peer>) {
         if state.keepers.remove(&peer.origin).is_some() {
             tracing::debug!(peer = %peer.origin.short(), "a peer has not stored the copy of the MQTT sessions");
             state.resting.insert(peer.origin, site.env.now());
-            site.progress.send_replace(());
+            site.progress.send();
         }
     }
 }
@@ -218,6 +217,6 @@ async fn copy(site: &Site, storage: &Storage, peer: &Peer) -> Option<()> {
         mirror.with(peer.origin, |keeper, _| {
             keeper.backlog.is_some().then(|| keeper.confirmed = is_complete.then_some(upto))
         })?;
-        site.progress.send_replace(());
+        site.progress.send();
     }
 }

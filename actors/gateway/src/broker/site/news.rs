@@ -136,7 +136,7 @@ impl Broker {
                 let mut state = peer.feed.state.lock();
                 (state.confirmed, state.is_late) = (Some(number), false);
             }
-            site.progress.send_replace(());
+            site.progress.send();
             if completes && site.news.load(Ordering::Acquire) == number {
                 peer.feed.changed.notified().await;
             }
@@ -200,7 +200,7 @@ impl Broker {
         self.hear_of_sessions(site, node, news.begins, news.sessions, &news.ended);
         self.pass_on();
         if news.completes && site.heard_all.lock().insert(node) {
-            site.progress.send_replace(());
+            site.progress.send();
         }
         let peer = site.peers.lock().get(&node).cloned();
         peer.iter().filter(|_| news.wants_all).for_each(|peer| peer.feed.change(|state| state.sends_all = true));
