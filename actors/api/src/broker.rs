@@ -45,7 +45,7 @@ pub trait BrokerLink: Send + Sync {
 pub struct BrokerPeers {
     /// Those that have a link and are not down.
     pub reachable: BTreeSet<Origin>,
-    /// All others are gone. `None` while this node cannot tell.
+    /// All others are down. `None` while this node cannot tell.
     pub live: Option<BTreeSet<Origin>>,
     /// How many of them keep a copy of this node's sessions.
     pub replicas: usize,

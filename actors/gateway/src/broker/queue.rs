@@ -350,7 +350,7 @@ impl Queue {
         self.waiting.is_empty() && self.stored.unread >= self.stored.next
     }
 
-    /// Forgets what was sent to the client and cannot be sent again from disk: the session goes on at another node.
+    /// Forgets what was sent to the client and cannot be sent again from disk: the session continues at another node.
     pub fn leave(&mut self) {
         self.park();
         for position in self.inflight.drain(..).filter_map(|inflight| inflight.position) {

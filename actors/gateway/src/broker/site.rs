@@ -8,7 +8,7 @@
 //! | [`seen`] | a session takes no message twice, whichever way it comes |
 //! | [`mirror`] | sends the rows of sessions and carriers to the peers that keep a copy |
 //! | [`copies`] | keeps those of peers |
-//! | [`moves`] | brings a session to the node of its client, and takes over the sessions of a node that is gone |
+//! | [`moves`] | brings a session to the node of its client, and takes over the sessions of a failed node |
 //!
 //! A session that loses to a later one becomes a carrier for it. So a move, a failover and the end of a partition all
 //! end in the same way, and no message is left behind.

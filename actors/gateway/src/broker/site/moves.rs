@@ -1,4 +1,4 @@
-//! Brings a session to the node of its client, and takes over the sessions of a node that is gone.
+//! Brings a session to the node of its client, and takes over the sessions of a failed node.
 //!
 //! Both copy rows and keep the positions of messages, and with them their packet identifiers. The head is written last,
 //! so an interrupted move leaves no session. The old node keeps its own until it hears of the later tenure.

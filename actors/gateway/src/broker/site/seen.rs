@@ -53,7 +53,7 @@ impl Seen {
         true
     }
 
-    /// The session goes on at another node.
+    /// The session continues at another node.
     pub fn close(&mut self) {
         self.0.iter_mut().for_each(|known| known.is_open = false);
     }

@@ -127,7 +127,7 @@ pub(super) struct Claim {
 pub(super) struct Released {
     /// The connection that was closed.
     pub rival: Option<Rival>,
-    /// The number of the session's rows, if it goes on.
+    /// The number of the session's rows, if it continues.
     pub number: Option<u64>,
     /// Messages before this position may have been sent.
     pub sent: u64,
