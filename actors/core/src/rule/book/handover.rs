@@ -9,10 +9,10 @@ use crate::{
     learned::FleetPart,
     record::{self, Blob},
     rule::{
-        Signal, Unfinished,
+        Phase, Signal, Unfinished,
         judge::{Estimate, Previous, Test},
         pace::Pace,
-        phase::Slot,
+        phase::{Slot, Step},
         watch::{Rule, of_device},
     },
     time::Timestamp,
@@ -107,6 +107,14 @@ impl RuleBook {
     /// Continues an alert of the site's table, of which the state of this node may know nothing.
     pub fn resume(&mut self, index: u32, name: &str, alert: &Unfinished, out: &mut Vec<Signal>) {
         let Some(rule) = self.rules.iter_mut().find(|rule| rule.name == alert.rule) else { return };
+        // A node that has just returned may hear the device before it hears of the alert.
+        let heard = self.heard.get(index as usize).filter(|heard| heard.since_start && heard.received > alert.since);
+        if let (Test::Silence { .. }, Some(heard)) = (&rule.test, heard)
+            && rule.slot(index).active().is_none()
+        {
+            let end = Step { phase: Phase::Cleared, since: alert.since, peak: alert.peak };
+            return out.push(rule.signal(name, end, heard.received, 0.0));
+        }
         let at = self.paces.get(index as usize).map_or(alert.since, |pace| pace.newest().max(alert.since));
         let end = rule.slot(index).resume(alert.since, alert.peak);
         out.extend(end.map(|step| rule.signal(name, step, at, step.peak)));
