@@ -78,13 +78,17 @@ pub(crate) fn read_value(
     Ok(value.into())
 }
 
-/// Applies the puts in order.
+/// Applies the puts. Of those with the same key the last one counts.
 pub(crate) fn apply(txn: &WriteTransaction, puts: &[Put]) -> Result<(), Fault> {
     for &table in Table::ALL {
-        if puts.iter().any(|put| put.table == table) {
-            for put in puts.iter().filter(|put| put.table == table) {
-                replace(txn, table, &put.key, put.value.as_deref())?;
-            }
+        let mut of_table: Vec<&Put> = puts.iter().filter(|put| put.table == table).collect();
+        if of_table.is_empty() {
+            continue;
+        }
+        of_table.sort_by_key(|put| &put.key);
+        let mut rows = txn.open_table(table.definition())?;
+        for put in of_table.chunk_by(|one, next| one.key == next.key).filter_map(<[_]>::last) {
+            replace_in(txn, &mut rows, table, &put.key, put.value.as_deref())?;
         }
     }
     Ok(())
@@ -136,7 +140,16 @@ pub(crate) fn replace(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<Option<u64>, Fault> {
-    let mut rows = txn.open_table(table.definition())?;
+    replace_in(txn, &mut txn.open_table(table.definition())?, table, key, value)
+}
+
+fn replace_in(
+    txn: &WriteTransaction,
+    rows: &mut redb::Table<'_, &'static [u8], &'static [u8]>,
+    table: Table,
+    key: &[u8],
+    value: Option<&[u8]>,
+) -> Result<Option<u64>, Fault> {
     let room = JOURNAL_VALUE_BYTES - ROW_OVERHEAD - key.len();
     let old = match value {
         None => old_row(rows.remove(key)?)?,
