@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 
 use super::{
     Broker, Message, Outgoing, Row, Session, SessionKey, Stored, Written,
-    queue::{Queued, Received},
+    queue::{Queued, Received, StoredMax},
+    session::Outbox,
     site::Passing,
     store::{BrokerTable, Part, delete, key_of, put, read_key},
     tree::{Match, Subscriber},
@@ -33,6 +34,8 @@ pub(super) struct Batch {
     pub passing: Passing,
     /// A publisher waits for the outcome.
     is_awaited: bool,
+    /// It would publish the messages again without an acknowledgement.
+    may_hold: bool,
 }
 
 /// Where messages come from.
@@ -95,7 +98,8 @@ impl Broker {
         rows: Vec<Row>,
     ) -> Option<Stored> {
         let _order = self.order.lock();
-        let mut batch = Batch { rows, is_awaited: true, ..Batch::default() };
+        let may_hold = from.session.is_some() && self.site.as_ref().is_some_and(|site| site.may_hold());
+        let mut batch = Batch { rows, is_awaited: true, may_hold, ..Batch::default() };
         for message in messages {
             let message = Arc::new(message);
             if message.retain {
@@ -184,9 +188,21 @@ impl Broker {
             return self.counts.dropped.inc();
         }
         let (is_connected, survives) = (outbox.connected.is_some(), outbox.survives());
-        let queued = outbox.queue.add(&outgoing, is_connected, survives, storage.map(|(_, max)| *max));
-        if let (Some(carrier), Some(id)) = (&outbox.carrier, outgoing.id.filter(|_| queued != Queued::Dropped)) {
+        let is_held = batch.may_hold
+            && survives
+            && (outgoing.qos, outgoing.message.qos) == (1, 1)
+            && outgoing.id.is_some()
+            && outbox.carrier.as_ref().is_some_and(|carrier| carrier.is_prompt())
+            && outbox.queue.fits(&outgoing);
+        if !is_held && outgoing.qos > 0 {
+            self.queue_held(session, &mut outbox, batch);
+        }
+        let queued = outbox.queue.add(&outgoing, is_connected, survives && !is_held, storage.map(|(_, max)| *max));
+        if let (Some(carrier), Some(id)) = (&mut outbox.carrier, outgoing.id.filter(|_| queued != Queued::Dropped)) {
             batch.passing.add(session.key, carrier, id);
+            if is_held {
+                batch.passing.hold(session, carrier, id, outgoing.clone());
+            }
         }
         match (queued, storage) {
             (Queued::InMemory, _) => {
@@ -212,31 +228,53 @@ impl Broker {
         }
     }
 
+    /// Queues the held messages of a carrier a second time, on disk. They were within the limits when they came.
+    fn queue_held(&self, session: &Arc<Session>, outbox: &mut Outbox, batch: &mut Batch) {
+        let (Some(carrier), Some((storage, _))) = (&mut outbox.carrier, &self.storage) else { return };
+        for outgoing in carrier.take_held() {
+            let unlimited = StoredMax { count: u64::MAX, bytes: u64::MAX };
+            if let Queued::OnDisk(position) = outbox.queue.add(&outgoing, true, true, Some(unlimited)) {
+                batch.rows.push(put(session.key, Part::Message(position), storage.message(&outgoing)));
+                outbox.is_stored = true;
+                batch.writing.push((session.clone(), position, outgoing));
+            }
+        }
+    }
+
+    pub(super) fn write_held<'a>(&self, carriers: impl Iterator<Item = &'a Arc<Session>>) {
+        let (_order, mut batch) = (self.order.lock(), Batch::default());
+        carriers.for_each(|session| self.queue_held(session, &mut session.outbox.lock(), &mut batch));
+        self.write(batch);
+    }
+
     /// Writes rows, and makes messages available to their connections afterwards.
-    pub(super) fn write(&self, Batch { rows, writing, passing, is_awaited }: Batch) -> Option<Stored> {
+    pub(super) fn write(&self, Batch { rows, writing, passing, is_awaited, .. }: Batch) -> Option<Stored> {
         let (storage, _) = self.storage.as_ref().filter(|_| !rows.is_empty() || is_awaited && !passing.is_empty())?;
         let written = (!rows.is_empty()).then(|| storage.store.write(rows));
         // This includes the rows above.
-        let site =
-            self.site.clone().filter(|_| is_awaited).map(|site| (written.is_some().then(|| site.mirror.last()), site));
+        let site = self.site.clone();
+        let write = site.as_ref().filter(|_| is_awaited && written.is_some()).map(|site| site.mirror.last());
         let (reply, stored) = oneshot::channel();
         storage.env.spawn(async move {
-            let is_stored = match written {
+            let mut is_stored = match written {
                 Some(written) => written.await,
                 None => true,
             };
             for (session, position, outgoing) in writing {
                 let mut outbox = session.outbox.lock();
+                if let (Some(carrier), Some(site)) = (&outbox.carrier, &site) {
+                    carrier.written(site, outgoing.id, is_stored);
+                }
                 let is_read = outbox.is_read();
                 outbox.queue.written(position, outgoing, is_read, is_stored);
                 outbox.wake(&session);
             }
             let mut reply = reply;
-            if let Some((write, site)) = site.filter(|_| is_stored) {
+            if let Some(site) = site.filter(|_| is_awaited && is_stored) {
                 tokio::select! {
                     biased;
                     () = reply.closed() => {}
-                    () = site.passed(write, passing) => {}
+                    is_passed = site.passed(write, passing) => is_stored = is_passed,
                 }
             }
             let _ = reply.send(is_stored);

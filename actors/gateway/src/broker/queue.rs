@@ -118,11 +118,19 @@ impl Queue {
             .fold((self.stored.count, self.stored.bytes), |(count, bytes), weight| (count + 1, bytes + weight as u64))
     }
 
+    fn is_full(&self, weight: usize) -> bool {
+        self.waiting.len() >= MQTT_QUEUE_MAX || self.waiting_bytes + weight > MQTT_QUEUE_BYTES_MAX
+    }
+
+    /// Whether a message that need not survive a restart would stay in memory.
+    pub fn fits(&self, outgoing: &Outgoing) -> bool {
+        !self.is_full(outgoing.weight()) && self.stored.unread == self.stored.next
+    }
+
     /// Adds a message. `survives` tells whether it must survive a restart, `disk` whether it can be written.
     pub fn add(&mut self, outgoing: &Outgoing, connected: bool, survives: bool, disk: Option<StoredMax>) -> Queued {
         let weight = outgoing.weight();
-        let full = self.waiting.len() >= MQTT_QUEUE_MAX || self.waiting_bytes + weight > MQTT_QUEUE_BYTES_MAX;
-        let is_first = self.stored.unread == self.stored.next;
+        let (full, is_first) = (self.is_full(weight), self.stored.unread == self.stored.next);
         if outgoing.qos == 0 {
             if full || !connected {
                 return Queued::Dropped;

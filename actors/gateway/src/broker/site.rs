@@ -33,7 +33,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -77,6 +77,8 @@ pub(super) struct Site {
     env: Env,
     me: Origin,
     started: Mono,
+    /// Set with the first review.
+    broker: OnceLock<Weak<Broker>>,
     /// Messages on these topics stay on this node.
     local_topics: Vec<String>,
     clock: Mutex<Hlc>,
@@ -98,8 +100,7 @@ pub(super) struct Site {
     ready: Arc<Ready>,
     /// Held while a load of a node is written.
     loads: Mutex<BTreeMap<Origin, Arc<tokio::sync::Mutex<()>>>>,
-    /// The task for carriers whose session is here has started.
-    carries_here: AtomicBool,
+
     /// Peers have confirmed something, or have changed.
     progress: Pulse,
     /// Wills of connections that a client has replaced at another node.
@@ -172,6 +173,11 @@ impl Site {
         message.stamp.is_some_and(|stamp| stamp.0 <= self.heard.load(Ordering::Acquire))
     }
 
+    /// Whether held messages can be written.
+    pub fn may_hold(&self) -> bool {
+        self.broker.get().is_some()
+    }
+
     /// `None` on a node that is alone.
     pub fn message_id(&self) -> Option<MessageId> {
         let next = || MessageId(self.run, self.messages.fetch_add(1, Ordering::AcqRel) + 1);
@@ -209,8 +215,9 @@ impl Site {
         self.progress.until(is_met).await;
     }
 
-    /// Waits until a publish may be acknowledged. `write` is the mirror's number for its rows.
-    pub async fn passed(&self, write: Option<u64>, passing: Passing) {
+    /// Waits until a publish may be acknowledged. `write` is the mirror's number for its rows. `false` when it
+    /// must not be.
+    pub async fn passed(&self, write: Option<u64>, passing: Passing) -> bool {
         if let Some(write) = write {
             self.mirror.safe(write).await;
         }
@@ -220,6 +227,7 @@ impl Site {
             self.until(|| have_it() >= self.copies()).await;
         }
         self.carried(&passing).await;
+        self.written(&passing).await
     }
 
     /// Runs a task until `ended` is cancelled.
@@ -242,6 +250,7 @@ impl Broker {
             env: env.clone(),
             me,
             started: env.now(),
+            broker: OnceLock::new(),
             local_topics: local_topics.to_vec(),
             clock: Mutex::default(),
             heard: AtomicU64::new(0),
@@ -256,7 +265,7 @@ impl Broker {
             copies: Copies::default(),
             ready: Arc::default(),
             loads: Mutex::default(),
-            carries_here: AtomicBool::new(false),
+
             progress,
             wills: Mutex::default(),
             has_wills: Notify::new(),
@@ -303,6 +312,7 @@ impl SiteBroker for Broker {
     fn linked(self: Arc<Self>, origin: Origin, link: Arc<dyn BrokerLink>) {
         let Some((site, storage)) = self.in_site() else { return };
         site.has_peers.store(true, Ordering::Release);
+
         let peer = Arc::new(Peer { origin, link, feed: Feed::default(), ended: site.stopped.child_token() });
         if let Some(earlier) = site.peers.lock().insert(origin, peer.clone()) {
             earlier.ended.cancel();
@@ -314,7 +324,7 @@ impl SiteBroker for Broker {
 
     fn review(self: Arc<Self>, peers: BrokerPeers) {
         let Some((site, _)) = self.in_site() else { return };
-        if !site.carries_here.swap(true, Ordering::AcqRel) {
+        if site.broker.set(Arc::downgrade(&self)).is_ok() {
             site.env.spawn(self.clone().carry(None));
         }
         site.peers.lock().retain(|_, peer| {

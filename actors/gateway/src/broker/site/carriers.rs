@@ -1,9 +1,12 @@
 //! Takes the messages in carriers to the nodes that have their sessions, and takes in those of peers.
+//!
+//! A message of QoS 1 is *held* while its publisher waits for it to arrive: it is in memory only. It is written when it
+//! is late, and before any later message is. The session drops the second copy by its [`MessageId`].
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -35,16 +38,20 @@ pub(in crate::broker) struct Carrier {
     pub(super) unlisted: Option<Mono>,
     /// Messages are on their way.
     is_busy: bool,
+    held: VecDeque<Outgoing>,
     progress: Arc<Progress>,
     ready: Arc<Ready>,
 }
 
-/// The numbers of the last messages of this run that were queued, and that have arrived.
+/// The numbers of the last messages of this run that were queued, have arrived, and whose write has ended or failed.
 #[derive(Debug, Default)]
 struct Progress {
     queued: AtomicU64,
     arrived: AtomicU64,
+    written: AtomicU64,
+    failed: AtomicU64,
     is_late: AtomicBool,
+    has_written: Pulse,
 }
 
 /// The carriers that may have something to send, by the node that gets it.
@@ -56,12 +63,19 @@ pub(super) struct Ready(Pulse, Mutex<BTreeMap<Origin, BTreeMap<SessionKey, Arc<S
 pub(in crate::broker) struct Passing {
     pub news: Option<u64>,
     carried: BTreeMap<SessionKey, (Origin, Arc<Progress>, u64)>,
+    /// With the numbers of the first and the last one.
+    held: BTreeMap<SessionKey, (Arc<Session>, Arc<Progress>, u64, u64)>,
 }
 
 impl Passing {
     pub fn add(&mut self, session: SessionKey, carrier: &Carrier, id: MessageId) {
         carrier.progress.queued.fetch_max(id.1, Ordering::AcqRel);
         self.carried.insert(session, (carrier.node, carrier.progress.clone(), id.1));
+    }
+
+    pub fn hold(&mut self, session: &Arc<Session>, carrier: &mut Carrier, id: MessageId, outgoing: Outgoing) {
+        carrier.held.push_back(outgoing);
+        self.held.entry(session.key).or_insert_with(|| (session.clone(), carrier.progress.clone(), id.1, 0)).3 = id.1;
     }
 
     pub fn is_empty(&self) -> bool {
@@ -83,15 +97,39 @@ impl Carrier {
             unreachable: None,
             unlisted: None,
             is_busy: false,
+            held: VecDeque::new(),
             progress: Arc::default(),
             ready,
         }
+    }
+
+    pub fn is_prompt(&self) -> bool {
+        self.unreachable.is_none() && !self.progress.is_late.load(Ordering::Acquire)
+    }
+
+    pub fn take_held(&mut self) -> VecDeque<Outgoing> {
+        std::mem::take(&mut self.held)
+    }
+
+    pub fn written(&self, site: &Site, id: Option<MessageId>, is_stored: bool) {
+        let Some(MessageId(_, number)) = id.filter(|id| id.0 == site.run) else { return };
+        self.progress.failed.fetch_max(if is_stored { 0 } else { number }, Ordering::AcqRel);
+        self.progress.written.fetch_max(number, Ordering::AcqRel);
+        self.progress.has_written.send();
     }
 
     pub fn wake(&self, session: &Arc<Session>) {
         if self.ready.1.lock().entry(self.node).or_default().insert(session.key, session.clone()).is_none() {
             self.ready.0.send();
         }
+    }
+}
+
+/// The messages of a session that has ended need no write.
+impl Drop for Carrier {
+    fn drop(&mut self) {
+        self.progress.written.store(u64::MAX, Ordering::Release);
+        self.progress.has_written.send();
     }
 }
 
@@ -114,6 +152,27 @@ impl Site {
         if self.env.timeout(PROMPT, self.until(|| awaited().next().is_none())).await.is_err() {
             awaited().for_each(|(_, progress, _)| progress.is_late.store(true, Ordering::Release));
         }
+    }
+
+    /// Writes the held messages that have not arrived. `false` when that has failed.
+    pub(super) async fn written(&self, passing: &Passing) -> bool {
+        let has_arrived = |progress: &Progress, number| progress.arrived.load(Ordering::Acquire) >= number;
+        let late: Vec<_> =
+            passing.held.values().filter(|(_, progress, _, last)| !has_arrived(progress, *last)).collect();
+        if late.is_empty() {
+            return true;
+        }
+        let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return false };
+        broker.write_held(late.iter().map(|(session, ..)| session));
+        for (_, progress, first, last) in late {
+            let is_over = || has_arrived(progress, *last) || progress.written.load(Ordering::Acquire) >= *last;
+            progress.has_written.until(is_over).await;
+            if !has_arrived(progress, *last) && progress.failed.load(Ordering::Acquire) >= *first {
+                return false;
+            }
+        }
+        self.mirror.safe(self.mirror.last()).await;
+        true
     }
 }
 
@@ -201,6 +260,9 @@ impl Broker {
             let (progress, last) = (&carrier.progress, own.map(|id| id.1).max().unwrap_or(0));
             if progress.arrived.fetch_max(last, Ordering::AcqRel).max(last) >= progress.queued.load(Ordering::Acquire) {
                 progress.is_late.store(false, Ordering::Release);
+            }
+            while carrier.held.front().is_some_and(|held| held.id.is_none_or(|id| id.1 <= last)) {
+                carrier.held.pop_front();
             }
         } else {
             outbox.queue.put_back(messages);

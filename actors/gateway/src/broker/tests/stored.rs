@@ -26,12 +26,13 @@ impl MemoryStore {
         self.0.lock().refuses = refuses;
     }
 
-    /// The topics and payloads of retained messages.
+    /// The topics and payloads of retained messages, without deletions.
     pub(crate) fn retained(&self) -> Vec<(String, Bytes)> {
         let rows = self.0.lock().rows.clone();
         let storage = Storage { env: testing::blank_env(), store: Arc::new(self.clone()) };
         let rows = rows.into_iter().filter(|((table, _), _)| *table == BrokerTable::Retained);
         let messages = rows.filter_map(|((_, key), value)| storage.read_retained(&key, &value));
+        let messages = messages.filter(|message| !message.payload.is_empty());
         messages.map(|message| (message.topic.to_string(), message.payload.clone())).collect()
     }
 
