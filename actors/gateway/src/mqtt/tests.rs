@@ -2,6 +2,9 @@
 
 mod client;
 pub(crate) mod node;
+mod one_broker;
+mod site;
+
 mod standard;
 mod topics;
 mod twins;

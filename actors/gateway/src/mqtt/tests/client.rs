@@ -1,12 +1,19 @@
 //! A test client: sends and receives packets over a pipe in memory.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use millpond_client::mqtt::codec::*;
-use millpond_env::{Listener, Stream, testing};
+use millpond_env::{Env, Listener, Stream, testing};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
     sync::mpsc,
@@ -49,12 +56,24 @@ pub(super) struct Served {
     server: mpsc::UnboundedSender<DuplexStream>,
     stop: CancellationToken,
     served: JoinHandle<()>,
+    /// The nodes that take its clients in turn. Without any, it takes them itself.
+    pub peers: Vec<Served>,
+    dialed: AtomicUsize,
 }
 
 impl Served {
     pub(super) fn start(settings: MqttSettings, users: Vec<UserSettings>) -> Served {
-        let env = testing::blank_env();
-        let (node, mut broker, store) = (FakeBackend::new(), Broker::new(), MemoryStore::default());
+        Served::of(testing::blank_env(), FakeBackend::new(), Broker::new(), settings, users)
+    }
+
+    pub(super) fn of(
+        env: Env,
+        node: Arc<FakeBackend>,
+        mut broker: Broker,
+        settings: MqttSettings,
+        users: Vec<UserSettings>,
+    ) -> Served {
+        let store = MemoryStore::default();
         let opened = broker.open(env.clone(), Arc::new(store.clone()), settings.stored_max());
         opened.now_or_never().expect("the store is in memory");
         let broker = Arc::new(broker);
@@ -68,7 +87,16 @@ impl Served {
         let stop = CancellationToken::new();
         let listeners = Listeners::new(Box::new(Pipes(streams)), settings.anonymous);
         let serving = serve(env, listeners, node.services(), broker.clone(), auth, settings, metrics, stop.clone());
-        Served { node, broker, store, server, stop, served: tokio::spawn(serving) }
+        Served {
+            node,
+            broker,
+            store,
+            server,
+            stop,
+            served: tokio::spawn(serving),
+            peers: Vec::new(),
+            dialed: AtomicUsize::new(0),
+        }
     }
 
     /// A listener with `anonymous = true`.
@@ -76,8 +104,16 @@ impl Served {
         Served::start(MqttSettings { anonymous: true, ..MqttSettings::default() }, Vec::new())
     }
 
+    /// Advances the clocks of the stores.
+    pub(super) fn pass(&self, seconds: i64) {
+        self.peers.iter().chain([self]).for_each(|node| node.store.pass(seconds));
+    }
+
     /// A connection on which nothing was sent yet.
     pub(super) fn dial(&self, version: Version) -> Client {
+        if !self.peers.is_empty() {
+            return self.peers[self.dialed.fetch_add(1, Ordering::Relaxed) % self.peers.len()].dial(version);
+        }
         let (ours, theirs) = duplex(1 << 20);
         self.server.send(theirs).expect("the listener is open");
         Client { version, stream: ours, buffer: BytesMut::new() }

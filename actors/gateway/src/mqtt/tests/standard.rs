@@ -5,6 +5,7 @@
 
 mod connect;
 mod delivery;
+mod in_site;
 mod publish;
 mod subscribe;
 mod version_3_1_1;

@@ -202,7 +202,9 @@ async fn a_refused_client_is_not_heard_and_a_second_one_replaces_the_first() {
 #[tokio::test]
 async fn a_session_that_is_kept_gets_what_was_published_meanwhile() {
     let served = Served::open();
-    served.broker.publish(Reach::Site, "kept", Bytes::from_static(b"retained"), 1, true);
+    let mut publisher = served.connect(Version::V311, "publisher").await;
+    publisher.publish("kept", 1, true, "retained").await;
+    publisher.acknowledged().await;
     let (mut client, answer) = open(&served, kept("c")).await;
     assert!(!answer.session_present);
     client.subscribe("a/+", 2).await;
