@@ -70,6 +70,7 @@ python_tests! {
         commands_speak_https,
     }
     benchmarks, "needs Python with tests/requirements.txt, the servers of all sinks, unshare, iproute2 and user namespaces" {
+        across_nodes,
         alert_latency_under_load,
         alert_latency_with_two_paths,
         fleet_queries,

@@ -15,6 +15,10 @@ def first_cells(table: str) -> list[str]:
 
 
 class Benchmarks(Case):
+    def test_across_nodes(self) -> None:
+        table = script("connectors/across_nodes.py", "--messages=1000", "--turns=1")
+        self.assertEqual(first_cells(table)[2:], ["1 × 1", "1 × 64", "50 × 64"])
+
     def test_alert_latency_under_load(self) -> None:
         table = script("connectors/alert_latency.py", "load", "--alerts=4", "--flood=10000")
         self.assertEqual(first_cells(table), ["load", "none", "flood", "and a writer", "and two busy loops"])
