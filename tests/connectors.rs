@@ -173,6 +173,11 @@ python_tests! {
         swupdate_gets_the_file_before_the_reboot,
         tasmota_gets_the_file_as_an_upload,
     }
+    promql, "needs Python with tests/requirements.txt, and Prometheus" {
+        a_node_answers_as_prometheus,
+        a_site_with_a_failed_node_answers_as_prometheus,
+        the_archive_of_a_cloud_answers_as_prometheus,
+    }
     pressure, "needs Python with tests/requirements.txt, and the permission for real-time priority" {
         busy_connections_give_up_real_time_priority,
         an_alert_suspends_sampling_of_its_device,

@@ -177,10 +177,7 @@ async function devices(peer) {
   }
 }
 
-/**
- * The same expression at the same times. Prometheus 2 wants the metric before the braces. The node names the type of a device
- * only in results that are grouped by it.
- */
+/** The same expression at the same times. Prometheus 2 wants the metric before the braces. */
 async function compare(peer, { instant }, query, result, { start, end }) {
   const theirs = query.replace(/\{"(\w+)",/g, '$1{');
   const answer = instant

@@ -1,10 +1,9 @@
 //! Prometheus' own query API over the metrics of devices, so that Grafana's Prometheus data source can read a node.
 //!
-//! A metric of a device is a series with the labels `__name__` and `device`. Expressions can also use its labels `type`
-//! (the device type) and `site` (on a cloud node), which the result only has when an aggregation names them. The metric
-//! `ALERTS` has the alerts, as in Prometheus.
+//! A metric of a device is a series with the labels `__name__`, `device` and `type` (the device type). On a cloud node it
+//! also has `site` where the expression may need it. The metric `ALERTS` has the alerts, as in Prometheus.
 //!
-//! At a time t an expression uses the values in `[t − range, t)`, where Prometheus uses `(t − range, t]`. A selector
+//! At a time t an expression uses the values in `(t − range, t]`. A selector
 //! without a function takes the newest value of the last five minutes, or of one step when that is longer.
 //!
 //! `plan` parses an expression, `read` gets the values from the node, `window` applies functions over ranges, and `eval`
@@ -30,7 +29,9 @@ use millpond_query::{
     budget::Meter,
     promql::{
         eval::{self, Evaluation, LabelSet},
-        plan::{self, Across, DEVICE, NAME, Node, Plan, SITE, Selector, TYPE},
+        plan,
+        times::Times,
+        tree::{DEVICE, NAME, Order, Plan, SITE, Selector, TYPE},
         window::is_absent,
     },
     warnings::Warnings,
@@ -40,7 +41,7 @@ use serde_json::{Value, json};
 
 use self::{
     devices::Devices,
-    read::{LINE_BYTES, Range},
+    read::LINE_BYTES,
     response::{Answer, Matrix, Refused, bad, point},
 };
 use crate::{Server, body, login::Who, params::parse_time};
@@ -142,6 +143,7 @@ impl<'a> Asking<'a> {
             step: None,
             limit: 1,
             page_bytes: None,
+            includes_end: false,
             meter: self.meter.part(),
         };
         match self.server.node.queries.query(query).await {
@@ -267,11 +269,8 @@ async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
     let asked = Asked::of(asking.server, request).await?;
     let at = asked.time("time")?.unwrap_or_else(|| asking.server.env.wall());
     let plan = asking.plan(&asked).await?;
-    let order = match &plan.root {
-        Node::Aggregate(aggregate) => Some(aggregate.across),
-        _ => None,
-    };
-    let found = evaluate(asking, plan, Range { first: at, step: Span::ZERO, count: 1 }).await?;
+    let order = plan.order();
+    let found = evaluate(asking, plan, Times::single(at)).await?;
     let mut lines = match found {
         Evaluated::Scalar(values) => {
             return Ok(json!({ "resultType": "scalar", "result": values.first().map(|value| point(at, *value)) }));
@@ -279,10 +278,11 @@ async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
         Evaluated::Series(lines) => lines,
     };
     let value = |points: &[(Timestamp, f64)]| points.first().map_or(f64::NAN, |(_, value)| *value);
-    match order {
-        Some(Across::Top(_)) => lines.sort_by(|(_, a), (_, b)| value(b).total_cmp(&value(a))),
-        Some(Across::Bottom(_)) => lines.sort_by(|(_, a), (_, b)| value(a).total_cmp(&value(b))),
-        _ => {}
+    if let Some(order) = order {
+        let sign = if order == Order::Ascending { 1.0 } else { -1.0 };
+        lines.sort_by(|(_, a), (_, b)| {
+            value(a).is_nan().cmp(&value(b).is_nan()).then((sign * value(a)).total_cmp(&(sign * value(b))))
+        });
     }
     let result = lines.iter().map(|(labels, points)| json!({ "metric": labels, "value": point(at, value(points)) }));
     Ok(json!({ "resultType": "vector", "result": result.collect::<Vec<_>>() }))
@@ -302,7 +302,7 @@ async fn range(asking: &Asking<'_>, request: Request<Body>) -> Result<Matrix, Re
         let why = "exceeded maximum resolution of 11,000 points per timeseries. Try decreasing the query resolution (?step=XX)";
         return Err(bad(why));
     }
-    let range = Range { first: start, step, count: steps as usize + 1 };
+    let range = Times { first: start, step, count: steps as usize + 1 };
     let plan = asking.plan(&asked).await?;
     Ok(match evaluate(asking, plan, range).await? {
         Evaluated::Scalar(values) => {
@@ -320,38 +320,37 @@ enum Evaluated {
     Series(Matrix),
 }
 
-async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Range) -> Result<Evaluated, Refused> {
+async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Times) -> Result<Evaluated, Refused> {
     let devices = Arc::new(Devices::of(asking, &plan).await?);
-    let mut chosen = Vec::new();
+    let mut sought = Vec::new();
     for leaf in &plan.leaves {
-        chosen.push(devices.chosen(asking, &leaf.selector).await?);
+        sought.push(devices.sought(asking, &leaf.selector).await?);
     }
-    read::combine(asking, &mut plan, &mut chosen, range).await?;
+    read::combine(asking, &mut plan, &mut sought, range).await?;
     let plan = Arc::new(plan);
     let (mut scalar, mut points, mut done) = (Vec::new(), 0, 0);
     let mut places: FixedMap<LabelSet, usize> = FixedMap::default();
     let (mut series, mut gauge) = (Matrix::new(), asking.meter.gauge());
-    let mut part = Range { count: read::first_count(&chosen, range.count).min(range.count), ..range };
-    let (mut leaves, mut _held) = read::leaves(asking, &plan, &chosen, range, part).await?;
+    let mut part = Times { count: read::first_count(&plan, &sought, range.count).min(range.count), ..range };
+    let (mut leaves, mut _held) = read::leaves(asking, &plan, &sought, range, part).await?;
     while part.count > 0 {
         done += part.count;
-        let found = leaves.iter().map(read::Values::per_time).sum();
+        let found = leaves.iter().map(|values| values.per_time(part.count)).sum();
         let count = read::next_count(found, part.count).min(range.count - done);
-        let next = Range { first: range.at(done), count, ..range };
+        let next = Times { first: range.at(done), count, ..range };
         let (of, devices) = (plan.clone(), devices.clone());
         let value = asking.server.env.unblock(move || {
             let leaves = of.leaves.iter().zip(leaves).map(|(leaf, values)| values.lines(leaf, &devices)).collect();
-            let times = (0..part.count).map(|number| part.at(number).as_millis() as f64 / 1e3).collect();
-            Evaluation { leaves, times }.value(&of.root)
+            Evaluation { leaves, query: range }.result(&of.root, part)
         });
         // The next values are read while these are evaluated.
-        let (value, more) = tokio::join!(value, read::leaves(asking, &plan, &chosen, range, next));
+        let (value, more) = tokio::join!(value, read::leaves(asking, &plan, &sought, range, next));
         let value = value.ok_or_else(|| Refused::from(ApiError::Failed("the evaluation failed".into())))?;
         match value.map_err(bad)? {
             eval::Value::Scalar(values) => scalar.extend(values),
             eval::Value::Vector(lines) => {
                 for line in lines {
-                    let labels = line.shown();
+                    let labels = line.labels;
                     let place = *places.entry(labels.clone()).or_insert(series.len());
                     if place == series.len() {
                         series.push((labels, Vec::new()));
@@ -384,13 +383,7 @@ async fn all_series(asking: &Asking<'_>, request: Request<Body>) -> Answer {
         return Err(bad("no match[] parameter provided"));
     }
     let range = listed_range(asking, &asked)?;
-    let mut all = BTreeSet::new();
-    for selector in &selectors {
-        let found = matched(asking, selector, range).await?;
-        asking.meter.add(found.len() * (LINE_BYTES + 2 * selector.metric.len()))?;
-        all.extend(found.into_iter().map(|device| (selector.metric.clone(), device)));
-    }
-    Ok(all.into_iter().map(|(metric, device)| json!({ "__name__": metric, "device": device })).collect())
+    Ok(json!(matched(asking, &selectors, range, false).await?))
 }
 
 fn listed_range(asking: &Asking<'_>, asked: &Asked) -> Result<(Timestamp, Timestamp), Refused> {
@@ -398,18 +391,27 @@ fn listed_range(asking: &Asking<'_>, asked: &Asked) -> Result<(Timestamp, Timest
     Ok((asked.time("start")?.unwrap_or_else(|| end.saturating_sub(LISTED_RANGE)), end))
 }
 
-/// The devices that a selector matches. Of more than [`CHECKED_MAX`], it is not checked which of these have the metric.
+/// The series that selectors match. Of more than [`CHECKED_MAX`] devices, it is not checked which of these have a metric.
 async fn matched(
     asking: &Asking<'_>,
-    selector: &Selector,
+    selectors: &[Selector],
     range: (Timestamp, Timestamp),
-) -> Result<Vec<String>, Refused> {
-    let known = Devices::all(asking, selector.matchers.iter().any(|matcher| matcher.name == SITE)).await?;
-    let devices = known.matching(asking, selector).await?;
-    match devices.len() <= CHECKED_MAX {
-        true => asking.with_values(&selector.metric, devices, range).await,
-        false => Ok(devices),
+    with_sites: bool,
+) -> Result<BTreeSet<LabelSet>, Refused> {
+    let names_site = selectors.iter().flat_map(|selector| &selector.matchers).any(|matcher| matcher.name == SITE);
+    let (known, mut all) = (Devices::all(asking, with_sites || names_site).await?, BTreeSet::new());
+    for selector in selectors {
+        let devices = known.matching(asking, selector).await?;
+        for metric in devices::metrics(asking, selector).await? {
+            let found = match devices.len() <= CHECKED_MAX {
+                true => asking.with_values(&metric, devices.clone(), range).await?,
+                false => devices.clone(),
+            };
+            asking.meter.add(found.len() * (LINE_BYTES + 2 * metric.len()))?;
+            all.extend(found.iter().map(|device| known.labels(&metric, device)));
+        }
     }
+    Ok(all)
 }
 
 /// The labels: those of every series, and those that some devices have.
@@ -432,30 +434,8 @@ async fn values_of(asking: &Asking<'_>, label: &str, request: Request<Body>) -> 
         });
     }
     let range = listed_range(asking, &asked)?;
-    let (mut devices, mut metrics) = (BTreeSet::new(), BTreeSet::new());
-    for selector in &selectors {
-        let found = matched(asking, selector, range).await?;
-        if !found.is_empty() {
-            metrics.insert(selector.metric.clone());
-        }
-        devices.extend(found);
-    }
-    Ok(match label {
-        NAME => {
-            let mut names = asking.metric_names().await?;
-            names.retain(|name| metrics.contains(name));
-            json!(names)
-        }
-        DEVICE => {
-            let mut names = devices::all_devices(asking).await?;
-            names.retain(|name| devices.contains(name));
-            json!(names)
-        }
-        _ => {
-            let known = Devices::all(asking, label == SITE).await?;
-            json!(devices.iter().filter_map(|device| known.label(device, label)).collect::<BTreeSet<_>>())
-        }
-    })
+    let series = matched(asking, &selectors, range, label == SITE).await?;
+    Ok(json!(series.iter().filter_map(|labels| labels.get(label)).collect::<BTreeSet<_>>()))
 }
 
 fn step_of(text: &str) -> Option<Span> {

@@ -200,6 +200,7 @@ fn checked(range: Range, now: Timestamp, meter: Meter) -> Result<Query, Problem>
             .unwrap_or(if range.points.is_some() { QUERY_POINTS_MAX } else { QUERY_POINTS_DEFAULT })
             .clamp(1, QUERY_POINTS_MAX),
         page_bytes: None,
+        includes_end: false,
         meter,
     })
 }

@@ -563,7 +563,7 @@ async fn grafana_reads_metrics_of_devices_as_from_prometheus() {
     assert_eq!(data("label/__name__/values").await, json!(["temperature"]));
     assert_eq!(data("label/device/values").await, json!(["a"]));
     assert_eq!(data("label/device/values?match%5B%5D=temperature%7Bdevice%3D~%22b.*%22%7D").await, json!([]));
-    assert_eq!(data("label/__name__/values?match%5B%5D=speed").await, json!([]));
+    assert_eq!(data("label/__name__/values?match%5B%5D=%7B__name__%3D~%22s.%2B%22%7D").await, json!([]));
     assert_eq!(data("labels").await, json!(["__name__", "device"]));
     assert_eq!(data("series?match%5B%5D=t").await, json!([{"__name__": "t", "device": "a"}]));
     let found = data("series?match%5B%5D=t%7Bdevice%3D~%22steady%7Cnobody%22%7D").await;
@@ -585,13 +585,13 @@ async fn what_prometheus_can_do_and_this_cannot_is_said_in_its_shape() {
         );
         assert!(field(&body, "error").contains(words), "{body}");
     };
-    check("query?query=deriv(t%5B5m%5D)", 400, "bad_data", "avg_over_time").await;
+    check("query?query=histogram_sum(t)", 400, "bad_data", "`histogram_sum` is not supported").await;
     check("query", 400, "bad_data", "`query` is missing").await;
     check("query_range?query=t&start=0&end=11000&step=1", 400, "bad_data", "11,000 points").await;
     check("query_range?query=t&start=9&end=1&step=1", 400, "bad_data", "`end` is before").await;
     check("query_range?query=t&start=1&end=9&step=soon", 400, "bad_data", "`step`").await;
     check("query?query=t%7Bdevice%3D%22broken%22%7D", 422, "execution", "the store is gone").await;
     check("series", 400, "bad_data", "match[]").await;
-    check("label/device/values?match%5B%5D=sum(t)", 400, "bad_data", "supported").await;
+    check("label/device/values?match%5B%5D=sum(t)", 400, "bad_data", "not a selector").await;
     check("query_range?query=avg_over_time(t%5B1h%5D)&start=0&end=6000&step=0.007", 400, "bad_data", "11,000").await;
 }

@@ -90,6 +90,7 @@ mod tests {
     /// All points of two journals, read in pages, and whether the limit has cut them.
     fn read(journals: &[Vec<i64>], limit: usize, page_bytes: Option<usize>) -> (Vec<(f64, Json)>, bool) {
         let mut query = Query {
+            includes_end: false,
             device_id: "press".into(),
             metric: "force".into(),
             tenant: None,

@@ -182,7 +182,8 @@ pub fn find(journals: &[&Reader], query: &Query) -> Result<PartialResult, ApiErr
 pub fn halves(query: &Query) -> [Query; 2] {
     let length = step_length(query);
     let middle = query.start.0 / 2 + query.end.0 / 2;
-    let middle = Timestamp(middle.div_euclid(length).saturating_mul(length)).clamp(query.start, query.end);
+    let middle = Timestamp(middle.div_euclid(length).saturating_mul(length).saturating_add(query.step_delay()))
+        .clamp(query.start, query.end);
     let middle = if query.step.is_none() { query.end } else { middle };
     [Query { end: middle, ..query.clone() }, Query { start: middle, ..query.clone() }]
 }
@@ -320,13 +321,13 @@ fn add_steps(
     let (length, count, end) = (step_length(query), steps_max(query), Cell::new(query.end));
     let mut add = |time: Timestamp, step: Step| {
         // Without steps, the whole range has the number of the step in which it begins.
-        let at = if query.step.is_some() { time.0 } else { query.start.0 };
+        let at = if query.step.is_some() { time.0.saturating_sub(query.step_delay()) } else { query.start.0 };
         steps.entry(at.div_euclid(length)).and_modify(|held| held.merge(&step)).or_insert(step);
         // The response has the first steps. One more shows that there are others.
         if steps.len() > count.saturating_add(1)
             && let Some((dropped, _)) = steps.pop_last()
         {
-            end.set(end.get().min(Timestamp(dropped.saturating_mul(length))));
+            end.set(end.get().min(Timestamp(dropped.saturating_mul(length).saturating_add(query.step_delay()))));
         }
         Ok(gauge.reach(steps.len() * STEP_BYTES)?)
     };

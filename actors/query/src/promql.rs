@@ -1,7 +1,18 @@
-//! PromQL over values that the caller reads. `plan` parses an expression, `window` applies functions over ranges, and
-//! `eval` the rest.
+//! PromQL over values that the caller reads.
+//!
+//! | part | job |
+//! |---|---|
+//! | [`plan`] | parses an expression into a [`tree`] |
+//! | [`times`] | the times at which each of its selectors is needed |
+//! | [`window`] | functions over ranges |
+//! | [`eval`] | the rest: `functions`, `binary` operators and `aggregate`s |
 
+mod aggregate;
+mod binary;
 pub mod eval;
+mod functions;
 pub mod plan;
 mod regex;
+pub mod times;
+pub mod tree;
 pub mod window;

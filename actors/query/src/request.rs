@@ -37,6 +37,9 @@ pub struct Query {
     /// Together with `step`: one point per step that has events.
     pub aggregate: Option<QueryAggregate>,
     pub step: Option<Span>,
+    /// Steps include their end instead of their start, as in PromQL: they begin 1 ns after a multiple of `step`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub includes_end: bool,
     pub limit: usize,
     /// The result may end early, at [`QueryAnswer::next`], when the points from one journal take about so much memory.
     /// Points of the same time stay together. Not for many devices.
@@ -45,6 +48,13 @@ pub struct Query {
     /// Is charged for the search and its result.
     #[serde(skip)]
     pub meter: Meter,
+}
+
+impl Query {
+    /// How many ns after a multiple of their length the steps begin.
+    pub fn step_delay(&self) -> i64 {
+        i64::from(self.includes_end && self.step.is_some())
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -560,8 +560,8 @@ impl<'a> Scan<'a> {
         if self.query.step.is_none() {
             self.step = (self.query.start.0, self.query.end.0, self.query.start.0.div_euclid(length));
         } else {
-            let number = time.0.div_euclid(length);
-            let start = number.saturating_mul(length);
+            let number = time.0.saturating_sub(self.query.step_delay()).div_euclid(length);
+            let start = number.saturating_mul(length).saturating_add(self.query.step_delay());
             self.step = (start, start.saturating_add(length), number);
         }
         self.step.2

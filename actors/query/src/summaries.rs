@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeMap};
 use millpond_core::{
     schema::Importance,
     summary::{Head, Layer, Resolution},
-    time::Timestamp,
+    time::{Span, Timestamp},
 };
 use millpond_store::Reader;
 
@@ -82,7 +82,13 @@ impl<'a> Summaries<'a> {
         let are_extremes = matches!(query.aggregate, Some(QueryAggregate::Min | QueryAggregate::Max));
         let [by_minute, by_second] =
             if are_extremes { [Layer::Extremes, Layer::SecondExtremes] } else { [Layer::Totals, Layer::SecondTotals] };
-        let borders = [query.start.0, query.end.0, query.step.map_or(0, |step| step.0)];
+        // A summary belongs to the step that has most of its time.
+        let delay = Span(query.includes_end.into());
+        let borders = [
+            query.start.saturating_sub(delay).0,
+            query.end.saturating_sub(delay).0,
+            query.step.map_or(0, |step| step.0),
+        ];
         let needs_seconds = query.aggregate.is_none() || borders.iter().any(|at| at % by_minute.step().0 != 0);
         for (head, numbers) in &self.heads {
             if head.times_of(*numbers).0.saturating_sub(Layer::Totals.step()) >= end.get() {
@@ -92,13 +98,14 @@ impl<'a> Summaries<'a> {
             for (importance, part) in head.parts().filter(|(_, part)| part.has(by_minute)) {
                 let layer = if needs_seconds && part.has(by_second) { by_second } else { by_minute };
                 self.read(head, (importance, layer), query, &mut |device, time, a, b| {
-                    if time < query.start || time >= query.end {
+                    let at = time.saturating_add(delay);
+                    if at < query.start || at >= query.end {
                         return;
                     }
                     if are_extremes {
-                        see(device, time, Step { min: a, max: b, ..Step::of(time.0, a) });
+                        see(device, at, Step { min: a, max: b, ..Step::of(at.0, a) });
                     } else if within.start <= time && time.saturating_add(layer.step()) <= within.end {
-                        see(device, time, Step { sum: a, count: u64::from(b as u32), ..Step::of(time.0, a / b) });
+                        see(device, at, Step { sum: a, count: u64::from(b as u32), ..Step::of(at.0, a / b) });
                     }
                 })?;
             }

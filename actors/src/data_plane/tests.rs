@@ -133,6 +133,7 @@ fn question(device: &str) -> Query {
         step: None,
         limit: 10,
         page_bytes: None,
+        includes_end: false,
         meter: Default::default(),
     }
 }

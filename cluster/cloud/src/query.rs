@@ -151,17 +151,18 @@ async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: Strin
             steps.entry(number).and_modify(|held: &mut Step| held.merge(&step)).or_insert(step);
         }
     };
-    let number = asked.start.0.div_euclid(length);
+    let (start, delay) = (asked.start.0.saturating_sub(asked.step_delay()), asked.step_delay());
+    let number = start.div_euclid(length);
     if asked.step.is_none() {
         let found = lake.aggregate(manifest, &series, None, 1).await?;
         found.steps.iter().for_each(|(_, partial)| take(number, partial));
         return Ok(PartialResult::Steps(steps));
     }
     // Steps are aligned to the epoch. A partial first step is queried separately.
-    let aligned = if asked.start.0.rem_euclid(length) == 0 {
+    let aligned = if start.rem_euclid(length) == 0 {
         asked.start.0
     } else {
-        number.saturating_add(1).saturating_mul(length)
+        number.saturating_add(1).saturating_mul(length).saturating_add(delay)
     };
     let aligned = Timestamp(aligned).min(asked.end);
     if asked.start < aligned {
@@ -173,7 +174,7 @@ async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: Strin
         let rest = Series { start: aligned, ..series };
         let found =
             lake.aggregate(manifest, &rest, Some(Span(length)), query::steps_max(asked).saturating_add(1)).await?;
-        found.steps.iter().for_each(|(start, partial)| take(start.0.div_euclid(length), partial));
+        found.steps.iter().for_each(|(start, partial)| take((start.0 - delay).div_euclid(length), partial));
     }
     Ok(PartialResult::Steps(steps))
 }

@@ -6,7 +6,7 @@ use millpond_api::devices::DeviceQuery;
 use millpond_query::{
     promql::{
         eval::{LabelSet, TimeSeries},
-        plan::{DEVICE, NAME, Plan, SITE, Selector, TYPE},
+        tree::{DEVICE, NAME, Plan, SITE, Selector, TYPE},
     },
     series::DeviceTypes,
 };
@@ -24,6 +24,12 @@ pub struct Devices {
     pub(super) type_names: Vec<String>,
     /// On a cloud node: the sites of each device.
     pub(super) sites: BTreeMap<String, String>,
+}
+
+/// What a selector matches.
+pub struct Sought {
+    pub metrics: Vec<String>,
+    pub devices: Chosen,
 }
 
 /// The devices that a selector matches.
@@ -73,7 +79,11 @@ impl Devices {
         }
     }
 
-    pub async fn chosen(&self, asking: &Asking<'_>, selector: &Selector) -> Result<Chosen, Refused> {
+    pub async fn sought(&self, asking: &Asking<'_>, selector: &Selector) -> Result<Sought, Refused> {
+        Ok(Sought { metrics: metrics(asking, selector).await?, devices: self.chosen(asking, selector).await? })
+    }
+
+    async fn chosen(&self, asking: &Asking<'_>, selector: &Selector) -> Result<Chosen, Refused> {
         // Grafana sends `.*` or `.+` for "All".
         let is_any = |matcher: &&Matcher| match (&matcher.op, matcher.value.as_str()) {
             (MatchOp::Re(_), ".*") => true,
@@ -85,7 +95,7 @@ impl Devices {
             return Ok(Chosen::All);
         }
         // Devices that are named are found even when the node only has old events of them.
-        let mut names = match matchers.iter().find_map(|matcher| names_in(matcher)) {
+        let mut names = match matchers.iter().find_map(|matcher| names_in(matcher, DEVICE)) {
             Some(names) => names,
             None => all_devices(asking).await?,
         };
@@ -100,14 +110,29 @@ impl Devices {
     }
 
     pub fn labels(&self, metric: &str, device: &str) -> LabelSet {
-        let mut labels = LabelSet::from([(NAME, metric.to_owned()), (DEVICE, device.to_owned())]);
+        let mut labels = LabelSet::from([(NAME.into(), metric.to_owned()), (DEVICE.into(), device.to_owned())]);
         for label in [TYPE, SITE] {
             if let Some(value) = self.label(device, label) {
-                labels.insert(label, value.to_owned());
+                labels.insert(label.into(), value.to_owned());
             }
         }
         labels
     }
+}
+
+pub async fn metrics(asking: &Asking<'_>, selector: &Selector) -> Result<Vec<String>, Refused> {
+    // Metrics that are named are found even when the newest records lack them.
+    let named = selector
+        .metric
+        .clone()
+        .map(|metric| vec![metric])
+        .or_else(|| selector.names.iter().find_map(|matcher| names_in(matcher, NAME)));
+    let mut names = match named {
+        Some(names) => names,
+        None => asking.metric_names().await?,
+    };
+    names.retain(|name| !name.is_empty() && selector.names.iter().all(|matcher| matcher.is_match(name)));
+    Ok(names)
 }
 
 /// The names of all devices, in order.
@@ -150,10 +175,10 @@ async fn sites(asking: &Asking<'_>) -> Result<BTreeMap<String, String>, Refused>
     }
 }
 
-/// The devices that a matcher names, if it is a choice of names: `a|b`, as Grafana sends it, with special characters
+/// The values of a label that a matcher names, if it is a choice: `a|b`, as Grafana sends it, with special characters
 /// escaped.
-fn names_in(matcher: &Matcher) -> Option<Vec<String>> {
-    if matcher.name != DEVICE {
+fn names_in(matcher: &Matcher, label: &str) -> Option<Vec<String>> {
+    if matcher.name != label {
         return None;
     }
     match &matcher.op {
@@ -189,7 +214,7 @@ mod tests {
     fn a_choice_of_names_needs_no_list_of_devices() {
         let names = |text: &str| {
             let plan = plan::parse(&format!("t{{{text}}}")).expect("a selector");
-            names_in(&plan.leaves[0].selector.matchers[0])
+            names_in(&plan.leaves[0].selector.matchers[0], DEVICE)
         };
         let some = |names: &[&str]| Some(names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>());
         assert_eq!(names(r#"device="a.b""#), some(&["a.b"]));

@@ -12,7 +12,8 @@ use millpond_query::{
     budget::Meter,
     promql::{
         eval::{LabelSet, TimeSeries},
-        plan::{ALERT_NAME, ALERT_STATE, ALERTS, Across, Labels, Leaf, NAME, Node, Plan, SEVERITY, Selector, TYPE},
+        times::Times,
+        tree::{ALERT_NAME, ALERT_STATE, ALERTS, Across, Labels, Leaf, NAME, Node, Plan, SEVERITY, Selector, TYPE},
         window::{ABSENT, Function},
     },
     series::{By, Selection, SeriesQuery},
@@ -22,10 +23,10 @@ use serde_json::json;
 
 use super::{
     Asking, Refused, bad,
-    devices::{Chosen, Devices},
+    devices::{Chosen, Devices, Sought},
 };
 
-/// Maximum number of parts from which the points of one series are computed.
+/// Maximum number of parts of one series in one response of the node.
 const PARTS_MAX: i64 = 100_000;
 /// How many values are read at once for many devices, and the maximum.
 const VALUES: usize = 1 << 18;
@@ -38,25 +39,13 @@ const LOOKBACK: Span = Span::from_secs(300);
 /// Times of single values are this exact.
 const INSTANT: Span = Span(1000);
 
-/// The times at which an expression is evaluated.
-#[derive(Clone, Copy, Debug)]
-pub struct Range {
-    pub first: Timestamp,
-    /// 0 for a single time.
-    pub step: Span,
-    pub count: usize,
-}
-
-impl Range {
-    pub fn at(&self, number: usize) -> Timestamp {
-        Timestamp(self.first.0 + number as i64 * self.step.0)
-    }
-}
+const TICK: Span = Span(1);
 
 /// How many times are evaluated first.
-pub fn first_count(chosen: &[Chosen], all: usize) -> usize {
-    let needs_little = |chosen: &Chosen| matches!(chosen, Chosen::Few(_) | Chosen::Combined(_));
-    if chosen.iter().all(needs_little) { all } else { FIRST }
+pub fn first_count(plan: &Plan, sought: &[Sought], all: usize) -> usize {
+    let has_few = |sought: &Sought| matches!(sought.devices, Chosen::Few(_) | Chosen::Combined(_));
+    let needs_little = |leaf: &Leaf| !leaf.function.needs_values() && !leaf.is_in_subquery;
+    if sought.iter().all(has_few) && plan.leaves.iter().all(needs_little) { all } else { FIRST }
 }
 
 /// How many times are evaluated next, when each had so many values. Later there may be more devices, so the
@@ -65,26 +54,29 @@ pub fn next_count(values: usize, before: usize) -> usize {
     (VALUES / values.max(1)).clamp(FIRST, before.saturating_mul(4).max(FIRST))
 }
 
-/// The values of a selector, by device.
+/// Times in ns, with their values.
+type Points = Vec<(i64, f64)>;
+
+/// The values of a selector.
+#[derive(Default)]
 pub struct Values {
-    /// One list of points for each aggregate that the function needs.
-    devices: Vec<(String, Vec<Vec<(i64, f64)>>)>,
+    /// Metric, device, and one list of points for each aggregate that the function needs.
+    devices: Vec<(String, String, Vec<Points>)>,
     alerts: Vec<Alert>,
     combined: Vec<TimeSeries>,
-    /// The first time of the range before each point, and the length of this range.
-    first: i64,
+    /// The length of the range before each time.
     range: Span,
-    part: Range,
+    part: Times,
 }
 
 impl Values {
-    /// The number of values for each time.
-    pub fn per_time(&self) -> usize {
-        self.devices.len().max(self.points() / self.part.count.max(1))
+    /// The number of values for each of `count` times of the query.
+    pub fn per_time(&self, count: usize) -> usize {
+        (self.devices.len() * self.part.count).max(self.points()) / count.max(1)
     }
 
     fn points(&self) -> usize {
-        self.devices.iter().flat_map(|(_, parts)| parts).map(Vec::len).sum()
+        self.devices.iter().flat_map(|(.., parts)| parts).map(Vec::len).sum()
     }
 
     /// The memory until the expression is evaluated.
@@ -95,39 +87,36 @@ impl Values {
 
     /// Applies the function of the leaf.
     pub fn lines(self, leaf: &Leaf, devices: &Devices) -> Vec<TimeSeries> {
-        let function = leaf.over.map_or(Function::Last, |(function, _)| function);
-        let line = |(device, parts): (String, Vec<Vec<(i64, f64)>>)| {
-            let values = function.over(&parts, self.range, self.first, self.part.step, self.part.count);
-            let mut labels = devices.labels(&leaf.selector.metric, &device);
-            // The result of a function is another metric. As in Prometheus, `last_over_time` keeps the name.
-            if function != Function::Last {
+        let line = |(metric, device, parts): (String, String, Vec<Points>)| {
+            let mut labels = devices.labels(&metric, &device);
+            if !leaf.function.keeps_name() {
                 labels.remove(NAME);
             }
-            TimeSeries { labels, is_plain: true, values }
+            TimeSeries { labels, values: leaf.function.over(&parts, self.range, self.part) }
         };
-        let alerts = alert_lines(&self.alerts, &leaf.selector, devices, self.first, self.part);
+        let alerts = alert_lines(&self.alerts, &leaf.selector, devices, self.part);
         self.devices.into_iter().map(line).chain(alerts).chain(self.combined).collect()
     }
 }
 
 /// One series for each rule, device and state, which is 1 while there is such an alert.
-fn alert_lines(alerts: &[Alert], selector: &Selector, devices: &Devices, first: i64, part: Range) -> Vec<TimeSeries> {
+fn alert_lines(alerts: &[Alert], selector: &Selector, devices: &Devices, part: Times) -> Vec<TimeSeries> {
     let mut lines: BTreeMap<LabelSet, Vec<f64>> = BTreeMap::new();
     for alert in alerts {
         let end = alert.resolved.unwrap_or(i64::MAX);
         let fired = alert.fired.unwrap_or(end);
         for (state, from, until) in [("pending", alert.since, fired), ("firing", fired, end)] {
             let mut labels = devices.labels(ALERTS, &alert.key);
-            labels.insert(ALERT_NAME, alert.rule.clone());
-            labels.insert(ALERT_STATE, state.to_owned());
-            labels.insert(SEVERITY, json!(alert.severity).as_str().unwrap_or_default().to_owned());
+            labels.insert(ALERT_NAME.into(), alert.rule.clone());
+            labels.insert(ALERT_STATE.into(), state.to_owned());
+            labels.insert(SEVERITY.into(), json!(alert.severity).as_str().unwrap_or_default().to_owned());
             let label = |name: &str| labels.get(name).map_or("", String::as_str);
             if !selector.matchers.iter().all(|matcher| matcher.is_match(label(&matcher.name))) {
                 continue;
             }
             let values = lines.entry(labels).or_insert_with(|| vec![ABSENT; part.count]);
             for (number, value) in values.iter_mut().enumerate() {
-                let at = Timestamp(first + number as i64 * part.step.0).as_millis();
+                let at = part.at(number).as_millis();
                 if (from..until).contains(&at) {
                     *value = 1.0;
                 }
@@ -135,22 +124,24 @@ fn alert_lines(alerts: &[Alert], selector: &Selector, devices: &Devices, first: 
         }
     }
     let lines = lines.into_iter().filter(|(_, values)| values.contains(&1.0));
-    lines.map(|(labels, values)| TimeSeries { labels, is_plain: false, values }).collect()
+    lines.map(|(labels, values)| TimeSeries { labels, values }).collect()
 }
 
 /// Lets the node combine the devices of simple aggregations, which needs less time and memory than reading their series.
-pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen], all: Range) -> Result<(), Refused> {
+pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, sought: &mut [Sought], all: Times) -> Result<(), Refused> {
+    let times = plan.times(all, all).map_err(bad)?;
     for node in plan.root.totals() {
         let Node::Aggregate(aggregate) = &*node else { continue };
         let Node::Leaf(number) = aggregate.of else { continue };
-        let (leaf, of) = (&plan.leaves[number], &mut chosen[number]);
+        let (leaf, Sought { metrics, devices: of }) = (&plan.leaves[number], &mut sought[number]);
+        let [metric] = &metrics[..] else { continue };
         let devices = match &*of {
-            _ if leaf.selector.metric == ALERTS => continue,
+            _ if metric == ALERTS || leaf.shift.at.is_some() => continue,
             Chosen::Many(names) => names.clone(),
             Chosen::All => Vec::new(),
             Chosen::Few(_) | Chosen::Combined(_) => continue,
         };
-        let window = Window::of(leaf, all, all);
+        let window = Window::of(leaf, times[number], times[number]);
         let by = if aggregate.by == Labels::Only(Vec::new()) { By::None } else { By::Type };
         let aggregates = match window.function {
             Function::Last => QueryAggregate::Last,
@@ -165,8 +156,9 @@ pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen]
         let asked = TotalsQuery {
             selection: Selection { devices, device_type: None, by },
             tenant: Some(asking.tenant.to_owned()),
-            metric: leaf.selector.metric.clone(),
-            first: window.first,
+            metric: metric.clone(),
+            // Their ranges exclude the end.
+            first: window.first.saturating_add(TICK),
             step: all.step,
             count: all.count,
             range: window.range,
@@ -175,7 +167,7 @@ pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen]
         };
         let Some(totals) = asking.server.node.queries.totals(asked).await? else { continue };
         asking.meter.add(totals.len() * (LINE_BYTES + all.count * size_of::<f64>()))?;
-        let across = aggregate.across;
+        let across = &aggregate.across;
         let value = |total: &Total| match across {
             _ if total.count == 0 => ABSENT,
             Across::Sum => total.sum,
@@ -188,9 +180,9 @@ pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen]
         let line = |totals: Totals| {
             let mut labels = LabelSet::new();
             if !totals.name.is_empty() {
-                labels.insert(TYPE, totals.name);
+                labels.insert(TYPE.into(), totals.name);
             }
-            TimeSeries { labels, is_plain: false, values: totals.at.iter().map(value).collect() }
+            TimeSeries { labels, values: totals.at.iter().map(value).collect() }
         };
         *of = Chosen::Combined(totals.into_iter().map(line).collect());
         *node = Node::Leaf(number);
@@ -202,59 +194,67 @@ pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, chosen: &mut [Chosen]
 pub async fn leaves(
     asking: &Asking<'_>,
     plan: &Plan,
-    chosen: &[Chosen],
-    all: Range,
-    part: Range,
+    sought: &[Sought],
+    all: Times,
+    part: Times,
 ) -> Result<(Vec<Values>, Meter), Refused> {
     let (mut found, meter) = (Vec::new(), asking.meter.part());
     if part.count > 0 {
-        for (leaf, chosen) in plan.leaves.iter().zip(chosen) {
-            let values = values(asking, leaf, chosen, all, part).await?;
-            meter.add(values.bytes())?;
-            found.push(values);
+        let times = plan.times(all, all).map_err(bad)?.into_iter().zip(plan.times(all, part).map_err(bad)?);
+        for ((leaf, sought), (all, part)) in plan.leaves.iter().zip(sought).zip(times) {
+            found.push(values(asking, leaf, sought, (all, part), &meter).await?);
         }
     }
     Ok((found, meter))
 }
 
-/// Reads what a leaf needs for a `part` of the times `all`.
-async fn values(asking: &Asking<'_>, leaf: &Leaf, chosen: &Chosen, all: Range, part: Range) -> Result<Values, Refused> {
-    let window = Window::of(leaf, all, part);
-    let (function, range, first) = (window.function, window.range, window.first.0);
-    if let Chosen::Combined(lines) = chosen {
-        let before = part.first.since(all.first).0 / all.step.0.max(1);
-        let within = before as usize..before as usize + part.count;
-        let line = |line: &TimeSeries| TimeSeries { values: line.values[within.clone()].to_vec(), ..line.clone() };
-        let combined = lines.iter().map(line).collect();
-        return Ok(Values { devices: Vec::new(), alerts: Vec::new(), combined, first, range, part });
-    }
-    if leaf.selector.metric == ALERTS {
-        // An alert that has been open for long must not give way to newer ones that are over.
-        let (tenant, order) = (Some(asking.tenant.to_owned()), AlertOrder::Urgent);
-        let asked = AlertQuery { tenant, order, limit: LIST_LINES_MAX, ..AlertQuery::default() };
-        let alerts = asking.server.node.alerts.alerts(asked).await?;
-        return Ok(Values { devices: Vec::new(), alerts, combined: Vec::new(), first, range, part });
-    }
-    let mut devices: BTreeMap<String, Vec<Vec<(i64, f64)>>> = BTreeMap::new();
-    let mut order = Vec::new();
-    for aggregate in function.parts() {
-        let query = window.query(asking, &leaf.selector.metric, *aggregate);
-        for (device, points) in window.points(asking, chosen, query, *aggregate).await? {
-            let parts = devices.entry(device.clone()).or_default();
-            if parts.is_empty() {
-                order.push(device);
+/// Reads what a leaf needs for a `part` of its times.
+async fn values(
+    asking: &Asking<'_>,
+    leaf: &Leaf,
+    sought: &Sought,
+    (all, part): (Times, Times),
+    meter: &Meter,
+) -> Result<Values, Refused> {
+    let (window, mut charged) = (Window::of(leaf, all, part), 0);
+    let mut values = Values { range: window.range, part, ..Values::default() };
+    for metric in sought.metrics.iter().filter(|_| part.count > 0) {
+        if let Chosen::Combined(lines) = &sought.devices {
+            let before = part.first.since(all.first).0 / all.step.0.max(1);
+            let within = before as usize..before as usize + part.count;
+            let line = |line: &TimeSeries| TimeSeries {
+                labels: line.labels.clone(),
+                values: line.values[within.clone()].to_vec(),
+            };
+            values.combined = lines.iter().map(line).collect();
+        } else if metric == ALERTS {
+            // An alert that has been open for long must not give way to newer ones that are over.
+            let (tenant, order) = (Some(asking.tenant.to_owned()), AlertOrder::Urgent);
+            let asked = AlertQuery { tenant, order, limit: LIST_LINES_MAX, ..AlertQuery::default() };
+            values.alerts = asking.server.node.alerts.alerts(asked).await?;
+        } else {
+            let mut places: BTreeMap<String, usize> = BTreeMap::new();
+            for aggregate in window.function.parts() {
+                let query = window.query(asking, metric, *aggregate);
+                for (device, points) in window.points(asking, &sought.devices, query, *aggregate).await? {
+                    let place = *places.entry(device.clone()).or_insert(values.devices.len());
+                    values
+                        .devices
+                        .extend((place == values.devices.len()).then(|| (metric.clone(), device, Vec::new())));
+                    values.devices[place].2.push(points);
+                }
             }
-            parts.push(points);
         }
+        let bytes = values.bytes();
+        meter.add(bytes - std::mem::replace(&mut charged, bytes))?;
     }
-    let devices = order.into_iter().filter_map(|device| devices.remove_entry(&device)).collect();
-    Ok(Values { devices, alerts: Vec::new(), combined: Vec::new(), first, range, part })
+    Ok(values)
 }
 
 /// The node is queried for parts of the range before each time, which are combined afterwards.
 struct Window {
     function: Function,
-    /// The first and the last time, without the offset.
+
     first: Timestamp,
     last: Timestamp,
     range: Span,
@@ -264,25 +264,18 @@ struct Window {
 }
 
 impl Window {
-    fn of(leaf: &Leaf, all: Range, part: Range) -> Window {
-        let earlier = |at: Timestamp| at.saturating_sub(leaf.offset);
-        let is_single = all.step == Span::ZERO;
-        let (function, range) = match leaf.over {
-            Some((function, range)) => (function, range),
-            None if is_single => (Function::Last, LOOKBACK),
-            None => (Function::Last, Span(all.step.0 * ((LOOKBACK.0 + all.step.0 - 1) / all.step.0).max(1))),
-        };
-        let first = earlier(all.first);
-        let divisor = common(common(range, all.step), Span(first.0.rem_euclid(all.step.0.max(1))));
-        let is_long = earlier(all.at(all.count)).since(first).0.saturating_add(range.0) / divisor.0 <= PARTS_MAX;
+    fn of(leaf: &Leaf, all: Times, part: Times) -> Window {
+        let (function, is_single) = (leaf.function, all.step == Span::ZERO);
+        let range = leaf.range.unwrap_or(if leaf.is_in_subquery { LOOKBACK } else { LOOKBACK.max(all.step) });
+        let divisor = common(common(range, all.step), Span(all.first.0.rem_euclid(all.step.0.max(1))));
+        let is_long = all.at(all.count).since(all.first).0.saturating_add(range.0) / divisor.0 <= PARTS_MAX;
         let length = match is_single {
             _ if function.needs_values() => Some(INSTANT),
             true => None,
             false if is_long => Some(divisor),
             false => Some(INSTANT),
         };
-        let last = earlier(part.at(part.count.saturating_sub(1)));
-        Window { function, first: earlier(part.first), last, range, part: length }
+        Window { function, first: part.first, last: part.last(), range, part: length }
     }
 
     fn query(&self, asking: &Asking<'_>, metric: &str, aggregate: QueryAggregate) -> Query {
@@ -291,12 +284,13 @@ impl Window {
             tenant: Some(asking.tenant.to_owned()),
             device_id: String::new(),
             metric: metric.to_owned(),
-            start: self.first.saturating_sub(self.range),
-            end: self.last,
+            start: self.first.saturating_sub(self.range).saturating_add(TICK),
+            end: self.last.saturating_add(TICK),
             aggregate: Some(aggregate),
             step: self.part,
             limit: PARTS_MAX as usize + 2,
             page_bytes: None,
+            includes_end: true,
             meter: asking.meter.part(),
         }
     }
@@ -313,35 +307,32 @@ impl Window {
             Chosen::Few(names) => names,
             _ => return self.points_of_many(asking, chosen, query).await,
         };
-        let mut found = Vec::new();
+        let (mut found, mut count, mut gauge) = (Vec::new(), 0, query.meter.gauge());
         for device in names {
-            let answer = match asking
-                .server
-                .node
-                .queries
-                .query(Query { device_id: device.clone(), meter: query.meter.part(), ..query.clone() })
-                .await
-            {
-                Ok(answer) => answer,
-                Err(ApiError::NotFound(_)) => continue,
-                Err(error) => return Err(error.into()),
-            };
-            asking.warn(answer.warnings);
-            if answer.truncated {
-                return Err(self.too_many());
-            }
-            let mut points: Vec<(i64, f64)> = Vec::new();
-            for (ms, value) in &answer.points {
-                let Some(value) = value.as_f64() else { continue };
-                let at = self.start_of((ms * 1e3).round() as i64 * 1_000);
-                match points.last_mut() {
-                    Some(last) if last.0 == at => last.1 = aggregate.join(last.1, value),
-                    _ => points.push((at, value)),
+            let (mut points, mut start) = (Points::new(), Some(query.start));
+            while let Some(from) = start.take() {
+                let page = Query { device_id: device.clone(), start: from, meter: query.meter.part(), ..query.clone() };
+                let answer = match asking.server.node.queries.query(page).await {
+                    Ok(answer) => answer,
+                    Err(ApiError::NotFound(_)) => break,
+                    Err(error) => return Err(error.into()),
+                };
+                asking.warn(answer.warnings);
+                for (ms, value) in &answer.points {
+                    let at = self.end_of((ms * 1e3).round() as i64 * 1_000);
+                    start = answer.truncated.then_some(Timestamp(at).saturating_add(TICK));
+                    match (value.as_f64(), points.last_mut()) {
+                        (Some(value), Some(last)) if last.0 == at => last.1 = aggregate.join(last.1, value),
+                        (value, _) => points.extend(value.map(|value| (at, value))),
+                    }
+                }
+                count += answer.points.len();
+                gauge.reach(count * size_of::<(i64, f64)>())?;
+                if count > VALUES_MAX {
+                    return Err(self.too_many());
                 }
             }
-            if !points.is_empty() {
-                found.push((device.clone(), points));
-            }
+            found.extend((!points.is_empty()).then(|| (device.clone(), points)));
         }
         Ok(found)
     }
@@ -357,7 +348,12 @@ impl Window {
             Chosen::All | Chosen::Combined(_) => Vec::new(),
         };
         let selection = Selection { devices, device_type: None, by: By::Device };
-        let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max: VALUES_MAX };
+        let asked = SeriesQuery {
+            selection,
+            query: Query { limit: VALUES_MAX, ..query },
+            series_max: usize::MAX,
+            values_max: VALUES_MAX,
+        };
         let mut found = Vec::new();
         let all = asking.server.node.queries.series(asked).await?;
         asking.warn(all.warnings);
@@ -365,23 +361,20 @@ impl Window {
             if series.truncated {
                 return Err(self.too_many());
             }
-            series.points.iter_mut().for_each(|(at, _)| *at = self.start_of(*at));
+            series.points.iter_mut().for_each(|(at, _)| *at = self.end_of(*at));
             found.push((series.name, series.points));
         }
         Ok(found)
     }
 
-    /// The start of the part that contains a time. The first part may begin before the range.
-    fn start_of(&self, at: i64) -> i64 {
-        let start = self.part.map_or(at, |part| at.div_euclid(part.0) * part.0);
-        start.max(self.first.0.saturating_sub(self.range.0))
+    /// The end of the part that begins at a time.
+    fn end_of(&self, at: i64) -> i64 {
+        self.part.map_or(self.last.0, |part| (at.div_euclid(part.0) + 1).saturating_mul(part.0).min(self.last.0))
     }
 
     fn too_many(&self) -> Refused {
         let range = self.range;
-        bad(format!(
-            "there are too many single values: choose a shorter time, or `start`, step and range {range} that are multiples of each other"
-        ))
+        bad(format!("there are too many single values: choose fewer devices, or a shorter range than {range}"))
     }
 }
 
@@ -397,7 +390,7 @@ fn common(a: Span, b: Span) -> Span {
 #[cfg(test)]
 mod tests {
     use millpond_query::{
-        promql::plan::{self, DEVICE},
+        promql::{plan, tree::DEVICE},
         series::DeviceTypes,
     };
 
@@ -405,8 +398,9 @@ mod tests {
 
     fn window(text: &str, first: i64, step: i64, count: usize) -> Window {
         let plan = plan::parse(text).expect("an expression");
-        let all = Range { first: Timestamp::from_millis(first), step: Span::from_millis(step), count };
-        Window::of(&plan.leaves[0], all, all)
+        let all = Times { first: Timestamp::from_millis(first), step: Span::from_millis(step), count };
+        let times = plan.times(all, all).expect("no subquery")[0];
+        Window::of(&plan.leaves[0], times, times)
     }
 
     #[test]
@@ -458,10 +452,10 @@ mod tests {
         };
         let alerts = [alert("a", 1000, Some(3000), None), alert("b", 1000, Some(1000), Some(2000))];
         let known = Devices { types: DeviceTypes::new(&[]), type_names: Vec::new(), sites: BTreeMap::new() };
-        let part = Range { first: Timestamp(0), step: Span::from_secs(1), count: 5 };
+        let part = Times { first: Timestamp(0), step: Span::from_secs(1), count: 5 };
         let shown = |text: &str| {
             let selector = plan::selector(text).expect("a selector");
-            let lines = alert_lines(&alerts, &selector, &known, 0, part);
+            let lines = alert_lines(&alerts, &selector, &known, part);
             let active =
                 |line: &TimeSeries| line.values.iter().map(|value| if *value == 1.0 { '1' } else { '-' }).collect();
             lines.iter().map(|line| (line.labels[DEVICE].clone(), active(line))).collect::<Vec<(String, String)>>()

@@ -7,7 +7,7 @@ use millpond_core::time::Timestamp;
 use millpond_query::{
     ApiError,
     budget::{Exceeded, Meter},
-    promql::eval::LabelSet,
+    promql::eval::{LabelSet, text_of},
     warnings::Warnings,
 };
 use serde_json::{Value, json};
@@ -86,12 +86,7 @@ pub async fn matrix(series: Matrix, warnings: &Warnings, meter: Meter) -> Result
 
 /// The time in seconds, and the value as text.
 pub fn point(at: Timestamp, value: f64) -> (f64, String) {
-    let text = match value {
-        v if v == f64::INFINITY => "+Inf".to_owned(),
-        v if v == f64::NEG_INFINITY => "-Inf".to_owned(),
-        v => v.to_string(),
-    };
-    (at.as_millis() as f64 / 1e3, text)
+    (at.as_millis() as f64 / 1e3, text_of(value))
 }
 
 fn end(warnings: &Warnings) -> Vec<u8> {

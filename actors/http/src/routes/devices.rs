@@ -133,6 +133,7 @@ async fn latest(node: &Services, device: &str, meter: Meter) -> Result<Latest, A
         step: None,
         limit: QUERY_POINTS_MAX,
         page_bytes: None,
+        includes_end: false,
         meter,
     };
     let (answer, conventions) = (node.queries.query(query).await?, node.ingest.conventions());

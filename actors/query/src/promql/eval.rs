@@ -1,23 +1,22 @@
 //! Evaluates expressions over series that were read before. Nothing here waits, or knows of the node.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use millpond_core::map::FixedMap;
 
 use super::{
-    plan::{Across, Aggregate, Binary, DEVICE, LABELS, Labels, Math, NAME, Node, Operator, Side},
-    window::{ABSENT, is_absent, quantile, variance},
+    times::Times,
+    tree::{Labels, NAME, Node, Subquery},
+    window::{ABSENT, is_absent},
 };
 
-/// Names and values of labels.
-pub type LabelSet = BTreeMap<&'static str, String>;
+/// Names and values of labels. No value is empty.
+pub type LabelSet = BTreeMap<Cow<'static, str>, String>;
 
 /// One series: a value for each time, or [`ABSENT`].
 #[derive(Clone, Debug, Default)]
 pub struct TimeSeries {
     pub labels: LabelSet,
-    /// The result only shows the metric and the device. Expressions can still use type and site.
-    pub is_plain: bool,
     pub values: Vec<f64>,
 }
 
@@ -29,320 +28,185 @@ pub enum Value {
 }
 
 impl TimeSeries {
-    /// The labels as the result shows them.
-    pub fn shown(&self) -> LabelSet {
-        let mut labels = self.labels.clone();
-        if self.is_plain {
-            labels.retain(|name, _| matches!(*name, NAME | DEVICE));
-        }
-        labels
-    }
-
-    fn without_name(mut self) -> TimeSeries {
+    pub(super) fn without_name(mut self) -> TimeSeries {
         self.labels.remove(NAME);
         self
     }
 
-    fn map(mut self, f: impl Fn(f64) -> f64) -> TimeSeries {
-        self.values.iter_mut().filter(|value| !is_absent(**value)).for_each(|value| *value = f(*value));
-        self.without_name()
+    /// Replaces each value that is there. `f` also gets the number of its time.
+    pub(super) fn map(mut self, f: impl Fn(usize, f64) -> Option<f64>) -> TimeSeries {
+        let present = self.values.iter_mut().enumerate().filter(|(_, value)| !is_absent(**value));
+        present.for_each(|(at, value)| *value = f(at, *value).unwrap_or(ABSENT));
+        self
     }
-}
 
-/// The series of each leaf of the plan, and the times.
-pub struct Evaluation {
-    pub leaves: Vec<Vec<TimeSeries>>,
-    /// In seconds.
-    pub times: Vec<f64>,
-}
+    pub(super) fn has(&self, at: usize) -> bool {
+        !is_absent(self.values[at])
+    }
 
-impl Evaluation {
-    /// # Errors
-    /// When series of two sides cannot be assigned to each other.
-    pub fn value(&mut self, node: &Node) -> Result<Value, String> {
-        let constant = |number: f64| Value::Scalar(vec![number; self.times.len()]);
-        Ok(match node {
-            Node::Number(number) => constant(*number),
-            Node::Time => Value::Scalar(self.times.clone()),
-            // Each leaf occurs once.
-            Node::Leaf(at) => Value::Vector(self.leaves.get_mut(*at).map(std::mem::take).unwrap_or_default()),
-            Node::Negate(inner) => self.value(inner)?.map(|value| -value),
-            Node::Math(math, inner) => self.value(inner)?.map(|value| math.of(value)),
-            Node::Vector(inner) => match self.value(inner)? {
-                Value::Scalar(values) => Value::Vector(vec![TimeSeries { values, ..TimeSeries::default() }]),
-                vector @ Value::Vector(_) => vector,
-            },
-            Node::Binary(binary) => {
-                let (left, right) = (self.value(&binary.left)?, self.value(&binary.right)?);
-                binary.of(left, right)?
-            }
-            Node::Aggregate(aggregate) => match self.value(&aggregate.of)? {
-                Value::Vector(lines) => Value::Vector(aggregate.of(lines, self.times.len())),
-                Value::Scalar(_) => return Err("an aggregation needs series, not a number".to_owned()),
-            },
-        })
+    pub(super) fn is_empty(&self) -> bool {
+        self.values.iter().all(|value| is_absent(*value))
+    }
+
+    pub(super) fn label(&self, name: &str) -> &str {
+        self.labels.get(name).map_or("", String::as_str)
+    }
+
+    pub(super) fn set_label(&mut self, name: &str, value: String) {
+        self.labels.remove(name);
+        self.labels.extend((!value.is_empty()).then(|| (name.to_owned().into(), value)));
+    }
+
+    pub(super) fn chosen(&self, choice: &Labels) -> LabelSet {
+        self.labels
+            .iter()
+            .filter(|(name, _)| choice.has(name))
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect()
+    }
+
+    /// The one value of a series with `@`, for all times.
+    fn repeated(mut self, count: usize) -> TimeSeries {
+        self.values.resize(count, self.values.first().copied().unwrap_or(ABSENT));
+        self
     }
 }
 
 impl Value {
-    fn map(self, f: impl Fn(f64) -> f64) -> Value {
+    pub(super) fn series(self) -> Result<Vec<TimeSeries>, String> {
         match self {
-            Value::Scalar(values) => Value::Scalar(values.into_iter().map(f).collect()),
-            Value::Vector(lines) => Value::Vector(lines.into_iter().map(|line| line.map(&f)).collect()),
+            Value::Vector(lines) => Ok(lines),
+            Value::Scalar(_) => Err("series are needed where there is a number".to_owned()),
+        }
+    }
+
+    pub(super) fn numbers(self) -> Result<Vec<f64>, String> {
+        match self {
+            Value::Scalar(numbers) => Ok(numbers),
+            Value::Vector(_) => Err("a number is needed where there are series".to_owned()),
         }
     }
 }
 
-impl Math {
-    fn of(self, value: f64) -> f64 {
-        match self {
-            Math::Abs => value.abs(),
-            Math::Ceil => value.ceil(),
-            Math::Floor => value.floor(),
-            // Prometheus rounds halves up.
-            Math::Round => (value + 0.5).floor(),
-            Math::Sqrt => value.sqrt(),
-            Math::Exp => value.exp(),
-            Math::Ln => value.ln(),
-            Math::Log2 => value.log2(),
-            Math::Log10 => value.log10(),
-        }
-    }
+pub struct Evaluation {
+    /// The series of each leaf of the plan, at its [times](super::tree::Plan::times).
+    pub leaves: Vec<Vec<TimeSeries>>,
+    /// Those of the whole query.
+    pub query: Times,
 }
 
-impl Operator {
-    fn is_comparison(self) -> bool {
-        use Operator::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual, NotEqual};
-        matches!(self, Equal | NotEqual | Less | LessOrEqual | Greater | GreaterOrEqual)
-    }
-
-    /// The result; 1 or 0 for a comparison.
-    fn of(self, left: f64, right: f64) -> f64 {
-        let truth = |is_true: bool| f64::from(u8::from(is_true));
-        match self {
-            Operator::Add => left + right,
-            Operator::Subtract => left - right,
-            Operator::Multiply => left * right,
-            Operator::Divide => left / right,
-            Operator::Remainder => left % right,
-            Operator::Power => left.powf(right),
-            Operator::Equal => truth(left == right),
-            Operator::NotEqual => truth(left != right),
-            Operator::Less => truth(left < right),
-            Operator::LessOrEqual => truth(left <= right),
-            Operator::Greater => truth(left > right),
-            Operator::GreaterOrEqual => truth(left >= right),
+impl Evaluation {
+    /// # Errors
+    /// When series cannot be told apart, or those of two sides cannot be assigned to each other.
+    pub fn result(&mut self, root: &Node, times: Times) -> Result<Value, String> {
+        match self.value(root, times)? {
+            Value::Vector(lines) => distinct(lines).map(Value::Vector),
+            scalar @ Value::Scalar(_) => Ok(scalar),
         }
     }
-}
 
-impl Binary {
-    fn of(&self, left: Value, right: Value) -> Result<Value, String> {
-        Ok(match (left, right) {
-            (Value::Scalar(left), Value::Scalar(right)) => {
-                Value::Scalar(left.iter().zip(&right).map(|(left, right)| self.operator.of(*left, *right)).collect())
+    fn value(&mut self, node: &Node, times: Times) -> Result<Value, String> {
+        let for_all_times =
+            |lines: Vec<TimeSeries>| Value::Vector(lines.into_iter().map(|line| line.repeated(times.count)).collect());
+        Ok(match node {
+            Node::Number(number) => Value::Scalar(vec![*number; times.count]),
+            Node::Time => Value::Scalar(times.iter().map(|at| seconds(at.0)).collect()),
+            // Each leaf occurs once.
+            Node::Leaf(at) => for_all_times(self.leaves.get_mut(*at).map(std::mem::take).unwrap_or_default()),
+            Node::Call(call, args) => {
+                call.of(args.iter().map(|arg| self.value(arg, times)).collect::<Result<_, _>>()?, times)?
             }
-            (Value::Vector(lines), Value::Scalar(numbers)) => {
-                Value::Vector(lines.into_iter().map(|line| self.line(line, &numbers, Side::Left)).collect())
+            Node::Binary(binary) => binary.of(self.value(&binary.left, times)?, self.value(&binary.right, times)?)?,
+            Node::Aggregate(aggregate) => {
+                Value::Vector(aggregate.of(self.value(&aggregate.of, times)?.series()?, times.count)?)
             }
-            (Value::Scalar(numbers), Value::Vector(lines)) => {
-                Value::Vector(lines.into_iter().map(|line| self.line(line, &numbers, Side::Right)).collect())
+            Node::Subquery(subquery) => {
+                for_all_times(self.subquery(subquery, times.shifted(subquery.shift, self.query))?)
             }
-            (Value::Vector(left), Value::Vector(right)) => Value::Vector(self.matched(left, right)?),
         })
     }
 
-    /// Combines a series, which is on this `side`, with the numbers of the other side.
-    fn line(&self, mut line: TimeSeries, others: &[f64], side: Side) -> TimeSeries {
-        let filters = self.operator.is_comparison() && !self.returns_bool;
-        for (value, other) in line.values.iter_mut().zip(others) {
-            if is_absent(*value) || is_absent(*other) {
-                *value = ABSENT;
-                continue;
-            }
-            let (left, right) = if side == Side::Left { (*value, *other) } else { (*other, *value) };
-            let result = self.operator.of(left, right);
-            *value = match filters {
-                true if result == 0.0 => ABSENT,
-                true => *value,
-                false => result,
-            };
-        }
-        if filters { line } else { line.without_name() }
-    }
-
-    /// Combines the series of both sides that have the same labels.
-    fn matched(&self, left: Vec<TimeSeries>, right: Vec<TimeSeries>) -> Result<Vec<TimeSeries>, String> {
-        let (many, one, side) = match self.many {
-            Some(Side::Right) => (right, left, Side::Right),
-            _ => (left, right, Side::Left),
+    fn subquery(&mut self, subquery: &Subquery, times: Times) -> Result<Vec<TimeSeries>, String> {
+        let inner = subquery.inner(times)?;
+        let over = |line: TimeSeries| {
+            let points = inner.iter().map(|at| at.0).zip(line.values).filter(|(_, value)| !is_absent(*value));
+            let values = subquery.function.over_values(points.collect(), subquery.range, times);
+            let line = TimeSeries { labels: line.labels, values };
+            if subquery.function.keeps_name() { line } else { line.without_name() }
         };
-        let key = |line: &TimeSeries| -> LabelSet {
-            let labels = line.labels.iter().filter(|(name, _)| self.on.has(name));
-            labels.map(|(name, value)| (*name, value.clone())).collect()
-        };
-        let ambiguous = |key: &LabelSet| {
-            let labels: Vec<String> = key.iter().map(|(name, value)| format!("{name}={value:?}")).collect();
-            format!(
-                "several series of one side have the same labels {{{}}}: use `on`, `group_left` or an aggregation",
-                labels.join(",")
-            )
-        };
-        let mut others: FixedMap<LabelSet, (&TimeSeries, bool)> = FixedMap::default();
-        for line in &one {
-            let key = key(line);
-            if others.contains_key(&key) {
-                return Err(ambiguous(&key));
-            }
-            others.insert(key, (line, false));
-        }
-        let mut found = Vec::new();
-        for line in many {
-            let key = key(&line);
-            let Some((other, is_used)) = others.get_mut(&key) else { continue };
-            if std::mem::replace(is_used, true) && self.many.is_none() {
-                return Err(ambiguous(&key));
-            }
-            let mut line = self.line(line, &other.values, side);
-            if self.many.is_none() && matches!(self.on, Labels::Only(_)) {
-                line.labels.retain(|name, _| self.on.has(name));
-            }
-            found.push(line);
-        }
-        Ok(found)
+        Ok(self.result(&subquery.of, inner)?.series()?.into_iter().map(over).collect())
     }
 }
 
-/// What is known of the values of one group at one time. The sum is compensated.
-#[derive(Clone, Copy, Default)]
-struct Total {
-    count: f64,
-    sum: f64,
-    lost: f64,
+/// A time as Prometheus has it: in seconds, exact to a millisecond.
+pub(super) fn seconds(nanos: i64) -> f64 {
+    nanos.div_euclid(1_000_000) as f64 / 1e3
 }
 
-impl Total {
-    fn add(&mut self, value: f64) {
-        let sum = self.sum + value;
-        let lost = if self.sum.abs() >= value.abs() { (self.sum - sum) + value } else { (value - sum) + self.sum };
-        *self = Total { count: self.count + 1.0, sum, lost: self.lost + lost };
-    }
-
-    fn sum(&self) -> f64 {
-        // The rounding error of an infinite sum is NaN.
-        if self.sum.is_finite() { self.sum + self.lost } else { self.sum }
+/// A value as Prometheus writes it.
+pub fn text_of(value: f64) -> String {
+    match value {
+        f64::INFINITY => "+Inf".to_owned(),
+        f64::NEG_INFINITY => "-Inf".to_owned(),
+        _ => value.to_string(),
     }
 }
 
-impl Aggregate {
-    fn of(&self, lines: Vec<TimeSeries>, times: usize) -> Vec<TimeSeries> {
-        let mut numbers: FixedMap<LabelSet, usize> = FixedMap::default();
-        let mut groups: Vec<(LabelSet, Vec<TimeSeries>)> = Vec::new();
-        for line in lines {
-            let labels = LABELS.into_iter().filter(|name| self.by.has(name));
-            let labels: LabelSet = labels.filter_map(|name| Some((name, line.labels.get(name)?.clone()))).collect();
-            let number = match numbers.get(&labels) {
-                Some(number) => *number,
-                None => {
-                    numbers.insert(labels.clone(), groups.len());
-                    groups.push((labels, Vec::new()));
-                    groups.len() - 1
-                }
-            };
-            groups[number].1.push(line);
-        }
-        let combined = |(labels, lines): (LabelSet, Vec<TimeSeries>)| match self.across {
-            Across::Top(count) => selected(lines, times, count, |a, b| b.total_cmp(&a)),
-            Across::Bottom(count) => selected(lines, times, count, |a, b| a.total_cmp(&b)),
-            _ => vec![TimeSeries { labels, is_plain: false, values: self.across.of(&lines, times) }],
-        };
-        groups.into_iter().flat_map(combined).collect()
-    }
+pub(super) fn shown(labels: &LabelSet) -> String {
+    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value:?}")).collect();
+    format!("{{{}}}", labels.join(","))
 }
 
-impl Across {
-    fn of(self, lines: &[TimeSeries], times: usize) -> Vec<f64> {
-        match self {
-            Across::Min => fold(lines, times, |held, value| if held <= value { held } else { value }),
-            Across::Max => fold(lines, times, |held, value| if held >= value { held } else { value }),
-            Across::Sum | Across::Avg | Across::Count | Across::Group => {
-                let mut totals = vec![Total::default(); times];
-                for line in lines {
-                    let values = totals.iter_mut().zip(&line.values).filter(|(_, value)| !is_absent(**value));
-                    values.for_each(|(total, value)| total.add(*value));
-                }
-                let value = |total: &Total| match self {
-                    _ if total.count == 0.0 => ABSENT,
-                    Across::Sum => total.sum(),
-                    Across::Avg => total.sum() / total.count,
-                    Across::Count => total.count,
-                    _ => 1.0,
-                };
-                totals.iter().map(value).collect()
-            }
-            _ => (0..times).map(|at| self.of_all(lines, at)).collect(),
-        }
-    }
-
-    /// For those that need all values at the same time.
-    fn of_all(self, lines: &[TimeSeries], at: usize) -> f64 {
-        let mut values: Vec<f64> =
-            lines.iter().map(|line| line.values[at]).filter(|value| !is_absent(*value)).collect();
-        match self {
-            _ if values.is_empty() => ABSENT,
-            Across::Quantile(share) => quantile(share, &mut values),
-            Across::Stdvar => variance(values.into_iter()),
-            _ => variance(values.into_iter()).sqrt(),
-        }
-    }
-}
-
-fn fold(lines: &[TimeSeries], times: usize, f: impl Fn(f64, f64) -> f64) -> Vec<f64> {
-    let mut all = vec![ABSENT; times];
+/// Groups series by a key, in the order in which the keys first occur.
+pub(super) fn grouped(
+    lines: Vec<TimeSeries>,
+    key: impl Fn(&TimeSeries) -> LabelSet,
+) -> Vec<(LabelSet, Vec<TimeSeries>)> {
+    let (mut numbers, mut groups) = (FixedMap::<LabelSet, usize>::default(), Vec::new());
     for line in lines {
-        for (held, value) in all.iter_mut().zip(&line.values) {
-            if is_absent(*value) {
-                continue;
-            }
-            *held = if is_absent(*held) || held.is_nan() { *value } else { f(*held, *value) };
-        }
+        let number = *numbers.entry(key(&line)).or_insert_with_key(|key| {
+            groups.push((key.clone(), Vec::new()));
+            groups.len() - 1
+        });
+        groups[number].1.push(line);
     }
-    all
+    groups
 }
 
-/// Keeps the first `count` values of each time, in this order; NaN is last.
-fn selected(
-    mut lines: Vec<TimeSeries>,
-    times: usize,
-    count: usize,
-    order: impl Fn(f64, f64) -> std::cmp::Ordering,
-) -> Vec<TimeSeries> {
-    let mut places: Vec<usize> = Vec::with_capacity(lines.len());
-    for at in 0..times {
-        places.clear();
-        places.extend((0..lines.len()).filter(|line| !is_absent(lines[*line].values[at])));
-        let value = |line: usize| lines[line].values[at];
-        places.sort_by(|a, b| {
-            let (a, b) = (value(*a), value(*b));
-            a.is_nan().cmp(&b.is_nan()).then_with(|| order(a, b))
-        });
-        places.iter().skip(count).for_each(|line| lines[*line].values[at] = ABSENT);
-    }
-    lines.retain(|line| line.values.iter().any(|value| !is_absent(*value)));
-    lines
+/// Joins series that have the same labels at different times, and removes those without values.
+pub(super) fn distinct(mut lines: Vec<TimeSeries>) -> Result<Vec<TimeSeries>, String> {
+    lines.retain(|line| !line.is_empty());
+    let joined = |(labels, lines): (LabelSet, Vec<TimeSeries>)| {
+        let mut lines = lines.into_iter().map(|line| line.values);
+        let mut values = lines.next().unwrap_or_default();
+        for (at, value) in lines.flat_map(|more| more.into_iter().enumerate()).filter(|(_, value)| !is_absent(*value)) {
+            if !is_absent(std::mem::replace(&mut values[at], value)) {
+                let labels = shown(&labels);
+                return Err(format!(
+                    "several series have the labels {labels}: use an aggregation, `group_left` or `group_right`"
+                ));
+            }
+        }
+        Ok(TimeSeries { labels, values })
+    };
+    grouped(lines, |line| line.labels.clone()).into_iter().map(joined).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::promql::plan::{self, TYPE};
+    use crate::promql::{
+        plan,
+        tree::{DEVICE, TYPE},
+    };
+    use millpond_core::time::{Span, Timestamp};
 
     /// Evaluates an expression at two times, over the same four devices for each selector.
     fn value(text: &str) -> Result<Value, String> {
         let line = |device: &str, of: Option<&str>, values: [f64; 2]| {
-            let mut labels = LabelSet::from([(NAME, "t".to_owned()), (DEVICE, device.to_owned())]);
-            of.map(|of| labels.insert(TYPE, of.to_owned()));
-            TimeSeries { labels, is_plain: true, values: values.to_vec() }
+            let mut labels = LabelSet::from([(NAME.into(), "t".to_owned()), (DEVICE.into(), device.to_owned())]);
+            of.map(|of| labels.insert(TYPE.into(), of.to_owned()));
+            TimeSeries { labels, values: values.to_vec() }
         };
         let lines = vec![
             line("a", Some("oven"), [1.0, 10.0]),
@@ -352,7 +216,8 @@ mod tests {
         ];
         let plan = plan::parse(text)?;
         let leaves = plan.leaves.iter().map(|_| lines.clone()).collect();
-        Evaluation { leaves, times: vec![60.0, 120.0] }.value(&plan.root)
+        let query = Times { first: Timestamp::from_millis(60_000), step: Span::from_secs(60), count: 2 };
+        Evaluation { leaves, query }.result(&plan.root, query)
     }
 
     fn check(text: &str, expected: &[(&str, [f64; 2])]) {
@@ -364,7 +229,10 @@ mod tests {
         let found: Vec<(String, Vec<u64>)> = lines
             .iter()
             .map(|line| {
-                let labels: Vec<String> = line.shown().iter().map(|(name, value)| format!("{name}={value}")).collect();
+                let is_shown =
+                    |(name, _): &(&Cow<'_, str>, &String)| *name != TYPE || !line.labels.contains_key(DEVICE);
+                let labels: Vec<String> =
+                    line.labels.iter().filter(is_shown).map(|(name, value)| format!("{name}={value}")).collect();
                 (labels.join(","), line.values.iter().map(|value| value.to_bits()).collect())
             })
             .collect();
@@ -455,15 +323,8 @@ mod tests {
         for variable in dashboard["templating"]["list"].as_array().expect("variables") {
             let query = filled(variable["query"].get("query").unwrap_or(&variable["query"]));
             if let Some((selector, _)) = query.trim_start_matches("label_values(").rsplit_once(',') {
-                assert_eq!(plan::selector(selector).expect(selector).metric, "t");
+                assert_eq!(plan::selector(selector).expect(selector).metric.as_deref(), Some("t"));
             }
         }
-    }
-
-    #[test]
-    fn a_sum_does_not_lose_small_values() {
-        let mut total = Total::default();
-        [1e16, 1.0, -1e16].into_iter().for_each(|value| total.add(value));
-        assert_eq!(total.sum(), 1.0);
     }
 }

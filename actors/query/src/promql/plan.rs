@@ -1,212 +1,50 @@
 //! Parses expressions and checks that they are supported.
 
-use millpond_core::time::Span;
+use millpond_core::time::{Span, Timestamp};
 use promql_parser::{
-    label::{MatchOp, Matcher, Matchers},
-    parser::{self, BinModifier, Expr, LabelModifier, Offset, VectorMatchCardinality, VectorSelector, token},
+    label::{MatchOp, Matcher},
+    parser::{
+        self, AtModifier, BinModifier, Expr, LabelModifier, Offset, VectorMatchCardinality, VectorSelector, token,
+    },
 };
 
-use super::window::{FUNCTIONS, Function};
+use super::{
+    eval::LabelSet,
+    functions::{EACH, MATH, OF_DATES},
+    tree::{
+        ALERTS, Across, Aggregate, At, Binary, Call, Labels, Leaf, NAME, Node, Operator, Order, Plan, SITE, Selector,
+        Shift, Side, Subquery,
+    },
+    window::{FUNCTIONS, Function},
+};
 
-/// The supported expressions, for error messages.
-pub const SUPPORTED: &str = "supported are selectors such as METRIC{device=~\"…\"} with the labels device, type and site; rate, \
-increase, delta and functions such as avg_over_time of METRIC{…}[5m]; sum, avg, min, max, count, stddev, quantile, topk and \
-bottomk with `by` or `without`; arithmetic, comparisons, and `offset`";
 /// Maximum length of an expression in bytes.
 const BYTES_MAX: usize = 64 << 10;
 /// The same without the strings. Parsed expressions are as deeply nested as they are long, and are dropped recursively.
 const CODE_BYTES_MAX: usize = 2000;
 const DEPTH_MAX: usize = 50;
+const REPLACEMENT_BYTES_MAX: usize = 1024;
+/// The step of a subquery that names none: the default of Prometheus' `evaluation_interval`.
+const SUBQUERY_STEP: Span = Span::from_secs(60);
 
-pub const NAME: &str = "__name__";
-pub const DEVICE: &str = "device";
-pub const TYPE: &str = "type";
-pub const SITE: &str = "site";
-/// The alerts, as Prometheus names them, and the labels that only they have.
-pub const ALERTS: &str = "ALERTS";
-pub const ALERT_NAME: &str = "alertname";
-pub const ALERT_STATE: &str = "alertstate";
-pub const SEVERITY: &str = "severity";
-pub const LABELS: [&str; 7] = [NAME, DEVICE, TYPE, SITE, ALERT_NAME, ALERT_STATE, SEVERITY];
-
-/// An expression, and the selectors in it.
-#[derive(Clone, Debug)]
-pub struct Plan {
-    pub root: Node,
-    pub leaves: Vec<Leaf>,
-    /// Whether the expression needs the sites of devices.
-    pub needs_sites: bool,
-}
-
-#[derive(Clone, Debug)]
-pub enum Node {
-    Number(f64),
-    /// The time of each point in seconds.
-    Time,
-    /// A position in [`Plan::leaves`].
-    Leaf(usize),
-    Negate(Box<Node>),
-    Math(Math, Box<Node>),
-    /// A number as a series without labels.
-    Vector(Box<Node>),
-    Binary(Box<Binary>),
-    Aggregate(Box<Aggregate>),
-}
-
-/// The values of a selector, or a function of them.
-#[derive(Clone, Debug)]
-pub struct Leaf {
-    pub selector: Selector,
-    /// `None`: the newest value.
-    pub over: Option<(Function, Span)>,
-    pub offset: Span,
-}
-
-#[derive(Clone, Debug)]
-pub struct Selector {
-    pub metric: String,
-    /// Of the labels `device`, `type` and `site`.
-    pub matchers: Vec<Matcher>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Math {
-    Abs,
-    Ceil,
-    Floor,
-    Round,
-    Sqrt,
-    Exp,
-    Ln,
-    Log2,
-    Log10,
-}
-
-const MATH: [(&str, Math); 9] = [
-    ("abs", Math::Abs),
-    ("ceil", Math::Ceil),
-    ("floor", Math::Floor),
-    ("round", Math::Round),
-    ("sqrt", Math::Sqrt),
-    ("exp", Math::Exp),
-    ("ln", Math::Ln),
-    ("log2", Math::Log2),
-    ("log10", Math::Log10),
+const OPERATORS: [(token::TokenId, Operator); 16] = [
+    (token::T_ADD, Operator::Arithmetic(|a, b| a + b)),
+    (token::T_SUB, Operator::Arithmetic(|a, b| a - b)),
+    (token::T_MUL, Operator::Arithmetic(|a, b| a * b)),
+    (token::T_DIV, Operator::Arithmetic(|a, b| a / b)),
+    (token::T_MOD, Operator::Arithmetic(|a, b| a % b)),
+    (token::T_POW, Operator::Arithmetic(f64::powf)),
+    (token::T_ATAN2, Operator::Arithmetic(f64::atan2)),
+    (token::T_EQLC, Operator::Comparison(f64::eq)),
+    (token::T_NEQ, Operator::Comparison(f64::ne)),
+    (token::T_LSS, Operator::Comparison(f64::lt)),
+    (token::T_LTE, Operator::Comparison(f64::le)),
+    (token::T_GTR, Operator::Comparison(f64::gt)),
+    (token::T_GTE, Operator::Comparison(f64::ge)),
+    (token::T_LAND, Operator::And),
+    (token::T_LOR, Operator::Or),
+    (token::T_LUNLESS, Operator::Unless),
 ];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operator {
-    Add,
-    Subtract,
-    Multiply,
-    Divide,
-    Remainder,
-    Power,
-    Equal,
-    NotEqual,
-    Less,
-    LessOrEqual,
-    Greater,
-    GreaterOrEqual,
-}
-
-const OPERATORS: [(token::TokenId, Operator); 12] = [
-    (token::T_ADD, Operator::Add),
-    (token::T_SUB, Operator::Subtract),
-    (token::T_MUL, Operator::Multiply),
-    (token::T_DIV, Operator::Divide),
-    (token::T_MOD, Operator::Remainder),
-    (token::T_POW, Operator::Power),
-    (token::T_EQLC, Operator::Equal),
-    (token::T_NEQ, Operator::NotEqual),
-    (token::T_LSS, Operator::Less),
-    (token::T_LTE, Operator::LessOrEqual),
-    (token::T_GTR, Operator::Greater),
-    (token::T_GTE, Operator::GreaterOrEqual),
-];
-
-#[derive(Clone, Debug)]
-pub struct Binary {
-    pub operator: Operator,
-    pub left: Node,
-    pub right: Node,
-    /// Comparisons return 0 or 1 instead of removing values.
-    pub returns_bool: bool,
-    /// The labels by which series of both sides belong together.
-    pub on: Labels,
-    /// The side that may have several series for one of the other side.
-    pub many: Option<Side>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
-    Left,
-    Right,
-}
-
-#[derive(Clone, Debug)]
-pub struct Aggregate {
-    pub across: Across,
-    pub of: Node,
-    pub by: Labels,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Across {
-    Sum,
-    Avg,
-    Min,
-    Max,
-    Count,
-    Group,
-    Stddev,
-    Stdvar,
-    Quantile(f64),
-    Top(usize),
-    Bottom(usize),
-}
-
-/// A choice of labels.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Labels {
-    Only(Vec<String>),
-    Without(Vec<String>),
-}
-
-impl Labels {
-    pub fn has(&self, label: &str) -> bool {
-        match self {
-            Labels::Only(labels) => labels.iter().any(|of| of == label),
-            Labels::Without(labels) => label != NAME && labels.iter().all(|of| of != label),
-        }
-    }
-}
-
-impl Node {
-    /// The aggregations whose result follows from the totals of a leaf.
-    pub fn totals(&mut self) -> Vec<&mut Node> {
-        let is_total = match self {
-            Node::Aggregate(aggregate) => {
-                use Across::{Avg, Count, Group, Max, Min, Sum};
-                let by_type = match &aggregate.by {
-                    Labels::Only(labels) => labels.iter().all(|label| label == TYPE),
-                    Labels::Without(_) => false,
-                };
-                by_type
-                    && matches!(aggregate.of, Node::Leaf(_))
-                    && matches!(aggregate.across, Sum | Avg | Min | Max | Count | Group)
-            }
-            _ => false,
-        };
-        match self {
-            _ if is_total => vec![self],
-            Node::Number(_) | Node::Time | Node::Leaf(_) => Vec::new(),
-            Node::Negate(inner) | Node::Math(_, inner) | Node::Vector(inner) => inner.totals(),
-            Node::Aggregate(aggregate) => aggregate.of.totals(),
-            Node::Binary(binary) => binary.left.totals().into_iter().chain(binary.right.totals()).collect(),
-        }
-    }
-}
 
 /// Checks the length of an expression, and returns its regular expressions with their quotes.
 fn scan(text: &str) -> Result<Vec<&str>, String> {
@@ -218,7 +56,9 @@ fn scan(text: &str) -> Result<Vec<&str>, String> {
             Some(_) if escaped && !c.is_ascii() => return Err(format!("`\\{c}` is not a valid escape")),
             Some(_) if escaped => escaped = false,
             Some((open, start)) if c == open => {
-                regexes.extend((last == '~').then(|| &text[start..=at]));
+                // That of `label_replace` is its last argument.
+                let is_last = last == ',' && text[at + 1..].trim_start().starts_with([')', '#']);
+                regexes.extend((last == '~' || is_last).then(|| &text[start..=at]));
                 (quote, last) = (None, c);
             }
             Some(_) => escaped = c == '\\',
@@ -250,9 +90,9 @@ pub fn regex_bytes(text: &str, bytes_max: usize) -> Result<usize, String> {
 /// A description of what is not supported.
 pub fn parse(text: &str) -> Result<Plan, String> {
     scan(text)?;
-    let parsed = caught(|| parser::parse(text)).map_err(|why| format!("{}; {SUPPORTED}", why.trim_end()))?;
+    let parsed = caught(|| parser::parse(text)).map_err(|why| why.trim_end().to_owned())?;
     let mut plan = Plan { root: Node::Number(0.0), leaves: Vec::new(), needs_sites: false };
-    plan.root = plan.node(&parsed, 0).map_err(|why| format!("{why}; {SUPPORTED}"))?;
+    plan.root = plan.node(&parsed, 0)?;
     Ok(plan)
 }
 
@@ -263,8 +103,8 @@ pub fn parse(text: &str) -> Result<Plan, String> {
 pub fn selector(text: &str) -> Result<Selector, String> {
     let mut plan = parse(text)?;
     match (plan.root, plan.leaves.pop()) {
-        (Node::Leaf(_), Some(Leaf { selector, over: None, .. })) => Ok(selector),
-        _ => Err(format!("`{text}` is not a selector; {SUPPORTED}")),
+        (Node::Leaf(_), Some(Leaf { selector, range: None, function: Function::Last, .. })) => Ok(selector),
+        _ => Err(format!("`{text}` is not a selector, such as METRIC{{device=\"NAME\"}}")),
     }
 }
 
@@ -295,113 +135,141 @@ impl Plan {
         match expr {
             Expr::NumberLiteral(number) => Ok(Node::Number(number.val)),
             Expr::Paren(inner) => self.node(&inner.expr, depth + 1),
-            Expr::Unary(inner) => Ok(Node::Negate(Box::new(self.node(&inner.expr, depth + 1)?))),
-            Expr::VectorSelector(selector) => self.leaf(selector, None),
-            Expr::Call(call) => self.call(call, depth),
+            Expr::Unary(inner) => Ok(Node::Call(Call::Math(|value| -value), vec![self.node(&inner.expr, depth + 1)?])),
+            Expr::VectorSelector(selector) => self.leaf(selector, Function::Last, None),
+            Expr::Call(call) => {
+                self.call(call.func.name, &call.args.args.iter().map(|arg| bare(arg)).collect::<Vec<_>>(), depth)
+            }
             Expr::Binary(binary) => self.binary(binary, depth),
             Expr::Aggregate(aggregate) => self.aggregate(aggregate, depth),
-            Expr::MatrixSelector(_) => Err("a range needs a function".to_owned()),
-            Expr::Subquery(_) => unsupported("a subquery such as [1h:5m]"),
+            Expr::MatrixSelector(_) | Expr::Subquery(_) => {
+                Err("a range needs a function, such as avg_over_time".to_owned())
+            }
             Expr::StringLiteral(_) => unsupported("a string as the result"),
             Expr::Extension(_) => unsupported("this extension"),
         }
     }
 
-    fn leaf(&mut self, selector: &VectorSelector, over: Option<(Function, Span)>) -> Result<Node, String> {
-        if selector.at.is_some() {
-            return unsupported("`@`");
+    fn leaf(&mut self, selector: &VectorSelector, function: Function, range: Option<Span>) -> Result<Node, String> {
+        let (shift, selector) = (shift(selector.offset.as_ref(), selector.at.as_ref())?, self.selector(selector)?);
+        if selector.metric.as_deref() == Some(ALERTS) && (range.is_some() || function != Function::Last) {
+            return Err("a function over ALERTS needs a subquery, such as ALERTS[1h:1m]".to_owned());
         }
-        let offset = match &selector.offset {
-            None => Some(Span::ZERO),
-            Some(Offset::Pos(by)) => span(*by),
-            Some(Offset::Neg(by)) => span(*by).map(|by| Span(-by.0)),
-        };
-        let offset = offset.ok_or("the offset is too long")?;
-        let selector = self.selector(selector.name.clone(), &selector.matchers)?;
-        if selector.metric == ALERTS && over.is_some() {
-            return unsupported("a range of ALERTS");
-        }
-        self.leaves.push(Leaf { selector, over, offset });
+        self.leaves.push(Leaf { selector, function: function.shifted(shift)?, range, shift, is_in_subquery: false });
         Ok(Node::Leaf(self.leaves.len() - 1))
     }
 
-    fn selector(&mut self, name: Option<String>, matchers: &Matchers) -> Result<Selector, String> {
+    fn selector(&mut self, VectorSelector { name, matchers, .. }: &VectorSelector) -> Result<Selector, String> {
         if !matchers.or_matchers.is_empty() {
             return unsupported("`or` between labels");
         }
-        let (mut metric, mut rest) = (name, Vec::new());
-        for matcher in &matchers.matchers {
-            match matcher.name.as_str() {
-                NAME if matcher.op == MatchOp::Equal => {
-                    if metric.replace(matcher.value.clone()).is_some_and(|before| before != matcher.value) {
-                        return Err("a metric must be named only once".to_owned());
-                    }
-                }
-                NAME => return unsupported("`__name__` with another operator than ="),
-                label => {
-                    self.check_label(label)?;
-                    rest.push(matcher.clone());
-                }
+        let (names, matchers): (Vec<_>, Vec<_>) = matchers.matchers.iter().cloned().partition(|one| one.name == NAME);
+        self.needs_sites |= matchers.iter().any(|matcher| matcher.name == SITE);
+        let named = names.iter().find(|matcher| matcher.op == MatchOp::Equal).map(|matcher| matcher.value.clone());
+        Ok(Selector { metric: name.clone().or(named), names, matchers })
+    }
+
+    /// A function of a selector with a range, or of a subquery.
+    fn over(&mut self, function: Function, of: &Expr, depth: usize) -> Result<Node, String> {
+        let length =
+            |of| span(of).filter(|length| *length > Span::ZERO).ok_or("a range or step must be longer than 0s");
+        match of {
+            Expr::MatrixSelector(matrix) => self.leaf(&matrix.vs, function, Some(length(matrix.range)?)),
+            Expr::Subquery(inner) => {
+                let (before, shift) = (self.leaves.len(), shift(inner.offset.as_ref(), inner.at.as_ref())?);
+                let (range, step) = (length(inner.range)?, inner.step.map_or(Ok(SUBQUERY_STEP), length)?);
+                let of = self.node(&inner.expr, depth + 1)?;
+                self.leaves[before..].iter_mut().for_each(|leaf| leaf.is_in_subquery = true);
+                Ok(Node::Subquery(Box::new(Subquery { function: function.shifted(shift)?, of, range, step, shift })))
             }
-        }
-        let metric = metric.filter(|metric| !metric.is_empty()).ok_or("a metric is missing")?;
-        Ok(Selector { metric, matchers: rest })
-    }
-
-    fn check_label(&mut self, label: &str) -> Result<(), String> {
-        self.needs_sites |= label == SITE;
-        match LABELS.contains(&label) {
-            true => Ok(()),
-            false => Err(format!("the label `{label}` does not exist, only device, type and site")),
+            _ => Err("the function needs a range".to_owned()),
         }
     }
 
-    fn call(&mut self, call: &parser::Call, depth: usize) -> Result<Node, String> {
-        let name = call.func.name;
-        let args: Vec<&Expr> = call.args.args.iter().map(|arg| &**arg).collect();
-        let over = FUNCTIONS.iter().find(|(known, _)| *known == name).map(|(_, function)| *function);
-        let over = match (over, args.as_slice()) {
-            (None, [share, _]) if name == "quantile_over_time" => Some(Function::Quantile(number(share)?)),
-            (over, _) => over,
+    fn call(&mut self, name: &str, args: &[&Expr], depth: usize) -> Result<Node, String> {
+        let over = match (name, args) {
+            ("quantile_over_time", [share, of]) => Some((Function::Quantile(number(share)?), of)),
+            ("predict_linear", [of, seconds]) => Some((Function::Predict(number(seconds)?), of)),
+            ("double_exponential_smoothing", [of, level, trend]) => {
+                Some((Function::Smooth(factor(level)?, factor(trend)?), of))
+            }
+            (_, [of]) => named(&FUNCTIONS, name).map(|function| (function, of)),
+            _ => None,
         };
-        if let (Some(function), Some(last)) = (over, args.last()) {
-            let Expr::MatrixSelector(matrix) = last else {
-                return unsupported(&format!("{name} of anything but a selector with a range"));
-            };
-            let range = span(matrix.range).filter(|range| *range > Span::ZERO);
-            return self.leaf(&matrix.vs, Some((function, range.ok_or("a range must be longer than 0s")?)));
+        if let Some((function, of)) = over {
+            return self.over(function, of, depth);
         }
-        let math = MATH.iter().find(|(known, _)| *known == name).map(|(_, math)| *math);
-        match (name, math, args.as_slice()) {
-            ("time", _, []) => Ok(Node::Time),
-            ("vector", _, [inner]) => Ok(Node::Vector(Box::new(self.node(inner, depth + 1)?))),
-            (_, Some(math), [inner]) => Ok(Node::Math(math, Box::new(self.node(inner, depth + 1)?))),
-            (_, Some(_), _) => unsupported(&format!("a second argument of {name}")),
-            _ => unsupported(&format!("the function `{name}`")),
-        }
+        let (call, args) = match (name, args) {
+            ("time", []) => return Ok(Node::Time),
+            ("pi", []) => return Ok(Node::Number(std::f64::consts::PI)),
+            ("timestamp", [Expr::VectorSelector(of)]) if of.name.as_deref() != Some(ALERTS) => {
+                return self.leaf(of, Function::Timestamp, None);
+            }
+            ("absent_over_time", [of]) => {
+                return Ok(Node::Call(Call::Absent(fixed_labels(of)), vec![self.over(Function::Present, of, depth)?]));
+            }
+            ("absent", [of]) => (Call::Absent(fixed_labels(of)), args),
+            ("timestamp", _) => (Call::Timestamp, args),
+            ("vector", _) => (Call::Vector, args),
+            ("scalar", _) => (Call::Scalar, args),
+            ("sort", _) => (Call::Sort(Order::Ascending), args),
+            ("sort_desc", _) => (Call::Sort(Order::Descending), args),
+            ("histogram_quantile", _) => (Call::HistogramQuantile, args),
+            ("label_replace", [_, label, replacement, source, regex]) => {
+                let (label, replacement) = (self.label(label)?, text(replacement)?);
+                if replacement.len() > REPLACEMENT_BYTES_MAX {
+                    return Err(format!("a replacement has at most {REPLACEMENT_BYTES_MAX} bytes"));
+                }
+                self.needs_sites |= text(source)? == SITE;
+                let source = Matcher::new_matcher(token::T_EQL_REGEX, text(source)?, text(regex)?)?;
+                (Call::Replace { label, replacement, source }, &args[..1])
+            }
+            ("label_join", [_, label, separator, sources @ ..]) => {
+                let sources = sources.iter().map(|source| self.label(source)).collect::<Result<_, _>>()?;
+                (Call::Join { label: self.label(label)?, separator: text(separator)?, sources }, &args[..1])
+            }
+            _ => {
+                let math = named(&MATH, name).or(named(&OF_DATES, name)).map(Call::Math);
+                let Some(call) = math.or(named(&EACH, name).map(Call::Each)) else {
+                    return unsupported(&format!("the function `{name}`"));
+                };
+                if args.is_empty() {
+                    return Ok(Node::Call(call, vec![Node::Call(Call::Vector, vec![Node::Time])]));
+                }
+                (call, args)
+            }
+        };
+        Ok(Node::Call(call, args.iter().map(|arg| self.node(arg, depth + 1)).collect::<Result<_, _>>()?))
     }
 
     fn binary(&mut self, binary: &parser::BinaryExpr, depth: usize) -> Result<Node, String> {
-        let operator = OPERATORS.iter().find(|(token, _)| *token == binary.op.id()).map(|(_, operator)| *operator);
-        let Some(operator) = operator else { return unsupported(&format!("`{}`", binary.op)) };
+        let Some(operator) = named(&OPERATORS, binary.op.id()) else { return unsupported(&format!("`{}`", binary.op)) };
         let default = BinModifier::default();
         let modifier = binary.modifier.as_ref().unwrap_or(&default);
-        let many = match &modifier.card {
-            VectorMatchCardinality::ManyToOne(labels) if labels.labels.is_empty() => Some(Side::Left),
-            VectorMatchCardinality::OneToMany(labels) if labels.labels.is_empty() => Some(Side::Right),
-            VectorMatchCardinality::OneToOne => None,
-            _ => return unsupported("a label in group_left or group_right"),
+        let (many, included) = match &modifier.card {
+            VectorMatchCardinality::ManyToOne(labels) => (Some(Side::Left), labels.labels.clone()),
+            VectorMatchCardinality::OneToMany(labels) => (Some(Side::Right), labels.labels.clone()),
+            VectorMatchCardinality::OneToOne | VectorMatchCardinality::ManyToMany => (None, Vec::new()),
         };
         if modifier.fill_values.lhs.is_some() || modifier.fill_values.rhs.is_some() {
             return unsupported("`fill`");
         }
-        let on = self.labels(modifier.matching.as_ref(), Labels::Without(Vec::new()))?;
+        self.needs_sites |= included.iter().any(|label| label == SITE);
+        let on = self.labels(modifier.matching.as_ref(), Labels::Without(Vec::new()));
         let (left, right) = (self.node(&binary.lhs, depth + 1)?, self.node(&binary.rhs, depth + 1)?);
-        Ok(Node::Binary(Box::new(Binary { operator, left, right, returns_bool: modifier.return_bool, on, many })))
+        Ok(Node::Binary(Box::new(Binary {
+            operator,
+            left,
+            right,
+            returns_bool: modifier.return_bool,
+            on,
+            many,
+            included,
+        })))
     }
 
     fn aggregate(&mut self, aggregate: &parser::AggregateExpr, depth: usize) -> Result<Node, String> {
-        let param = || number(aggregate.param.as_deref().ok_or("a parameter is missing")?);
+        let param = || aggregate.param.as_deref().map(bare).ok_or("a parameter is missing");
         let across = match aggregate.op.id() {
             token::T_SUM => Across::Sum,
             token::T_AVG => Across::Avg,
@@ -411,33 +279,97 @@ impl Plan {
             token::T_GROUP => Across::Group,
             token::T_STDDEV => Across::Stddev,
             token::T_STDVAR => Across::Stdvar,
-            token::T_QUANTILE => Across::Quantile(param()?),
-            token::T_TOPK => Across::Top(param()?.max(0.0) as usize),
-            token::T_BOTTOMK => Across::Bottom(param()?.max(0.0) as usize),
+            token::T_QUANTILE => Across::Quantile(number(param()?)?),
+            token::T_TOPK => Across::Top(number(param()?)?.max(0.0) as usize),
+            token::T_BOTTOMK => Across::Bottom(number(param()?)?.max(0.0) as usize),
+            token::T_COUNT_VALUES => Across::CountValues(self.label(param()?)?),
             _ => return unsupported(&format!("`{}`", aggregate.op)),
         };
-        let by = self.labels(aggregate.modifier.as_ref(), Labels::Only(Vec::new()))?;
+        let by = self.labels(aggregate.modifier.as_ref(), Labels::Only(Vec::new()));
         let of = self.node(&aggregate.expr, depth + 1)?;
         Ok(Node::Aggregate(Box::new(Aggregate { across, of, by })))
     }
 
-    fn labels(&mut self, modifier: Option<&LabelModifier>, default: Labels) -> Result<Labels, String> {
-        let Some(modifier) = modifier else { return Ok(default) };
+    fn labels(&mut self, modifier: Option<&LabelModifier>, default: Labels) -> Labels {
+        let Some(modifier) = modifier else { return default };
         let labels = modifier.labels().labels.clone();
-        labels.iter().try_for_each(|label| self.check_label(label))?;
-        self.needs_sites |= !modifier.is_include();
-        Ok(if modifier.is_include() { Labels::Only(labels) } else { Labels::Without(labels) })
+        self.needs_sites |= !modifier.is_include() || labels.iter().any(|label| label == SITE);
+        if modifier.is_include() { Labels::Only(labels) } else { Labels::Without(labels) }
+    }
+
+    /// The name of a label as a parameter.
+    fn label(&mut self, expr: &Expr) -> Result<String, String> {
+        let name = Some(text(expr)?).filter(|name| !name.is_empty()).ok_or("the name of a label is empty")?;
+        self.needs_sites |= name == SITE;
+        Ok(name)
     }
 }
 
-/// A parameter, which must be a number.
-fn number(expr: &Expr) -> Result<f64, String> {
+fn named<K: PartialEq<N>, N, T: Copy>(all: &[(K, T)], name: N) -> Option<T> {
+    all.iter().find(|(known, _)| *known == name).map(|(_, found)| *found)
+}
+
+/// Without its parentheses. Those of a string stay, because the limit on regular expressions does not look into them.
+fn bare(expr: &Expr) -> &Expr {
     match expr {
-        Expr::NumberLiteral(number) => Ok(number.val),
-        Expr::Paren(inner) => number(&inner.expr),
-        Expr::Unary(inner) => number(&inner.expr).map(|value| -value),
-        _ => unsupported("a parameter that is not a number"),
+        Expr::Paren(inner) if !matches!(*inner.expr, Expr::StringLiteral(_)) => bare(&inner.expr),
+        _ => expr,
     }
+}
+
+fn shift(offset: Option<&Offset>, at: Option<&AtModifier>) -> Result<Shift, String> {
+    let offset = match offset {
+        None => Some(Span::ZERO),
+        Some(Offset::Pos(by)) => span(*by),
+        Some(Offset::Neg(by)) => span(*by).map(|by| Span(-by.0)),
+    };
+    let at = at.map(|at| match at {
+        AtModifier::Start => Some(At::Start),
+        AtModifier::End => Some(At::End),
+        AtModifier::At(at) => {
+            at.duration_since(std::time::UNIX_EPOCH).ok().and_then(span).map(|at| At::Time(Timestamp(at.0)))
+        }
+    });
+    let at = at.map(|at| at.ok_or("the time after `@` is out of range")).transpose()?;
+    Ok(Shift { offset: offset.ok_or("the offset is too long")?, at })
+}
+
+/// The labels that a selector gives exactly one value.
+fn fixed_labels(expr: &Expr) -> LabelSet {
+    let all = match expr {
+        Expr::VectorSelector(selector) => &selector.matchers.matchers[..],
+        Expr::MatrixSelector(matrix) => &matrix.vs.matchers.matchers,
+        _ => &[],
+    };
+    let is_alone = |one: &&Matcher| all.iter().filter(|other| other.name == one.name).count() == 1;
+    let fixed = all.iter().filter(|one| one.op == MatchOp::Equal && one.name != NAME && !one.value.is_empty());
+    fixed.filter(is_alone).map(|one| (one.name.clone().into(), one.value.clone())).collect()
+}
+
+fn text(expr: &Expr) -> Result<String, String> {
+    match expr {
+        Expr::StringLiteral(text) => Ok(text.val.clone()),
+        _ => unsupported("a parameter that is not a plain string"),
+    }
+}
+
+/// A parameter, which must be the same at all times.
+fn number(expr: &Expr) -> Result<f64, String> {
+    match bare(expr) {
+        Expr::NumberLiteral(number) => return Ok(number.val),
+        Expr::Unary(inner) => return number(&inner.expr).map(|value| -value),
+        Expr::Binary(binary) => {
+            if let Some(Operator::Arithmetic(of)) = named(&OPERATORS, binary.op.id()) {
+                return Ok(of(number(&binary.lhs)?, number(&binary.rhs)?));
+            }
+        }
+        _ => {}
+    }
+    unsupported("a parameter that is not a number")
+}
+
+fn factor(expr: &Expr) -> Result<f64, String> {
+    Ok(Some(number(expr)?).filter(|factor| 0.0 < *factor && *factor < 1.0).ok_or("a factor must be between 0 and 1")?)
 }
 
 #[cfg(test)]
@@ -449,11 +381,15 @@ mod tests {
     fn shown(text: &str) -> String {
         let plan = parse(text).unwrap_or_else(|why| panic!("{text}: {why}"));
         let leaves = plan.leaves.iter().map(|leaf| {
-            let Selector { metric, matchers } = &leaf.selector;
+            let Selector { metric, matchers, .. } = &leaf.selector;
+            let metric = metric.as_deref().unwrap_or("*");
             let matchers = matchers.iter().map(|matcher| format!("{}{}{}", matcher.name, matcher.op, matcher.value));
-            let over = leaf.over.map(|(function, range)| format!(" {function:?} {range}")).unwrap_or_default();
-            let offset =
-                if leaf.offset == Span::ZERO { String::new() } else { format!(" - {}s", leaf.offset.as_secs_f64()) };
+            let over = leaf.range.map(|range| format!(" {:?} {range}", leaf.function)).unwrap_or_default();
+            let offset = if leaf.shift.offset == Span::ZERO {
+                String::new()
+            } else {
+                format!(" - {}s", leaf.shift.offset.as_secs_f64())
+            };
             format!("{metric}{{{}}}{over}{offset}", matchers.collect::<Vec<_>>().join(","))
         });
         leaves.collect::<Vec<_>>().join("; ")
@@ -471,6 +407,7 @@ mod tests {
         check("quantile_over_time(0.9, t[5m] offset 1h)", "t{} Quantile(0.9) 5m - 3600s");
         check("sum by (type) (rate(a[5m])) / count without (device) (b) * 100", "a{} Rate 5m; b{}");
         check("topk(3, t) > bool 5", "t{}");
+        check(r#"{__name__=~"a|b",host="x"}"#, "*{host=x}");
     }
 
     #[test]
@@ -489,28 +426,24 @@ mod tests {
     fn the_rest_is_refused_by_name() {
         let check = |text: &str, what: &str| {
             let why = parse(text).expect_err(text);
-            assert!(why.contains(what) && why.contains("supported"), "{text}: {why}");
+            assert!(why.contains(what), "{text}: {why}");
         };
         check("", "");
-        check("deriv(t[5m])", "`deriv`");
+        check("histogram_count(t)", "`histogram_count`");
         check("t[5m]", "a range needs a function");
-        check("t{host=\"x\"}", "`host`");
-        check("sum by (host) (t)", "`host`");
-        check("{device=\"x\"}", "a metric is missing");
-        check("{__name__=~\"t.*\"}", "`__name__`");
+        check("rate(ALERTS[5m])", "needs a subquery");
         check("avg_over_time(t)", "");
         check("avg_over_time(t[soon])", "");
         check("avg_over_time(t[0s])", "");
-        check("max_over_time(rate(t[5m])[1h:5m])", "max_over_time");
-        check("t and u", "`and`");
-        check("t @ 5", "`@`");
+        check("t @ -5", "`@`");
+        check("predict_linear(t[5m] @ 5, 1)", "`@`");
         check("t{device=\"x", "");
         check("1+", "");
         check("rate(t[1e300])", "");
         check("rate(t[99999999999999999999y])", "");
-        check("count_values(\"v\", t)", "`count_values`");
+        check("limitk(1, t)", "`limitk`");
         check("topk(scalar(t), t)", "a parameter that is not a number");
-        check("t * on (device) group_left (type) u", "group_left");
+        check("label_replace(t, 'a', 'b', 'c', ('d'))", "");
     }
 
     #[test]

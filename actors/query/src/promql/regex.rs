@@ -64,6 +64,7 @@ mod tests {
         assert!(fits(&format!(r#"t{{device=~"({})"}}"#, names.join("|"))));
         assert!(fits(r#"t{device=~"\\w+-\\d{1,4}",type!~'a{b}',site="\\w{1000}"}"#));
         assert!(!fits(r#"t{device=~"\\w{1000}"}"#));
+        assert!(!fits(r#"label_replace(t, "a", "b", "c", "\\w{1000}" )"#));
         assert!(!fits(r#"t{device=~"a{b}\\w{1000}"}"#));
         assert!(!fits("t{device!~ # \"\n '\\\\w{1000}'}"));
         assert!(!fits(&format!("t{{device=~'{}'}}", r"\\w".repeat(20_000))));

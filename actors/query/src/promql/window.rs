@@ -2,6 +2,7 @@
 
 use millpond_core::time::Span;
 
+use super::{eval::seconds, times::Times, tree::Shift};
 use crate::QueryAggregate;
 
 /// Marks a time without a value. It is a NaN that no calculation returns, as in Prometheus.
@@ -29,10 +30,33 @@ pub enum Function {
     Rate,
     /// The difference between the last and the first value of a gauge.
     Delta,
+    /// The same two of the last two values.
+    LastRate,
+    LastDelta,
+    Changes,
+    Resets,
+    /// The slope of the regression line, per second.
+    Slope,
+    /// Its value so many seconds after the end of the range.
+    Predict(f64),
+    /// With the factors for level and trend.
+    Smooth(f64, f64),
+    First,
+    /// The median distance from the median.
+    Mad,
+    /// The time of the last value.
+    Timestamp,
 }
 
 /// The functions without parameters, by name.
-pub const FUNCTIONS: [(&str, Function); 12] = [
+pub const FUNCTIONS: [(&str, Function); 19] = [
+    ("irate", Function::LastRate),
+    ("idelta", Function::LastDelta),
+    ("changes", Function::Changes),
+    ("resets", Function::Resets),
+    ("deriv", Function::Slope),
+    ("first_over_time", Function::First),
+    ("mad_over_time", Function::Mad),
     ("increase", Function::Increase),
     ("rate", Function::Rate),
     ("delta", Function::Delta),
@@ -56,38 +80,64 @@ impl Function {
             Function::Max => &[QueryAggregate::Max],
             Function::Sum => &[QueryAggregate::Sum],
             Function::Count | Function::Present => &[QueryAggregate::Count],
+            Function::First => &[QueryAggregate::First],
             _ => &[QueryAggregate::Last],
         }
     }
 
     /// Whether the function needs the single values in order.
     pub fn needs_values(self) -> bool {
-        use Function::{Delta, Increase, Quantile, Rate, Stddev, Stdvar};
-        matches!(self, Increase | Rate | Delta | Stddev | Stdvar | Quantile(_))
+        use Function::{Avg, Count, First, Last, Max, Min, Present, Sum};
+        !matches!(self, Avg | Count | First | Last | Max | Min | Present | Sum)
     }
 
-    /// The value of each of `count` times, from [`ABSENT`] on. Each of `parts` has (time in ns, value) in order, for one
-    /// of the aggregates. A value counts for `range` after its time.
-    pub fn over(self, parts: &[Vec<(i64, f64)>], range: Span, first: i64, step: Span, count: usize) -> Vec<f64> {
+    /// The result of other functions is another metric.
+    pub fn keeps_name(self) -> bool {
+        matches!(self, Function::First | Function::Last)
+    }
+
+    /// A prediction counts from the time of the point, wherever its range lies.
+    pub(super) fn shifted(self, shift: Shift) -> Result<Function, String> {
+        match self {
+            Function::Predict(_) if shift.at.is_some() => Err("predict_linear with `@` is not supported".to_owned()),
+            Function::Predict(ahead) => Ok(Function::Predict(ahead + shift.offset.as_secs_f64())),
+            other => Ok(other),
+        }
+    }
+
+    /// As [`over`](Self::over), of single values.
+    pub(super) fn over_values(self, values: Vec<(i64, f64)>, range: Span, times: Times) -> Vec<f64> {
+        let part = |aggregate: &QueryAggregate| match aggregate {
+            QueryAggregate::Count => values.iter().map(|(at, _)| (*at, 1.0)).collect(),
+            _ => values.clone(),
+        };
+        self.over(&self.parts().iter().map(part).collect::<Vec<_>>(), range, times)
+    }
+
+    /// The value at each time, or [`ABSENT`]. Each of `parts` has (time in ns, value) in order, for one of the aggregates.
+    /// A range includes its end, and not its start.
+    pub fn over(self, parts: &[Vec<(i64, f64)>], range: Span, times: Times) -> Vec<f64> {
         let mut within = vec![0..0; parts.len()];
-        let times = (0..count as i64).map(|number| first + number * step.0);
-        let value = |end: i64| {
+
+        let mut value = |end: i64| {
             let start = end.saturating_sub(range.0);
             for (within, part) in within.iter_mut().zip(parts) {
-                within.start += part[within.start..].iter().take_while(|(time, _)| *time < start).count();
+                within.start += part[within.start..].iter().take_while(|(time, _)| *time <= start).count();
                 within.end = within.end.max(within.start);
-                within.end += part[within.end..].iter().take_while(|(time, _)| *time < end).count();
+                within.end += part[within.end..].iter().take_while(|(time, _)| *time <= end).count();
             }
             let values = |at: usize| parts.get(at).map_or(&[][..], |part| &part[within[at].clone()]);
             self.value(values(0), values(1), range, end).unwrap_or(ABSENT)
         };
-        times.map(value).collect()
+        times.iter().map(|at| value(at.0)).collect()
     }
 
     /// `counts` only has values for a mean.
     fn value(self, values: &[(i64, f64)], counts: &[(i64, f64)], range: Span, end: i64) -> Option<f64> {
         let numbers = || values.iter().map(|(_, value)| *value);
-        let last = values.last()?.1;
+        let (newest, last) = *values.last()?;
+        let pairs =
+            |counts: fn(f64, f64) -> bool| values.windows(2).filter(|pair| counts(pair[0].1, pair[1].1)).count() as f64;
         Some(match self {
             Function::Avg => numbers().sum::<f64>() / counts.iter().map(|(_, count)| count).sum::<f64>(),
             Function::Min => numbers().fold(last, f64::min),
@@ -101,8 +151,42 @@ impl Function {
             Function::Increase => extrapolated(values, range, end, true)?,
             Function::Rate => extrapolated(values, range, end, true)? / range.as_secs_f64(),
             Function::Delta => extrapolated(values, range, end, false)?,
+            Function::LastRate => {
+                let [(at, before), _] = *values.last_chunk()?;
+                (if last < before { last } else { last - before }) / Span(newest - at).as_secs_f64()
+            }
+            Function::LastDelta => last - values.last_chunk::<2>()?[0].1,
+            Function::Changes => pairs(|before, after| before != after && !(before.is_nan() && after.is_nan())),
+            Function::Resets => pairs(|before, after| after < before),
+            Function::Slope => regression(values, end)?.0,
+            Function::Predict(ahead) => regression(values, end).map(|(slope, now)| now + slope * ahead)?,
+            Function::Smooth(of_level, of_trend) => {
+                let [(_, first), (_, second)] = *values.first_chunk()?;
+                let next = |(level, trend): (f64, f64), value: f64| {
+                    let next = of_level * value + (1.0 - of_level) * (level + trend);
+                    (next, of_trend * (next - level) + (1.0 - of_trend) * trend)
+                };
+                numbers().skip(1).fold((first, second - first), next).0
+            }
+            Function::First => values[0].1,
+            Function::Mad => {
+                let median = quantile(0.5, &mut numbers().collect::<Vec<_>>());
+                quantile(0.5, &mut numbers().map(|value| (value - median).abs()).collect::<Vec<_>>())
+            }
+            Function::Timestamp => seconds(newest),
         })
     }
+}
+
+/// The line of least squares: its slope per second, and its value at `end`.
+fn regression(values: &[(i64, f64)], end: i64) -> Option<(f64, f64)> {
+    let [(_, first), _] = *values.first_chunk()?;
+    let points = || values.iter().map(|(at, value)| (Span(at - end).as_secs_f64(), value - first));
+    let (x, y) = points().fold((0.0, 0.0), |(xs, ys), (x, y)| (xs + x, ys + y));
+    let (mean_x, mean_y) = (x / values.len() as f64, y / values.len() as f64);
+    let slope = points().map(|(x, y)| (x - mean_x) * (y - mean_y)).sum::<f64>()
+        / points().map(|(x, _)| (x - mean_x).powi(2)).sum::<f64>();
+    Some((slope, first + mean_y - slope * mean_x))
 }
 
 /// The variance of all values, by Welford's method.
@@ -125,7 +209,7 @@ pub fn quantile(share: f64, values: &mut [f64]) -> f64 {
     if !(0.0..=1.0).contains(&share) {
         return if share < 0.0 { f64::NEG_INFINITY } else { f64::INFINITY };
     }
-    values.sort_by(f64::total_cmp);
+    values.sort_by(|a, b| b.is_nan().cmp(&a.is_nan()).then(a.total_cmp(b)));
     let rank = share * (values.len() - 1) as f64;
     let (low, weight) = (rank.floor() as usize, rank.fract());
     let high = (low + 1).min(values.len() - 1);
@@ -160,6 +244,10 @@ mod tests {
 
     const S: i64 = 1_000_000_000;
 
+    fn times(first: i64, step: i64, count: usize) -> Times {
+        Times { first: millpond_core::time::Timestamp(first * S), step: Span(step * S), count }
+    }
+
     fn points(values: &[(i64, f64)]) -> Vec<(i64, f64)> {
         values.iter().map(|(at, value)| (at * S, *value)).collect()
     }
@@ -167,24 +255,24 @@ mod tests {
     #[test]
     fn a_counter_that_restarts_continues_to_rise() {
         let check = |function: Function, values: &[(i64, f64)], expected: f64| {
-            let found = function.over(&[points(values)], Span::from_secs(60), 60 * S, Span::from_secs(1), 1);
+            let found = function.over(&[points(values)], Span::from_secs(60), times(59, 1, 1));
             assert!(found[0].to_bits() == expected.to_bits(), "{values:?}: {found:?}");
         };
         check(Function::Increase, &[(0, 100.0), (15, 115.0), (30, 5.0), (45, 20.0)], 35.0 * 60.0 / 45.0);
         check(Function::Rate, &[(0, 100.0), (15, 115.0), (30, 5.0), (45, 20.0)], 35.0 * 60.0 / 45.0 / 60.0);
         // The counter started at 25.
-        check(Function::Increase, &[(30, 5.0), (45, 20.0)], 15.0 * 35.0 / 15.0);
+        check(Function::Increase, &[(30, 5.0), (45, 20.0)], 15.0 * 34.0 / 15.0);
         check(Function::Delta, &[(0, 20.0), (30, 5.0)], -15.0 * 60.0 / 30.0);
         check(Function::Increase, &[(30, 5.0)], ABSENT);
         check(Function::Increase, &[], ABSENT);
     }
 
     #[test]
-    fn a_range_includes_its_start_and_excludes_its_end() {
+    fn a_range_includes_its_end_and_excludes_its_start() {
         let values = points(&[(0, 100.0), (2, 3.0), (4, 5.0), (6, 100.0)]);
         let counts = points(&[(0, 9.0), (2, 1.0), (4, 3.0)]);
         let check = |function: Function, parts: &[Vec<(i64, f64)>], expected: &[f64]| {
-            let found = function.over(parts, Span::from_secs(4), 6 * S, Span::from_secs(10), 2);
+            let found = function.over(parts, Span::from_secs(4), times(4, 10, 2));
             assert_eq!(found[0], expected[0], "{function:?}");
             assert!(is_absent(found[1]), "{function:?}");
         };
@@ -205,7 +293,7 @@ mod tests {
     #[test]
     fn consecutive_ranges_overlap() {
         let values = points(&[(0, 1.0), (1, 2.0), (2, 4.0), (3, 8.0)]);
-        let found = Function::Sum.over(&[values], Span::from_secs(2), S, Span::from_secs(1), 4);
+        let found = Function::Sum.over(&[values], Span::from_secs(2), times(0, 1, 4));
         assert_eq!(found, [1.0, 3.0, 6.0, 12.0]);
     }
 }

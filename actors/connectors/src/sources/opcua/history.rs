@@ -111,6 +111,7 @@ impl Marks {
                     step: None,
                     limit,
                     page_bytes: None,
+                    includes_end: false,
                     meter: Default::default(),
                 };
                 let found = match self.node.services.queries.query(query).await {

@@ -65,6 +65,7 @@ async fn stored_millis(
         step: None,
         limit: QUERY_POINTS_MAX,
         page_bytes: None,
+        includes_end: false,
         meter: Default::default(),
     };
     match node.services.queries.query(query).await {

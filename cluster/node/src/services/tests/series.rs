@@ -98,6 +98,7 @@ fn asked(aggregate: QueryAggregate, by: By, devices: &[&str]) -> SeriesQuery {
         step: Some(Span::from_secs(20)),
         limit: 1000,
         page_bytes: None,
+        includes_end: false,
         meter: Default::default(),
     };
     let devices = devices.iter().map(|&name| name.to_owned()).collect();
