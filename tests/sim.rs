@@ -9,7 +9,8 @@ use std::{
 use crate::support::MILLPOND;
 
 /// The scenarios whose nodes form sites.
-const SITES: [&str; 31] = [
+const SITES: [&str; 32] = [
+    "subscribers_move",
     "webhook_sink",
     "like_one_node",
     "firmware_rollout",

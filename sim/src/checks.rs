@@ -18,7 +18,7 @@
 //! | `converges` | the journals and replicas of a site's nodes; each other |
 //! | `survivors_continue` | acknowledgements, final events and alerts; which nodes could reach each other |
 //! | `no_silent_gaps` | responses to queries; acknowledged readings, and faults |
-//! | `like_one_node` | queries, panes, sinks, shared sources, alerts and commands of a site; what its devices sent and got |
+//! | `like_one_node` | queries, panes, sinks, shared sources, alerts, commands and messages of a site; what its clients sent and got |
 //! | `ledger_closes` | the ranges that replicas cover; the original journals |
 //! | `nobody_impersonates` | records in replicas; records in the journals of their claimed origins |
 //! | `twin_never_lost` | acknowledged changes of twins, devices and rules; the tables of a site's nodes |
@@ -118,6 +118,12 @@ pub fn check(evidence: &Evidence) -> (Vec<Broken>, JournalCounts) {
     for node in &evidence.nodes {
         broken.extend(check_node(node, evidence, &mut found));
     }
+    for node in evidence.scenario.nodes.iter().filter(|_| evidence.scenario.promises.contains(&Promise::MessagesArrive))
+    {
+        let mut said = Findings::new(Promise::MessagesArrive, &node.name);
+        messages_arrive::messages(&node.name, evidence, &mut said);
+        broken.extend(said.finish());
+    }
     let sites: BTreeSet<&str> = evidence.nodes.iter().filter_map(|node| evidence.site_of(node)).collect();
     for name in sites {
         broken.extend(site::check(name, evidence, &mut found));
@@ -164,7 +170,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
             (Promise::StaysBounded, read) => {
                 stays_bounded::check(node, read.as_ref().ok().map(|(journal, _)| journal), evidence, &mut said);
             }
-            (Promise::MessagesArrive, _) => messages_arrive::check(&node.name, evidence, &mut said),
+            (Promise::MessagesArrive, _) => messages_arrive::commands(&node.name, evidence, &mut said),
             (Promise::HealthIsHonest, _) => health_is_honest::check(node, evidence, &mut said),
             (Promise::CriticalInTime, _) => critical_in_time::check(node, evidence, &mut said),
             (Promise::FirmwareInWaves, _) => firmware::check(&node.name, evidence, &mut said),

@@ -147,9 +147,7 @@ impl Floor {
             });
         }
         for spec in &scenario.subscribers {
-            if let Some(addresses) = addresses.get(&spec.node) {
-                subscriber::start(env, self, spec, addresses);
-            }
+            subscriber::start(env, self, spec, addresses);
         }
         let end = scenario.duration.0.saturating_add(scenario.settle.0).max(0) as u64;
         let count_at = Instant(end.saturating_sub((scenario.settle.0.max(0) as u64 / 4).min(COUNTED_BEFORE_NS)));

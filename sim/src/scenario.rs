@@ -285,6 +285,8 @@ pub struct Expect {
     pub complete_responses: u64,
     /// Acknowledged messages for subscribers, and commands.
     pub messages: u64,
+    /// Times that a subscriber found its session at another node.
+    pub session_moves: u64,
     /// The latest epoch of a document of a site.
     pub epoch: u32,
     /// Records of sites that the cloud has at the end.
@@ -410,6 +412,15 @@ impl Scenario {
         for (at, subscriber) in self.subscribers.iter().enumerate() {
             if !known(&subscriber.node) {
                 return wrong(format!("subscriber[{at}].node"), format!("there is no node `{}`", subscriber.node));
+            }
+            let site_of = |name: &String| self.nodes.iter().find(|node| node.name == *name)?.site.as_ref();
+            let is_apart = |other: &&String| site_of(other).is_none() || site_of(other) != site_of(&subscriber.node);
+            if let Some(other) = subscriber.others.iter().find(is_apart) {
+                let message = format!("`{other}` is not in a site with `{}`", subscriber.node);
+                return wrong(format!("subscriber[{at}].others"), message);
+            }
+            if !matches!(subscriber.qos, 1 | 2) {
+                return wrong(format!("subscriber[{at}].qos"), "must be 1 or 2".to_owned());
             }
         }
         if let Some(at) =

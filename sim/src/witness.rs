@@ -88,7 +88,8 @@ impl Sent {
 /// Messages of one client to some subscribers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Chat {
-    pub node: String,
+    /// Those of the publisher.
+    pub logins: Vec<Login>,
     pub messages: Vec<Message>,
     pub subscribers: Vec<Subscriber>,
 }
@@ -104,8 +105,19 @@ pub struct Message {
 pub struct Subscriber {
     /// When the node first accepted its subscription.
     pub since: Instant,
-    /// Numbers of the messages that it has received.
-    pub received: BTreeSet<usize>,
+    pub logins: Vec<Login>,
+    /// The numbers of the messages that it has received, in the order of time.
+    pub received: Vec<(Instant, usize)>,
+}
+
+/// A connection of a publisher or a subscriber that a node accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Login {
+    /// When the client began to try its nodes.
+    pub began: Instant,
+    pub at: Instant,
+    pub node: String,
+    pub has_session: bool,
 }
 
 /// A command that was sent to a node for a device.
@@ -256,6 +268,12 @@ impl Witness {
         let messages = self.chats.iter().flat_map(|chat| &chat.messages);
         let commands = self.commands.iter().filter(|command| command.is_accepted);
         (messages.filter(|message| message.acked != Sent::NEVER).count() + commands.count()) as u64
+    }
+
+    /// How often a subscriber found its session at another node than the last time.
+    pub fn session_moves(&self) -> u64 {
+        let logins = self.chats.iter().flat_map(|chat| &chat.subscribers).flat_map(|of| of.logins.windows(2));
+        logins.filter(|pair| pair[0].node != pair[1].node && pair[1].has_session).count() as u64
     }
 
     pub fn published(&self) -> u64 {

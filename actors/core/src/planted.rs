@@ -111,6 +111,8 @@ pub enum Bug {
     LoseAlertInHandover,
     /// Does not take over the outcome of a command from other nodes, so that the device gets it again after a move.
     ForgetCommandOutcomes,
+    /// Brings an MQTT session to another node without the messages that wait in it.
+    MoveWithoutQueue,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -25,6 +25,7 @@ pub fn check(evidence: &Evidence, found: &JournalCounts) -> Vec<Broken> {
         ("acknowledged changes", expect.changes, evidence.witness.acknowledged_changes()),
         ("responses that name no gap", expect.complete_responses, complete.count() as u64),
         ("acknowledged messages for subscribers", expect.messages, evidence.witness.acknowledged_messages()),
+        ("moves of sessions", expect.session_moves, evidence.witness.session_moves()),
         ("certificates that ran out", expect.certificates_expired, evidence.nodes.iter().map(expired).sum()),
         ("records in the cloud", expect.in_cloud, found.in_cloud),
         ("readings in the archive", expect.archived, found.archived),

@@ -1,139 +1,141 @@
-//! Clients that exchange numbered messages by MQTT. Subscribers reconnect, sometimes without a DISCONNECT.
+//! Clients that exchange numbered messages by MQTT. They reconnect, sometimes without a DISCONNECT, and may change
+//! their node when they do.
 
-use std::collections::BTreeSet;
+mod client;
 
-use millpond_client::mqtt::{Connection, MqttError, Options};
+use std::collections::BTreeMap;
+
 use millpond_core::time::Span;
 use millpond_env::Env;
 use rand::RngExt;
 
+use self::client::{Client, Heard};
 use super::{Floor, NodeAddresses, true_time};
 use crate::{
     scenario::SubscriberSpec,
-    site::USER,
-    witness::{Chat, Message, Sent, Subscriber},
+    witness::{Chat, Login, Message, Sent, Subscriber},
 };
 
-/// Pause before the next attempt when the node cannot be reached.
+/// Pause before the next attempt when a node cannot be reached.
 const PAUSE: Span = Span::from_millis(500);
+/// How long a client waits for a login, and the publisher for an acknowledgement.
+const PATIENCE: Span = Span::from_secs(10);
 
-/// One entry of the scenario: its number, and its node's addresses.
+/// One entry of the scenario, with its number.
 #[derive(Clone)]
 struct Chatting {
     env: Env,
     floor: Floor,
     number: usize,
     spec: SubscriberSpec,
-    addresses: NodeAddresses,
+    /// Its nodes in the order in which clients try them.
+    nodes: Vec<(String, NodeAddresses)>,
 }
 
-pub(super) fn start(env: &Env, floor: &Floor, spec: &SubscriberSpec, addresses: &NodeAddresses) {
-    let subscriber = Subscriber { since: Sent::NEVER, received: BTreeSet::new() };
+pub(super) fn start(env: &Env, floor: &Floor, spec: &SubscriberSpec, addresses: &BTreeMap<String, NodeAddresses>) {
+    let subscriber = Subscriber { since: Sent::NEVER, logins: Vec::new(), received: Vec::new() };
     let subscribers = vec![subscriber; spec.count as usize];
     let number = floor.with_witness(|witness| {
-        witness.chats.push(Chat { node: spec.node.clone(), messages: Vec::new(), subscribers });
+        witness.chats.push(Chat { subscribers, ..Chat::default() });
         witness.chats.len() - 1
     });
-    let chatting =
-        Chatting { env: env.clone(), floor: floor.clone(), number, spec: spec.clone(), addresses: addresses.clone() };
+    let nodes = spec.nodes().filter_map(|node| Some((node.clone(), addresses.get(node)?.clone()))).collect();
+    let chatting = Chatting { env: env.clone(), floor: floor.clone(), number, spec: spec.clone(), nodes };
     env.spawn(chatting.clone().publish());
     (0..spec.count as usize).for_each(|at| env.spawn(chatting.clone().subscribe(at)));
 }
 
 impl Chatting {
-    fn options(&self, name: &str, keep_session: bool) -> Options {
-        Options {
-            host: self.addresses.host.clone(),
-            port: self.addresses.mqtt,
-            client_id: format!("{name}-of-{}", self.number),
-            user: Some(USER.to_owned()),
-            password: Some(self.addresses.token.clone()),
-            in_flight: 64,
-            keep_session,
-            ..Default::default()
-        }
+    fn client(&self, name: &str, keeps_session: bool) -> Client {
+        Client::new(format!("{name}-of-{}", self.number), format!("chat/{}", self.number), self.spec.qos, keeps_session)
     }
 
-    fn topic(&self) -> String {
-        format!("chat/{}", self.number)
+    fn note<T>(&self, change: impl FnOnce(&mut Chat) -> T) -> T {
+        self.floor.with_witness(|witness| change(&mut witness.chats[self.number]))
+    }
+
+    /// Tries the nodes from `turn` on until one accepts the client, and sets `turn` for the next time. `None` at the end
+    /// of the run.
+    async fn log_in(&self, client: &mut Client, turn: &mut usize) -> Option<Login> {
+        let began = true_time(&self.env);
+        for (at, (node, addresses)) in self.nodes.iter().enumerate().cycle().skip(*turn) {
+            client.close();
+            if self.floor.is_closed() {
+                break;
+            }
+            if let Ok(Some(has_session)) = self.env.timeout(PATIENCE, client.open(&self.env, addresses)).await {
+                *turn = if self.spec.roams { at + 1 } else { *turn };
+                return Some(Login { began, at: true_time(&self.env), node: node.clone(), has_session });
+            }
+            self.env.sleep(PAUSE).await;
+        }
+        None
     }
 
     async fn publish(self) {
         let mut rng = self.env.rng(&format!("publisher/{}", self.number));
-        let topic = self.topic().into();
-        let mut connection = loop {
-            match Connection::open(&self.env, self.options("publisher", false)).await {
-                Ok(connection) => break connection,
-                Err(_) => self.env.sleep(PAUSE).await,
-            }
-        };
-        while !self.floor.is_closed() {
-            let pause = self.spec.every.draw(&mut rng);
-            if let Ok(Err(_)) = self.env.timeout(pause, self.note_acks(&mut connection)).await {
-                while connection.reopen().await.is_err() && !self.floor.is_closed() {
-                    self.env.sleep(PAUSE).await;
+        // QoS 2 holds only within a session.
+        let (mut client, mut turn) = (self.client("publisher", self.spec.qos == 2), 0);
+        while let Some(login) = self.log_in(&mut client, &mut turn).await {
+            self.note(|chat| chat.logins.push(login));
+            let mut heard = self.env.now();
+            let leaves = self.spec.roams.then(|| heard.after(self.spec.connected.draw(&mut rng)));
+            while !self.floor.is_closed() && self.env.now().since(heard) < PATIENCE {
+                let acknowledgements = async {
+                    while let Some(Heard::Acknowledged(number)) = client.next().await {
+                        let now = true_time(&self.env);
+                        self.note(|chat| chat.messages[number].acked = chat.messages[number].acked.min(now));
+                        heard = self.env.now();
+                    }
+                };
+                let is_lost = self.env.timeout(self.spec.every.draw(&mut rng), acknowledgements).await.is_ok();
+                if is_lost || leaves.is_some_and(|at| at <= self.env.now()) {
+                    break;
                 }
-            } else if !self.floor.is_quiet() && connection.session().has_room() {
-                let message = Message { sent: true_time(&self.env), acked: Sent::NEVER };
-                let number = self.floor.with_witness(|witness| {
-                    let messages = &mut witness.chats[self.number].messages;
-                    messages.push(message);
-                    messages.len() - 1
-                });
-                let now = self.env.now();
-                connection.session().publish(&topic, number.to_string().into(), number as u64, now);
-            }
-        }
-    }
-
-    async fn note_acks(&self, connection: &mut Connection) -> Result<(), MqttError> {
-        loop {
-            connection.pump().await?;
-            let at = true_time(&self.env);
-            for ack in connection.session().acks() {
-                self.floor.with_witness(|witness| {
-                    witness.chats[self.number].messages[ack.tag as usize].acked = at;
-                });
+                if !client.is_waiting() {
+                    heard = self.env.now();
+                }
+                if !self.floor.is_quiet() && client.has_room() {
+                    let message = Message { sent: true_time(&self.env), acked: Sent::NEVER };
+                    client.publish(self.note(|chat| {
+                        chat.messages.push(message);
+                        chat.messages.len() - 1
+                    }));
+                }
             }
         }
     }
 
     async fn subscribe(self, at: usize) {
         let mut rng = self.env.rng(&format!("subscriber/{}/{at}", self.number));
-        while !self.floor.is_closed() {
-            if let Ok(mut connection) =
-                Connection::open(&self.env, self.options(&format!("subscriber-{at}"), true)).await
-            {
-                connection.session().subscribe(&[self.topic()]);
-                let connected = self.spec.connected.draw(&mut rng);
-                let lost = self.env.timeout(connected, self.note_messages(&mut connection, at)).await.is_ok();
-                if !lost && rng.random_bool(0.5) {
-                    let _ = self.env.timeout(PAUSE, connection.close()).await;
-                }
+        let (mut client, mut turn) = (self.client(&format!("subscriber-{at}"), true), at + 1);
+        let mut is_subscribed = false;
+        while let Some(login) = self.log_in(&mut client, &mut turn).await {
+            // It relies on the subscription in its session.
+            is_subscribed &= login.has_session;
+            if !is_subscribed {
+                client.subscribe();
             }
+            self.note(|chat| chat.subscribers[at].logins.push(login));
+            let messages = async {
+                while let Some(heard) = client.next().await {
+                    let now = true_time(&self.env);
+                    if let Heard::Received(number) = heard {
+                        self.note(|chat| chat.subscribers[at].received.push((now, number)));
+                    } else {
+                        is_subscribed = true;
+                        self.note(|chat| chat.subscribers[at].since = chat.subscribers[at].since.min(now));
+                    }
+                }
+            };
+            let is_lost = self.env.timeout(self.spec.connected.draw(&mut rng), messages).await.is_ok();
+            if !is_lost && rng.random_bool(0.5) {
+                let _ = self.env.timeout(PAUSE, client.say_goodbye()).await;
+            }
+            client.close();
             // At the end, all pending messages must arrive.
             let away = if self.floor.is_quiet() { PAUSE } else { self.spec.away.draw(&mut rng) };
             self.env.sleep(away).await;
-        }
-    }
-
-    async fn note_messages(&self, connection: &mut Connection, at: usize) -> Result<(), MqttError> {
-        loop {
-            connection.pump().await?;
-            let is_subscribed = connection.session().is_subscribed();
-            let received: Vec<usize> = connection
-                .session()
-                .messages()
-                .filter_map(|message| std::str::from_utf8(&message.payload).ok()?.parse().ok())
-                .collect();
-            let now = true_time(&self.env);
-            self.floor.with_witness(|witness| {
-                let subscriber = &mut witness.chats[self.number].subscribers[at];
-                if is_subscribed {
-                    subscriber.since = subscriber.since.min(now);
-                }
-                subscriber.received.extend(received);
-            });
         }
     }
 }

@@ -10,6 +10,16 @@ use super::range::Range;
 #[serde(deny_unknown_fields)]
 pub struct SubscriberSpec {
     pub node: String,
+    /// More nodes of its site. The publisher prefers `node`, and the subscribers take turns, from the first of these on.
+    /// A client whose node is unreachable tries the next. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub others: Vec<String>,
+    /// Each connection goes to the next node, and the publisher reconnects as often as a subscriber. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub roams: bool,
+    /// Of messages and subscriptions: 1 or 2. Default: 1.
+    #[serde(default = "default_qos")]
+    pub qos: u8,
     /// Number of subscribers. Default: 3.
     #[serde(default = "default_count")]
     pub count: u32,
@@ -22,6 +32,16 @@ pub struct SubscriberSpec {
     /// How long it stays disconnected after that. Default: 1s to 1m.
     #[serde(default = "default_away")]
     pub away: Range,
+}
+
+impl SubscriberSpec {
+    pub fn nodes(&self) -> impl Iterator<Item = &String> {
+        [&self.node].into_iter().chain(&self.others)
+    }
+}
+
+fn default_qos() -> u8 {
+    1
 }
 
 fn default_count() -> u32 {

@@ -1,8 +1,8 @@
-//! A site's queries, panes, sources, sinks, alerts and commands are those of one node that never failed.
+//! A site's queries, panes, sources, sinks, alerts, commands and messages are those of one node that never failed.
 //!
-//! Queries, panes and sinks have their own checkers, which this one calls. It adds the sources that several nodes have.
-//! Their gaps are checked only if all faults are nodes that go down, links and connections that break, and receivers
-//! that fail.
+//! Queries, panes, sinks and messages have their own checkers, which this one calls. It adds the sources that several
+//! nodes have. Their gaps are checked only if all faults are nodes that go down, links and connections that break, and
+//! receivers that fail.
 //!
 //! Nodes find duplicates only when they meet again. Until then a query may return the readings of both pollers.
 //!
@@ -29,7 +29,7 @@ use super::{
 use crate::{
     checks::{
         calm::RECOVERY_NS,
-        connectors,
+        connectors, messages_arrive,
         tally::{Findings, Tally, at, stamp, true_time},
     },
     scenario::{ClockSettings, DiskSettings, Fault},
@@ -59,6 +59,7 @@ type Sources = BTreeMap<u32, Vec<Polled>>;
 pub fn check(site: &Site<'_>, said: &mut Findings) {
     answers::check(site, said);
     panes::check(site, said);
+    site.names().for_each(|node| messages_arrive::messages(node, site.evidence, said));
     match read(site) {
         Ok(sources) => {
             slots(site, &sources, said);

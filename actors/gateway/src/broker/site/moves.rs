@@ -6,7 +6,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millpond_core::{ids::Origin, record, time::Span};
+use millpond_core::{
+    ids::Origin,
+    planted::{self, Bug},
+    record,
+    time::Span,
+};
 
 use super::{
     AGAIN, PATIENCE, Peer, REQUEST_BYTES, Site, copies,
@@ -227,6 +232,9 @@ async fn copy_rows(
     let mut written = Vec::new();
     for (key, value) in rows {
         let (_, part) = read_key(key)?;
+        if planted::is(Bug::MoveWithoutQueue) && matches!(part, Part::Message(_)) {
+            continue;
+        }
         let mut value = value.clone();
         if let (Part::Message(_), Ok(mut saved)) = (part, record::decode::<SavedMessage>(&value)) {
             arriving.queued.extend(saved.id);
