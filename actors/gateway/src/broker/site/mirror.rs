@@ -115,6 +115,11 @@ impl Mirror {
         self.until(write, |state| state.copies).await;
     }
 
+    /// Waits until a peer that could take the sessions over has all writes so far, whatever `ack` is.
+    pub(super) async fn caught_up(&self) {
+        self.until(self.last(), |state| state.copies.max(1).min(state.keepers.len())).await;
+    }
+
     async fn until(&self, write: u64, needed: impl Fn(&State) -> usize) {
         let is_met = || {
             let state = self.state.lock();

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use millpond_core::{ids::Origin, limits::MQTT_SUBSCRIPTIONS_MAX};
+use millpond_core::{ids::Origin, limits::MQTT_SUBSCRIPTIONS_MAX, time::Span};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -20,6 +20,8 @@ use crate::broker::{Broker, Outgoing, Session, Stored, sessions::ClientKey, stor
 
 /// What an entry takes in a request, besides its texts.
 const ENTRY_BYTES: usize = 128;
+/// How long news of a session waits for its rows to be saved. Less than [`PROMPT`], because other news waits behind it.
+const SAVE_WAIT: Span = Span::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct Feed {
@@ -123,6 +125,12 @@ impl Broker {
             // Under the lock with which changes are numbered, so that all up to this one are in the feed.
             let number = (site.peers.lock(), site.news.load(Ordering::Acquire)).1;
             let news = self.next_news(storage, &peer.feed);
+            // The old node gives up a session when it hears of a later tenure, and no copy with an earlier one is
+            // accepted any more. So the tenure must outlive this node.
+            if news.sessions.iter().any(|entry| entry.expiry_s > 0) {
+                let saved = futures_util::future::join(storage.barrier(), site.mirror.caught_up());
+                let _ = site.env.timeout(SAVE_WAIT, saved).await;
+            }
             let (completes, request) = (news.completes, Request::News(news));
             let retains = loop {
                 match peer.ask::<Retains>(&request, PATIENCE).await {
