@@ -32,6 +32,8 @@ pub(super) struct Copies {
     open: Mutex<BTreeMap<Origin, u64>>,
     /// Held while a copy is taken over.
     pub adopting: tokio::sync::Mutex<()>,
+    /// Held while a generation replaces the complete one.
+    completing: tokio::sync::Mutex<()>,
 }
 
 fn held_row(node: Origin, held: Option<Held>) -> Row {
@@ -60,8 +62,9 @@ impl Copies {
     }
 
     /// The complete copy of a node, which it cannot change any more.
-    pub fn close(&self, node: Origin) -> Option<Held> {
+    pub async fn close(&self, node: Origin) -> Option<Held> {
         self.open.lock().remove(&node);
+        let _settled = self.completing.lock().await;
         self.complete.lock().get(&node).copied()
     }
 
@@ -69,7 +72,7 @@ impl Copies {
         match change {
             Change::Begin { generation } => {
                 let _not_now = self.adopting.lock().await;
-                let kept = self.close(node).map(|held| held.generation);
+                let kept = self.close(node).await.map(|held| held.generation);
                 delete(storage, node, kept).await?;
                 self.open.lock().insert(node, generation);
                 Some(())
@@ -78,6 +81,7 @@ impl Copies {
                 let held = Held { node, generation, behind_ms: storage.store.age_ms().saturating_sub(clock_ms) };
                 let is_new =
                     completes && self.complete.lock().get(&node).is_none_or(|old| old.generation != generation);
+                let _completing = if is_new { Some(self.completing.lock().await) } else { None };
                 let start = prefix(node, Some(generation));
                 let rows = rows.into_iter().map(|(key, value)| Row {
                     table: BrokerTable::Sessions,
@@ -104,7 +108,7 @@ impl Copies {
     }
 
     pub async fn remove(&self, storage: &Storage, node: Origin) -> Option<()> {
-        self.open.lock().remove(&node);
+        self.close(node).await;
         if self.complete.lock().remove(&node).is_some() {
             storage.store.write(vec![held_row(node, None)]).await.then_some(())?;
         }

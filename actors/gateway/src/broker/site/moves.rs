@@ -160,7 +160,7 @@ impl Broker {
     pub(super) async fn adopt(&self, node: Origin) -> Option<bool> {
         let (site, storage) = self.in_site()?;
         let _alone = site.copies.adopting.lock().await;
-        let Some(held) = site.copies.close(node) else { return Some(false) };
+        let Some(held) = site.copies.close(node).await else { return Some(false) };
         storage.barrier().await;
         let start = copies::prefix(node, Some(held.generation));
         let (mut from, mut found, mut count) = (start.clone(), None::<(SessionKey, RestoredSession)>, 0);
