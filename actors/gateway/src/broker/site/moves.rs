@@ -54,7 +54,7 @@ impl Broker {
         if began < site.started.after(START_WAIT) && !is_informed() {
             let _ = site.env.timeout(site.started.after(START_WAIT).since(began), site.until(is_informed)).await;
         }
-        let mut rival = None;
+        let (mut rival, mut has_failed) = (None, false);
         while site.env.now().since(began) < SEARCH_WAIT {
             let Some(stand_in) = self.sessions.lock().stand_in(&key).cloned() else { break };
             let (node, goes_on) = {
@@ -79,6 +79,8 @@ impl Broker {
                 }
                 _ if !goes_on => break,
                 (_, Some(None)) => {}
+                // A link also breaks when its node has restarted. That node has more than its copy.
+                (Some(_), None) if !has_failed && site.env.now().since(began) < CLAIM_WAIT => has_failed = true,
                 _ if !self.have_adopted(site, node, &key).await => break,
                 _ => {}
             }
