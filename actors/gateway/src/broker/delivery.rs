@@ -83,7 +83,11 @@ impl Broker {
         rows: Vec<Row>,
     ) -> Option<Stored> {
         let is_bridge = self.site.is_some()
-            && from.is_some_and(|from| from.outbox.lock().filters.values().any(|one| one.is_of_bridge()));
+            && from.is_some_and(|from| {
+                let mut outbox = from.outbox.lock();
+                outbox.has_published = true;
+                outbox.filters.values().any(|one| one.is_of_bridge())
+            });
         self.deliver_from(
             messages,
             Publishing { reach: Reach::Site, session: from.map(|from| from.key), is_bridge },

@@ -130,7 +130,7 @@ impl Broker {
             (None, seconds) => Some(now.after(Span::from_secs(seconds.into()))),
         };
         (outbox.is_restored, outbox.is_stored) = (head.ends_ms.is_none(), true);
-        outbox.tenure = head.tenure;
+        (outbox.tenure, outbox.has_published) = (head.tenure, true);
         drop(outbox);
         session
     }

@@ -138,6 +138,8 @@ pub(super) struct Outbox {
     pub behind: Option<Arc<Session>>,
     /// Another node is copying the session. Messages from other nodes wait there meanwhile.
     pub leaves_until: Option<Mono>,
+    /// Carriers of this node may hold messages from the client.
+    pub has_published: bool,
 }
 
 impl Outbox {
@@ -190,6 +192,7 @@ impl Session {
             carrier: None,
             behind: None,
             leaves_until: None,
+            has_published: false,
         };
         Session { key, login, client_id, outbox: Mutex::new(outbox) }
     }

@@ -24,6 +24,7 @@ use crate::broker::{
     delivery::Batch,
     queue::Waiting,
     session::Outbox,
+    sessions::ClientKey,
     store::{Part, Storage, put},
 };
 
@@ -178,9 +179,10 @@ impl Site {
 
 impl Broker {
     /// Waits a short time for the messages that are in carriers now. What their publishers send next to another node
-    /// must not overtake them.
-    pub(super) async fn flush_carriers(&self, site: &Site) {
-        let all: Vec<_> = self.sessions.lock().carriers.values().flatten().cloned().collect();
+    /// must not overtake them. Skips those for the client `except`.
+    pub(super) async fn flush_carriers(&self, site: &Site, except: Option<&ClientKey>) {
+        let mut all: Vec<_> = self.sessions.lock().carriers.values().flatten().cloned().collect();
+        all.retain(|carrier| Some(&carrier.client()) != except);
         let marked: Vec<_> = all.iter().map(|session| (session, session.outbox.lock().queue.stored.next)).collect();
         let is_through = |(session, next): &(&Arc<Session>, u64)| {
             let outbox = session.outbox.lock();

@@ -88,7 +88,7 @@ impl Broker {
         }
         let is_restored = self.sessions.lock().by_client.get(&key).is_some_and(|own| own.outbox.lock().is_restored);
         if is_restored {
-            self.flush_carriers(site).await;
+            self.flush_carriers(site, None).await;
         }
         rival
     }
@@ -105,7 +105,7 @@ impl Broker {
     /// Ends the connection of a client that has connected to a peer. Its will comes before anything of the new one.
     pub(super) async fn release(&self, Claim { key, clean }: Claim) -> Option<Option<Released>> {
         let (site, storage) = self.in_site()?;
-        let (released, wills) = {
+        let (released, wills, has_published) = {
             let mut sessions = self.sessions.lock();
             let Some(session) = sessions.by_client.get(&key).cloned() else { return Some(None) };
             let mut outbox = session.outbox.lock();
@@ -121,12 +121,13 @@ impl Broker {
             (outbox.will_at, outbox.ends_at, outbox.leaves_until) = (None, Some(ends_at), Some(now.after(LEAVING)));
             let released = Released { rival, number: goes_on.then_some(session.key.0), sent: outbox.queue.stored.sent };
             self.save(self.head(&session, &mut outbox));
+            let has_published = outbox.has_published;
             drop(outbox);
             let due = will.map(|will| sessions.due(&key.0, will));
             site.wills.lock().extend(due);
             site.has_wills.notify_one();
             self.delete_finished(&sessions);
-            (released, sessions.wills_before(&key.0))
+            (released, sessions.wills_before(&key.0), has_published)
         };
         let _ = site
             .env
@@ -134,7 +135,10 @@ impl Broker {
             .await;
         if released.number.is_some() {
             storage.barrier().await;
-            self.flush_carriers(site).await;
+        }
+        // Messages for a session that is leaving wait for it. So it must not wait for them, or without need for others.
+        if released.number.is_some() && has_published {
+            self.flush_carriers(site, Some(&key)).await;
         }
         Some(Some(released))
     }
@@ -215,6 +219,8 @@ impl Broker {
         let mut outbox = session.outbox.lock();
         queued.into_iter().for_each(|id| _ = outbox.seen.add(id));
         outbox.seen.close();
+        // A node that gives up a session has waited for the client's messages.
+        outbox.has_published = copy.is_some();
         let mut rows = self.head(&session, &mut outbox);
         rows.push(put(key, Part::Seen, record::encode(&outbox.seen).into()));
         drop(outbox);
