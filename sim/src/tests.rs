@@ -255,6 +255,11 @@ fn reconnect_storm_keeps_its_promises() {
 }
 
 #[test]
+fn subscribers_move_keeps_its_promises() {
+    short("subscribers_move");
+}
+
+#[test]
 fn subscribers_away_keeps_its_promises() {
     short("subscribers_away");
 }

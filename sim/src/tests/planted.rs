@@ -141,6 +141,19 @@ lasts = "50s"
 }
 
 #[test]
+fn a_session_that_moves_without_its_queue_is_found() {
+    let mut plan = super::plan(crate::scenario::shipped("subscribers_move").expect("it is shipped").text);
+    (plan.scenario.duration, plan.scenario.settle) = ("20s".parse().unwrap(), "20s".parse().unwrap());
+    plant(Some(Bug::MoveWithoutQueue));
+    let report = crate::rehearsal::Rehearsal::new(plan, crate::rehearsal::Options::default()).run().report;
+    plant(None);
+    for promise in [Promise::MessagesArrive, Promise::LikeOneNode] {
+        let mut broken = report.broken.iter().filter(|broken| broken.promise == Some(promise));
+        assert!(broken.any(|broken| broken.detail.contains("did not arrive")), "{:#?}", report.broken);
+    }
+}
+
+#[test]
 fn an_acknowledgement_before_absent_subscribers_have_the_message_is_found() {
     let fleet = r#"
 [[subscriber]]
