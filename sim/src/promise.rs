@@ -140,7 +140,8 @@ impl Promise {
             }
             Promise::MessagesArrive => {
                 "each MQTT message that a node acknowledged reaches every client that had subscribed before it was \
-                 sent with a session that outlives its connection; each accepted command reaches its device"
+                 sent with a session that outlives its connection, in order, and with QoS 2 once; the client finds its \
+                 session at any node of the site; each accepted command reaches its device"
             }
             Promise::ThinnedNotLost => {
                 "a node with `retention.summaries` has the extremes of each minute in which it deleted acknowledged \
@@ -163,8 +164,9 @@ impl Promise {
                  first wave install it, and they return to the old one"
             }
             Promise::LikeOneNode => {
-                "a site's queries, panes and sinks are those of one node that never failed, as `no_silent_gaps`, \
-                 `panes_agree` and `sinks_get_all` define it; of an HTTP source that several nodes have, no time slot \
+                "a site's queries, panes, sinks and messages are those of one node that never failed, as \
+                 `no_silent_gaps`, `panes_agree`, `sinks_get_all` and `messages_arrive` define it; \
+                 of an HTTP source that several nodes have, no time slot \
                  counts twice (in queries: from 15 s after the nodes have met again), and no reading is more than 10 s \
                  overdue while a node that reaches the device is up; a sink gets a reading under two keys only if a \
                  node counts that in `millpond_site_forwarded_twice_events_total`; all nodes have the same alerts; each \

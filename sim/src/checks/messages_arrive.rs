@@ -11,6 +11,8 @@
 //!
 //! A client that changes its node during a gap may find no session. Messages that are on their way from or to that
 //! client during the gap may come twice or out of order. They must still come.
+//!
+//! A publisher that changes its node while any node is down may overtake the messages that it has left behind.
 
 use std::collections::BTreeSet;
 
@@ -38,14 +40,26 @@ struct Gap {
     loses_from: Option<Instant>,
 }
 
+#[derive(Default)]
+struct Troubles {
+    gaps: Vec<Gap>,
+    /// All periods in which a node is down, also those that are no gaps.
+    outages: Vec<Gap>,
+}
+
 impl Gap {
     fn overlaps(&self, from: Instant, to: Instant) -> bool {
         self.from <= to && from <= self.to
     }
 
     fn has_move(&self, logins: &[Login]) -> bool {
-        logins.windows(2).any(|pair| pair[0].node != pair[1].node && self.overlaps(pair[1].began, pair[1].at))
+        moves(logins).any(|login| self.overlaps(login.began, login.at))
     }
+}
+
+/// The logins at another node than the one before.
+fn moves(logins: &[Login]) -> impl Iterator<Item = &Login> {
+    logins.windows(2).filter(|pair| pair[0].node != pair[1].node).map(|pair| &pair[1])
 }
 
 pub fn commands(node: &str, evidence: &Evidence, said: &mut Findings) {
@@ -60,11 +74,16 @@ pub fn commands(node: &str, evidence: &Evidence, said: &mut Findings) {
 pub fn messages(node: &str, evidence: &Evidence, said: &mut Findings) {
     let groups = evidence.scenario.subscribers.iter().zip(&evidence.witness.chats).enumerate();
     for (group, (spec, chat)) in groups.filter(|(_, (spec, _))| spec.node == node) {
-        check_group(group, spec.qos, chat, &gaps(node, evidence), said);
+        check_group(group, spec.qos, chat, &troubles(node, evidence), said);
     }
 }
 
-fn check_group(group: usize, qos: u8, chat: &Chat, gaps: &[Gap], said: &mut Findings) {
+fn check_group(group: usize, qos: u8, chat: &Chat, Troubles { gaps, outages }: &Troubles, said: &mut Findings) {
+    let may_overtake = |earlier: usize, later: usize| {
+        let between = chat.messages[earlier].sent..=chat.messages[later].acked;
+        let mut moves = moves(&chat.logins).filter(|login| between.contains(&login.at));
+        moves.any(|login| outages.iter().any(|outage| outage.overlaps(login.began, login.at)))
+    };
     let [mut missing, mut twice, mut overtaken, mut forgotten] = <[Tally; 4]>::default();
     for (number, subscriber) in chat.subscribers.iter().enumerate() {
         let name = format!("subscriber {number} of group {group}");
@@ -76,7 +95,7 @@ fn check_group(group: usize, qos: u8, chat: &Chat, gaps: &[Gap], said: &mut Find
             let example = || format!("{message} at {name} at {}", at(*time));
             if !arrived.insert(*message) {
                 (qos == 2 && !is_excused()).then(|| twice.add(example));
-            } else if arrived.last() > Some(message) && !is_excused() {
+            } else if arrived.range(message + 1..).any(|later| !may_overtake(*message, *later)) && !is_excused() {
                 overtaken.add(example);
             }
         }
@@ -102,10 +121,10 @@ fn check_group(group: usize, qos: u8, chat: &Chat, gaps: &[Gap], said: &mut Find
 }
 
 /// Those of a node's site. A node by itself has none.
-fn gaps(node: &str, evidence: &Evidence) -> Vec<Gap> {
+fn troubles(node: &str, evidence: &Evidence) -> Troubles {
     let site_of = |name: &str| evidence.scenario.nodes.iter().find(|spec| spec.name == name)?.site.as_deref();
     let is_member = |name: &str| site_of(name).is_some() && site_of(name) == site_of(node);
-    let Some(member) = evidence.nodes.iter().find(|member| is_member(&member.name)) else { return Vec::new() };
+    let Some(member) = evidence.nodes.iter().find(|member| is_member(&member.name)) else { return Troubles::default() };
     let (mut gaps, mut outages) = (Vec::new(), Vec::new());
     for injection in &evidence.injections {
         let from = Instant(injection.at_ns);
@@ -137,5 +156,5 @@ fn gaps(node: &str, evidence: &Evidence) -> Vec<Gap> {
             gaps.push(*outage);
         }
     }
-    gaps
+    Troubles { gaps, outages: outages.into_iter().map(|(_, outage)| outage).collect() }
 }
