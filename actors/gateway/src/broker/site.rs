@@ -197,7 +197,7 @@ impl Site {
         node == self.me || self.view.lock().as_ref().is_some_and(|view| view.reachable.contains(&node))
     }
 
-    fn is_gone(&self, node: Origin) -> bool {
+    fn is_down(&self, node: Origin) -> bool {
         let is_missing = |view: &BrokerPeers| view.live.as_ref().is_some_and(|live| !live.contains(&node));
         !self.is_reachable(node) && self.view.lock().as_ref().is_some_and(is_missing)
     }
@@ -337,10 +337,10 @@ impl SiteBroker for Broker {
             self.sweep_carriers(&mut self.sessions.lock(), site.env.now());
             site.progress.send();
         }
-        for node in site.copies.nodes().into_iter().filter(|node| site.is_gone(*node)) {
+        for node in site.copies.nodes().into_iter().filter(|node| site.is_down(*node)) {
             if site.copies.is_idle() {
                 let broker = self.clone();
-                site.spawn(&site.stopped, async move { _ = broker.adopt(node).await });
+                site.spawn(&site.stopped, async move { _ = broker.recover(node).await });
             }
         }
     }
@@ -355,7 +355,7 @@ impl SiteBroker for Broker {
             Request::Copy(change) => record::encode(&site.copies.change(storage, peer, change).await?),
             Request::Claim(claim) => record::encode(&self.release(claim).await?),
             Request::Rows { number, from } => record::encode(&moves::rows(storage, number, from).await?),
-            Request::Adopt(node) => record::encode(&self.adopt(node).await?),
+            Request::Recover(node) => record::encode(&self.recover(node).await?),
         };
         Some(answer.into())
     }

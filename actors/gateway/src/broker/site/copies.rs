@@ -31,7 +31,7 @@ pub(super) struct Copies {
     /// The generations that may be written.
     open: Mutex<BTreeMap<Origin, u64>>,
     /// Held while a copy is taken over.
-    pub adopting: tokio::sync::Mutex<()>,
+    pub recovering: tokio::sync::Mutex<()>,
     /// Held while a generation replaces the complete one.
     completing: tokio::sync::Mutex<()>,
 }
@@ -58,7 +58,7 @@ impl Copies {
     }
 
     pub fn is_idle(&self) -> bool {
-        self.adopting.try_lock().is_ok()
+        self.recovering.try_lock().is_ok()
     }
 
     /// The complete copy of a node, which it cannot change any more.
@@ -71,7 +71,7 @@ impl Copies {
     pub async fn change(&self, storage: &Storage, node: Origin, change: Change) -> Option<()> {
         match change {
             Change::Begin { generation } => {
-                let _not_now = self.adopting.lock().await;
+                let _not_now = self.recovering.lock().await;
                 let kept = self.close(node).await.map(|held| held.generation);
                 delete(storage, node, kept).await?;
                 self.open.lock().insert(node, generation);
@@ -101,7 +101,7 @@ impl Copies {
                 Some(())
             }
             Change::Drop => {
-                let _not_now = self.adopting.lock().await;
+                let _not_now = self.recovering.lock().await;
                 self.remove(storage, node).await
             }
         }

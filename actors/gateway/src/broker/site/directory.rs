@@ -20,7 +20,7 @@ use crate::broker::{
 };
 
 /// A session that ends with its connection is forgotten when its node has been gone for so long, or out of reach.
-const GONE_MAX: Span = Span::from_secs(10);
+const DOWN_MAX: Span = Span::from_secs(10);
 const UNREACHABLE_MAX: Span = Span::from_secs(300);
 /// A session that its node no longer has is forgotten after this time, unless another node reports it.
 const UNLISTED_MAX: Span = Span::from_secs(60);
@@ -248,7 +248,7 @@ impl Broker {
                 let is_reachable = site.is_reachable(carrier.node);
                 carrier.unreachable = (!is_reachable).then(|| carrier.unreachable.unwrap_or(now));
                 let limit = match expiry_s {
-                    0 if site.is_gone(carrier.node) => GONE_MAX,
+                    0 if site.is_down(carrier.node) => DOWN_MAX,
                     seconds => Span::from_secs(seconds.into()).max(UNREACHABLE_MAX),
                 };
                 let is_past = |since: Option<Mono>, limit| since.is_some_and(|since| now.since(since) >= limit);

@@ -26,7 +26,7 @@ use crate::broker::{
 
 /// How long a client waits after the start for the node to learn where the sessions are.
 const START_WAIT: Span = Span::from_secs(3);
-/// A node that takes longer to give up a session is treated as gone.
+/// A node that takes longer to give up a session is treated as failed.
 const CLAIM_WAIT: Span = Span::from_secs(3);
 /// How long a client waits for a session that cannot be found. Then it gets a new one.
 const SEARCH_WAIT: Span = Span::from_secs(8);
@@ -57,7 +57,7 @@ impl Broker {
         let (mut rival, mut has_failed) = (None, false);
         while site.env.now().since(began) < SEARCH_WAIT {
             let Some(stand_in) = self.sessions.lock().stand_in(&key).cloned() else { break };
-            let (node, goes_on) = {
+            let (node, continues) = {
                 let outbox = stand_in.outbox.lock();
                 (outbox.carrier.as_ref()?.node, !request.clean && outbox.survives())
             };
@@ -65,7 +65,7 @@ impl Broker {
             let claim = Request::Claim(Claim { key: key.clone(), clean: request.clean });
             let answer = match &peer {
                 Some(peer) => {
-                    peer.ask::<Option<Released>>(&claim, if goes_on { CLAIM_WAIT } else { super::PROMPT }).await
+                    peer.ask::<Option<Released>>(&claim, if continues { CLAIM_WAIT } else { super::PROMPT }).await
                 }
                 None => None,
             };
@@ -77,11 +77,11 @@ impl Broker {
                         break;
                     }
                 }
-                _ if !goes_on => break,
+                _ if !continues => break,
                 (_, Some(None)) => {}
                 // A link also breaks when its node has restarted. That node has more than its copy.
                 (Some(_), None) if !has_failed && site.env.now().since(began) < CLAIM_WAIT => has_failed = true,
-                _ if !self.have_adopted(site, node, &key).await => break,
+                _ if !self.have_recovered(site, node, &key).await => break,
                 _ => {}
             }
             site.env.sleep(AGAIN).await;
@@ -94,12 +94,12 @@ impl Broker {
     }
 
     /// Whether any node has taken over the sessions of `node`.
-    async fn have_adopted(&self, site: &Site, node: Origin, key: &ClientKey) -> bool {
-        let mut is_adopted = self.adopt(node).await == Some(true);
+    async fn have_recovered(&self, site: &Site, node: Origin, key: &ClientKey) -> bool {
+        let mut is_recovered = self.recover(node).await == Some(true);
         for peer in site.reachable().into_iter().filter(|peer| peer.origin != node) {
-            is_adopted = is_adopted || peer.ask(&Request::Adopt(node), PATIENCE).await == Some(true);
+            is_recovered = is_recovered || peer.ask(&Request::Recover(node), PATIENCE).await == Some(true);
         }
-        is_adopted || self.sessions.lock().holder(key, site.me).is_some_and(|(_, at)| at != node)
+        is_recovered || self.sessions.lock().holder(key, site.me).is_some_and(|(_, at)| at != node)
     }
 
     /// Ends the connection of a client that has connected to a peer. Its will comes before anything of the new one.
@@ -109,17 +109,18 @@ impl Broker {
             let mut sessions = self.sessions.lock();
             let Some(session) = sessions.by_client.get(&key).cloned() else { return Some(None) };
             let mut outbox = session.outbox.lock();
-            let (rival, goes_on) = (outbox.connected.take(), !clean && outbox.survives());
+            let (rival, continues) = (outbox.connected.take(), !clean && outbox.survives());
             let is_restored = std::mem::take(&mut outbox.is_restored);
             let will =
-                outbox.will.take().filter(|will| !is_restored && (!goes_on || rival.is_some() && will.delay_s == 0));
+                outbox.will.take().filter(|will| !is_restored && (!continues || rival.is_some() && will.delay_s == 0));
             outbox.epoch += 1;
             outbox.signal.set();
             outbox.queue.park();
             let now = site.env.now();
             let ends_at = now.after(Span::from_secs(outbox.expiry_s.into()).max(LEAVING));
             (outbox.will_at, outbox.ends_at, outbox.leaves_until) = (None, Some(ends_at), Some(now.after(LEAVING)));
-            let released = Released { rival, number: goes_on.then_some(session.key.0), sent: outbox.queue.stored.sent };
+            let released =
+                Released { rival, number: continues.then_some(session.key.0), sent: outbox.queue.stored.sent };
             self.save(self.head(&session, &mut outbox));
             let has_published = outbox.has_published;
             drop(outbox);
@@ -163,9 +164,9 @@ impl Broker {
     }
 
     /// Takes over the sessions and carriers in the copy of a node. `false` when there is none.
-    pub(super) async fn adopt(&self, node: Origin) -> Option<bool> {
+    pub(super) async fn recover(&self, node: Origin) -> Option<bool> {
         let (site, storage) = self.in_site()?;
-        let _alone = site.copies.adopting.lock().await;
+        let _alone = site.copies.recovering.lock().await;
         let Some(held) = site.copies.close(node).await else { return Some(false) };
         storage.barrier().await;
         let start = copies::prefix(node, Some(held.generation));

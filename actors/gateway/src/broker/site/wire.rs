@@ -31,7 +31,7 @@ pub(super) enum Request {
         from: Bytes,
     },
     /// This node does not answer. Whoever has the copy of its sessions takes them over, and answers `true`.
-    Adopt(Origin),
+    Recover(Origin),
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
