@@ -86,6 +86,10 @@ impl Broker {
             }
             site.env.sleep(AGAIN).await;
         }
+        let is_elsewhere = self.sessions.lock().stand_in(&key).is_some_and(|carrier| carrier.outbox.lock().survives());
+        if is_elsewhere && !request.clean {
+            tracing::warn!(client = %key.0, "neither the node of the client's session nor a copy of it answers; beginning a new one");
+        }
         let is_restored = self.sessions.lock().by_client.get(&key).is_some_and(|own| own.outbox.lock().is_restored);
         if is_restored {
             self.flush_carriers(site, None).await;
