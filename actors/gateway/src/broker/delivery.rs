@@ -180,7 +180,8 @@ impl Broker {
         receivers.into_values().map(|(session, outgoing)| (session.clone(), outgoing)).chain(shared).collect()
     }
 
-    fn queue(&self, session: &Arc<Session>, outgoing: Outgoing, batch: &mut Batch) {
+    fn queue(&self, session: &Arc<Session>, mut outgoing: Outgoing, batch: &mut Batch) {
+        outgoing.id = outgoing.id.map(|id| id.after(&mut session.outbox.lock().last_message));
         let behind = if self.site.is_some() { Self::carrier_before(session) } else { None };
         self.queue_at(behind.as_ref().unwrap_or(session), outgoing, batch);
     }

@@ -139,6 +139,7 @@ impl Broker {
     pub(super) fn route_to(&self, session: &Arc<Session>, is_routed: bool) {
         let mut tree = self.tree.write();
         let mut outbox = session.outbox.lock();
+        outbox.last_message = None;
         let (is_elsewhere, count) = (outbox.carrier.is_some(), outbox.filters.len() as isize);
         for (filter, subscription) in &outbox.filters {
             if is_routed {

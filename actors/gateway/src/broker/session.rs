@@ -140,6 +140,8 @@ pub(super) struct Outbox {
     pub leaves_until: Option<Mono>,
     /// Carriers of this node may hold messages from the client.
     pub has_published: bool,
+    /// The number of the last message that the tree has given it. Meanwhile no other session of its client got any here.
+    pub last_message: Option<u64>,
 }
 
 impl Outbox {
@@ -193,6 +195,7 @@ impl Session {
             behind: None,
             leaves_until: None,
             has_published: false,
+            last_message: None,
         };
         Session { key, login, client_id, outbox: Mutex::new(outbox) }
     }

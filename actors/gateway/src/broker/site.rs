@@ -180,7 +180,7 @@ impl Site {
 
     /// `None` on a node that is alone.
     pub fn message_id(&self) -> Option<MessageId> {
-        let next = || MessageId(self.run, self.messages.fetch_add(1, Ordering::AcqRel) + 1);
+        let next = || MessageId::new(self.run, self.messages.fetch_add(1, Ordering::AcqRel) + 1);
         self.has_peers.load(Ordering::Acquire).then(next)
     }
 

@@ -113,7 +113,7 @@ impl Carrier {
     }
 
     pub fn written(&self, site: &Site, id: Option<MessageId>, is_stored: bool) {
-        let Some(MessageId(_, number)) = id.filter(|id| id.0 == site.run) else { return };
+        let Some(number) = id.filter(|id| id.0 == site.run).map(|id| id.1) else { return };
         self.progress.failed.fetch_max(if is_stored { 0 } else { number }, Ordering::AcqRel);
         self.progress.written.fetch_max(number, Ordering::AcqRel);
         self.progress.has_written.send();

@@ -223,7 +223,7 @@ impl Broker {
         let session = Self::revive(storage, head, session);
         let mut outbox = session.outbox.lock();
         queued.into_iter().for_each(|id| _ = outbox.seen.add(id));
-        outbox.seen.close();
+
         // A node that gives up a session has waited for the client's messages.
         outbox.has_published = copy.is_some();
         let mut rows = self.head(&session, &mut outbox);
