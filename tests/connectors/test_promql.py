@@ -105,7 +105,9 @@ class Expressions(random.Random):
                 self.choice([f"{self.choice(OF_VALUES)}({exact})", f"{self.choice(OF_DATES)}({exact} * 86400)"]),
                 self.choice([f"clamp_min({one}, {number})", f"clamp_max({one}, {number})", f"round({exact}, 5)", f"absent({one})"]),
                 self.choice([f"({one}) {self.choice('+-*')} {number}", f"{number} / {exact}", f"-({one})"]),
-                self.choice([f"{exact} {comparison} {number}", f"{number} {comparison} {exact}", f"{exact} {comparison} {self.selector()}"]),
+                self.choice(
+                    [f"{exact} {comparison} {number}", f"{number} {comparison} {exact}", f"{exact} {comparison} {self.selector()}"]
+                ),
                 f"({one}) {self.choice('+-*')} {self.choice(['', 'on (device)', 'ignoring (type, site)'])} ({other})",
                 f"({one}) {self.choice(['and', 'or', 'unless'])} {self.choice(['', 'on (type)', 'on ()'])} ({other})",
                 f"{self.choice(OVER)}_over_time(({one})[{self.choice(['60s-:10s', '100s-:7s', '180s-:'])}]{self.choice(['', ' offset 20s'])})",
@@ -122,7 +124,11 @@ def answer(get: Callable[[str], Any], expression: str, times: dict[str, int]) ->
         assert re.search(r": (400|422) ", str(error)), error
         return None
     lines = [{"metric": {}, "value": data["result"]}] if data["resultType"] == "scalar" else data["result"]
-    return {(str(sorted((line["metric"] | {"site": ""}).items())), at): float(value) for line in lines for at, value in line.get("values") or [line["value"]]}
+    return {
+        (str(sorted((line["metric"] | {"site": ""}).items())), at): float(value)
+        for line in lines
+        for at, value in line.get("values") or [line["value"]]
+    }
 
 
 def difference(ours: Any, theirs: Any) -> Any:
@@ -154,8 +160,14 @@ class PromQL(Site):
         for expression in CHOSEN + [rng.series(rng.randrange(3)) for _ in range(count)]:
             shorter = re.sub(r"\[(\d+)s-", lambda found: f"[{int(found[1]) * 1000 - 1}ms", expression)
             for times in (rng.choice([chart, chart | {"start": BEGIN + 303, "step": 47}]), {"time": BEGIN + rng.randrange(30, 150) * 10}):
-                theirs = answer(lambda path: json.loads(request(prometheus + path)), shorter.replace("double_exponential_smoothing", "holt_winters"), times)
-                found = difference(answer(lambda path: node.call(f"/prometheus{path}"), re.sub(r"(\[\d+s)-", r"\1", expression), times), theirs)
+                theirs = answer(
+                    lambda path: json.loads(request(prometheus + path)),
+                    shorter.replace("double_exponential_smoothing", "holt_winters"),
+                    times,
+                )
+                found = difference(
+                    answer(lambda path: node.call(f"/prometheus{path}"), re.sub(r"(\[\d+s)-", r"\1", expression), times), theirs
+                )
                 wrong += [f"{expression} {times}: {found}"] if found else []
                 filled += bool(theirs)
         assert not wrong, f"{len(wrong)} differ:\n" + "\n".join(sorted(wrong, key=len)[:30])
