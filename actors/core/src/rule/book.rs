@@ -53,6 +53,9 @@ struct Heard {
     /// Whether an event arrived since the first tick, so that an alert from before it has been cleared.
     #[serde(skip)]
     since_start: bool,
+    /// `received` is that of an event in this run, and not that of a move.
+    #[serde(skip)]
+    is_of_event: bool,
 }
 
 /// Why saved state cannot be used. The book is unchanged.
@@ -290,6 +293,7 @@ impl RuleBook {
             // Only the alerts know what fired after the last checkpoint, so the first event clears it too.
             let first = live && !heard.since_start && !new;
             heard.since_start |= live;
+            heard.is_of_event = true;
             heard.device_type = device.device_type;
             heard.received = heard.received.max(received);
             for rule in &mut self.rules {

@@ -99,7 +99,13 @@ impl RuleBook {
         for rule in &self.rules {
             let Test::Silence { after } = rule.test else { continue };
             let heard = of_device(&mut self.heard, device.index);
-            *heard = Heard { name: name.into(), device_type: device.device_type, received: now, ..*heard };
+            *heard = Heard {
+                name: name.into(),
+                device_type: device.device_type,
+                received: now,
+                is_of_event: false,
+                ..*heard
+            };
             self.quiet_until = self.quiet_until.min(now.saturating_add(after));
         }
     }
@@ -108,7 +114,7 @@ impl RuleBook {
     pub fn resume(&mut self, index: u32, name: &str, alert: &Unfinished, out: &mut Vec<Signal>) {
         let Some(rule) = self.rules.iter_mut().find(|rule| rule.name == alert.rule) else { return };
         // A node that has just returned may hear the device before it hears of the alert.
-        let heard = self.heard.get(index as usize).filter(|heard| heard.since_start && heard.received > alert.since);
+        let heard = self.heard.get(index as usize).filter(|heard| heard.is_of_event && heard.received > alert.since);
         if let (Test::Silence { .. }, Some(heard)) = (&rule.test, heard)
             && rule.slot(index).active().is_none()
         {

@@ -34,9 +34,12 @@ fn an_alert_of_the_table_is_ended_by_a_node_without_its_state() {
 
 #[test]
 fn a_silence_that_is_heard_of_after_its_device_has_ended() {
-    for (since, expected) in [(3.0, vec!["silent a Cleared 5 3 0"]), (7.0, vec![])] {
+    let ended = vec!["silent a Cleared 5 3 0"];
+    for (since, has_ticked, expected) in [(3.0, true, ended.clone()), (3.0, false, ended), (7.0, true, vec![])] {
         let (mut judge, mut out) = (book(vec![silence()]), Vec::new());
-        judge.tick(at(0.0), &mut out);
+        if has_ticked {
+            judge.tick(at(0.0), &mut out);
+        }
         apply(&mut judge, &batch(&[("a", 5.0, 1.0)]), 5.0);
         judge.resume(0, "a", &Unfinished { rule: "silent".into(), since: at(since), peak: 10.0 }, &mut out);
         assert_eq!(told(&out), expected);
