@@ -42,6 +42,7 @@ use crate::{
         progress::{CheckpointGate, JournalProgress},
         saved::Saved,
         schemas::{self, Compared},
+        sealing::Sealing,
         summarizer::Summarizer,
         writer::JournalWriter,
     },
@@ -193,8 +194,11 @@ impl OpenJournal {
         let (reply, refs) = oneshot::channel();
         let _ = root.cast(RootMsg::Refs(reply));
         let refs = refs.await.map_err(|_| tree(ROOT_STOPPED))?;
+        let sealing = Sealing::start(&env, metrics.sealed.clone());
+        sealing.add(&store, reader.clone(), settings.now().retention.of_history(), Store::seal);
         let (handover, store) = (Arc::new(Handover::new(refs.journal.clone(), site.clone())), Arc::downgrade(&store));
         let handle = DataPlaneHandle {
+            sealing,
             duties,
             site,
             env,

@@ -16,6 +16,7 @@ pub mod repair;
 pub mod replica;
 pub mod saved;
 pub mod schemas;
+pub mod sealing;
 pub(crate) mod summarizer;
 mod unit;
 pub(crate) mod writer;

@@ -55,5 +55,6 @@ pub fn retention_of(settings: &settings::RetentionSettings) -> Retention {
         floor_bytes: class.floor_bytes,
         max_age_ms: class.max_age.as_millis(),
     };
-    Retention { rules: millpond_core::record::Class::ALL.map(|class| rule(settings.of(class))) }
+    let raw = settings::ClassRetention { max_age: settings.raw_max_age(), ..settings.raw };
+    Retention { rules: [&settings.alert, &settings.state, &settings.pane, &raw].map(rule) }
 }

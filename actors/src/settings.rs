@@ -14,6 +14,7 @@ use millpond_core::{
     window::WindowSpec,
 };
 use millpond_payload::Conventions;
+use millpond_store::history;
 use parking_lot::RwLock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -181,7 +182,7 @@ pub struct RetentionSettings {
     pub state: ClassRetention,
     /// Results of windows. Default: 1 GiB, 90 days, floor 64 MiB.
     pub pane: ClassRetention,
-    /// Events as the devices sent them. Default: 4 GiB, 30 days, floor 8 MiB.
+    /// Events as the devices sent them, and their aggregates by minutes and hours. Default: 4 GiB, seven years, floor 8 MiB.
     pub raw: ClassRetention,
     /// What remains of deleted events: minimum, maximum, sum and count for each second and minute.
     pub summaries: SummaryRetention,
@@ -197,12 +198,22 @@ pub struct SummaryRetention {
     /// oldest first. With 0 the node writes none, and deletes those that it has. Otherwise at least 1048576 (1 MiB).
     /// Default: 0.
     pub max_bytes: u64,
-    /// Age beyond which summaries are deleted; at least `retention.raw.max_age`. Default: unset, which means that age.
+    /// Age beyond which summaries are deleted; at least `retention.raw.max_age` if that is set, and otherwise also the
+    /// age of events. Default: unset, which means the age of events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_age: Option<Span>,
 }
 
+/// Seven years.
+const RAW_DAYS: i64 = 2557;
+
 impl RetentionSettings {
+    /// The age at which events are deleted. An age that is set for their summaries replaces the default.
+    pub fn raw_max_age(&self) -> Span {
+        let is_default = self.raw.max_age == Span::from_secs(RAW_DAYS * 86_400);
+        self.summaries.max_age.filter(|_| is_default).map_or(self.raw.max_age, |age| age.min(self.raw.max_age))
+    }
+
     pub fn of(&self, class: Class) -> &ClassRetention {
         [&self.alert, &self.state, &self.pane, &self.raw][class as usize]
     }
@@ -210,6 +221,14 @@ impl RetentionSettings {
     /// The sum of all limits on size.
     pub fn max_bytes(&self) -> u64 {
         Class::ALL.iter().fold(self.summaries.max_bytes, |sum, class| sum.saturating_add(self.of(*class).max_bytes))
+    }
+
+    /// Summaries take the place of deleted events, so rollups must not count them too.
+    pub fn of_history(&self) -> history::Policy {
+        history::Policy {
+            retention: crate::retention_of(self).rules[Class::Raw as usize],
+            keeps_aggregates: self.summaries.max_bytes == 0,
+        }
     }
 
     pub fn of_summaries(&self) -> Limits {
@@ -228,7 +247,7 @@ impl Default for RetentionSettings {
             alert: class(64, 400, 16),
             state: class(64, 400, 16),
             pane: class(1024, 90, 64),
-            raw: class(4096, 30, 8),
+            raw: class(4096, RAW_DAYS, 8),
             summaries: SummaryRetention::default(),
             audit: crate::audit::AuditRetention::default(),
         }

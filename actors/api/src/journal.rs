@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 pub trait JournalApi: Send + Sync {
     async fn journal(&self) -> Result<Journal, ApiError>;
 
+    /// Seals all events of the journal and the replicas now.
+    async fn seal(&self) -> Result<(), ApiError>;
     async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError>;
 
     async fn budget(&self, change: BudgetChange) -> Result<Budget, ApiError>;
@@ -28,10 +30,31 @@ pub struct Journal {
     pub dead_letters_dropped: u64,
     /// Length of the file, including free space in it.
     pub file_bytes: u64,
+    /// The events, and their aggregates from fine to coarse.
+    pub history: Vec<Reach>,
     /// Bytes between the sockets and the journal.
     pub in_flight_bytes: usize,
     pub incarnation: u32,
     pub origin: String,
+    pub sealed: Sealed,
+}
+
+/// How far back a resolution reaches.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Reach {
+    pub bytes: u64,
+    /// `raw`, `1m`, `5m` or `1h`.
+    pub resolution: String,
+    /// The earliest time, in epoch milliseconds.
+    pub since: i64,
+}
+
+/// The part of the class `raw` that is stored by series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Sealed {
+    pub bytes: u64,
+    pub events: u64,
+    pub segments: u64,
 }
 
 /// The records of one class.
@@ -49,6 +72,9 @@ pub struct ClassUsage {
 /// How long the node keeps its events at the present rate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Budget {
+    /// The aggregates by minutes and by hours, as far as the node has written any.
+    #[serde(default)]
+    pub aggregates: Vec<ResolutionBudget>,
     /// The limits that the estimate assumes.
     pub raw_bytes: u64,
     /// The events, and then for each importance its summaries from fine to coarse.
@@ -64,10 +90,13 @@ pub struct ResolutionBudget {
     pub bytes_per_day: Option<u64>,
     /// How long the node will keep this resolution.
     pub days: Option<f64>,
-    /// `critical`, `normal` or `low`; `null` for `raw`.
+    /// `critical`, `normal` or `low`; `null` except for summaries.
     pub importance: Option<String>,
-    /// `raw`, `1s`, `1m` or `extremes`.
+    /// `raw`, `1s`, `1m`, `5m`, `1h` or `extremes`.
     pub resolution: String,
+    /// How far back it reaches now, in epoch milliseconds.
+    #[serde(default)]
+    pub since: Option<i64>,
 }
 
 /// Limits that replace those of the configuration in an estimate.

@@ -5,7 +5,6 @@ use millpond_core::time::Timestamp;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAnswer,
     series::{Series, SeriesQuery, TypePatterns},
-    totals::{Totals, TotalsQuery},
     warnings::Listed,
 };
 
@@ -18,9 +17,6 @@ pub trait QueryApi: Send + Sync {
 
     /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
-
-    /// Combines devices. `None` when other nodes may have values of the same devices: combine their [series](Self::series).
-    async fn totals(&self, query: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError>;
 
     /// The device types in their order. A device has the first type with a matching pattern.
     fn device_types(&self) -> Vec<TypePatterns>;

@@ -113,6 +113,8 @@ pub enum Bug {
     ForgetCommandOutcomes,
     /// Brings an MQTT session to another node without the messages that wait in it.
     MoveWithoutQueue,
+    /// Omits a record of each segment that it merges.
+    MergeLosesRecords,
 }
 
 #[cfg(feature = "planted-bugs")]

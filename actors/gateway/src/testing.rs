@@ -38,7 +38,6 @@ use millpond_core::{
 use millpond_query::{
     ApiError, Json, MetricUnits, Query, QueryAnswer,
     series::{Series, SeriesQuery, TypePatterns},
-    totals::{Totals, TotalsQuery},
     warnings::Listed,
 };
 use serde_json::Value;
@@ -78,10 +77,6 @@ impl QueryApi for Unavailable {
 
     async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         Err(ApiError::Unavailable)
-    }
-
-    async fn totals(&self, _: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError> {
-        Ok(None)
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
@@ -186,6 +181,10 @@ impl DeadLetterApi for Unavailable {
 
 #[async_trait]
 impl JournalApi for Unavailable {
+    async fn seal(&self) -> Result<(), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
     async fn journal(&self) -> Result<Journal, ApiError> {
         Err(ApiError::Unavailable)
     }

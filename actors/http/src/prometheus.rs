@@ -12,6 +12,7 @@
 mod devices;
 mod read;
 mod response;
+mod totals;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -133,18 +134,15 @@ impl<'a> Asking<'a> {
 
     async fn has_values(&self, metric: &str, device: &str, start: Timestamp, end: Timestamp) -> Result<bool, Refused> {
         let query = Query {
-            many: None,
             tenant: Some(self.tenant.to_owned()),
             device_id: device.to_owned(),
             metric: metric.to_owned(),
             start,
             end,
             aggregate: Some(QueryAggregate::Count),
-            step: None,
             limit: 1,
-            page_bytes: None,
-            includes_end: false,
             meter: self.meter.part(),
+            ..Query::default()
         };
         match self.server.node.queries.query(query).await {
             Ok(answer) => {
@@ -154,6 +152,11 @@ impl<'a> Asking<'a> {
             Err(ApiError::NotFound(_)) => Ok(false),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Works on so many values: off the executor, unless handing the work over costs as much as doing it.
+    async fn compute<T: Send + 'static>(&self, values: usize, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        if values <= 4096 { Some(work()) } else { self.server.env.unblock(work).await }
     }
 
     async fn plan(&self, asked: &Asked) -> Result<Plan, Refused> {
@@ -166,14 +169,16 @@ impl<'a> Asking<'a> {
         self.parse(matches.map(|(_, text)| text.clone()).collect(), plan::selector).await
     }
 
-    /// Parses the expressions of a request off the executor, because a long choice of devices takes a while.
+    /// Parses the expressions of a request. A long choice of devices takes a while.
     async fn parse<T: Send + 'static>(
         &self,
         texts: Vec<String>,
         parse: fn(&str) -> Result<T, String>,
     ) -> Result<Vec<T>, Refused> {
         let (broker, meter) = (self.server.broker.clone(), self.meter.clone());
-        let parsed = self.server.env.unblock(move || {
+        let is_short =
+            texts.iter().all(|text| !text.contains('~')) && texts.iter().map(String::len).sum::<usize>() < 256;
+        let parsed = self.compute(if is_short { 0 } else { usize::MAX }, move || {
             let (limit, mut all) = (&broker.budgets.regex, 0);
             let one = |text: &String| {
                 let bytes = plan::regex_bytes(text, limit.bytes() - all).map_err(bad)?;
@@ -326,7 +331,7 @@ async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Times) -> Result<E
     for leaf in &plan.leaves {
         sought.push(devices.sought(asking, &leaf.selector).await?);
     }
-    read::combine(asking, &mut plan, &mut sought, range).await?;
+    totals::combine(asking, &devices, &mut plan, &mut sought, range).await?;
     let plan = Arc::new(plan);
     let (mut scalar, mut points, mut done) = (Vec::new(), 0, 0);
     let mut places: FixedMap<LabelSet, usize> = FixedMap::default();
@@ -339,7 +344,9 @@ async fn evaluate(asking: &Asking<'_>, mut plan: Plan, range: Times) -> Result<E
         let count = read::next_count(found, part.count).min(range.count - done);
         let next = Times { first: range.at(done), count, ..range };
         let (of, devices) = (plan.clone(), devices.clone());
-        let value = asking.server.env.unblock(move || {
+        let is_simple = !plan.has_subqueries() && plan.leaves.iter().all(|leaf| !leaf.function.needs_values());
+        let size = if is_simple { part.count.saturating_mul(found) } else { usize::MAX };
+        let value = asking.compute(size, move || {
             let leaves = of.leaves.iter().zip(leaves).map(|(leaf, values)| values.lines(leaf, &devices)).collect();
             Evaluation { leaves, query: range }.result(&of.root, part)
         });

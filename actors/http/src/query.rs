@@ -179,7 +179,6 @@ fn checked(range: Range, now: Timestamp, meter: Meter) -> Result<Query, Problem>
         return bad("`step` must be longer than 0s");
     }
     Ok(Query {
-        many: None,
         device_id: String::new(),
         tenant: range.tenant,
         metric: range.metric,
@@ -199,8 +198,7 @@ fn checked(range: Range, now: Timestamp, meter: Meter) -> Result<Query, Problem>
             .limit
             .unwrap_or(if range.points.is_some() { QUERY_POINTS_MAX } else { QUERY_POINTS_DEFAULT })
             .clamp(1, QUERY_POINTS_MAX),
-        page_bytes: None,
-        includes_end: false,
         meter,
+        ..Query::default()
     })
 }

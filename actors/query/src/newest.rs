@@ -1,58 +1,113 @@
-//! Finds the newest values of a device, also when the time of its last event is unknown.
+//! The newest value of each metric of a device, and the metrics of a journal.
 
-use std::{cell::Cell, collections::BTreeMap};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{ranges::RangeSet, time::Timestamp, value::Quality};
+use millpond_store::{Reader, history::Run};
 use serde_json::json;
 
 use crate::{
-    ApiError, Journal, Json, NEWEST_WITHIN, Query, budget::bytes_of, events::each_event_of, json_of, unreadable,
+    ApiError, Json, MetricUnits, NEWEST_VALUES, PartialResult, Query,
+    budget::{Gauge, bytes_of},
+    json_of, unreadable,
 };
-
-/// The searched range grows by this factor while it has no event of the device.
-const GROWTH: i64 = 8;
 
 /// The memory of a metric in the result, without its value.
 const METRIC_BYTES: usize = 2400;
 
-/// The time, the value and the unit of each metric.
-type Newest = BTreeMap<String, (Timestamp, Json, String)>;
+pub(crate) struct Newest {
+    pub range: Range<i64>,
+    metrics: BTreeMap<String, Reading>,
+    bytes: usize,
+    gauge: Gauge,
+}
 
-/// The result of a query for [`NEWEST_VALUES`](crate::NEWEST_VALUES) in one journal.
-pub(super) fn values(journal: &Journal, query: &Query) -> Result<Vec<(i64, Json)>, ApiError> {
-    let groups = journal.reader.earliest_times(query.start, query.end).map_err(unreadable)?;
-    let Some(top) = groups.into_iter().map(|(_, time)| time).max() else { return Ok(Vec::new()) };
-    let mut start = top.saturating_sub(NEWEST_WITHIN).max(query.start);
-    loop {
-        let newest = since(journal, query, start)?;
-        let needed = match newest.values().map(|(time, ..)| *time).max() {
-            Some(last) => last.saturating_sub(NEWEST_WITHIN),
-            None => top.saturating_sub(Span(top.since(start).0.saturating_mul(GROWTH))),
-        };
-        if needed >= start || start == query.start {
-            return Ok(newest.into_iter().map(event).collect());
+struct Reading {
+    /// Its time and its order.
+    at: (i64, u64),
+    value: Json,
+    unit: String,
+    quality: Quality,
+}
+
+impl Newest {
+    pub fn new(query: &Query) -> Newest {
+        Newest { range: query.start.0..query.end.0, metrics: BTreeMap::new(), bytes: 0, gauge: query.meter.gauge() }
+    }
+
+    pub fn time(&self, metric: &str) -> Option<i64> {
+        self.metrics.get(metric).map(|reading| reading.at.0)
+    }
+
+    pub fn add(&mut self, run: &Run<'_>) -> Result<(), ApiError> {
+        let run = run.within(&self.range);
+        let Some(row) = run.times.len().checked_sub(1) else { return Ok(()) };
+        let at = (run.times[row], run.order);
+        if self.metrics.get(run.metric).is_none_or(|known| known.at <= at) {
+            let reading =
+                Reading { at, value: json_of(run.value(row)), unit: run.unit.into(), quality: run.quality_of(row) };
+            self.bytes += METRIC_BYTES + bytes_of(&reading.value);
+            self.bytes -=
+                self.metrics.insert(run.metric.into(), reading).map_or(0, |old| METRIC_BYTES + bytes_of(&old.value));
         }
-        start = needed.max(query.start);
+        Ok(self.gauge.reach(self.bytes)?)
+    }
+
+    pub fn finish(self) -> PartialResult {
+        let event = |(metric, Reading { at: (time, _), value, unit, quality }): (String, Reading)| {
+            let units = if unit.is_empty() { json!({}) } else { json!({ &metric: unit }) };
+            let mut event = json!({ "time_ns": time, "metrics": { metric: value }, "units": units });
+            if quality != Quality::Good {
+                event["quality"] = json!(quality);
+            }
+            (time, event)
+        };
+        PartialResult::Points(vec![self.metrics.into_iter().map(event).collect()])
     }
 }
 
-fn since(journal: &Journal, query: &Query, start: Timestamp) -> Result<Newest, ApiError> {
-    let (mut newest, mut bytes, mut gauge) = (Newest::new(), 0, query.meter.gauge());
-    each_event_of(journal, query, (start, &Cell::new(query.end)), |event| {
-        for (metric, value) in event.cells() {
-            if newest.get(metric).is_none_or(|(time, ..)| *time <= event.time) {
-                let value = json_of(value);
-                bytes += METRIC_BYTES + bytes_of(&value);
-                let old = newest.insert(metric.to_owned(), (event.time, value, event.unit(metric).to_owned()));
-                bytes -= old.map_or(0, |(_, value, _)| METRIC_BYTES + bytes_of(&value));
-            }
-        }
-        Ok(gauge.reach(bytes)?)
-    })?;
-    Ok(newest)
+/// # Errors
+/// When the journal cannot be read.
+pub fn metric_names(reader: &Reader) -> Result<BTreeSet<String>, ApiError> {
+    Ok(metric_units(reader)?.into_keys().collect())
 }
 
-fn event((metric, (time, value, unit)): (String, (Timestamp, Json, String))) -> (i64, Json) {
-    let units = if unit.is_empty() { json!({}) } else { json!({ &metric: unit }) };
-    (time.0, json!({ "time_ns": time.0, "metrics": { metric: value }, "units": units }))
+/// The metrics of a journal, with the units that came with their values.
+///
+/// # Errors
+/// When the journal cannot be read.
+pub fn metric_units(reader: &Reader) -> Result<MetricUnits, ApiError> {
+    let mut found = MetricUnits::new();
+    let mut see = |metric: &millpond_core::batch::Metric| {
+        let unit = Some(metric.unit.to_string()).filter(|unit| !unit.is_empty());
+        found.entry(metric.name.to_string()).or_default().extend(unit);
+    };
+    reader.search(None, &RangeSet::default()).and_then(|search| search.metrics(&mut see)).map_err(unreadable)?;
+    Ok(found)
+}
+
+/// The unit in which a device has last sent a metric. For a device without such a value, or the key of a pane, it is
+/// the unit of that metric if all devices use the same. Empty when it is unknown.
+///
+/// # Errors
+/// When the journal cannot be read.
+pub fn unit_of(reader: &Reader, device: &str, metric: &str) -> Result<String, ApiError> {
+    let (device_id, start, end) = (device.to_owned(), Timestamp::MIN, Timestamp::MAX);
+    let query = Query { device_id, metric: NEWEST_VALUES.into(), start, end, ..Query::default() };
+    let (events, _) = crate::find(&[reader], &query)?.into_points().unwrap_or_default();
+    if let Some((_, event)) = events.iter().flatten().find(|(_, event)| event["metrics"].get(metric).is_some()) {
+        return Ok(event["units"][metric].as_str().unwrap_or_default().to_owned());
+    }
+    let mut units = BTreeSet::new();
+    let mut see = |of: &millpond_core::batch::Metric| units.extend((*of.name == *metric).then(|| of.unit.to_string()));
+    reader.search(None, &RangeSet::default()).and_then(|search| search.metrics(&mut see)).map_err(unreadable)?;
+    Ok(units.pop_first().filter(|_| units.is_empty()).unwrap_or_default())
+}
+
+/// Adds the metrics and units of another journal.
+pub fn join_units(units: &mut MetricUnits, more: MetricUnits) {
+    more.into_iter().for_each(|(metric, more)| units.entry(metric).or_default().extend(more));
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
-    summary::Resolution,
+    summary,
     time::{Span, Timestamp},
 };
 use serde::{Deserialize, Serialize};
@@ -14,13 +14,13 @@ use crate::{budget::Meter, warnings::Warnings};
 pub const WHOLE_EVENTS: &str = "*";
 
 /// Used in place of a metric's name to query the newest values. For each journal, the result has the newest value of
-/// each metric within [`NEWEST_WITHIN`] of the device's last event there. Each is a whole event, with its `units`.
+/// each metric. Each is a whole event, with its `units`.
 pub const NEWEST_VALUES: &str = "**";
 
 pub const NEWEST_WITHIN: Span = Span::from_secs(60);
 
 /// A range of one metric of one device, or of its [whole events](WHOLE_EVENTS).
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Query {
     pub device_id: String,
     pub metric: String,
@@ -40,6 +40,15 @@ pub struct Query {
     /// Steps include their end instead of their start, as in PromQL: they begin 1 ns after a multiple of `step`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub includes_end: bool,
+    /// A single value that is not good comes as `{"value":…,"quality":…}`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub marks_quality: bool,
+    /// Single values and whole events come in reverse order. [`QueryAnswer::next`] is then the end of the next page.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub newest_first: bool,
+    /// A node of version 0.2 or earlier has sent it, which lacks this field and needs steps in its own form.
+    #[serde(default = "is_outdated")]
+    pub is_outdated: bool,
     pub limit: usize,
     /// The result may end early, at [`QueryAnswer::next`], when the points from one journal take about so much memory.
     /// Points of the same time stay together. Not for many devices.
@@ -48,6 +57,10 @@ pub struct Query {
     /// Is charged for the search and its result.
     #[serde(skip)]
     pub meter: Meter,
+}
+
+fn is_outdated() -> bool {
+    true
 }
 
 impl Query {
@@ -103,6 +116,27 @@ pub struct Summarized {
     /// Epoch milliseconds, both inclusive.
     pub start: i64,
     pub end: i64,
+}
+
+/// What remains of deleted events, from fine to coarse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Resolution {
+    #[serde(rename = "1s")]
+    Second,
+    #[serde(rename = "1m")]
+    Minute,
+    #[serde(rename = "5m")]
+    FiveMinutes,
+    #[serde(rename = "1h")]
+    Hour,
+    #[serde(rename = "extremes")]
+    Extremes,
+}
+
+impl From<summary::Resolution> for Resolution {
+    fn from(resolution: summary::Resolution) -> Resolution {
+        [Resolution::Second, Resolution::Minute, Resolution::Extremes][resolution as usize]
+    }
 }
 
 /// The tenant of sites and users that name none.

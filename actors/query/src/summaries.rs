@@ -1,15 +1,18 @@
 //! Reads the summaries of events that a journal no longer has.
 
-use std::{cell::Cell, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use millpond_core::{
     schema::Importance,
-    summary::{Head, Layer, Resolution},
+    summary::{Head, Layer},
     time::{Span, Timestamp},
 };
-use millpond_store::Reader;
+use millpond_store::{
+    Reader,
+    history::{Aggregate, Run, Sink, Values},
+};
 
-use crate::{ApiError, Query, QueryAggregate, Step, unreadable};
+use crate::{ApiError, Query, QueryAggregate, Resolution, unreadable};
 
 /// For each resolution, the earliest and the latest time at which a result has no finer one.
 pub type Coarse = BTreeMap<Resolution, (Timestamp, Timestamp)>;
@@ -35,10 +38,6 @@ impl<'a> Summaries<'a> {
         Ok(Summaries { reader, heads })
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.heads.is_empty()
-    }
-
     /// Notes which parts of the query's range have which resolution.
     ///
     /// # Errors
@@ -53,32 +52,19 @@ impl<'a> Summaries<'a> {
                     self.read(head, layer, query, &mut |device, _, _, _| has_metric |= device == query.device_id)?;
                 }
                 if has_metric {
-                    widen(coarse, part.resolution, (min.max(query.start), max.min(query.end)));
+                    widen(coarse, part.resolution.into(), (min.max(query.start), max.min(query.end)));
                 }
             }
         }
         Ok(())
     }
 
-    /// Calls `see` with the device, the start and the values of each second or minute that starts in the query's range.
-    /// Only the values for the query's aggregate are valid. The first and the last value are the mean.
+    /// Adds each second or minute that starts in the query's range. Its single value, and its first and last one, are the
+    /// mean.
     ///
     /// # Errors
     /// When the journal cannot be read.
-    pub fn each(&self, query: &Query, see: &mut dyn FnMut(&str, Timestamp, Step)) -> Result<(), ApiError> {
-        self.each_until(query, &Cell::new(query.end), see)
-    }
-
-    /// The same without the summaries that begin after `end`, which `see` can lower.
-    ///
-    /// # Errors
-    /// When the journal cannot be read.
-    pub fn each_until(
-        &self,
-        query: &Query,
-        end: &Cell<Timestamp>,
-        see: &mut dyn FnMut(&str, Timestamp, Step),
-    ) -> Result<(), ApiError> {
+    pub fn feed(&self, query: &Query, sink: &mut dyn Sink) -> Result<(), ApiError> {
         let are_extremes = matches!(query.aggregate, Some(QueryAggregate::Min | QueryAggregate::Max));
         let [by_minute, by_second] =
             if are_extremes { [Layer::Extremes, Layer::SecondExtremes] } else { [Layer::Totals, Layer::SecondTotals] };
@@ -91,7 +77,7 @@ impl<'a> Summaries<'a> {
         ];
         let needs_seconds = query.aggregate.is_none() || borders.iter().any(|at| at % by_minute.step().0 != 0);
         for (head, numbers) in &self.heads {
-            if head.times_of(*numbers).0.saturating_sub(Layer::Totals.step()) >= end.get() {
+            if head.times_of(*numbers).0.saturating_sub(Layer::Totals.step()).0 >= sink.range().end {
                 continue;
             }
             let within = head.totals_within(*numbers);
@@ -103,9 +89,23 @@ impl<'a> Summaries<'a> {
                         return;
                     }
                     if are_extremes {
-                        see(device, at, Step { min: a, max: b, ..Step::of(at.0, a) });
+                        sink.aggregates(device, &[Aggregate { max: b, ..Aggregate::of(at.0, a) }]);
                     } else if within.start <= time && time.saturating_add(layer.step()) <= within.end {
-                        see(device, at, Step { sum: a, count: u64::from(b as u32), ..Step::of(at.0, a / b) });
+                        let (metric, values, count) = (&query.metric, Values::F64(&[a / b]), u64::from(b as u32));
+                        match query.aggregate {
+                            Some(_) => {
+                                sink.aggregates(device, &[Aggregate { sum: a, count, ..Aggregate::of(at.0, a / b) }])
+                            }
+                            None => sink.run(&Run {
+                                device,
+                                metric,
+                                unit: "",
+                                times: &[at.0],
+                                values,
+                                quality: &[],
+                                order: 0,
+                            }),
+                        }
                     }
                 })?;
             }

@@ -93,6 +93,7 @@ pub struct DataPlaneHandle {
     pub(super) refs: Refs,
     pub(super) root: ActorRef<RootMsg>,
     /// The journal's actor keeps it open.
+    pub sealing: Arc<crate::journal::sealing::Sealing>,
     pub(super) store: Weak<Mutex<Store>>,
 }
 

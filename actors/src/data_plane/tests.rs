@@ -123,18 +123,14 @@ fn stored(accepted: u64, duplicates: u64) -> Receipt {
 
 fn question(device: &str) -> Query {
     Query {
-        many: None,
-        tenant: None,
         device_id: device.into(),
         metric: "v".into(),
         start: BASE,
         end: Timestamp::MAX,
         aggregate: Some(QueryAggregate::Count),
-        step: None,
         limit: 10,
-        page_bytes: None,
-        includes_end: false,
         meter: Default::default(),
+        ..Query::default()
     }
 }
 

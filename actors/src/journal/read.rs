@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_query::{ApiError, Journal, PartialResult, Query, find_in, halves, join};
+use millpond_query::{ApiError, Journal, PartialResult, Query, find_in};
 
 const READ_TRIES: usize = 5;
 
@@ -27,21 +27,11 @@ pub(crate) async fn read<T: Send + 'static>(
     Err(ApiError::Unavailable)
 }
 
-/// [`find_in`] off the executor. For many devices, both halves of the range are read at the same time.
+/// [`find_in`] off the executor.
 ///
 /// # Errors
 /// When the query contradicts itself or a journal cannot be read.
 pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<PartialResult, ApiError> {
-    let read = |query: Query| {
-        let journals = journals.clone();
-        crate::journal::read::read(env, move || find_in(&journals, &query))
-    };
-    if query.many.is_none() || query.end < query.start {
-        return read(query.clone()).await;
-    }
-    let [first, second] = halves(query).map(read);
-    let (first, second) = tokio::join!(first, second);
-    let mut found = first?;
-    join(&mut found, second?);
-    Ok(found)
+    let query = query.clone();
+    read(env, move || find_in(&journals, &query)).await
 }

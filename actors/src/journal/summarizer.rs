@@ -61,6 +61,8 @@ impl Summarizer {
         let (mut cursor, mut heads, mut before) = self.read(load).await?;
         // It is not known how long events have waited before the start.
         let mut due = Mono(0);
+        // Sealed events are small, so those that are due can need several summaries.
+        let mut due_through = 0;
         while !self.ingress.is_closed() {
             let usage = self.read(|reader| reader.stats().map_err(unreadable)).await?;
             self.shrink(&mut heads, self.limits(&before, &usage)).await?;
@@ -68,9 +70,12 @@ impl Summarizer {
             let (waiting, bytes_max) = (waiting_bytes(&usage, cursor), self.raw_bytes());
             self.metrics.waiting_bytes.set(waiting as i64);
             let importances = self.settings.importances();
-            let is_due = waiting >= bytes_max || waiting > 0 && self.env.now() >= due;
-            if waiting == 0 || is_due {
-                due = self.env.now().after(WAIT_MAX.min(Span(self.retention.raw.max_age.0 / 4)));
+            if self.env.now() >= due {
+                due_through = usage.class(Class::Raw).last_seq.0;
+            }
+            let is_due = waiting >= bytes_max || waiting > 0 && cursor < due_through;
+            if waiting == 0 || self.env.now() >= due {
+                due = self.env.now().after(WAIT_MAX.min(Span(self.retention.raw_max_age().0 / 4)));
             }
             if is_due
                 && self.retention.summaries.max_bytes > 0

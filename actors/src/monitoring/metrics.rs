@@ -24,6 +24,7 @@ pub struct Metrics {
     pub notifier: NotifierMetrics,
     pub devices: DeviceMetrics,
     pub summaries: SummaryMetrics,
+    pub sealed: IntCounterVec,
     fired: IntCounterVec,
     late: IntCounterVec,
     pub restarts: IntCounterVec,
@@ -207,6 +208,11 @@ impl Metrics {
                     "Size of the last jump of the wall clock; negative when it was set back.",
                 )?)?,
             },
+            sealed: counters(
+                "millpond_history_changes_total",
+                "Segments and rollups that were written, rollups that were outdated or damaged, and attempts that failed.",
+                "kind",
+            )?,
             summaries: SummaryMetrics {
                 bytes: registry.add(IntGaugeVec::new(summary_bytes, &["resolution"])?)?,
                 limit_bytes: gauge("millpond_summaries_limit_bytes", "The value of `retention.summaries.max_bytes`.")?,

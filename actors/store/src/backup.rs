@@ -1,6 +1,7 @@
 //! Copies a journal in pieces, and builds a journal from them.
 //!
-//! Values of the journal never change, so a piece of them is copied once. State tables change, so their pieces belong
+//! Values of the journal change only by sealing, so most pieces of them are copied once.
+//! State tables change, so their pieces belong
 //! to a single commit.
 //!
 //! ```text
@@ -26,6 +27,7 @@ use crate::{
     fault::Fault,
     file::{self, State},
     held::Held,
+    history::stored,
     index::{Filter, IndexRow},
     layout::{Value, ValueHeader, u32_at, u64_at},
     options::Options,
@@ -58,6 +60,14 @@ pub struct Cut {
 pub struct Mark {
     pub first: Seq,
     pub crc: u32,
+}
+
+/// The size of some values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Count {
+    pub values: u64,
+    pub bytes: u64,
+    pub has_segments: bool,
 }
 
 /// Consecutive values of one class.
@@ -102,13 +112,15 @@ impl Cut {
         Ok(Head { origin: identity.origin, incarnation: identity.incarnation, usage })
     }
 
-    /// Number of values of a class that start from `first` to `last`, both inclusive.
-    pub fn count(&self, class: Class, first: Seq, last: Seq) -> Result<u64, ReadError> {
+    /// The values of a class that start from `first` to `last`, both inclusive.
+    pub fn count(&self, class: Class, first: Seq, last: Seq) -> Result<Count, ReadError> {
         let index = self.txn.open_table(INDEX).map_err(Fault::from)?;
-        let mut count = 0;
+        let mut count = Count::default();
         for row in index.range((class as u8, first.0)..=(class as u8, last.0)).map_err(Fault::from)? {
-            row.map_err(Fault::from)?;
-            count += 1;
+            let row = IndexRow::decode(row.map_err(Fault::from)?.1.value())?;
+            count.values += 1;
+            count.bytes += u64::from(row.bytes);
+            count.has_segments |= row.facts().is_some();
         }
         Ok(count)
     }
@@ -120,15 +132,16 @@ impl Cut {
         Ok(value.is_some_and(|value| crc_of(value.value()) == Some(mark.crc)))
     }
 
-    /// The values of a class that start at `from` or later, up to the size of a piece. `None` when there are none.
-    pub fn values(&self, class: Class, from: Seq) -> Result<Option<Piece>, ReadError> {
+    /// The values of a class that start from `from` on and before `end`, up to the size of a piece.
+    pub fn values(&self, class: Class, from: Seq, end: Seq) -> Result<Option<Piece>, ReadError> {
         let journal = self.txn.open_table(tables::journal(class)).map_err(Fault::from)?;
         let mut piece: Option<Piece> = None;
-        for entry in journal.range(from.0..).map_err(Fault::from)? {
+        for entry in journal.range(from.0..end.max(from).0).map_err(Fault::from)? {
             let (key, value) = entry.map_err(Fault::from)?;
             let bad = |error| Fault::corrupt(format!("journal.{}, value {}: {error}", class.name(), key.value()));
-            let header = Value::parse(value.value()).map_err(bad)?.header;
-            let bytes = &value.value()[..header.value_bytes() as usize];
+            let value = stored::whole(&self.txn, value.value())?;
+            let header = Value::parse(&value).map_err(bad)?.header;
+            let bytes = &value[..header.value_bytes() as usize];
             let end = Mark { first: header.first, crc: crc_of(bytes).unwrap_or_default() };
             let piece = piece.get_or_insert_with(|| Piece {
                 content: Vec::new(),
@@ -344,7 +357,7 @@ impl Rebuild {
                     continue;
                 }
                 let mut row = verify::seen_row(&value).map_err(bad)?;
-                match filter_of(&value) {
+                match filter_of(&value).filter(|_| !value.header.is_sealed) {
                     Some(filter) if IndexRow::fits_inline(&filter) => row.filter = Filter::Inline(filter),
                     Some(filter) => {
                         txn.open_table(BLOOM)?.insert(first.0, filter.as_slice())?;
@@ -352,8 +365,7 @@ impl Rebuild {
                     }
                     None => {}
                 }
-                txn.open_table(tables::journal(class))?.insert(first.0, bytes)?;
-                txn.open_table(INDEX)?.insert((class as u8, first.0), row.encode().as_slice())?;
+                stored::insert(txn, class, first.0, bytes, &row)?;
                 packing::count_in(&mut usage, class, first, &row);
             }
             Ok(())

@@ -1,84 +1,47 @@
 //! Reads the whole journal in order.
 
-use std::{
-    collections::VecDeque,
-    ops::{ControlFlow, Range},
-};
+use std::{collections::VecDeque, ops::ControlFlow};
 
 use millpond_core::{ids::Seq, record::Class};
 
-use crate::{
-    fault::Fault,
-    layout::{RecordRef, Value},
-    reader::{ReadError, Reader},
-    tables,
-};
+use crate::{ReadError, Reader, layout::RecordRef};
+
+/// About so much of each class is in memory.
+const LANE_BYTES: u64 = 256 << 10;
 
 /// Calls `each` with the records of all classes, starting at `from`, in the order of their sequence numbers, until it
-/// breaks. All are read from the same commit. At most one value of each class is in memory.
+/// breaks. All are read from the same commit.
 pub fn export(
     reader: &Reader,
     from: Seq,
     mut each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
-    let txn = reader.begin()?;
-    let mut lanes = Vec::new();
+    let reader = reader.snapshot()?;
+    let mut lanes = Class::ALL.map(|_| Lane::new());
     for class in Class::ALL {
-        let journal = txn.open_table(tables::journal(class)).map_err(Fault::from)?;
-        let start = match journal.range(..=from.0).map_err(Fault::from)?.next_back() {
-            Some(entry) => entry.map_err(Fault::from)?.0.value(),
-            None => 0,
-        };
-        let values = journal.range(start..).map_err(Fault::from)?;
-        let mut lane = Lane { class, values, value: Vec::new(), records: VecDeque::new() };
-        lane.fill(from)?;
-        lanes.push(lane);
+        fill(&mut lanes[class as usize], &reader, class, from)?;
     }
-    while let Some(lane) = lanes.iter_mut().filter(|lane| !lane.records.is_empty()).min_by_key(|lane| lane.next_seq()) {
-        if lane.take().is_some_and(|record| each(record).is_break()) {
-            break;
+    while let Some(lane) = lanes.iter_mut().min_by_key(|lane| lane.front().map_or(u64::MAX, |(head, _)| head.seq.0))
+        && let Some((head, payload)) = lane.pop_front()
+        && each(RecordRef { payload: &payload, ..head }).is_continue()
+    {
+        if lane.is_empty() {
+            fill(lane, &reader, head.kind.class(), head.seq.next())?;
         }
-        lane.fill(from)?;
     }
     Ok(())
 }
 
-/// The records of one class, read value by value.
-struct Lane {
-    class: Class,
-    values: redb::Range<'static, u64, &'static [u8]>,
-    value: Vec<u8>,
-    /// Remaining records of the value, with the position of their payloads.
-    records: VecDeque<(RecordRef<'static>, Range<usize>)>,
-}
+/// The next records of a class, with their payloads.
+type Lane = VecDeque<(RecordRef<'static>, Vec<u8>)>;
 
-impl Lane {
-    fn next_seq(&self) -> Option<Seq> {
-        self.records.front().map(|(record, _)| record.seq)
-    }
-
-    /// Reads values until there are records at or after `from`.
-    fn fill(&mut self, from: Seq) -> Result<(), ReadError> {
-        while self.records.is_empty() {
-            let Some(entry) = self.values.next() else { return Ok(()) };
-            let (key, value) = entry.map_err(Fault::from)?;
-            self.value.clear();
-            self.value.extend_from_slice(value.value());
-            let bad = |error| Fault::corrupt(format!("journal.{}, value {}: {error}", self.class.name(), key.value()));
-            let start = self.value.as_ptr() as usize;
-            for record in Value::parse(&self.value).map_err(bad)?.records() {
-                let record = record.map_err(bad)?;
-                let at = record.payload.as_ptr() as usize - start;
-                if record.seq >= from {
-                    self.records.push_back((RecordRef { payload: &[], ..record }, at..at + record.payload.len()));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn take(&mut self) -> Option<RecordRef<'_>> {
-        let (record, payload) = self.records.pop_front()?;
-        Some(RecordRef { payload: &self.value[payload], ..record })
-    }
+fn fill(lane: &mut Lane, reader: &Reader, class: Class, from: Seq) -> Result<(), ReadError> {
+    let mut bytes = 0;
+    let read = reader.scan(class, from, |record| {
+        lane.push_back((RecordRef { payload: &[], ..record }, record.payload.to_vec()));
+        bytes += record.stored_bytes();
+        if bytes < LANE_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    // The records before a damaged value are exported. The next call meets it again.
+    if lane.is_empty() { read } else { Ok(()) }
 }

@@ -21,6 +21,7 @@ use crate::{
     device::{Backend, OpenDevice, Watch, is_full},
     fault::Fault,
     held::Held,
+    history::catalog::{self, Caches},
     holes,
     layout::Author,
     log::Log,
@@ -28,7 +29,7 @@ use crate::{
     overlay::Overlay,
     reader::Reader,
     salvage,
-    tables::{SCHEMA_VERSION, STORE, WITHOUT_LOG, names},
+    tables::{SCHEMA_VERSION, STORE, WITH_LOG, WITHOUT_LOG, names},
     transaction::{self, Identity},
     usage::Usage,
     verify::guarded,
@@ -77,6 +78,7 @@ pub(crate) struct Shared {
     pub db: RwLock<Option<Database>>,
     pub watch: Arc<Watch>,
     pub suspect: Mutex<Option<(Class, u64)>>,
+    pub caches: Mutex<Caches>,
 }
 
 /// The store is not open. The file is unchanged unless a variant states otherwise.
@@ -128,13 +130,14 @@ impl File {
             accept(found)?;
         }
         let created = found.is_none();
-        let FileState { schema, mut identity, state, ballast } = found.unwrap_or(fresh);
-        let shared = Arc::new(Shared { db: RwLock::new(Some(db)), watch, suspect: Mutex::default() });
+        let FileState { has_log, mut identity, state, ballast, .. } = found.unwrap_or(fresh);
+        let shared =
+            Arc::new(Shared { db: RwLock::new(Some(db)), watch, suspect: Mutex::default(), caches: Mutex::default() });
         identity.boots += 1;
         let (health, log) =
             (Health::Good, log.map(|log| open_log(&log, &identity, state.logged)).transpose()?.flatten());
         let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health, log };
-        file.apply_log(schema).map_err(open_error)?;
+        file.apply_log(has_log).map_err(open_error)?;
         file.announce(created)?;
         Ok((file, OpenedFile { created, repaired }))
     }
@@ -271,7 +274,7 @@ impl File {
     /// Writes the identity and the number of openings before anything else.
     fn announce(&mut self, created: bool) -> Result<(), OpenError> {
         let (identity, options) = (self.identity, self.options);
-        let schema = if self.log.is_some() { SCHEMA_VERSION } else { WITHOUT_LOG };
+        let has_log = self.log.is_some();
         let body = |txn: &WriteTransaction, state: &mut State, _: Author| {
             if created {
                 transaction::found(txn, identity, state)?;
@@ -279,10 +282,8 @@ impl File {
             } else {
                 transaction::state_tables(txn)?;
             }
-            let mut store = txn.open_table(STORE)?;
-            store.insert(names::SCHEMA, schema.to_le_bytes().as_slice())?;
-            store.insert(names::IDENTITY, identity.encode().as_slice())?;
-            Ok(())
+            txn.open_table(STORE)?.insert(names::IDENTITY, identity.encode().as_slice())?;
+            set_version(txn, has_log)
         };
         let mut result = self.run(0, body);
         if let Err(Fault::Full(_)) = result
@@ -467,12 +468,17 @@ impl File {
     pub fn merge_log(open: OpenDevice, log: &OpenDevice, options: Options) -> Result<(), Fault> {
         let watch = Arc::new(Watch::default());
         let (db, _) = open_database(open().map_err(Fault::io)?, watch.clone(), &options)?;
-        let Some(FileState { schema, identity, state, ballast }) = load(&db, &watch)? else { return Ok(()) };
-        if schema != SCHEMA_VERSION {
+        let Some(FileState { has_log, identity, state, ballast, .. }) = load(&db, &watch)? else { return Ok(()) };
+        if !has_log {
             return Ok(());
         }
         let log = log().and_then(|device| Log::open(device, &identity, state.logged)).map_err(Fault::io)?;
-        let shared = Arc::new(Shared { db: RwLock::new(Some(db)), watch, suspect: Default::default() });
+        let shared = Arc::new(Shared {
+            db: RwLock::new(Some(db)),
+            watch,
+            suspect: Default::default(),
+            caches: Mutex::default(),
+        });
         let (health, log) = (Health::Good, Some(log));
         let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health, log };
         file.replay()
@@ -490,9 +496,9 @@ impl File {
     }
 
     /// Applies the commits that are only in the log.
-    fn apply_log(&mut self, schema: u32) -> Result<(), Fault> {
+    fn apply_log(&mut self, has_log: bool) -> Result<(), Fault> {
         let Some(log) = &mut self.log else { return Ok(()) };
-        if schema != SCHEMA_VERSION {
+        if !has_log {
             // The file was closed, or an earlier release has written to it since then.
             log.discard();
             return Ok(());
@@ -530,6 +536,19 @@ impl File {
     }
 }
 
+/// Gives the file the lowest version that describes it.
+fn set_version(txn: &WriteTransaction, has_log: bool) -> Result<(), Fault> {
+    let mut store = txn.open_table(STORE)?;
+    let schema = match catalog::generation(&store)? {
+        0 if has_log => WITH_LOG,
+        0 => WITHOUT_LOG,
+        _ => SCHEMA_VERSION,
+    };
+    store.insert(names::SCHEMA, schema.to_le_bytes().as_slice())?;
+    store.insert(names::HAS_LOG, [u8::from(has_log)].as_slice())?;
+    Ok(())
+}
+
 /// `None` when the disk has no space for a new log.
 fn open_log(open: &OpenDevice, identity: &Identity, applied: u64) -> Result<Option<Log>, OpenError> {
     match open().and_then(|device| Log::open(device, identity, applied)) {
@@ -562,11 +581,9 @@ impl Drop for File {
         // A start that failed may not have applied all entries. They stay in the log, and the file says so.
         let has_all = |log: &Log| log.entries().iter().all(|entry| entry.number <= self.state.logged);
         if self.log.as_ref().is_some_and(has_all) && matches!(self.health, Health::Good) {
-            // Earlier releases can open the file again. If this fails, the log still has its commits.
-            let _ = self.run_once(0, None, |txn, _, _| {
-                txn.open_table(STORE)?.insert(names::SCHEMA, WITHOUT_LOG.to_le_bytes().as_slice())?;
-                Ok(())
-            });
+            // Without segments, earlier releases can open the file again.
+            // If this fails, the log still has its commits.
+            let _ = self.run_once(0, None, |txn, _, _| set_version(txn, false));
         }
         self.shared.db.write().take();
     }
@@ -581,6 +598,8 @@ impl std::fmt::Debug for File {
 /// The state in a file.
 pub(crate) struct FileState {
     pub schema: u32,
+    /// Commits may be in its log.
+    pub has_log: bool,
     pub identity: Identity,
     pub state: State,
     pub ballast: bool,
@@ -591,7 +610,7 @@ impl FileState {
     pub fn fresh(origin: Origin, incarnation: Incarnation, held: Option<Held>) -> FileState {
         let identity = Identity { origin, incarnation, boots: 0 };
         let state = State { usage: transaction::empty_usage(), held, logged: 0 };
-        FileState { schema: SCHEMA_VERSION, identity, state, ballast: false }
+        FileState { schema: SCHEMA_VERSION, has_log: true, identity, state, ballast: false }
     }
 }
 
@@ -632,7 +651,11 @@ pub(crate) fn load(db: &Database, watch: &Watch) -> Result<Option<FileState>, Fa
     let schema =
         schema.try_into().map(u32::from_le_bytes).map_err(|_| Fault::corrupt("the schema version is damaged"))?;
     if schema > SCHEMA_VERSION {
-        return Ok(Some(FileState { schema, ..FileState::fresh(Origin::default(), Incarnation(1), None) }));
+        return Ok(Some(FileState {
+            schema,
+            has_log: false,
+            ..FileState::fresh(Origin::default(), Incarnation(1), None)
+        }));
     }
     let identity = Identity::decode(&row(names::IDENTITY)?)?;
     let usage = Usage::decode(&row(names::USAGE)?, watch.len())?;
@@ -641,7 +664,9 @@ pub(crate) fn load(db: &Database, watch: &Watch) -> Result<Option<FileState>, Fa
     let logged = store.get(names::LOGGED)?.map(|row| row.value().try_into().map(u64::from_le_bytes));
     let logged = logged.transpose().map_err(|_| Fault::corrupt("the number of the log's last entry is damaged"))?;
     let state = State { usage, held, logged: logged.unwrap_or_default() };
-    Ok(Some(FileState { schema, identity, state, ballast }))
+    let has_log =
+        schema == WITH_LOG || schema > WITH_LOG && store.get(names::HAS_LOG)?.is_some_and(|row| row.value() == [1]);
+    Ok(Some(FileState { schema, has_log, identity, state, ballast }))
 }
 
 pub(crate) fn open_error(fault: Fault) -> OpenError {

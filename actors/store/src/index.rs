@@ -8,9 +8,14 @@
 //! 24  8  events
 //! 32  4  records
 //! 36  4  bytes of the value
+//!
+//! a segment has the filter 3, and in its place:
+//! 49  8  oldest record written at, ms   73  4  weight
+//! 57 16  clocks of the first and the    77  4  twice its devices, and 1 if one has events of equal time
+//!        last record
 //! ```
 
-use millpond_core::{ids::Seq, time::Timestamp};
+use millpond_core::{ids::Seq, record::Hlc, time::Timestamp};
 
 use crate::{
     fault::Fault,
@@ -19,6 +24,7 @@ use crate::{
 
 const FIXED: usize = 49;
 const INLINE_MAX: usize = 32;
+pub(crate) const SEALED_ROW: usize = FIXED + 32;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IndexRow {
@@ -38,6 +44,18 @@ pub(crate) enum Filter {
     Inline(Vec<u8>),
     /// In the table `bloom` under the same sequence number.
     Apart,
+    /// The value is a segment, which lists its devices.
+    Sealed(Facts),
+}
+
+/// What is known of a segment without reading it. Its `written_ms` is that of its newest record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Facts {
+    pub oldest_ms: i64,
+    pub clocks: [Hlc; 2],
+    pub weight: u32,
+    pub devices: u32,
+    pub has_equal_times: bool,
 }
 
 impl IndexRow {
@@ -57,6 +75,13 @@ impl IndexRow {
                 out.extend_from_slice(filter);
             }
             Filter::Apart => out.push(2),
+            Filter::Sealed(facts) => {
+                out.push(3);
+                out.extend(facts.oldest_ms.to_le_bytes());
+                out.extend(facts.clocks.iter().flat_map(|clock| clock.0.to_le_bytes()));
+                out.extend(facts.weight.to_le_bytes());
+                out.extend((2 * facts.devices + u32::from(facts.has_equal_times)).to_le_bytes());
+            }
         }
         out
     }
@@ -77,9 +102,30 @@ impl IndexRow {
                 0 => Filter::None,
                 1 => Filter::Inline(row[FIXED..].to_vec()),
                 2 => Filter::Apart,
+                3 if row.len() == SEALED_ROW => Filter::Sealed(Facts {
+                    oldest_ms: u64_at(row, 49) as i64,
+                    clocks: [57, 65].map(|at| Hlc(u64_at(row, at))),
+                    weight: u32_at(row, 73),
+                    devices: u32_at(row, 77) / 2,
+                    has_equal_times: row[77] % 2 == 1,
+                }),
                 other => return Err(Fault::corrupt(format!("a row of the index has a filter of kind {other}"))),
             },
         })
+    }
+
+    /// Only the first and the last event time of an encoded row.
+    pub fn times(row: &[u8]) -> Option<(i64, i64)> {
+        (row.len() >= FIXED).then(|| (u64_at(row, 0) as i64, u64_at(row, 8) as i64))
+    }
+
+    pub fn facts(&self) -> Option<Facts> {
+        if let Filter::Sealed(facts) = self.filter { Some(facts) } else { None }
+    }
+
+    /// When its oldest record was written.
+    pub fn oldest_ms(&self) -> i64 {
+        self.facts().map_or(self.written_ms, |facts| facts.oldest_ms)
     }
 
     /// Whether a filter of this size is stored in the row.

@@ -1,7 +1,7 @@
 //! The layout of records in a value of the journal.
 //!
 //! A value is a header followed by records. It has at most 65,520 bytes, unless it contains a single larger record. It
-//! never changes after it was written. Numbers are little-endian.
+//! never changes, but a [segment](crate::history) can replace values of events. Numbers are little-endian.
 //!
 //! ```text
 //! value header, 80 bytes                       record header, 40 bytes
@@ -33,6 +33,7 @@ use millpond_core::{
 };
 
 pub(crate) const MAGIC: [u8; 8] = *b"MPvalue\x01";
+const MAGIC_OF_SEGMENT: [u8; 8] = *b"MPvalue\x02";
 pub(crate) const VALUE_HEADER: usize = 80;
 pub(crate) const RECORD_HEADER: usize = 40;
 
@@ -74,6 +75,8 @@ impl RecordRef<'_> {
 /// The content of a value's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValueHeader {
+    /// The content is a segment instead of records.
+    pub is_sealed: bool,
     pub class: Class,
     pub origin: Origin,
     pub incarnation: Incarnation,
@@ -102,9 +105,9 @@ pub(crate) enum BadValue {
 }
 
 impl ValueHeader {
-    fn encode(&self) -> [u8; VALUE_HEADER] {
+    pub fn encode(&self) -> [u8; VALUE_HEADER] {
         let mut out = [0; VALUE_HEADER];
-        out[0..8].copy_from_slice(&MAGIC);
+        out[0..8].copy_from_slice(if self.is_sealed { &MAGIC_OF_SEGMENT } else { &MAGIC });
         out[8] = self.class as u8;
         out[9] = self.clock.0;
         out[12..16].copy_from_slice(&self.incarnation.0.to_le_bytes());
@@ -125,13 +128,15 @@ impl ValueHeader {
     /// Reads and checks the first 80 bytes; more may follow.
     pub fn decode(bytes: &[u8]) -> Result<ValueHeader, BadValue> {
         let bytes = bytes.get(..VALUE_HEADER).ok_or(BadValue::Short)?;
-        if bytes[..8] != MAGIC || crc32fast::hash(&bytes[..76]) != u32_at(bytes, 76) {
+        let is_sealed = bytes[..8] == MAGIC_OF_SEGMENT;
+        if bytes[..8] != MAGIC && !is_sealed || crc32fast::hash(&bytes[..76]) != u32_at(bytes, 76) {
             return Err(BadValue::Header);
         }
         let class = Class::ALL.into_iter().find(|class| *class as u8 == bytes[8]).ok_or(BadValue::Header)?;
         let mut origin = Origin::default();
         origin.0.copy_from_slice(&bytes[16..32]);
         let header = ValueHeader {
+            is_sealed,
             class,
             origin,
             incarnation: Incarnation(u32_at(bytes, 12)),
@@ -149,6 +154,11 @@ impl ValueHeader {
         if plausible { Ok(header) } else { Err(BadValue::Header) }
     }
 
+    /// The header, if a row of the journal's table stands for a segment.
+    pub fn of_segment(row: &[u8]) -> Option<ValueHeader> {
+        row.starts_with(&MAGIC_OF_SEGMENT).then(|| ValueHeader::decode(row).ok())?
+    }
+
     pub fn value_bytes(&self) -> u64 {
         VALUE_HEADER as u64 + u64::from(self.body_bytes)
     }
@@ -158,7 +168,7 @@ impl ValueHeader {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Value<'a> {
     pub header: ValueHeader,
-    body: &'a [u8],
+    pub body: &'a [u8],
 }
 
 impl<'a> Value<'a> {
@@ -173,9 +183,14 @@ impl<'a> Value<'a> {
         Ok(Value { header, body })
     }
 
-    /// The records in the order of their sequence numbers. Ends after the first malformed one.
+    /// The records in the order of their sequence numbers. Ends after the first malformed one. Those of a segment
+    /// must be restored instead.
     pub fn records(&self) -> Records<'a> {
-        Records { header: self.header, rest: self.body, left: self.header.records }
+        Records {
+            header: self.header,
+            rest: self.body,
+            left: if self.header.is_sealed { 0 } else { self.header.records },
+        }
     }
 }
 
@@ -263,6 +278,7 @@ pub(crate) fn write_value<'a>(
     }
     debug_assert_eq!(at, out.len());
     let header = ValueHeader {
+        is_sealed: false,
         class,
         origin: author.origin,
         incarnation: author.incarnation,

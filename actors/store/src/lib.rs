@@ -21,6 +21,7 @@
 //! |---|---|---|
 //! | `journal.raw`, `.pane`, `.state`, `.alert` | first sequence number (u64) | many records: see `layout` |
 //! | `index` | (class u8, first sequence number u64) | extent of the value, small bloom filters: see `index` |
+//! | `segments` | (first sequence number u64, piece u32) | values of events that are sealed: see [`history`] |
 //! | `bloom` | first sequence number (u64) | bloom filters of more than 32 bytes |
 //! | `meta`, `cursors`, … ([`Table`]) | bytes | one entry: see `entries` |
 //! | `pieces` | (table u8, key, piece u32) | pieces of entries larger than one value |
@@ -36,6 +37,7 @@ mod export;
 mod fault;
 mod file;
 mod held;
+pub mod history;
 mod holes;
 mod index;
 mod layout;

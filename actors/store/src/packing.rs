@@ -113,7 +113,7 @@ pub(crate) fn count_in(usage: &mut Usage, class: Class, first: Seq, row: &IndexR
     let class = usage.class_mut(class);
     if class.values == 0 || first < class.first_seq {
         class.first_seq = first;
-        class.oldest_ms = row.written_ms;
+        class.oldest_ms = row.oldest_ms();
     }
     if class.values == 0 || row.last > class.last_seq {
         class.last_seq = row.last;

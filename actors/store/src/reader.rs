@@ -1,14 +1,9 @@
 //! Readers: any number, on any thread. Each call reads the last commit, or that of its snapshot.
 
-use std::{cell::Cell, io, ops::ControlFlow, sync::Arc};
+use std::{io, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
-use millpond_core::{
-    exclusions::Exclusions,
-    ids::Seq,
-    record::{self, Class, LeftOut, RecordKind},
-    time::Timestamp,
-};
+use millpond_core::{ids::Seq, record::Class, time::Timestamp};
 use parking_lot::MutexGuard;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 
@@ -16,8 +11,9 @@ use crate::{
     bloom, entries,
     fault::Fault,
     file::Shared,
+    history::{catalog::Caches, restore::Restored},
     index::{Filter, IndexRow},
-    layout::{RecordRef, Value},
+    layout::{RecordRef, Value, ValueHeader},
     tables::{self, PIECES, STORE, Table, names},
     transaction::Identity,
     usage::Usage,
@@ -61,13 +57,22 @@ impl Reader {
         from: Seq,
         mut each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
-        let journal = self.begin()?.open_table(tables::journal(class)).map_err(Fault::from)?;
+        let reader = self.snapshot()?;
+        let journal = reader.begin()?.open_table(tables::journal(class)).map_err(Fault::from)?;
         let start = match journal.range(..=from.0).map_err(Fault::from)?.next_back() {
             Some(entry) => entry.map_err(Fault::from)?.0.value(),
             None => 0,
         };
         for entry in journal.range(start..).map_err(Fault::from)? {
             let (key, value) = entry.map_err(Fault::from)?;
+            if let Some(header) = ValueHeader::of_segment(value.value()) {
+                if header.last >= from
+                    && reader.each_sealed(&header, |of| of.positions(from.0..u64::MAX), &mut each)?.is_break()
+                {
+                    break;
+                }
+                continue;
+            }
             let flow = self.each_record(class, key.value(), value.value(), |record| {
                 if record.seq < from { ControlFlow::Continue(()) } else { each(record) }
             })?;
@@ -85,9 +90,16 @@ impl Reader {
         before: Seq,
         mut each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
-        let journal = self.begin()?.open_table(tables::journal(class)).map_err(Fault::from)?;
+        let reader = self.snapshot()?;
+        let journal = reader.begin()?.open_table(tables::journal(class)).map_err(Fault::from)?;
         for entry in journal.range(..before.0).map_err(Fault::from)?.rev() {
             let (key, value) = entry.map_err(Fault::from)?;
+            if let Some(header) = ValueHeader::of_segment(value.value()) {
+                if reader.each_sealed(&header, |of| of.positions(0..before.0).rev(), &mut each)?.is_break() {
+                    break;
+                }
+                continue;
+            }
             let mut records = Vec::new();
             let _ = self.each_record(class, key.value(), value.value(), |record| {
                 records.push(record);
@@ -116,23 +128,6 @@ impl Reader {
         self.scan_events(start, end, Some(device_hash), each)
     }
 
-    /// Calls `each` for the exclusions in the records from `from` on. Each follows the record that it is about.
-    pub fn left_out(&self, from: Seq, mut each: impl FnMut(LeftOut)) -> Result<(), ReadError> {
-        self.scan(Class::State, from, |row| {
-            if row.kind == RecordKind::LeftOut {
-                record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default().into_iter().for_each(&mut each);
-            }
-            ControlFlow::Continue(())
-        })
-    }
-
-    /// The excluded events of the records from `from` on.
-    pub fn exclusions(&self, from: Seq) -> Result<Exclusions, ReadError> {
-        let mut exclusions = Exclusions::default();
-        self.left_out(from, |left| exclusions.add(left))?;
-        Ok(exclusions)
-    }
-
     /// Calls `each` for the records of events that may contain readings from `start` (inclusive) to `end` (exclusive),
     /// of one device or of all, oldest record first.
     ///
@@ -142,20 +137,11 @@ impl Reader {
         start: Timestamp,
         end: Timestamp,
         device_hash: Option<u64>,
-        each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
-    ) -> Result<(), ReadError> {
-        self.scan_events_until(start, &Cell::new(end), device_hash, each)
-    }
-
-    /// The same with an end that `each` can lower, when it has enough earlier events.
-    pub fn scan_events_until(
-        &self,
-        start: Timestamp,
-        end: &Cell<Timestamp>,
-        device_hash: Option<u64>,
         mut each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
-        let txn = self.begin()?;
+        let reader = self.snapshot()?;
+        let txn = reader.begin()?;
+        let is_within = |record: &RecordRef<'_>| record.min_time < end && record.max_time >= start;
         let journal = txn.open_table(tables::journal(Class::Raw)).map_err(Fault::from)?;
         let index = txn.open_table(tables::INDEX).map_err(Fault::from)?;
         let blooms = txn.open_table(tables::BLOOM).map_err(Fault::from)?;
@@ -163,7 +149,7 @@ impl Reader {
         for entry in index.range((raw, 0)..=(raw, u64::MAX)).map_err(Fault::from)? {
             let (key, row) = entry.map_err(Fault::from)?;
             let (first, row) = (key.value().1, IndexRow::decode(row.value())?);
-            if !row.overlaps(start, end.get()) {
+            if !row.overlaps(start, end) {
                 continue;
             }
             if let Some(hash) = device_hash
@@ -172,13 +158,20 @@ impl Reader {
                 continue;
             }
             let value = journal.get(first).map_err(Fault::from)?.ok_or_else(|| missing(Class::Raw, first))?;
-            let flow = self.each_record(Class::Raw, first, value.value(), |record| {
-                if record.min_time < end.get() && record.max_time >= start {
-                    each(record)
-                } else {
-                    ControlFlow::Continue(())
+            let flow = match ValueHeader::of_segment(value.value()) {
+                Some(header) => {
+                    let chosen = |of: &Restored| {
+                        let has = |at: &usize| {
+                            is_within(&of.head(*at)) && device_hash.is_none_or(|hash| of.has_device(*at, hash))
+                        };
+                        (0..of.len()).filter(has).collect::<Vec<_>>()
+                    };
+                    reader.each_sealed(&header, chosen, &mut each)?
                 }
-            })?;
+                None => self.each_record(Class::Raw, first, value.value(), |record| {
+                    if is_within(&record) { each(record) } else { ControlFlow::Continue(()) }
+                })?,
+            };
             if flow.is_break() {
                 break;
             }
@@ -186,28 +179,15 @@ impl Reader {
         Ok(())
     }
 
-    /// For each group of records that may have events of `start..end`: its last record, and its earliest event time. Only
-    /// the index is read.
-    pub fn earliest_times(&self, start: Timestamp, end: Timestamp) -> Result<Vec<(Seq, Timestamp)>, ReadError> {
-        let txn = self.begin()?;
-        let index = txn.open_table(tables::INDEX).map_err(Fault::from)?;
-        let (raw, mut groups) = (Class::Raw as u8, Vec::new());
-        for entry in index.range((raw, 0)..=(raw, u64::MAX)).map_err(Fault::from)? {
-            let row = IndexRow::decode(entry.map_err(Fault::from)?.1.value())?;
-            if row.overlaps(start, end) {
-                groups.push((row.last, row.min_time));
-            }
-        }
-        Ok(groups)
-    }
-
     /// One entry of a state table.
     pub fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        Ok(self.entry(table, key)?)
+    }
+
+    pub(crate) fn entry(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, Fault> {
         let txn = self.begin()?;
-        let rows = txn.open_table(table.definition()).map_err(Fault::from)?;
-        let Some(row) = rows.get(key).map_err(Fault::from)? else { return Ok(None) };
-        let pieces = txn.open_table(PIECES).map_err(Fault::from)?;
-        Ok(Some(entries::read_value(row.value(), table, key, &pieces)?))
+        let Some(row) = txn.open_table(table.definition())?.get(key)? else { return Ok(None) };
+        entries::read_value(row.value(), table, key, &txn.open_table(PIECES)?).map(Some)
     }
 
     /// The entries of a state table from key `from` on, in the order of the keys, until `each` breaks.
@@ -292,8 +272,28 @@ impl Reader {
         self.shared.suspect.lock()
     }
 
+    pub(crate) fn caches(&self) -> MutexGuard<'_, Caches> {
+        self.shared.caches.lock()
+    }
+
+    /// Calls `each` for the chosen records of a segment.
+    fn each_sealed<I: IntoIterator<Item = usize>>(
+        &self,
+        header: &ValueHeader,
+        choose: impl FnOnce(&Restored) -> I,
+        each: &mut dyn FnMut(RecordRef<'_>) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, Fault> {
+        let restored = self.restored(header)?;
+        for at in choose(&restored) {
+            if restored.with_record(at, &mut *each)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
     /// Calls `each` for the records of a value. An error contains the name of the value.
-    fn each_record<'a>(
+    pub(crate) fn each_record<'a>(
         &self,
         class: Class,
         first: u64,
@@ -328,13 +328,13 @@ pub(crate) fn may_hold(
     blooms: &impl ReadableTable<u64, &'static [u8]>,
 ) -> Result<bool, Fault> {
     Ok(match filter {
-        Filter::None => true,
+        Filter::None | Filter::Sealed(_) => true,
         Filter::Inline(filter) => bloom::may_contain(filter, device_hash),
         Filter::Apart => blooms.get(first)?.is_none_or(|filter| bloom::may_contain(filter.value(), device_hash)),
     })
 }
 
-fn missing(class: Class, first: u64) -> Fault {
+pub(crate) fn missing(class: Class, first: u64) -> Fault {
     Fault::corrupt(format!("journal.{}, value {first}: in the index, but missing", class.name()))
 }
 

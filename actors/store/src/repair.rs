@@ -24,6 +24,7 @@ use crate::{
     entries,
     fault::Fault,
     file::{self, FileState, State},
+    history::stored,
     index::{Filter, IndexRow},
     layout::{Author, Value, ValueHeader},
     options::Options,
@@ -129,7 +130,7 @@ pub fn repair(from: &OpenDevice, to: &OpenDevice, options: Options, now_ms: i64)
         origin: identity.origin,
         incarnation: identity.incarnation,
         usage,
-        values_from_ruins: survey.values.values().filter(|value| matches!(value.place, Place::Raw(_))).count() as u64,
+        values_from_ruins: survey.values.values().filter(|value| !matches!(value.place, Place::Tree)).count() as u64,
         entries,
         lost,
         damage: survey.report.damage,
@@ -137,13 +138,28 @@ pub fn repair(from: &OpenDevice, to: &OpenDevice, options: Options, now_ms: i64)
 }
 
 /// The position of a value that will be saved.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 enum Place {
     Tree,
     Raw(u64),
+    /// Those of a segment, in the raw file.
+    Pieces(Vec<u64>),
 }
 
-#[derive(Clone, Copy, Debug)]
+impl Place {
+    /// Empty in the tree.
+    fn read(&self, source: &dyn BlockDevice) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        match self {
+            Place::Tree => {}
+            Place::Raw(place) => _ = salvage::read_at(source, *place, &mut bytes),
+            Place::Pieces(places) => bytes = salvage::read_pieces(source, places),
+        }
+        bytes
+    }
+}
+
+#[derive(Clone, Debug)]
 struct Saved {
     place: Place,
     header: ValueHeader,
@@ -213,7 +229,7 @@ impl Survey {
         for entry in journal.range(0..)? {
             let (key, value) = entry?;
             let first = key.value();
-            let accepted = Value::parse(value.value())
+            let accepted = Value::parse(&stored::whole(txn, value.value())?)
                 .map_err(|error| error.to_string())
                 .and_then(|value| self.accept(&value, Place::Tree, class, first));
             let Err(what) = accepted else { continue };
@@ -233,11 +249,12 @@ impl Survey {
             return Err("does not match its key".into());
         }
         verify::seen_row(value)?;
-        if value.records().flatten().any(|record| self.present.contains(record.seq.0)) {
+        let numbers = verify::numbers(value)?;
+        if numbers.iter().any(|seq| self.present.contains(*seq)) {
             return Err("its sequence numbers belong to another value".into());
         }
+        numbers.into_iter().for_each(|seq| self.present.insert(seq, seq));
         for record in value.records().flatten() {
-            self.present.insert(record.seq.0, record.seq.0);
             if record.kind == RecordKind::DropRange {
                 self.receipts.extend(DropRange::decode(record.payload).ok());
             }
@@ -256,7 +273,8 @@ impl Survey {
 
     fn search_raw(&mut self, source: &Arc<dyn BlockDevice>) -> io::Result<()> {
         let mut places = Vec::new();
-        salvage::scan(source.as_ref(), |place, header| places.push((place, header)))?;
+        salvage::scan(source.as_ref(), |place, header| places.push((Place::Raw(place), header)))?;
+        places.extend(salvage::segments(source.as_ref())?.into_iter().map(|(header, at)| (Place::Pieces(at), header)));
         if self.identity.is_none() {
             let newest =
                 places.iter().map(|(_, header)| header).max_by_key(|header| (header.incarnation, header.opening));
@@ -267,16 +285,17 @@ impl Survey {
             });
         }
         // Drop ranges first: they show which of the other values were deleted and are only still readable by chance.
-        places
-            .sort_by_key(|(_, header)| (header.class != Class::State, std::cmp::Reverse(header.opening), header.first));
-        let mut bytes = Vec::new();
+        // Then the largest segments, because only some of the values that they have replaced may be left.
+        places.sort_by_key(|(_, header)| {
+            let sealed = if header.is_sealed { header.records } else { 0 };
+            (header.class != Class::State, std::cmp::Reverse((sealed, header.opening)), header.first)
+        });
         for (place, header) in places {
-            if self.is_stale(&header) || salvage::read_at(source.as_ref(), place, &mut bytes).is_none() {
-                continue;
-            }
-            if let Ok(value) = Value::parse(&bytes) {
+            if !self.is_stale(&header)
+                && let Ok(value) = Value::parse(&place.read(source.as_ref()))
+            {
                 // A rejected value is an older copy of an accepted one.
-                let _ = self.accept(&value, Place::Raw(place), header.class, header.first.0);
+                let _ = self.accept(&value, place, header.class, header.first.0);
             }
         }
         Ok(())
@@ -374,18 +393,14 @@ fn copy_values(db: &Database, source: &Arc<dyn BlockDevice>, survey: &Survey, us
             while copied < COPY_BYTES
                 && let Some(((class, first), saved)) = left.next()
             {
-                let mut bytes = Vec::new();
-                let mut filter = Filter::None;
-                match saved.place {
-                    Place::Raw(place) => {
-                        salvage::read_at(source.as_ref(), place, &mut bytes);
-                    }
-                    Place::Tree => filter = read_tree(survey, txn, *class, *first, &mut bytes)?,
+                let (mut bytes, mut filter) = (saved.place.read(source.as_ref()), Filter::None);
+                if matches!(saved.place, Place::Tree) {
+                    filter = read_tree(survey, txn, *class, *first, &mut bytes)?;
                 }
                 let value = Value::parse(&bytes).map_err(|error| Fault::corrupt(error.to_string()))?;
-                let row = IndexRow { filter, ..verify::seen_row(&value).map_err(Fault::corrupt)? };
-                txn.open_table(tables::journal(*class))?.insert(first, bytes.as_slice())?;
-                txn.open_table(INDEX)?.insert((*class as u8, *first), row.encode().as_slice())?;
+                let seen = verify::seen_row(&value).map_err(Fault::corrupt)?;
+                let row = if value.header.is_sealed { seen } else { IndexRow { filter, ..seen } };
+                stored::insert(txn, *class, *first, &bytes, &row)?;
                 packing::count_in(usage, *class, Seq(*first), &row);
                 copied += bytes.len() as u64;
             }
@@ -405,8 +420,9 @@ fn read_tree(
 ) -> Result<Filter, Fault> {
     let db = survey.db.as_ref().ok_or(Fault::Closed)?;
     guarded(|| {
-        let value = db.begin_read()?.open_table(tables::journal(class))?.get(first)?;
-        bytes.extend_from_slice(value.ok_or_else(|| Fault::corrupt("a value is missing"))?.value());
+        let txn = db.begin_read()?;
+        let value = txn.open_table(tables::journal(class))?.get(first)?;
+        *bytes = stored::whole(&txn, value.ok_or_else(|| Fault::corrupt("a value is missing"))?.value())?.into_owned();
         Ok(())
     })?;
     let old = guarded(|| {

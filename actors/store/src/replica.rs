@@ -14,6 +14,7 @@ use crate::{
     device::OpenDevice,
     file::{File, FileState, OpenError, OpenedFile},
     held::Held,
+    history::Change,
     options::Options,
     reader::Reader,
     scrub::{self, Hole},
@@ -125,6 +126,11 @@ impl ReplicaStore {
         )?;
         committed.dropped.splice(0..0, shed);
         Ok(committed)
+    }
+
+    /// Commits what a [`Sealer`](crate::history::Sealer) has prepared. `false` when it is outdated, and nothing changed.
+    pub fn seal(&mut self, change: &Change) -> Result<bool, CommitError> {
+        change.commit(&mut self.file)
     }
 
     /// Fills a hole that [`Reader::check`] has found, with the records of a good copy if it needs them.

@@ -17,6 +17,7 @@ use crate::{
     Append,
     commit::{Retention, Shed},
     fault::Fault,
+    history::{excluded, stored, tiers},
     index::IndexRow,
     layout::{Author, Value},
     packing, tables,
@@ -82,8 +83,10 @@ pub(crate) fn retain(
             let goes = |_: &ClassUsage, _: Seq, row: &IndexRow| row.written_ms < too_old && row.last < keep_from;
             drop_oldest(txn, usage, class, DropReason::Age, receipts, goes)?;
         }
-        if usage.class(class).bytes > rule.max_bytes {
-            let target = rule.max_bytes - rule.max_bytes / 256;
+        // Rollups count as events, and get at most half of their space.
+        let rollups = if class == Class::Raw { tiers::limit(txn, too_old, rule.max_bytes / 2)? } else { 0 };
+        if usage.class(class).bytes > rule.max_bytes - rollups {
+            let target = rule.max_bytes - rollups - rule.max_bytes / 256;
             let goes = |left: &ClassUsage, _: Seq, row: &IndexRow| left.bytes > target && row.last < keep_from;
             drop_oldest(txn, usage, class, DropReason::Quota, receipts, goes)?;
         }
@@ -100,6 +103,7 @@ pub(crate) fn shed(
     receipts: &mut Receipts,
 ) -> Result<u64, Fault> {
     let start = usage.journal_bytes();
+    tiers::limit(txn, i64::MIN, usage.class(Class::Raw).bytes)?;
     let copied = [Class::Raw, Class::Pane].map(|class| (class, shed.elsewhere[class.track() as usize]));
     let all = shed.order.iter().map(|class| (*class, Seq(u64::MAX)));
     for (class, last) in copied.into_iter().filter(|(_, last)| last.0 > 0).chain(all) {
@@ -125,7 +129,7 @@ fn drop_oldest(
     receipts: &mut Receipts,
     goes: impl Fn(&ClassUsage, Seq, &IndexRow) -> bool,
 ) -> Result<(), Fault> {
-    let mut index = txn.open_table(tables::INDEX)?;
+    let (index, mut segments) = (txn.open_table(tables::INDEX)?, Vec::new());
     let mut left = *usage.class(class);
     let mut range: Option<DropRange> = None;
     let (mut last_key, mut next) = (0, None);
@@ -133,7 +137,7 @@ fn drop_oldest(
         let (key, row) = entry?;
         let (first, row) = (Seq(key.value().1), IndexRow::decode(row.value())?);
         if !goes(&left, first, &row) {
-            next = Some((first, row.written_ms));
+            next = Some((first, row.oldest_ms()));
             break;
         }
         let empty = DropRange { class, first: first.0, last: 0, records: 0, events: 0, reason };
@@ -144,6 +148,7 @@ fn drop_oldest(
         left.values = left.values.saturating_sub(1);
         left.bytes = left.bytes.saturating_sub(u64::from(row.bytes));
         last_key = first.0;
+        segments.extend(row.facts().map(|_| (first.0, row.max_time.0)));
     }
     let Some(range) = range else { return Ok(()) };
     (left.first_seq, left.oldest_ms) = next.unwrap_or_default();
@@ -155,14 +160,15 @@ fn drop_oldest(
     left.dropped[reason as usize].records += range.records;
     left.dropped[reason as usize].events += range.events;
 
-    let mut journal = txn.open_table(tables::journal(class))?;
-    if class == Class::State {
-        merge_receipts(&journal, last_key, receipts)?;
+    drop(index);
+    match class {
+        Class::State => preserve(txn, last_key, usage.class(Class::Raw), receipts)?,
+        Class::Raw => excluded::forget(txn, range.last)?,
+        Class::Alert | Class::Pane => {}
     }
-    journal.retain_in(..=last_key, |_, _| false)?;
-    index.retain_in((class as u8, 0)..=(class as u8, last_key), |_, _| false)?;
-    if class == Class::Raw {
-        txn.open_table(tables::BLOOM)?.retain_in(..=last_key, |_, _| false)?;
+    stored::remove(txn, class, 0, last_key)?;
+    if !segments.is_empty() {
+        tiers::segments_deleted(txn, &segments)?;
     }
     *usage.class_mut(class) = left;
     if !planted::is(Bug::DropWithoutRecord) {
@@ -171,18 +177,18 @@ fn drop_oldest(
     Ok(())
 }
 
-/// Preserves the content of drop ranges that are about to be deleted. Unreadable ones are lost.
-fn merge_receipts(
-    journal: &impl ReadableTable<u64, &'static [u8]>,
-    last_key: u64,
-    receipts: &mut Receipts,
-) -> Result<(), Fault> {
-    for entry in journal.range(..=last_key)? {
+/// Preserves the drop ranges and exclusions that are about to be deleted. Unreadable ones are lost.
+fn preserve(txn: &WriteTransaction, last_key: u64, raw: &ClassUsage, receipts: &mut Receipts) -> Result<(), Fault> {
+    for entry in txn.open_table(tables::journal(Class::State))?.range(..=last_key)? {
         let (_, value) = entry?;
         let Ok(value) = Value::parse(value.value()) else { continue };
-        for record in value.records().map_while(Result::ok).filter(|record| record.kind == RecordKind::DropRange) {
-            if let Ok(range) = DropRange::decode(record.payload) {
-                receipts.merge(range);
+        for record in value.records().map_while(Result::ok) {
+            match record.kind {
+                RecordKind::DropRange => {
+                    DropRange::decode(record.payload).into_iter().for_each(|of| receipts.merge(of))
+                }
+                RecordKind::LeftOut if raw.values > 0 && raw.first_seq < record.seq => excluded::keep(txn, &record)?,
+                _ => {}
             }
         }
     }

@@ -1,10 +1,13 @@
 //! Finds values of the journal in a file without using its trees.
 
-use std::io;
+use std::{collections::BTreeMap, io};
 
 use millpond_core::disk::BlockDevice;
 
-use crate::layout::{MAGIC, VALUE_HEADER, Value, ValueHeader};
+use crate::{
+    history::stored::{self, PIECE_BYTES, PIECE_HEADER, Piece},
+    layout::{MAGIC, VALUE_HEADER, Value, ValueHeader},
+};
 
 const CHUNK: usize = 1 << 20;
 /// A file that redb started to create and did not finish is smaller than this.
@@ -32,6 +35,7 @@ pub(crate) fn is_unfinished(device: &dyn BlockDevice) -> io::Result<bool> {
     let mut values = 0;
     if magic == [0; 8] {
         scan(device, |_, _| values += 1)?;
+        values += segments(device)?.len();
     }
     Ok(magic == [0; 8] && values == 0)
 }
@@ -61,6 +65,35 @@ pub(crate) fn scan(device: &dyn BlockDevice, mut each: impl FnMut(u64, ValueHead
         start = resume.max(start + 1);
     }
     Ok(())
+}
+
+/// The complete segments in the file, committed or not, each with the positions of its pieces.
+pub(crate) fn segments(device: &dyn BlockDevice) -> io::Result<Vec<(ValueHeader, Vec<u64>)>> {
+    let (len, mut buffer) = (device.len()?, vec![0; CHUNK + PIECE_HEADER + PIECE_BYTES]);
+    let mut found: BTreeMap<_, BTreeMap<u32, u64>> = BTreeMap::new();
+    for start in (0..len).step_by(CHUNK) {
+        let (there, mut at) = ((len - start).min(buffer.len() as u64) as usize, 0);
+        read_lossy(device, start, &mut buffer[..there]);
+        while let Some(next) = find(&buffer[at..there], &stored::MAGIC) {
+            if let Some(piece) = Piece::parse(&buffer[at + next..there]) {
+                found.entry(piece.segment).or_default().insert(piece.number, start + (at + next) as u64);
+            }
+            at += next + 1;
+        }
+    }
+    let all = found.into_values().map(|places| places.into_values().collect::<Vec<_>>());
+    Ok(all.filter_map(|places| Some((Value::parse(&read_pieces(device, &places)).ok()?.header, places))).collect())
+}
+
+/// Joins the pieces at these positions, as far as they can be read.
+pub(crate) fn read_pieces(device: &dyn BlockDevice, places: &[u64]) -> Vec<u8> {
+    let (mut value, mut buffer) = (Vec::new(), vec![0; PIECE_HEADER + PIECE_BYTES]);
+    for place in places {
+        let there = device.len().unwrap_or(0).saturating_sub(*place).min(buffer.len() as u64) as usize;
+        read_lossy(device, *place, &mut buffer[..there]);
+        value.extend_from_slice(Piece::parse(&buffer[..there]).map_or(&[], |piece| piece.content));
+    }
+    value
 }
 
 /// Reads the value at a position into `value`; `None` when there is no complete one.

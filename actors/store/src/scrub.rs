@@ -1,9 +1,8 @@
 //! Checks a file that is in use, a part at a time, and replaces damaged values by records from a good copy.
 //!
-//! A damaged value or row of the index is a [`Hole`], which can be filled in place. Any other damage is an error: the
+//! A damaged value or row of the index is a [`Hole`], which can be filled in place. A damaged rollup is built again.
+//! Any other damage is an error: the
 //! trees or the state tables cannot be trusted, and the file must be replaced.
-
-use std::ops::ControlFlow;
 
 use millpond_core::{
     block,
@@ -16,6 +15,7 @@ use crate::{
     commit::{Append, CommitError},
     fault::Fault,
     file::{File, State},
+    history::{segment::Builder, stored, tiers},
     index::{Filter, IndexRow},
     layout::{Author, RECORD_HEADER, VALUE_HEADER, Value, ValueHeader, write_value},
     reader::{ReadError, Reader, may_hold},
@@ -118,10 +118,11 @@ impl Reader {
         let apart = |first: u64| Fault::corrupt(format!("journal.{} and its index differ at {first}", class.name()));
         for entry in journal.range(keys)? {
             let (key, bytes) = entry?;
-            let (first, bytes) = (key.value(), bytes.value());
+            let first = key.value();
             if *left == 0 {
                 return Ok(Some(first));
             }
+            let bytes = &*stored::whole(&txn, bytes.value())?;
             *left = left.saturating_sub(bytes.len().max(1));
             let row = rows.next().transpose()?.filter(|(key, _)| key.value() == (class as u8, first));
             let row = IndexRow::decode(row.ok_or_else(|| apart(first))?.1.value());
@@ -135,6 +136,7 @@ impl Reader {
             }
             let seen = seen_row(&value).map_err(Fault::corrupt)?;
             let is_right = match row {
+                Ok(row) if value.header.is_sealed => row == seen && stored::is_listed(&index, first, &row)?,
                 Ok(row) => {
                     IndexRow { filter: Filter::None, ..row.clone() } == seen && finds(&row.filter, &value, &blooms)?
                 }
@@ -146,16 +148,20 @@ impl Reader {
     }
 
     fn check_entries(&self, table: Table, from: &[u8], left: &mut usize) -> Result<Option<Vec<u8>>, Fault> {
-        let mut next = None;
-        self.entries(table, from, |key, value| {
+        let txn = self.begin()?;
+        let pieces = txn.open_table(tables::PIECES)?;
+        for entry in txn.open_table(table.definition())?.range(from..)? {
+            let (key, row) = entry?;
             if *left == 0 {
-                next = Some(key.to_vec());
-                return ControlFlow::Break(());
+                return Ok(Some(key.value().to_vec()));
             }
-            *left = left.saturating_sub(key.len() + value.len());
-            ControlFlow::Continue(())
-        })?;
-        Ok(next)
+            let rollup = tiers::rollup_of(key.value()).filter(|_| table == Table::History);
+            match (crate::entries::read_value(row.value(), table, key.value(), &pieces), rollup) {
+                (Err(Fault::Corrupt(_)), Some(rollup)) => _ = self.caches().damaged_rollups.insert(rollup),
+                (value, _) => *left = left.saturating_sub(key.value().len() + value?.len()),
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -181,13 +187,9 @@ pub(crate) fn fill(file: &mut File, hole: Hole, records: &[(Seq, Append)]) -> Re
     // A fault inside the transaction would close the file for writing, so everything is checked before.
     let (value, row, bytes_before) = guarded(|| replacement(&reader, hole, records)).map_err(refused)?;
     let write = |txn: &WriteTransaction, state: &mut State, _: Author| {
-        txn.open_table(tables::journal(hole.class))?.insert(hole.first.0, value.as_slice())?;
-        txn.open_table(INDEX)?.insert((hole.class as u8, hole.first.0), row.encode().as_slice())?;
-        if hole.class == Class::Raw {
-            txn.open_table(BLOOM)?.remove(hole.first.0)?;
-        }
-        let usage = state.usage.class_mut(hole.class);
-        usage.bytes = (usage.bytes + value.len() as u64).saturating_sub(bytes_before);
+        stored::remove(txn, hole.class, hole.first.0, hole.first.0)?;
+        stored::insert(txn, hole.class, hole.first.0, &value, &row)?;
+        state.usage.class_mut(hole.class).replace((1, bytes_before), hole.first, &row);
         Ok(())
     };
     file.commit(None, |_, _, _| Ok(Vec::new()), write, 0).map(drop)
@@ -200,10 +202,10 @@ fn replacement(reader: &Reader, hole: Hole, records: &[(Seq, Append)]) -> Result
     let row_of = |value: &[u8]| {
         seen_row(&Value::parse(value).map_err(|error| Fault::corrupt(error.to_string()))?).map_err(Fault::corrupt)
     };
-    let bytes_before = old.len() as u64;
     if !hole.needs_records {
-        let row = row_of(&old)?;
-        return Ok((old, row, bytes_before));
+        let old = stored::whole(&txn, &old)?.into_owned();
+        let (row, bytes) = (row_of(&old)?, old.len() as u64);
+        return Ok((old, row, bytes));
     }
     let kept = txn.open_table(INDEX)?.get((hole.class as u8, hole.first.0))?.ok_or_else(gone)?;
     let kept = IndexRow::decode(kept.value())?;
@@ -223,13 +225,45 @@ fn replacement(reader: &Reader, hole: Hole, records: &[(Seq, Append)]) -> Result
         behind_s: header.map_or(0, |header| header.behind_s),
         clock: header.map(|header| header.clock).unwrap_or_default(),
     };
-    let payloads: usize = records.iter().map(|(_, append)| RECORD_HEADER + append.payload.len()).sum();
-    let mut value = vec![0; VALUE_HEADER + payloads];
-    write_value(&mut value, author, hole.class, records.iter().map(|(seq, append)| (*seq, append)));
+    let (value, bytes_before) = if kept.facts().is_some() {
+        (segment_of(records, author, kept.oldest_ms()).ok_or_else(other)?, kept.bytes.into())
+    } else {
+        let payloads: usize = records.iter().map(|(_, append)| RECORD_HEADER + append.payload.len()).sum();
+        let mut value = vec![0; VALUE_HEADER + payloads];
+        write_value(&mut value, author, hole.class, records.iter().map(|(seq, append)| (*seq, append)));
+        (value, old.len() as u64)
+    };
     let row = row_of(&value)?;
     // Panes arrive in another encoding, with another size.
     if (IndexRow { bytes: kept.bytes, filter: kept.filter.clone(), ..row.clone() }) != kept {
         return Err(other());
     }
     Ok((value, row, bytes_before))
+}
+
+/// Seals the records of a good copy. When each was written here is estimated from their clocks.
+fn segment_of(records: &[(Seq, Append)], author: Author, oldest_ms: i64) -> Option<Vec<u8>> {
+    let (mut builder, mut decoder, newest) = (Builder::default(), block::Decoder::new(), records.last()?.1.hlc);
+    for (seq, append) in records {
+        let Append { kind, hlc, rows, min_time, max_time, .. } = *append;
+        let Author { incarnation, behind_s, clock, opening, .. } = author;
+        let written_ms = author.written_ms.saturating_sub((newest.wall_ms() - hlc.wall_ms()).max(0)).max(oldest_ms);
+        let (seq, boot, payload) = (*seq, opening >> 10, &append.payload[..]);
+        let record = crate::RecordRef {
+            incarnation,
+            seq,
+            kind,
+            hlc,
+            rows,
+            min_time,
+            max_time,
+            written_ms,
+            behind_s,
+            clock,
+            boot,
+            payload,
+        };
+        builder.add(&record, &decoder.decode(payload).ok().filter(|batch| Builder::accepts(&record, batch))?);
+    }
+    builder.finish(author.origin)
 }

@@ -23,8 +23,9 @@ use crate::{
     fault::Fault,
     file::{File, FileState, OpenError, State},
     held::Held,
+    history::{restore::Restored, segment::Builder, stored, tiers},
     index::IndexRow,
-    layout::{Author, RecordRef, Value},
+    layout::{Author, BadValue, RecordRef, Value, ValueHeader},
     options::Options,
     packing,
     reader::{ReadError, Reader},
@@ -64,7 +65,7 @@ pub fn succeed(
     let (reader, usage) = (old.reader(), old.usage());
     let options = Options { fresh_incarnation: incarnation, ..Options::default() };
     let (mut new, _) = Store::open(to, options, opened.origin)?;
-    for &table in Table::ALL {
+    for &table in Table::ALL.iter().filter(|table| **table != Table::History) {
         let mut puts: Vec<Put> = Vec::new();
         let mut dead_letters: Vec<Bytes> = Vec::new();
         reader.range(table, b"", |key, value| {
@@ -155,6 +156,9 @@ fn end_at(
         let kept: Vec<(Seq, &Append)> = kept.iter().map(|(seq, append)| (*seq, append)).collect();
         packing::append_numbered(txn, &mut state.usage, author, &kept)?;
     }
+    for (first, last) in covered.iter().copied().collect::<RangeSet>().gaps(1, u64::MAX - 1) {
+        tiers::records_replaced(txn, first, last)?;
+    }
     let mut held = Held::default();
     for (first, last) in covered {
         Track::ALL.into_iter().for_each(|track| held.cover(track, *first, *last));
@@ -167,25 +171,29 @@ fn end_at(
 }
 
 /// Removes everything after `common`. If a value extends beyond it, returns its earlier records, which must be written
-/// again.
+/// again. A segment is shortened instead.
 fn cut(txn: &WriteTransaction, class: Class, common: Seq) -> Result<Vec<(Seq, Append)>, Fault> {
-    let (mut kept, mut from) = (Vec::new(), common.next().0);
-    let mut journal = txn.open_table(tables::journal(class))?;
-    if let Some(entry) = journal.range(..=common.0)?.next_back() {
-        let (key, value) = entry?;
-        let value = Value::parse(value.value()).map_err(|error| Fault::corrupt(error.to_string()))?;
-        if value.header.last > common {
-            from = key.value();
-            let before = value.records().map_while(Result::ok).filter(|record| record.seq <= common);
-            kept.extend(before.map(|record| (record.seq, append_of(&record))));
+    let journal = txn.open_table(tables::journal(class))?;
+    let mut bytes = journal.range(..=common.0)?.next_back().transpose()?.map(|(_, value)| value.value().to_vec());
+    drop(journal);
+    if let Some(header) = bytes.as_deref().and_then(ValueHeader::of_segment) {
+        bytes = Some(stored::joined(&txn.open_table(tables::SEGMENTS)?, header.first.0)?);
+    }
+    let bad = |error: BadValue| Fault::corrupt(error.to_string());
+    let value = bytes.as_deref().map(Value::parse).transpose().map_err(bad)?.filter(|value| value.header.last > common);
+    stored::remove(txn, class, value.map_or(common.next(), |value| value.header.first).0, u64::MAX)?;
+    let Some(value) = value else { return Ok(Vec::new()) };
+    if value.header.is_sealed {
+        let (restored, mut builder) = (Restored::of_value(&value)?, Builder::default());
+        for at in restored.positions(0..common.next().0) {
+            builder.add(&restored.head(at), &restored.batch(at)?);
         }
+        let shorter = builder.finish(value.header.origin).unwrap_or_default();
+        let row = crate::verify::seen_row(&Value::parse(&shorter).map_err(bad)?).map_err(Fault::corrupt)?;
+        stored::insert(txn, class, value.header.first.0, &shorter, &row)?;
     }
-    journal.retain_in(from.., |_, _| false)?;
-    txn.open_table(tables::INDEX)?.retain_in((class as u8, from)..=(class as u8, u64::MAX), |_, _| false)?;
-    if class == Class::Raw {
-        txn.open_table(tables::BLOOM)?.retain_in(from.., |_, _| false)?;
-    }
-    Ok(kept)
+    let before = value.records().map_while(Result::ok).filter(|record| record.seq <= common);
+    Ok(before.map(|record| (record.seq, append_of(&record))).collect())
 }
 
 #[cfg(test)]

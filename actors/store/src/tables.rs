@@ -6,9 +6,10 @@ use redb::TableDefinition;
 /// The newest version that this crate reads and writes. Files with a newer version are refused. An additional table
 /// needs no new version: a file without it gets it when it is opened for writing.
 ///
-/// A file has this version while commits may be in its log, which earlier releases do not know. When the store is
-/// closed, the file gets version [`WITHOUT_LOG`].
-pub const SCHEMA_VERSION: u32 = 2;
+/// A file has this version from its first segment on. Before, it has [`WITH_LOG`] while commits may be in its log, and
+/// [`WITHOUT_LOG`] when the store is closed, so that earlier releases can open it.
+pub const SCHEMA_VERSION: u32 = 3;
+pub(crate) const WITH_LOG: u32 = 2;
 pub(crate) const WITHOUT_LOG: u32 = 1;
 
 /// State besides the journal: entries by key. Each entry is replaced or deleted as a whole.
@@ -44,6 +45,8 @@ pub enum Table {
     Summaries = 14,
     /// The audit trail.
     Audit = 15,
+    /// Rollups, which only the store writes: see [`history`](crate::history).
+    History = 16,
 }
 
 impl Table {
@@ -66,6 +69,7 @@ pub(crate) fn journal(class: Class) -> ValueTable {
 
 pub(crate) const INDEX: TableDefinition<'static, (u8, u64), &'static [u8]> = TableDefinition::new("index");
 pub(crate) const BLOOM: ValueTable = TableDefinition::new("bloom");
+pub(crate) const SEGMENTS: TableDefinition<'static, (u64, u32), &'static [u8]> = TableDefinition::new("segments");
 pub(crate) const PIECES: TableDefinition<'static, (u8, &'static [u8], u32), &'static [u8]> =
     TableDefinition::new("pieces");
 /// The covered ranges of a replica: (track, first) → last.
@@ -80,6 +84,10 @@ pub(crate) mod names {
     pub const BALLAST: &str = "ballast";
     /// Number of the last entry of the log that the file contains.
     pub const LOGGED: &str = "logged";
+    /// From version 3 on: 1 while commits may be in the log.
+    pub const HAS_LOG: &str = "has_log";
+    /// Counts the changes of segments and rollups.
+    pub const GENERATION: &str = "generation";
     /// Only in a replica of another node's journal.
     pub const FLOORS: &str = "floors";
 }

@@ -54,6 +54,18 @@ pub struct ClassUsage {
 }
 
 impl ClassUsage {
+    /// A value replaces so many values and bytes with the same records.
+    pub(crate) fn replace(&mut self, (values, bytes): (u64, u64), first: Seq, row: &crate::index::IndexRow) {
+        self.values = (self.values + 1).saturating_sub(values);
+        self.bytes = (self.bytes + u64::from(row.bytes)).saturating_sub(bytes);
+        if first == self.first_seq {
+            self.oldest_ms = row.oldest_ms();
+        }
+        if row.last == self.last_seq {
+            self.newest_ms = row.written_ms;
+        }
+    }
+
     pub fn dropped_for(&self, reason: DropReason) -> Dropped {
         self.dropped[reason as usize]
     }

@@ -21,6 +21,7 @@ use crate::{
     fault::Fault,
     file::{self, FileState},
     held::Held,
+    history::{restore::Restored, stored},
     index::IndexRow,
     layout::{Value, ValueHeader},
     options::Options,
@@ -86,6 +87,7 @@ pub fn verify(open: &OpenDevice) -> io::Result<Report> {
         Err(fault) => {
             report.note("database", fault.detail());
             salvage::scan(device.as_ref(), |_, _| report.values_in_ruins += 1)?;
+            report.values_in_ruins += salvage::segments(device.as_ref())?.len() as u64;
         }
     }
     Ok(report)
@@ -287,7 +289,10 @@ fn walk_class(
                 continue;
             }
         };
-        match check_value(value.value(), class, first, last, found, &row, seqs) {
+        if !stored::is_listed(&index, first, &row)? {
+            report.note(place(), "its row in the list of segments is wrong");
+        }
+        match check_value(&stored::whole(txn, value.value())?, class, first, last, found, &row, seqs) {
             Ok(header) => {
                 last = header.last;
                 packing::count_in(&mut report.usage, class, header.first, &row);
@@ -330,11 +335,11 @@ fn check_value(
     let same_times = (row.min_time, row.max_time) == (seen.min_time, seen.max_time);
     let same_counts =
         (row.events, row.records, row.bytes, row.last) == (seen.events, seen.records, seen.bytes, seen.last);
-    if !same_times || !same_counts || row.written_ms != seen.written_ms {
+    if !same_times || !same_counts || row.written_ms != seen.written_ms || row.facts() != seen.facts() {
         return Err("its row in the index is wrong".into());
     }
+    numbers(&value)?.into_iter().for_each(|seq| seqs.accounted.insert(seq, seq));
     for record in value.records().flatten() {
-        seqs.accounted.insert(record.seq.0, record.seq.0);
         // In a replica these are the drop ranges of the origin, and do not explain what is missing here.
         if record.kind == RecordKind::DropRange && found.state.held.is_none() {
             seqs.receipts.push(DropRange::decode(record.payload).map_err(|error| error.to_string())?);
@@ -343,9 +348,22 @@ fn check_value(
     Ok(header)
 }
 
-/// Computes the row of the index from the value, without its filter.
+/// The sequence numbers of a value's records. A segment is decoded for them.
+pub(crate) fn numbers(value: &Value<'_>) -> Result<Vec<u64>, String> {
+    if !value.header.is_sealed {
+        return Ok(value.records().flatten().map(|record| record.seq.0).collect());
+    }
+    let restored = Restored::of_value(value).map_err(|fault| fault.detail())?;
+    Ok((0..restored.len()).map(|at| restored.head(at).seq.0).collect())
+}
+
+/// Computes the row of the index from the value, without a bloom filter.
 pub(crate) fn seen_row(value: &Value<'_>) -> Result<IndexRow, String> {
     let header = value.header;
+    if header.is_sealed {
+        let row = value.body.get(..crate::index::SEALED_ROW).and_then(|row| IndexRow::decode(row).ok());
+        return row.filter(|row| row.facts().is_some()).ok_or_else(|| "the segment is malformed".into());
+    }
     let mut row = IndexRow {
         min_time: Timestamp::MAX,
         max_time: Timestamp::MIN,

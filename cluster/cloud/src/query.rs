@@ -148,7 +148,7 @@ async fn archived(lake: &Lake, manifest: &Manifest, asked: &Query, tenant: Strin
     let mut steps: BTreeMap<i64, Step> = BTreeMap::new();
     let mut take = |number: i64, partial: &Partial| {
         if let Some(step) = step_of(partial) {
-            steps.entry(number).and_modify(|held: &mut Step| held.merge(&step)).or_insert(step);
+            steps.insert(number, step);
         }
     };
     let (start, delay) = (asked.start.0.saturating_sub(asked.step_delay()), asked.step_delay());

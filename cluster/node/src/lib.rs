@@ -255,7 +255,7 @@ impl Parts {
         let trail = trail.map_err(|error| StartError::Tree(format!("the audit trail cannot be read: {error}")))?;
         self.trail = Some(trail.clone());
         let auth = Auth::new(env, &merged.config.auth, users).map_err(OpenError::Users)?;
-        let (replicas, mut of_cloud) = (open_replicas(plane, config).await?, None);
+        let (replicas, mut of_cloud) = (open_replicas(plane, config, matches!(role, Role::Cloud { .. })).await?, None);
         if let Role::Cloud { parts, location } = role {
             let cloud = self.cloud.insert(Cloud::start(config.cloud.settings(), replicas.clone(), plane, parts).await?);
             of_cloud =
@@ -382,9 +382,14 @@ impl Parts {
 }
 
 /// The replicas of other sites' records.
-async fn open_replicas(plane: &DataPlaneHandle, config: &Config) -> Result<Arc<SiteReplicas>, MeshError> {
+async fn open_replicas(
+    plane: &DataPlaneHandle,
+    config: &Config,
+    is_cloud: bool,
+) -> Result<Arc<SiteReplicas>, MeshError> {
+    let sealing = (!is_cloud).then(|| plane.sealing.clone());
     let (env, ages, retention) = (plane.env.clone(), plane.ages.clone(), config.site.retention(&config.retention));
-    let opened = plane.env.unblock(move || SiteReplicas::open(env, ages, retention)).await;
+    let opened = plane.env.unblock(move || SiteReplicas::open(env, ages, retention, sealing)).await;
     opened.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into())).map(Arc::new).map_err(MeshError::Replicas)
 }
 

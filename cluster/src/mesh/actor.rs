@@ -203,7 +203,7 @@ impl Mesh {
         let retention = config.retention(&node.settings.now().retention);
         let sites = Sites::new(&node, me, transport.clone(), actor.clone(), sites)?;
         let mut mesh = Mesh {
-            replicas: Replicas::new(env.clone(), node.ages.clone(), retention, tell),
+            replicas: Replicas::new(env.clone(), node.ages.clone(), node.sealing.clone(), retention, tell),
             sharing: Sharing::default(),
             published,
             questions: BTreeMap::new(),

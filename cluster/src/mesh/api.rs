@@ -188,11 +188,6 @@ impl MeshApi {
         self.node.site.replicas().unwrap_or_default()
     }
 
-    /// Whether the site may have events outside of this node's journal.
-    pub async fn has_other_journals(&self) -> Result<bool, ApiError> {
-        self.read(|mesh| !mesh.core.has_no_other_journals() || mesh.core.is_isolated()).await
-    }
-
     /// The metrics in the newest records of the replicas, and of the peers that respond.
     pub async fn metric_units(&self) -> Result<MetricUnits, ApiError> {
         let (here, links) = self.read(|mesh| (mesh.metric_units(false), mesh.reachable())).await?;

@@ -4,11 +4,15 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
-use millpond_actors::{Fill, journal::ages::Ages, site::rows::Kind};
+use millpond_actors::{
+    Fill,
+    journal::{ages::Ages, sealing::Sealing},
+    site::rows::Kind,
+};
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     limits::STATE_KEY_BYTES_MAX,
-    record::Track,
+    record::{Class, Track},
 };
 use millpond_env::{Disk, Env, Worker};
 use millpond_proto::{
@@ -19,7 +23,7 @@ use millpond_proto::{
 };
 use millpond_store::{
     Append, CommitError, OpenDevice, OpenError, Options, Put, Reader, ReplicaCommit, ReplicaCommitted, ReplicaRun,
-    ReplicaStore, Retention, Table,
+    ReplicaStore, Retention, Table, history::Policy,
 };
 use parking_lot::Mutex;
 
@@ -59,6 +63,11 @@ pub struct Open {
 }
 
 impl Open {
+    pub(crate) fn keep_sealed(&self, sealing: &Sealing, retention: &Retention) {
+        let policy = Policy { retention: retention.rules[Class::Raw as usize], keeps_aggregates: true };
+        sealing.add(&self.replica, self.reader.clone(), policy, ReplicaStore::seal);
+    }
+
     fn has_events(&self) -> bool {
         self.copied.iter().any(|copied| copied.track == Track::Raw && copied.covered.last() > 0)
     }
@@ -67,6 +76,7 @@ impl Open {
 pub struct Replicas {
     env: Env,
     ages: Arc<Ages>,
+    sealing: Arc<Sealing>,
     retention: Retention,
     tell: Arc<dyn Fn(Done) + Send + Sync>,
     all: BTreeMap<JournalId, Replica>,
@@ -83,8 +93,14 @@ struct Replica {
 }
 
 impl Replicas {
-    pub fn new(env: Env, ages: Arc<Ages>, retention: Retention, tell: Arc<dyn Fn(Done) + Send + Sync>) -> Replicas {
-        Replicas { env, ages, retention, tell, all: BTreeMap::new() }
+    pub fn new(
+        env: Env,
+        ages: Arc<Ages>,
+        sealing: Arc<Sealing>,
+        retention: Retention,
+        tell: Arc<dyn Fn(Done) + Send + Sync>,
+    ) -> Replicas {
+        Replicas { env, ages, sealing, retention, tell, all: BTreeMap::new() }
     }
 
     /// Opens the replicas that are on disk. Blocks.
@@ -117,12 +133,14 @@ impl Replicas {
 
     /// Adds a replica that was found at the start.
     pub fn take(&mut self, journal_id: JournalId, open: Open) {
+        open.keep_sealed(&self.sealing, &self.retention);
         let worker = self.env.blocking.worker("copy");
         self.all.insert(journal_id, Replica::new(worker, Some((open.replica, open.reader))));
     }
 
     /// Marks a replica as open.
     pub fn opened(&mut self, journal_id: JournalId, open: Open) {
+        open.keep_sealed(&self.sealing, &self.retention);
         if let Some(copy) = self.all.get_mut(&journal_id) {
             copy.open = Some((open.replica, open.reader));
         }

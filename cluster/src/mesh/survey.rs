@@ -18,7 +18,7 @@ use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},
 };
-use millpond_store::{ReadError, Reader, RecordRef};
+use millpond_store::{ReadError, Reader};
 
 use super::{
     actor::Mesh,
@@ -171,19 +171,10 @@ pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
 
 /// Adds what only the file of a replica shows.
 fn describe(reader: &Reader, coverage: &mut Coverage) -> Result<(), ReadError> {
-    let time = |row: &RecordRef<'_>| (row.seq.0, row.hlc.wall_ms());
-    for class in Class::ALL {
-        reader.scan_newest(class, Seq(u64::MAX), |row| {
-            coverage.times.push(time(&row));
-            ControlFlow::Break(())
-        })?;
-    }
-    let newest = coverage.events.iter().rev().take(HELD_RANGES_MAX);
-    for (first, _) in newest.clone().filter(|(first, _)| *first > 1) {
-        reader.scan(Class::Raw, Seq(*first), |row| {
-            coverage.times.push(time(&row));
-            ControlFlow::Break(())
-        })?;
+    let (usage, newest) = (reader.stats()?, coverage.events.iter().rev().take(HELD_RANGES_MAX));
+    let firsts = newest.clone().filter(|(first, _)| *first > 1).map(|(first, _)| (Class::Raw, Seq(*first)));
+    for (class, from) in Class::ALL.map(|class| (class, usage.class(class).last_seq)).into_iter().chain(firsts) {
+        coverage.times.extend(reader.stamp_from(class, from)?.map(|(seq, hlc)| (seq.0, hlc.wall_ms())));
     }
     let start = coverage.events.first().is_none_or(|(first, _)| *first > 1).then_some(0);
     for end in newest.map(|(_, last)| *last).chain(start).filter(|end| *end < coverage.head) {

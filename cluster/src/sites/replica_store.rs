@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
-use millpond_actors::journal::{ages::Ages, replica::Replica};
+use millpond_actors::journal::{ages::Ages, replica::Replica, sealing::Sealing};
 use millpond_core::window::WindowSpec;
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_proto::{
@@ -30,6 +30,8 @@ pub struct SiteReplicas {
     env: Env,
     ages: Arc<Ages>,
     retention: Retention,
+    /// A cloud has none: its archive is its history.
+    sealing: Option<Arc<Sealing>>,
     sites: Mutex<BTreeMap<String, Held>>,
 }
 
@@ -44,7 +46,12 @@ impl SiteReplicas {
     ///
     /// # Errors
     /// When the folder cannot be listed.
-    pub fn open(env: Env, ages: Arc<Ages>, retention: Retention) -> io::Result<SiteReplicas> {
+    pub fn open(
+        env: Env,
+        ages: Arc<Ages>,
+        retention: Retention,
+        sealing: Option<Arc<Sealing>>,
+    ) -> io::Result<SiteReplicas> {
         let mut sites: BTreeMap<String, Held> = BTreeMap::new();
         for site in env.disk.list(FOLDER)?.into_iter().filter(|site| is_file_name(site)) {
             let mut held = Held::default();
@@ -59,7 +66,10 @@ impl SiteReplicas {
             held.windows = windows_file(&env, &site).read().map_err(io::Error::other)?.unwrap_or_default();
             sites.insert(site, held);
         }
-        Ok(SiteReplicas { env, ages, retention, sites: Mutex::new(sites) })
+        if let Some(sealing) = &sealing {
+            sites.values().flat_map(|held| held.copies.values()).for_each(|open| open.keep_sealed(sealing, &retention));
+        }
+        Ok(SiteReplicas { env, ages, retention, sealing, sites: Mutex::new(sites) })
     }
 
     /// The ranges of a site's records that are on disk. Blocks.
@@ -117,6 +127,7 @@ impl SiteReplicas {
         }
         let open = replicas::open_at(&self.env.disk, path_of(site, journal_id), journal_id);
         let open = open.map_err(|error| error.to_string())?;
+        self.sealing.iter().for_each(|sealing| open.keep_sealed(sealing, &self.retention));
         self.sites.lock().entry(site.to_owned()).or_default().copies.insert(journal_id, open.clone());
         Ok(open)
     }

@@ -15,7 +15,7 @@ use promql_parser::label::{MatchOp, Matcher};
 use super::{Asking, Refused};
 use crate::query::many;
 
-/// The node finds the events of a few devices by its index. For more devices, it reads all events once.
+/// The values of so few devices are read for all times at once.
 const FEW: usize = 10;
 
 /// What is known of devices without their events.

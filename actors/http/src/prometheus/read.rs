@@ -8,16 +8,15 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_query::{
-    ApiError, Query, QueryAggregate,
+    Query, QueryAggregate,
     budget::Meter,
     promql::{
         eval::{LabelSet, TimeSeries},
         times::Times,
-        tree::{ALERT_NAME, ALERT_STATE, ALERTS, Across, Labels, Leaf, NAME, Node, Plan, SEVERITY, Selector, TYPE},
+        tree::{ALERT_NAME, ALERT_STATE, ALERTS, Leaf, NAME, Plan, SEVERITY, Selector},
         window::{ABSENT, Function},
     },
     series::{By, Selection, SeriesQuery},
-    totals::{Total, Totals, TotalsQuery},
 };
 use serde_json::json;
 
@@ -29,10 +28,10 @@ use super::{
 /// Maximum number of parts of one series in one response of the node.
 const PARTS_MAX: i64 = 100_000;
 /// How many values are read at once for many devices, and the maximum.
-const VALUES: usize = 1 << 18;
-const VALUES_MAX: usize = 4 << 20;
+pub const VALUES: usize = 1 << 18;
+pub const VALUES_MAX: usize = 4 << 20;
 /// Number of times in the first part of a query over many devices, whose number is not known yet.
-const FIRST: usize = 10;
+pub const FIRST: usize = 10;
 /// The memory of a series without its values: its labels.
 pub const LINE_BYTES: usize = 640;
 const LOOKBACK: Span = Span::from_secs(300);
@@ -66,6 +65,8 @@ pub struct Values {
     combined: Vec<TimeSeries>,
     /// The length of the range before each time.
     range: Span,
+    /// Each point is the result for the range before it.
+    are_results: bool,
     part: Times,
 }
 
@@ -75,7 +76,7 @@ impl Values {
         (self.devices.len() * self.part.count).max(self.points()) / count.max(1)
     }
 
-    fn points(&self) -> usize {
+    pub fn points(&self) -> usize {
         self.devices.iter().flat_map(|(.., parts)| parts).map(Vec::len).sum()
     }
 
@@ -85,17 +86,23 @@ impl Values {
         self.points() * size_of::<(i64, f64)>() + lines * (LINE_BYTES + self.part.count * size_of::<f64>())
     }
 
-    /// Applies the function of the leaf.
-    pub fn lines(self, leaf: &Leaf, devices: &Devices) -> Vec<TimeSeries> {
-        let line = |(metric, device, parts): (String, String, Vec<Points>)| {
+    /// Applies the function of the leaf. Returns the metric, the device and the values of each series.
+    pub fn applied(&mut self, function: Function) -> impl Iterator<Item = (String, String, Vec<f64>)> {
+        let (function, range, part) = (if self.are_results { Function::Last } else { function }, self.range, self.part);
+        self.devices.drain(..).map(move |(metric, device, parts)| (metric, device, function.over(&parts, range, part)))
+    }
+
+    pub fn lines(mut self, leaf: &Leaf, devices: &Devices) -> Vec<TimeSeries> {
+        let line = |(metric, device, values): (String, String, _)| {
             let mut labels = devices.labels(&metric, &device);
             if !leaf.function.keeps_name() {
                 labels.remove(NAME);
             }
-            TimeSeries { labels, values: leaf.function.over(&parts, self.range, self.part) }
+            TimeSeries { labels, values }
         };
-        let alerts = alert_lines(&self.alerts, &leaf.selector, devices, self.part);
-        self.devices.into_iter().map(line).chain(alerts).chain(self.combined).collect()
+        let (alerts, combined) =
+            (alert_lines(&self.alerts, &leaf.selector, devices, self.part), std::mem::take(&mut self.combined));
+        self.applied(leaf.function).map(line).chain(alerts).chain(combined).collect()
     }
 }
 
@@ -127,69 +134,6 @@ fn alert_lines(alerts: &[Alert], selector: &Selector, devices: &Devices, part: T
     lines.map(|(labels, values)| TimeSeries { labels, values }).collect()
 }
 
-/// Lets the node combine the devices of simple aggregations, which needs less time and memory than reading their series.
-pub async fn combine(asking: &Asking<'_>, plan: &mut Plan, sought: &mut [Sought], all: Times) -> Result<(), Refused> {
-    let times = plan.times(all, all).map_err(bad)?;
-    for node in plan.root.totals() {
-        let Node::Aggregate(aggregate) = &*node else { continue };
-        let Node::Leaf(number) = aggregate.of else { continue };
-        let (leaf, Sought { metrics, devices: of }) = (&plan.leaves[number], &mut sought[number]);
-        let [metric] = &metrics[..] else { continue };
-        let devices = match &*of {
-            _ if metric == ALERTS || leaf.shift.at.is_some() => continue,
-            Chosen::Many(names) => names.clone(),
-            Chosen::All => Vec::new(),
-            Chosen::Few(_) | Chosen::Combined(_) => continue,
-        };
-        let window = Window::of(leaf, times[number], times[number]);
-        let by = if aggregate.by == Labels::Only(Vec::new()) { By::None } else { By::Type };
-        let aggregates = match window.function {
-            Function::Last => QueryAggregate::Last,
-            _ if window.range != all.step => continue,
-            Function::Avg => QueryAggregate::Mean,
-            Function::Min => QueryAggregate::Min,
-            Function::Max => QueryAggregate::Max,
-            Function::Sum => QueryAggregate::Sum,
-            Function::Count => QueryAggregate::Count,
-            _ => continue,
-        };
-        let asked = TotalsQuery {
-            selection: Selection { devices, device_type: None, by },
-            tenant: Some(asking.tenant.to_owned()),
-            metric: metric.clone(),
-            // Their ranges exclude the end.
-            first: window.first.saturating_add(TICK),
-            step: all.step,
-            count: all.count,
-            range: window.range,
-            aggregate: aggregates,
-            meter: asking.meter.part(),
-        };
-        let Some(totals) = asking.server.node.queries.totals(asked).await? else { continue };
-        asking.meter.add(totals.len() * (LINE_BYTES + all.count * size_of::<f64>()))?;
-        let across = &aggregate.across;
-        let value = |total: &Total| match across {
-            _ if total.count == 0 => ABSENT,
-            Across::Sum => total.sum,
-            Across::Avg => total.sum / f64::from(total.count),
-            Across::Min => total.min,
-            Across::Max => total.max,
-            Across::Count => f64::from(total.count),
-            _ => 1.0,
-        };
-        let line = |totals: Totals| {
-            let mut labels = LabelSet::new();
-            if !totals.name.is_empty() {
-                labels.insert(TYPE.into(), totals.name);
-            }
-            TimeSeries { labels, values: totals.at.iter().map(value).collect() }
-        };
-        *of = Chosen::Combined(totals.into_iter().map(line).collect());
-        *node = Node::Leaf(number);
-    }
-    Ok(())
-}
-
 /// Reads what the selectors of a plan need for a `part` of the times `all`. The meter is charged for it.
 pub async fn leaves(
     asking: &Asking<'_>,
@@ -202,22 +146,24 @@ pub async fn leaves(
     if part.count > 0 {
         let times = plan.times(all, all).map_err(bad)?.into_iter().zip(plan.times(all, part).map_err(bad)?);
         for ((leaf, sought), (all, part)) in plan.leaves.iter().zip(sought).zip(times) {
-            found.push(values(asking, leaf, sought, (all, part), &meter).await?);
+            found.push(values(asking, leaf, sought, (all, part), VALUES_MAX, &meter).await?);
         }
     }
     Ok((found, meter))
 }
 
 /// Reads what a leaf needs for a `part` of its times.
-async fn values(
+pub async fn values(
     asking: &Asking<'_>,
     leaf: &Leaf,
     sought: &Sought,
     (all, part): (Times, Times),
+    values_max: usize,
     meter: &Meter,
 ) -> Result<Values, Refused> {
     let (window, mut charged) = (Window::of(leaf, all, part), 0);
-    let mut values = Values { range: window.range, part, ..Values::default() };
+    let are_results = leaf.function == Function::Avg && window.part.is_none_or(|part| part == window.range);
+    let mut values = Values { range: window.range, are_results, part, ..Values::default() };
     for metric in sought.metrics.iter().filter(|_| part.count > 0) {
         if let Chosen::Combined(lines) = &sought.devices {
             let before = part.first.since(all.first).0 / all.step.0.max(1);
@@ -233,16 +179,17 @@ async fn values(
             let asked = AlertQuery { tenant, order, limit: LIST_LINES_MAX, ..AlertQuery::default() };
             values.alerts = asking.server.node.alerts.alerts(asked).await?;
         } else {
-            let mut places: BTreeMap<String, usize> = BTreeMap::new();
-            for aggregate in window.function.parts() {
+            let (first, mut is_first) = (values.devices.len(), true);
+            for aggregate in if are_results { &[QueryAggregate::Mean] } else { leaf.function.parts() } {
                 let query = window.query(asking, metric, *aggregate);
-                for (device, points) in window.points(asking, &sought.devices, query, *aggregate).await? {
-                    let place = *places.entry(device.clone()).or_insert(values.devices.len());
-                    values
-                        .devices
-                        .extend((place == values.devices.len()).then(|| (metric.clone(), device, Vec::new())));
-                    values.devices[place].2.push(points);
+                for (device, points) in window.points(asking, &sought.devices, query, values_max).await? {
+                    if is_first {
+                        values.devices.push((metric.clone(), device, vec![points]));
+                    } else if let Ok(at) = values.devices[first..].binary_search_by(|known| known.1.cmp(&device)) {
+                        values.devices[first + at].2.push(points);
+                    }
                 }
+                is_first = false;
             }
         }
         let bytes = values.bytes();
@@ -253,8 +200,6 @@ async fn values(
 
 /// The node is queried for parts of the range before each time, which are combined afterwards.
 struct Window {
-    function: Function,
-
     first: Timestamp,
     last: Timestamp,
     range: Span,
@@ -275,93 +220,54 @@ impl Window {
             false if is_long => Some(divisor),
             false => Some(INSTANT),
         };
-        Window { function, first: part.first, last: part.last(), range, part: length }
+        Window { first: part.first, last: part.last(), range, part: length }
     }
 
     fn query(&self, asking: &Asking<'_>, metric: &str, aggregate: QueryAggregate) -> Query {
         Query {
-            many: None,
             tenant: Some(asking.tenant.to_owned()),
-            device_id: String::new(),
+
             metric: metric.to_owned(),
             start: self.first.saturating_sub(self.range).saturating_add(TICK),
             end: self.last.saturating_add(TICK),
             aggregate: Some(aggregate),
             step: self.part,
-            limit: PARTS_MAX as usize + 2,
-            page_bytes: None,
+            limit: VALUES_MAX,
             includes_end: true,
             meter: asking.meter.part(),
+            ..Query::default()
         }
     }
 
-    /// The points of each device that has any.
+    /// The points of each device that has any, by name.
     async fn points(
         &self,
         asking: &Asking<'_>,
         chosen: &Chosen,
         query: Query,
-        aggregate: QueryAggregate,
-    ) -> Result<Vec<(String, Vec<(i64, f64)>)>, Refused> {
+        values_max: usize,
+    ) -> Result<Vec<(String, Points)>, Refused> {
         let names = match chosen {
-            Chosen::Few(names) => names,
-            _ => return self.points_of_many(asking, chosen, query).await,
+            Chosen::Few(names) if names.is_empty() => return Ok(Vec::new()),
+            Chosen::Few(names) | Chosen::Many(names) => &names[..],
+            Chosen::All | Chosen::Combined(_) => &[],
         };
-        let (mut found, mut count, mut gauge) = (Vec::new(), 0, query.meter.gauge());
-        for device in names {
-            let (mut points, mut start) = (Points::new(), Some(query.start));
-            while let Some(from) = start.take() {
-                let page = Query { device_id: device.clone(), start: from, meter: query.meter.part(), ..query.clone() };
-                let answer = match asking.server.node.queries.query(page).await {
-                    Ok(answer) => answer,
-                    Err(ApiError::NotFound(_)) => break,
-                    Err(error) => return Err(error.into()),
-                };
-                asking.warn(answer.warnings);
-                for (ms, value) in &answer.points {
-                    let at = self.end_of((ms * 1e3).round() as i64 * 1_000);
-                    start = answer.truncated.then_some(Timestamp(at).saturating_add(TICK));
-                    match (value.as_f64(), points.last_mut()) {
-                        (Some(value), Some(last)) if last.0 == at => last.1 = aggregate.join(last.1, value),
-                        (value, _) => points.extend(value.map(|value| (at, value))),
-                    }
-                }
-                count += answer.points.len();
-                gauge.reach(count * size_of::<(i64, f64)>())?;
-                if count > VALUES_MAX {
-                    return Err(self.too_many());
-                }
-            }
-            found.extend((!points.is_empty()).then(|| (device.clone(), points)));
-        }
-        Ok(found)
-    }
-
-    async fn points_of_many(
-        &self,
-        asking: &Asking<'_>,
-        chosen: &Chosen,
-        query: Query,
-    ) -> Result<Vec<(String, Vec<(i64, f64)>)>, Refused> {
-        let devices = match chosen {
-            Chosen::Few(names) | Chosen::Many(names) => names.clone(),
-            Chosen::All | Chosen::Combined(_) => Vec::new(),
-        };
-        let selection = Selection { devices, device_type: None, by: By::Device };
-        let asked = SeriesQuery {
-            selection,
-            query: Query { limit: VALUES_MAX, ..query },
-            series_max: usize::MAX,
-            values_max: VALUES_MAX,
-        };
+        // A star in a name also selects other devices.
+        let has_stars = names.iter().any(|name| name.contains('*'));
+        let selection = Selection { devices: names.to_vec(), device_type: None, by: By::Device };
+        let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max };
         let mut found = Vec::new();
         let all = asking.server.node.queries.series(asked).await?;
         asking.warn(all.warnings);
-        for mut series in all.items {
+        for mut series in all.items.into_iter().filter(|series| !has_stars || names.contains(&series.name)) {
             if series.truncated {
                 return Err(self.too_many());
             }
-            series.points.iter_mut().for_each(|(at, _)| *at = self.end_of(*at));
+            // Only the first part can begin later than a multiple of its length.
+            let length = self.part.map_or(0, |part| part.0);
+            for (number, (at, _)) in series.points.iter_mut().enumerate() {
+                *at = if number == 0 { self.end_of(*at) } else { at.saturating_add(length).min(self.last.0) };
+            }
             found.push((series.name, series.points));
         }
         Ok(found)

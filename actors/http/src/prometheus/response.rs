@@ -31,6 +31,13 @@ pub fn bad(error: impl Into<String>) -> Refused {
     Refused { status: StatusCode::BAD_REQUEST, kind: "bad_data", error: error.into() }
 }
 
+impl Refused {
+    /// Whether a query for fewer values may succeed.
+    pub fn is_about_size(&self) -> bool {
+        matches!(self.status, StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY)
+    }
+}
+
 impl From<ApiError> for Refused {
     fn from(error: ApiError) -> Refused {
         let (status, kind) = match error {
@@ -72,9 +79,10 @@ pub async fn matrix(series: Matrix, warnings: &Warnings, meter: Meter) -> Result
         let mut text = if number == 0 { &br#"{"metric":"#[..] } else { br#",{"metric":"# }.to_vec();
         put_json(&mut text, &labels);
         text.extend(br#","values":["#);
+        text.reserve(points.len() * 36);
         for (number, (at, value)) in points.into_iter().enumerate() {
             text.extend((number > 0).then_some(b','));
-            put_json(&mut text, &point(at, value));
+            put_point(&mut text, at, value);
         }
         text.extend(b"]}");
         text
@@ -87,6 +95,19 @@ pub async fn matrix(series: Matrix, warnings: &Warnings, meter: Meter) -> Result
 /// The time in seconds, and the value as text.
 pub fn point(at: Timestamp, value: f64) -> (f64, String) {
     (at.as_millis() as f64 / 1e3, text_of(value))
+}
+
+/// Writes a [`point`]. JSON has the same digits for most numbers, and is much faster.
+fn put_point(text: &mut Vec<u8>, at: Timestamp, value: f64) {
+    if value != 0.0 && !(1e-4..1e15).contains(&value.abs()) {
+        return put_json(text, &point(at, value));
+    }
+    text.push(b'[');
+    put_json(text, &(at.as_millis() as f64 / 1e3));
+    text.extend(b",\"");
+    put_json(text, &value);
+    text.truncate(text.strip_suffix(b".0").unwrap_or(text).len());
+    text.extend(b"\"]");
 }
 
 fn end(warnings: &Warnings) -> Vec<u8> {

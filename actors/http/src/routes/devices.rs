@@ -123,18 +123,13 @@ async fn latest(node: &Services, device: &str, meter: Meter) -> Result<Latest, A
     let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
     let end = last.map(|last| Timestamp::from_millis(last.saturating_add(1)));
     let query = Query {
-        many: None,
         device_id: device.to_owned(),
         metric: NEWEST_VALUES.to_owned(),
-        tenant: None,
         start: end.map_or(Timestamp(0), |end| end.saturating_sub(NEWEST_WITHIN)),
         end: end.unwrap_or(Timestamp(i64::MAX)),
-        aggregate: None,
-        step: None,
         limit: QUERY_POINTS_MAX,
-        page_bytes: None,
-        includes_end: false,
         meter,
+        ..Query::default()
     };
     let (answer, conventions) = (node.queries.query(query).await?, node.ingest.conventions());
     let newest_ms = answer.points.last().map(|(time, _)| *time);

@@ -8,7 +8,11 @@ use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{Access::Viewer, Call, LIMIT, Limited, Problem, Route, endpoint, param, peers::View};
+use crate::{
+    Access::{Admin, Viewer},
+    Call, LIMIT, Limited, Problem, Route, endpoint, param,
+    peers::View,
+};
 
 /// The budget of this node, and those of the others.
 #[derive(Serialize, JsonSchema)]
@@ -64,6 +68,16 @@ pub(super) fn routes() -> Vec<Route> {
             Viewer,
             "Returns sequence numbers, sizes, cursors and quotas of the journal.",
             |call| async move { Ok(call.node().journal.journal().await?) },
+        ),
+        endpoint(
+            "post",
+            "/v1/journal/seal",
+            Admin,
+            "Stores all events of this node by series now, instead of within the next minutes.",
+            |call| async move {
+                call.node().journal.seal().await?;
+                Ok(call.node().journal.journal().await?)
+            },
         ),
     ]
 }

@@ -23,7 +23,6 @@ use millpond_payload::Conventions;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
     series::{Series, SeriesQuery, TypePatterns},
-    totals::{Totals, TotalsQuery},
     warnings::{Listed, Warnings},
 };
 use parking_lot::Mutex;
@@ -246,10 +245,6 @@ impl QueryApi for MemoryBackend {
         Err(ApiError::Unavailable)
     }
 
-    async fn totals(&self, _: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError> {
-        Ok(None)
-    }
-
     fn device_types(&self) -> Vec<TypePatterns> {
         Vec::new()
     }
@@ -356,6 +351,10 @@ impl DeadLetterApi for MemoryBackend {
 
 #[async_trait]
 impl JournalApi for MemoryBackend {
+    async fn seal(&self) -> Result<(), ApiError> {
+        Ok(())
+    }
+
     async fn journal(&self) -> Result<Journal, ApiError> {
         Err(ApiError::Unavailable)
     }

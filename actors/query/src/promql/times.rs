@@ -58,6 +58,19 @@ impl Subquery {
 }
 
 impl Plan {
+    pub fn has_subqueries(&self) -> bool {
+        fn has(node: &Node) -> bool {
+            match node {
+                Node::Number(_) | Node::Time | Node::Leaf(_) => false,
+                Node::Call(_, args) => args.iter().any(has),
+                Node::Binary(binary) => has(&binary.left) || has(&binary.right),
+                Node::Aggregate(aggregate) => has(&aggregate.of),
+                Node::Subquery(_) => true,
+            }
+        }
+        has(&self.root)
+    }
+
     /// The times of each leaf, after its shift, for a `part` of those of the `query`.
     ///
     /// # Errors

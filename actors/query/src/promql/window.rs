@@ -117,6 +117,17 @@ impl Function {
     /// The value at each time, or [`ABSENT`]. Each of `parts` has (time in ns, value) in order, for one of the aggregates.
     /// A range includes its end, and not its start.
     pub fn over(self, parts: &[Vec<(i64, f64)>], range: Span, times: Times) -> Vec<f64> {
+        if let (Function::Last, [part]) = (self, parts) {
+            let mut next = 0;
+            let newest = |end: i64| {
+                next += part[next..].iter().take_while(|(time, _)| *time <= end).count();
+                part[..next]
+                    .last()
+                    .filter(|(time, _)| *time > end.saturating_sub(range.0))
+                    .map_or(ABSENT, |last| last.1)
+            };
+            return times.iter().map(|at| at.0).map(newest).collect();
+        }
         let mut within = vec![0..0; parts.len()];
 
         let mut value = |end: i64| {

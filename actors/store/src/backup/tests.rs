@@ -44,7 +44,7 @@ fn rebuilt(cut: &Cut, early: &[Vec<u8>], from: [Seq; 4]) -> Result<Disk, Rebuild
     early.iter().try_for_each(|piece| new.values(piece))?;
     for class in Class::ALL {
         let mut from = from[class as usize];
-        while let Some(piece) = cut.values(class, from).expect("the journal can be read") {
+        while let Some(piece) = cut.values(class, from, Seq(u64::MAX)).expect("the journal can be read") {
             new.values(&piece.content)?;
             from = piece.last.next();
         }
@@ -80,10 +80,10 @@ fn a_journal_built_from_pieces_is_the_copied_one_with_what_retention_left() {
     let (mut early, mut from) = (Vec::new(), [Seq(0); 4]);
     let cut = Cut::of(&store.reader()).unwrap();
     for class in Class::ALL {
-        let piece = cut.values(class, Seq(0)).unwrap().expect("records of every class");
+        let piece = cut.values(class, Seq(0), Seq(u64::MAX)).unwrap().expect("records of every class");
         assert!(cut.has(class, piece.end).unwrap());
         assert!(!cut.has(class, Mark { crc: !piece.end.crc, ..piece.end }).unwrap());
-        assert_eq!(cut.count(class, piece.first, piece.last).unwrap(), piece.values);
+        assert_eq!(cut.count(class, piece.first, piece.last).unwrap().values, piece.values);
         from[class as usize] = piece.last.next();
         early.push(piece.content);
     }
@@ -148,7 +148,7 @@ fn a_damaged_piece_is_refused() {
     let (mut store, _) = open(&disk);
     commit_some(&mut store, &mut dice, None);
     let cut = Cut::of(&store.reader()).unwrap();
-    let mut piece = cut.values(Class::Raw, Seq(0)).unwrap().expect("events").content;
+    let mut piece = cut.values(Class::Raw, Seq(0), Seq(u64::MAX)).unwrap().expect("events").content;
     let middle = piece.len() / 2;
     piece[middle] ^= 1;
     assert!(matches!(rebuilt(&cut, &[piece], [Seq(0); 4]), Err(RebuildError::Incomplete(_))));

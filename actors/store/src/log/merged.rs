@@ -9,7 +9,6 @@ use crate::{
     file::{self, File, OpenError},
     options::Options,
     overlay::Overlay,
-    tables::SCHEMA_VERSION,
     verify::{guarded, open_overlay},
 };
 
@@ -22,7 +21,7 @@ pub fn with_log(open: OpenDevice, open_log: OpenDevice) -> OpenDevice {
             return Ok(base);
         }
         let base: Arc<dyn BlockDevice> = Arc::from(base);
-        let is_open = matches!(open_overlay(&base), Ok((_, Some(found))) if found.schema == SCHEMA_VERSION);
+        let is_open = matches!(open_overlay(&base), Ok((_, Some(found))) if found.has_log);
         if !is_open {
             return Ok(Box::new(Shared(base)));
         }

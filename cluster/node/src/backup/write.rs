@@ -124,6 +124,8 @@ fn sweep(folder: &dyn Disk, keep: usize) -> Result<(), BackupError> {
     Ok(())
 }
 
+const END: Seq = Seq(u64::MAX);
+
 type Known = BTreeMap<Class, Vec<Values>>;
 
 struct Target<'a> {
@@ -175,7 +177,9 @@ impl Target<'_> {
             let pieces = known.entry(class).or_default();
             loop {
                 let from = next(pieces);
-                let Some(read) = Cut::of(reader)?.values(class, from)?.filter(|piece| piece.is_full()) else { break };
+                let Some(read) = Cut::of(reader)?.values(class, from, END)?.filter(|piece| piece.is_full()) else {
+                    break;
+                };
                 self.add(pieces, &read)?;
             }
         }
@@ -197,19 +201,12 @@ impl Target<'_> {
         let head = cut.head()?;
         let mut classes = BTreeMap::new();
         for class in Class::ALL {
-            let live = head.usage.class(class);
-            let mut pieces = known.remove(&class).unwrap_or_default();
-            pieces.retain(|values| live.values > 0 && values.last >= live.first_seq);
-            self.rest(&cut, class, &mut pieces)?;
-            let mut count = 0;
-            for values in &pieces {
-                count += cut.count(class, values.first, values.last)?;
-            }
-            if count != live.values {
-                // A replica can get older records later.
-                pieces.clear();
-                self.rest(&cut, class, &mut pieces)?;
-            }
+            let pieces = self.complete(
+                &cut,
+                class,
+                head.usage.class(class).first_seq,
+                known.remove(&class).unwrap_or_default(),
+            )?;
             classes.insert(class.name().to_owned(), pieces);
         }
         let (mut state, mut failed) = (Vec::new(), None);
@@ -239,10 +236,39 @@ impl Target<'_> {
         })
     }
 
+    /// Keeps the pieces that the journal still has, and copies what lies between and after them. Sealing replaces values,
+    /// and a replica can get older records later.
+    fn complete(
+        &mut self,
+        cut: &Cut,
+        class: Class,
+        oldest: Seq,
+        known: Vec<Values>,
+    ) -> Result<Vec<Values>, BackupError> {
+        let (mut pieces, mut from) = (Vec::new(), Seq(0));
+        for values in known {
+            let now = cut.count(class, values.first, values.last)?;
+            let is_same = match values.first < oldest {
+                true => !now.has_segments,
+                false => (now.values, now.bytes) == (values.values, values.piece.bytes),
+            };
+            if is_same && cut.has(class, values.end())? {
+                while let Some(read) = cut.values(class, from, values.first)? {
+                    from = read.last.next();
+                    self.add(&mut pieces, &read)?;
+                }
+                from = values.last.next();
+                pieces.push(values);
+            }
+        }
+        self.rest(cut, class, &mut pieces)?;
+        Ok(pieces)
+    }
+
     fn rest(&mut self, cut: &Cut, class: Class, pieces: &mut Vec<Values>) -> Result<(), BackupError> {
         let end = pieces.last().map(Values::end);
         let mut from = next(pieces);
-        while let Some(read) = cut.values(class, from)? {
+        while let Some(read) = cut.values(class, from, END)? {
             if Some(read.end) == end {
                 break;
             }

@@ -103,7 +103,9 @@ fn retention(config: &Config, found: &mut Vec<SpecProblem>) {
     if (1..1 << 20).contains(&all.summaries.max_bytes) {
         found.push(SpecProblem::new("retention.summaries.max_bytes", "must be 0, or at least 1048576 (1 MiB)"));
     }
-    if all.of_summaries().max_age < all.raw.max_age {
+    if all.summaries.max_age.is_some_and(|age| age < Span::from_secs(60)) {
+        found.push(SpecProblem::new("retention.summaries.max_age", "must be at least 1m"));
+    } else if all.of_summaries().max_age < all.raw_max_age() {
         let message =
             format!("must be at least `retention.raw.max_age` ({}): summaries replace deleted events", all.raw.max_age);
         found.push(SpecProblem::new("retention.summaries.max_age", message));

@@ -14,7 +14,6 @@ use millpond_core::{limits::LIST_LINES_MAX, time::Timestamp};
 use millpond_query::{
     self as query, ApiError, DEFAULT_TENANT, Journal, MetricUnits, PartialResult, Query, QueryAnswer,
     series::{Rows, Series, SeriesQuery, Sought, TypePatterns},
-    totals::{Totals, TotalsQuery},
     warnings::{Listed, Warnings},
 };
 use tokio::sync::oneshot;
@@ -45,27 +44,6 @@ impl QueryApi for Combined {
             self.add_rows_of_cloud(cloud, &asked.query, &sought, &mut rows, &mut warnings).await?;
         }
         Ok(Listed { items: rows.answer(&question, asked.series_max)?, warnings })
-    }
-
-    async fn totals(&self, asked: TotalsQuery) -> Result<Option<Vec<Totals>>, ApiError> {
-        if is_of_another(asked.tenant.as_deref()) || asked.count == 0 || self.has_other_journals().await? {
-            return Ok(None);
-        }
-        // Both halves are read at the same time.
-        let half = asked.count / 2;
-        let first = Timestamp(asked.first.0.saturating_add(asked.step.0.saturating_mul(half as i64)));
-        let later = TotalsQuery { first, count: asked.count - half, ..asked.clone() };
-        let halves = [TotalsQuery { count: half, ..asked }, later].map(|half| {
-            let types = self.device_types();
-            self.plane.read(move |reader| match half.count {
-                0 => Ok(Some(Vec::new())),
-                _ => query::totals::find(&Journal::whole(reader.clone()), &half, types.clone()),
-            })
-        });
-        let [earlier, later] = halves;
-        let (earlier, later) = tokio::join!(earlier, later);
-        let (Some(earlier), Some(later)) = (earlier?, later?) else { return Ok(None) };
-        Ok(Some(query::totals::join(earlier, half, later)))
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
@@ -113,12 +91,6 @@ impl Combined {
         Ok((found, Warnings::default()))
     }
 
-    /// Whether other nodes, or replicas on this one, may have events of this node's devices.
-    async fn has_other_journals(&self) -> Result<bool, ApiError> {
-        let Some(site) = self.with_peers() else { return Ok(self.cloud.is_some()) };
-        Ok(self.cloud.is_some() || site.has_other_journals().await?)
-    }
-
     /// Adds the events that sites delivered to this cloud. Its archive is sorted by device, so each is queried.
     async fn add_rows_of_cloud(
         &self,
@@ -156,8 +128,8 @@ impl Combined {
                 });
                 for (series, found) in found.collect::<Vec<_>>() {
                     let found = found.await.unwrap_or(Err(ApiError::Unavailable));
-                    if let (PartialResult::Steps(steps), _) = found?.split() {
-                        rows.add_steps(series, &steps);
+                    if let (PartialResult::Rows(more), _) = found?.split() {
+                        rows.add_steps(series, &more.steps());
                     }
                 }
                 gauge.reach(rows.bytes())?;

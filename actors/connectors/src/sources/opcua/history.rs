@@ -100,20 +100,8 @@ impl Marks {
             loop {
                 let (device_id, metric) = (self.device.clone(), Reading::metric(metric).into_owned());
                 let (end, limit) = (Timestamp::MAX, QUERY_POINTS_MAX);
-                let query = Query {
-                    device_id,
-                    metric,
-                    tenant: None,
-                    many: None,
-                    start,
-                    end,
-                    aggregate: None,
-                    step: None,
-                    limit,
-                    page_bytes: None,
-                    includes_end: false,
-                    meter: Default::default(),
-                };
+                let query =
+                    Query { device_id, metric, start, end, limit, meter: Default::default(), ..Query::default() };
                 let found = match self.node.services.queries.query(query).await {
                     Err(ApiError::NotFound(_)) => break,
                     found => found?,

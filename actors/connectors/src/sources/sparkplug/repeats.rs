@@ -57,16 +57,11 @@ async fn stored_millis(
     let query = Query {
         device_id: device.to_owned(),
         metric: Reading::metric(name).into_owned(),
-        tenant: None,
-        many: None,
         start: first,
         end: last.saturating_add(Span::from_millis(1)),
-        aggregate: None,
-        step: None,
         limit: QUERY_POINTS_MAX,
-        page_bytes: None,
-        includes_end: false,
         meter: Default::default(),
+        ..Query::default()
     };
     match node.services.queries.query(query).await {
         Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => Ok(BTreeSet::new()),

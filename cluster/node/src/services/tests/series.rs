@@ -12,8 +12,7 @@ use millpond_env::testing::Memory;
 use millpond_payload::Inbound;
 use millpond_query::{
     Query, QueryAggregate,
-    series::{By, Selection, Series, SeriesQuery, TypePatterns, *},
-    totals::TotalsQuery,
+    series::{By, Selection, SeriesQuery, TypePatterns, *},
 };
 use millpond_store::Append;
 use tokio::sync::oneshot;
@@ -88,8 +87,6 @@ async fn fill(node: &Node) {
 
 fn asked(aggregate: QueryAggregate, by: By, devices: &[&str]) -> SeriesQuery {
     let query = Query {
-        many: None,
-        tenant: None,
         device_id: String::new(),
         metric: "v".into(),
         start: BASE.saturating_add(Span::from_secs(3)),
@@ -97,9 +94,8 @@ fn asked(aggregate: QueryAggregate, by: By, devices: &[&str]) -> SeriesQuery {
         aggregate: Some(aggregate),
         step: Some(Span::from_secs(20)),
         limit: 1000,
-        page_bytes: None,
-        includes_end: false,
         meter: Default::default(),
+        ..Query::default()
     };
     let devices = devices.iter().map(|&name| name.to_owned()).collect();
     let selection = Selection { devices, device_type: None, by };
@@ -175,70 +171,6 @@ async fn all_readings_of_a_step_count_alike() {
     send(&node, &[good("a", 4, 1.0), good("a", 5, 2.0), good("a", 6, 3.0), good("b", 7, 10.0)]).await;
     let found = node.services.queries.series(asked(QueryAggregate::Mean, By::None, &[])).await.expect("series").items;
     assert_eq!((found.len(), found[0].points.clone()), (1, vec![(BASE.0 + 3_000_000_000, 4.0)]));
-    node.close().await;
-}
-
-/// The totals, computed from the series of each device.
-fn totals_of(series: &[Series], asked: &TotalsQuery) -> Vec<(u32, f64)> {
-    let value = |series: &Series, at: i64| {
-        let within = |(time, _): &&(i64, f64)| (at - asked.range.0..at).contains(time);
-        series.points.iter().rfind(within).map(|(_, value)| *value)
-    };
-    let times = (0..asked.count as i64).map(|number| asked.first.0 + number * asked.step.0);
-    let total = |at| {
-        let values: Vec<f64> = series.iter().filter_map(|series| value(series, at)).collect();
-        (values.len() as u32, values.iter().sum())
-    };
-    times.map(total).collect()
-}
-
-#[tokio::test]
-async fn totals_are_those_of_the_series() {
-    let node = start().await;
-    fill(&node).await;
-    for (aggregate, range) in
-        [(QueryAggregate::Last, 35), (QueryAggregate::Last, 5), (QueryAggregate::Mean, 5), (QueryAggregate::Max, 5)]
-    {
-        let asked = TotalsQuery {
-            meter: Default::default(),
-            selection: Selection::default(),
-            tenant: None,
-            metric: "v".into(),
-            first: BASE.saturating_add(Span::from_secs(10)),
-            step: Span::from_secs(5),
-            count: 27,
-            range: Span::from_secs(range),
-            aggregate,
-        };
-        let found = node.services.queries.totals(asked.clone()).await.expect("totals").expect("a single node");
-        let mut each = self::asked(aggregate, By::Device, &[]);
-        each.query.start = asked.first.saturating_sub(asked.range);
-        each.query.end = BASE.saturating_add(Span::from_secs(140));
-        // Steps start where the ranges do.
-        each.query.step = Some(if aggregate == QueryAggregate::Last { Span::from_millis(1) } else { asked.range });
-        let series = node.services.queries.series(each).await.expect("series").items;
-        let found: Vec<(u32, f64)> = found[0].at.iter().map(|total| (total.count, total.sum)).collect();
-        for (found, expected) in found.iter().zip(totals_of(&series, &asked)) {
-            assert!(
-                found.0 == expected.0 && (found.1 - expected.1).abs() < 1e-6,
-                "{aggregate:?}: {found:?}, not {expected:?}"
-            );
-        }
-    }
-    let by_type = TotalsQuery {
-        meter: Default::default(),
-        selection: Selection { by: By::Type, ..Selection::default() },
-        tenant: None,
-        metric: "v".into(),
-        first: BASE.saturating_add(Span::from_secs(130)),
-        step: Span::ZERO,
-        count: 1,
-        range: Span::from_secs(300),
-        aggregate: QueryAggregate::Last,
-    };
-    let found = node.services.queries.totals(by_type).await.expect("totals").expect("a single node");
-    let counts: Vec<_> = found.iter().map(|totals| (totals.name.as_str(), totals.at[0].count)).collect();
-    assert_eq!(counts, [("", 1), ("oven", 2), ("press", 1)]);
     node.close().await;
 }
 

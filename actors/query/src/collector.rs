@@ -1,0 +1,150 @@
+//! Turns readings into the result of a query, whether they come from a journal, a segment or the cloud's archive.
+
+use std::ops::Range;
+
+use millpond_store::history::{Aggregate, Event, Run, Sink};
+
+use crate::{
+    ApiError, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, events, newest::Newest, points::FirstPoints, series,
+    steps::Steps,
+};
+
+/// Takes readings in any order, and ignores those of other devices and times. The query is charged for its memory.
+pub struct Collector {
+    devices: Option<Vec<String>>,
+    form: Form,
+    /// What went wrong while a search fed it.
+    failure: Option<ApiError>,
+}
+
+enum Form {
+    Points(FirstPoints),
+    Newest(Newest),
+    Steps(Box<Steps>),
+}
+
+impl Collector {
+    /// # Errors
+    /// When the query contradicts itself.
+    pub fn new(query: &Query) -> Result<Collector, ApiError> {
+        let (invalid, sought) = (|why: &str| Err(ApiError::Invalid(why.into())), series::sought(query));
+        let devices = sought.as_ref().map_or_else(|| Some(vec![query.device_id.clone()]), series::Sought::names);
+        let form = match query.aggregate {
+            _ if query.end < query.start => return invalid("`end` is before `start`"),
+            Some(_) if query.metric == WHOLE_EVENTS => {
+                return invalid("`metric=*` returns whole events, which have no aggregate");
+            }
+            Some(aggregate) => Form::Steps(Box::new(Steps::new(query, aggregate, sought))),
+            None if sought.is_some() => return invalid("several devices need an `aggregate`"),
+            None if query.step.is_some() => return invalid("`step` needs an `aggregate`"),
+            None if query.metric == NEWEST_VALUES => Form::Newest(Newest::new(query)),
+            None => Form::Points(FirstPoints::new(query)),
+        };
+        Ok(Collector { devices, form, failure: None })
+    }
+
+    /// The sorted names of the devices, unless a pattern or only a type selects them.
+    pub fn devices(&self) -> Option<&[String]> {
+        self.devices.as_deref()
+    }
+
+    pub fn wants(&self, device: &str) -> bool {
+        match &self.form {
+            Form::Steps(steps) => steps.wants(device),
+            _ => self.devices.iter().flatten().any(|name| name == device),
+        }
+    }
+
+    /// The times that are still needed, in ns. The range shrinks when the result is full.
+    pub fn range(&self) -> Range<i64> {
+        match &self.form {
+            _ if self.failure.is_some() => 0..0,
+            Form::Points(points) => points.range.clone(),
+            Form::Newest(newest) => newest.range.clone(),
+            Form::Steps(steps) => steps.range.clone(),
+        }
+    }
+
+    /// # Errors
+    /// When the query exceeds a limit.
+    #[inline]
+    pub fn add(&mut self, run: &Run<'_>) -> Result<(), ApiError> {
+        let is_wanted = || self.devices.iter().flatten().any(|name| name == run.device);
+        match &mut self.form {
+            Form::Steps(steps) => steps.add(run),
+            Form::Points(points) if is_wanted() => points.add_run(run),
+            Form::Newest(newest) if is_wanted() => newest.add(run),
+            _ => Ok(()),
+        }
+    }
+
+    /// For a query of [`WHOLE_EVENTS`].
+    ///
+    /// # Errors
+    /// As for [`add`](Self::add).
+    pub fn add_event(&mut self, event: &Event<'_>) -> Result<(), ApiError> {
+        match (self.wants(event.device), &mut self.form) {
+            (true, Form::Points(points)) => points.add(event.time.0, event.order, || events::json(event)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether an aggregate can stand for the readings from `first` to `last`.
+    pub fn is_one_step(&self, first: i64, last: i64) -> bool {
+        matches!(&self.form, Form::Steps(steps) if steps.is_one_step(first, last))
+    }
+
+    /// It counts in the step of its first time.
+    ///
+    /// # Errors
+    /// As for [`add`](Self::add).
+    pub fn add_aggregate(&mut self, device: &str, aggregate: &Aggregate) -> Result<(), ApiError> {
+        let Form::Steps(steps) = &mut self.form else { return Ok(()) };
+        steps.add_aggregates(device, std::slice::from_ref(aggregate))
+    }
+
+    /// For a query of [`NEWEST_VALUES`]: the time of the newest value so far.
+    pub fn newest_time(&self, metric: &str) -> Option<i64> {
+        if let Form::Newest(newest) = &self.form { newest.time(metric) } else { None }
+    }
+
+    pub fn finish(self) -> PartialResult {
+        match self.form {
+            Form::Points(points) => points.finish(),
+            Form::Newest(newest) => newest.finish(),
+            Form::Steps(steps) => PartialResult::Rows(steps.finish()),
+        }
+    }
+
+    /// The result after it was used as a [`Sink`].
+    pub(crate) fn outcome(mut self) -> Result<PartialResult, ApiError> {
+        self.failure.take().map_or_else(|| Ok(self.finish()), Err)
+    }
+
+    #[inline]
+    fn attempt(&mut self, add: impl FnOnce(&mut Collector) -> Result<(), ApiError>) {
+        if self.failure.is_none() {
+            self.failure = add(self).err();
+        }
+    }
+}
+
+impl Sink for Collector {
+    fn range(&self) -> Range<i64> {
+        Collector::range(self)
+    }
+
+    fn run(&mut self, run: &Run<'_>) {
+        self.attempt(|this| this.add(run));
+    }
+
+    fn aggregates(&mut self, device: &str, some: &[Aggregate]) {
+        self.attempt(
+            |this| if let Form::Steps(steps) = &mut this.form { steps.add_aggregates(device, some) } else { Ok(()) },
+        );
+    }
+
+    fn event(&mut self, event: &Event<'_>) {
+        self.attempt(|this| this.add_event(event));
+    }
+}

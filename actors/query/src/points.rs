@@ -1,0 +1,176 @@
+//! Collects the earliest or the newest points of a journal, whose records are in order of arrival, with limited memory.
+
+use std::ops::Range;
+
+use millpond_core::value::Quality;
+use millpond_store::history::Run;
+use serde_json::json;
+
+use crate::{
+    ApiError, Json, PartialResult, Query,
+    budget::{Gauge, bytes_of},
+    json_of,
+};
+
+/// The memory of a point on its way to the response, without what its value has allocated.
+const POINT_BYTES: usize = 96;
+
+pub(crate) fn bytes_of_point(value: &Json) -> usize {
+    POINT_BYTES + bytes_of(value)
+}
+
+pub(crate) struct FirstPoints {
+    /// The times that are needed. It only shrinks.
+    pub range: Range<i64>,
+    /// Each with its time and its order. Equal ones are in the order in which they were added.
+    points: Vec<((i64, u64), Json)>,
+    newest_first: bool,
+    marks_quality: bool,
+    /// One more than the response may have, which shows that there are others.
+    count_max: usize,
+    page_bytes: usize,
+    bytes: usize,
+    /// The size at which points are dropped the next time.
+    trim_at: usize,
+    /// Points beyond this time were dropped because the page is full.
+    next: Option<i64>,
+    gauge: Gauge,
+}
+
+impl FirstPoints {
+    pub fn new(query: &Query) -> FirstPoints {
+        let page_bytes = query.page_bytes.unwrap_or(usize::MAX);
+        FirstPoints {
+            range: query.start.0..query.end.0,
+            points: Vec::new(),
+            newest_first: query.newest_first,
+            marks_quality: query.marks_quality,
+            count_max: query.limit.saturating_add(1),
+            page_bytes,
+            bytes: 0,
+            trim_at: page_bytes,
+            next: None,
+            gauge: query.meter.gauge(),
+        }
+    }
+
+    pub fn add_run(&mut self, run: &Run<'_>) -> Result<(), ApiError> {
+        let (run, marks_quality) = (run.within(&self.range), self.marks_quality);
+        let count = run.times.len().min(self.count_max);
+        let first = if self.newest_first { run.times.len() - count } else { 0 };
+        self.points.reserve(count);
+        for row in first..first + count {
+            self.add(run.times[row], run.order, || match (json_of(run.value(row)), run.quality_of(row)) {
+                (value, quality) if marks_quality && quality != Quality::Good => {
+                    json!({ "value": value, "quality": quality })
+                }
+                (value, _) => value,
+            })?;
+        }
+        if count == self.count_max {
+            self.trim();
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub fn add(&mut self, time: i64, order: u64, value: impl FnOnce() -> Json) -> Result<(), ApiError> {
+        if !self.range.contains(&time) {
+            return Ok(());
+        }
+        let value = value();
+        self.bytes += bytes_of_point(&value);
+        self.gauge.reach(self.bytes)?;
+        self.points.push(((time, order), value));
+        if self.bytes > self.trim_at || self.points.len() > self.count_max.saturating_add(self.count_max / 8) {
+            self.trim();
+        }
+        Ok(())
+    }
+
+    pub fn finish(mut self) -> PartialResult {
+        self.trim();
+        let points = vec![self.points.into_iter().map(|((time, _), value)| (time, value)).collect()];
+        match self.next {
+            Some(next) if self.newest_first => PartialResult::LastPage(points, next),
+            next => PartialResult::of_points(points, next),
+        }
+    }
+
+    fn trim(&mut self) {
+        self.points.sort_by_key(|(at, _)| *at);
+        let (all, mut kept, mut bytes, mut last) = (self.points.len(), 0, 0, 0);
+        while kept < all.min(self.count_max) {
+            let ((time, _), value) = &self.points[if self.newest_first { all - 1 - kept } else { kept }];
+            if kept > 0 && bytes >= self.page_bytes && last != *time {
+                self.next = Some(*time + i64::from(self.newest_first));
+                break;
+            }
+            (kept, bytes, last) = (kept + 1, bytes + bytes_of_point(value), *time);
+        }
+        let border = (kept == self.count_max).then(|| last + i64::from(!self.newest_first)).or(self.next);
+        if self.newest_first {
+            self.points.drain(..all - kept);
+            self.range.start = self.range.start.max(border.unwrap_or(i64::MIN));
+        } else {
+            self.points.truncate(kept);
+            self.range.end = self.range.end.min(border.unwrap_or(i64::MAX));
+        }
+        let full = bytes.max(self.page_bytes);
+        (self.bytes, self.trim_at) = (bytes, full.saturating_add(full / 8));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millpond_core::time::Timestamp;
+
+    use super::*;
+    use crate::{answer, join};
+
+    /// All points of two journals, read in pages, and whether the limit has cut them.
+    fn read(
+        journals: &[Vec<i64>],
+        limit: usize,
+        page_bytes: Option<usize>,
+        newest_first: bool,
+    ) -> (Vec<(f64, Json)>, bool) {
+        let mut query = Query { end: Timestamp::MAX, limit, page_bytes, newest_first, ..Query::default() };
+        let mut all = Vec::new();
+        loop {
+            let mut found = PartialResult::Points(Vec::new());
+            for (journal, times) in journals.iter().enumerate() {
+                let mut first = FirstPoints::new(&query);
+                for (at, time) in times.iter().enumerate() {
+                    first.add(*time, 0, || json!(journal * 1000 + at)).expect("no limit");
+                }
+                join(&mut found, first.finish());
+            }
+            let page = answer(&query, found);
+            query.limit -= page.points.len();
+            all.extend(page.points);
+            let Some(next) = page.next else { return (all, page.truncated) };
+            assert!(query.start < next && next < query.end);
+            *(if newest_first { &mut query.end } else { &mut query.start }) = next;
+        }
+    }
+
+    #[test]
+    fn pages_have_the_same_points_as_one_response() {
+        let shuffled = |count: i64, times: i64| (0..count).map(|at| at * 37 % times * 1000).collect::<Vec<_>>();
+        let journals = [shuffled(200, 50), shuffled(90, 101), (0..60).rev().collect(), vec![7000; 40]];
+        for limit in [1, 17, 100, 389, 390, 1000] {
+            let whole = read(&journals, limit, None, false);
+            let newest: Vec<_> = read(&journals, 1000, None, false).0.into_iter().rev().take(limit).collect();
+            assert_eq!((whole.0.len(), whole.1), (limit.min(390), limit < 390));
+            for page_bytes in [0, 500, 5000] {
+                assert_eq!(read(&journals, limit, Some(page_bytes), true), (newest.clone(), whole.1));
+                assert_eq!(
+                    read(&journals, limit, Some(page_bytes), false),
+                    whole,
+                    "{limit} points, {page_bytes} bytes"
+                );
+            }
+        }
+    }
+}

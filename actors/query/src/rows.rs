@@ -1,0 +1,385 @@
+//! Aggregated values by series and step, as nodes exchange and merge them.
+
+use std::collections::BTreeMap;
+
+use millpond_core::{map::FixedMap, record::Blob};
+use millpond_store::history::{Aggregate, add_exactly};
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::{
+    ApiError, Query, QueryAggregate,
+    series::{Series, too_many},
+    step_length,
+};
+
+/// The memory of a series without its steps, and that of a step with spare capacity.
+pub(crate) const ROW_BYTES: usize = 160;
+pub(crate) const CELL_BYTES: usize = 40;
+
+/// A query for one device has one row, without a name.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "SentRows")]
+pub struct Rows {
+    pub(crate) aggregate: QueryAggregate,
+    rows: Vec<Row>,
+    /// It is sent in the form of version 0.2.
+    pub(crate) is_for_outdated: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Row {
+    pub name: String,
+    /// By step.
+    pub cells: Vec<Cell>,
+    /// Steps from this one on were omitted, because there are more than the limit.
+    pub cut: Option<i64>,
+}
+
+/// The part of an [`Aggregate`] that a query needs of one step.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Cell {
+    /// Counted from the epoch.
+    pub step: i64,
+    /// The time of a first or last value; otherwise the number of values.
+    pub count_or_time: i64,
+    pub value: f64,
+    /// What a sum lost by rounding. For a first or last value, its bits are the order within the journal.
+    pub rest: f64,
+}
+
+impl Cell {
+    #[inline(always)]
+    pub fn of(aggregate: QueryAggregate, time: i64, value: f64, order: u64) -> Cell {
+        match aggregate {
+            QueryAggregate::First | QueryAggregate::Last => {
+                Cell { step: 0, count_or_time: time, value, rest: f64::from_bits(order) }
+            }
+            _ => Cell { step: 0, count_or_time: 1, value, rest: 0.0 },
+        }
+    }
+
+    #[inline(always)]
+    pub fn of_aggregate(aggregate: QueryAggregate, of: &Aggregate) -> Cell {
+        let ((count_or_time, value), rest) = match aggregate {
+            QueryAggregate::Count | QueryAggregate::Sum | QueryAggregate::Mean => ((of.count as i64, of.sum), of.lost),
+            QueryAggregate::Min => ((1, of.min), 0.0),
+            QueryAggregate::Max => ((1, of.max), 0.0),
+            QueryAggregate::First => (of.first, 0.0),
+            QueryAggregate::Last => (of.last, 0.0),
+        };
+        Cell { step: 0, count_or_time, value, rest }
+    }
+
+    /// Adds later values of the same step.
+    #[inline(always)]
+    pub fn merge(&mut self, aggregate: QueryAggregate, more: Cell) {
+        match aggregate {
+            QueryAggregate::Count => {}
+            QueryAggregate::Sum | QueryAggregate::Mean => {
+                self.rest += more.rest + add_exactly(&mut self.value, more.value)
+            }
+            QueryAggregate::Min => self.value = self.value.min(more.value),
+            QueryAggregate::Max => self.value = self.value.max(more.value),
+            QueryAggregate::First | QueryAggregate::Last => {
+                let is_earlier = (more.count_or_time, more.rest.to_bits()) < (self.count_or_time, self.rest.to_bits());
+                if is_earlier == (aggregate == QueryAggregate::First) {
+                    *self = Cell { step: self.step, ..more };
+                }
+                return;
+            }
+        }
+        self.count_or_time = self.count_or_time.wrapping_add(more.count_or_time);
+    }
+
+    #[inline]
+    pub fn value(&self, aggregate: QueryAggregate) -> f64 {
+        // The rounding error of an infinite sum is NaN.
+        let sum = || if self.value.is_finite() { self.value + self.rest } else { self.value };
+        match aggregate {
+            QueryAggregate::Count => self.count_or_time as f64,
+            QueryAggregate::Sum => sum(),
+            QueryAggregate::Mean => sum() / self.count_or_time as f64,
+            // Of 0 and -0, either can be the extreme.
+            QueryAggregate::Min | QueryAggregate::Max => self.value + 0.0,
+            QueryAggregate::First | QueryAggregate::Last => self.value,
+        }
+    }
+}
+
+impl Row {
+    /// Adds cells of ascending steps, and keeps the first `steps_max`. Most continue the row.
+    #[inline]
+    pub fn merge(&mut self, aggregate: QueryAggregate, more: &[Cell], steps_max: usize) {
+        let (known, mut rest) = (self.cells.len(), more);
+        let mut at = match (self.cells.last(), more.first()) {
+            (Some(last), Some(first)) if last.step > first.step => {
+                self.cells.partition_point(|cell| cell.step < first.step)
+            }
+            _ => known.saturating_sub(1),
+        };
+        let mut unsorted_from = None;
+        while let Some((cell, others)) = rest.split_first().filter(|_| at < known) {
+            match self.cells[at].step.cmp(&cell.step) {
+                std::cmp::Ordering::Less => {
+                    at += 1;
+                    continue;
+                }
+                std::cmp::Ordering::Equal => self.cells[at].merge(aggregate, *cell),
+                std::cmp::Ordering::Greater => {
+                    unsorted_from.get_or_insert(at);
+                    self.cells.push(*cell);
+                }
+            }
+            rest = others;
+        }
+        self.cells.extend_from_slice(rest);
+        if let Some(from) = unsorted_from {
+            self.cells[from..].sort_by_key(|cell| cell.step);
+        }
+        self.cut_at(self.cells.get(steps_max).map(|cell| cell.step));
+    }
+
+    #[inline]
+    fn cut_at(&mut self, step: Option<i64>) {
+        self.cut = self.cut.into_iter().chain(step).min();
+        if let Some(cut) = self.cut {
+            self.cells.truncate(self.cells.partition_point(|cell| cell.step < cut));
+        }
+    }
+}
+
+impl Rows {
+    pub(crate) fn of(aggregate: QueryAggregate, mut rows: Vec<Row>) -> Rows {
+        if matches!(aggregate, QueryAggregate::First | QueryAggregate::Last) {
+            // Between journals, the order of merging decides.
+            rows.iter_mut().flat_map(|row| &mut row.cells).for_each(|cell| cell.rest = 0.0);
+        }
+        Rows { aggregate, rows, is_for_outdated: false }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.rows.iter().map(|row| ROW_BYTES + row.cells.len() * CELL_BYTES).sum()
+    }
+
+    pub fn merge(&mut self, more: Rows) {
+        let places: FixedMap<&str, usize> = self.rows.iter().enumerate().map(|(at, row)| (&*row.name, at)).collect();
+        let places: Vec<_> = more.rows.iter().map(|row| places.get(&*row.name).copied()).collect();
+        for (row, place) in more.rows.into_iter().zip(places) {
+            match place {
+                None => self.rows.push(row),
+                Some(at) => {
+                    self.rows[at].merge(self.aggregate, &row.cells, usize::MAX);
+                    self.rows[at].cut_at(row.cut);
+                }
+            }
+        }
+    }
+
+    /// Adds what a node of version 0.2 or earlier has found for a single device.
+    pub fn add_steps(&mut self, name: &str, steps: &BTreeMap<i64, Step>) {
+        let cell = |(&step, &Step { count, sum, min, max, first, last })| Cell {
+            step,
+            ..Cell::of_aggregate(self.aggregate, &Aggregate { count, sum, lost: 0.0, min, max, first, last })
+        };
+        let row = Row { name: name.to_owned(), cells: steps.iter().map(cell).collect(), cut: None };
+        self.merge(Rows::of(self.aggregate, vec![row]));
+    }
+
+    /// The steps of a single device.
+    pub(crate) fn cells(&self) -> &[Cell] {
+        self.rows.first().map_or(&[], |row| &row.cells)
+    }
+
+    /// The same for a node of version 0.2 or earlier, which reads only the fields of its aggregate.
+    pub fn steps(&self) -> BTreeMap<i64, Step> {
+        let is_timed = matches!(self.aggregate, QueryAggregate::First | QueryAggregate::Last);
+        let step = |cell: &Cell| {
+            let (count, end) = (if is_timed { 1 } else { cell.count_or_time as u64 }, (cell.count_or_time, cell.value));
+            (
+                cell.step,
+                Step { count, sum: cell.value(QueryAggregate::Sum), min: end.1, max: end.1, first: end, last: end },
+            )
+        };
+        self.cells().iter().map(step).collect()
+    }
+
+    /// The result, by name.
+    ///
+    /// # Errors
+    /// When there are more series than the limit.
+    pub fn answer(mut self, query: &Query, series_max: usize) -> Result<Vec<Series>, ApiError> {
+        if self.rows.len() > series_max {
+            return Err(too_many(series_max));
+        }
+        self.rows.retain(|row| !row.cells.is_empty());
+        self.rows.sort_by(|a, b| a.name.cmp(&b.name));
+        let length = step_length(query);
+        let point = |cell: &Cell| (cell.step.saturating_mul(length).max(query.start.0), cell.value(self.aggregate));
+        let series = |row: Row| {
+            let truncated = row.cut.is_some() || row.cells.len() > query.limit;
+            Series { points: row.cells.iter().take(query.limit).map(point).collect(), name: row.name, truncated }
+        };
+        Ok(self.rows.into_iter().map(series).collect())
+    }
+}
+
+/// One step of a single device, as versions 0.2 and earlier send it; times in ns.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Step {
+    pub count: u64,
+    pub sum: f64,
+    pub min: f64,
+    pub max: f64,
+    pub first: (i64, f64),
+    pub last: (i64, f64),
+}
+
+#[derive(Serialize, Deserialize)]
+struct SentRows {
+    aggregate: QueryAggregate,
+    rows: Vec<SentRow>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SentRow {
+    name: String,
+    /// The form of version 0.2.
+    cells: Vec<(i64, i64, f64, f64)>,
+    /// For each cell: two bytes with the lengths of its four [`words`], and these without their high zeros.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    packed: Option<Blob>,
+    cut: Option<i64>,
+}
+
+/// Numbers that are mostly small, or have few digits.
+fn words(cell: &Cell, before: &Cell) -> [u64; 4] {
+    let [value, rest] = [cell.value, cell.rest].map(|number| number.to_bits().swap_bytes());
+    [
+        cell.step.wrapping_sub(before.step).wrapping_sub(1) as u64,
+        (cell.count_or_time ^ before.count_or_time) as u64,
+        value,
+        rest,
+    ]
+}
+
+fn pack(cells: &[Cell]) -> Blob {
+    let (mut out, mut end, mut before) = (vec![0; cells.len() * 34], 0, Cell::default());
+    for cell in cells {
+        let (start, mut lengths) = (end, 0);
+        end += 2;
+        for (at, word) in words(cell, &before).into_iter().enumerate() {
+            let length = 8 - word.leading_zeros() as usize / 8;
+            out[end..end + 8].copy_from_slice(&word.to_le_bytes());
+            (end, lengths) = (end + length, lengths | (length as u16) << (4 * at));
+        }
+        out[start..start + 2].copy_from_slice(&lengths.to_le_bytes());
+        before = *cell;
+    }
+    Blob(out[..end].to_vec())
+}
+
+fn unpack(Blob(mut bytes): Blob) -> Option<Vec<Cell>> {
+    let (end, mut at, mut cell) = (bytes.len(), 0, Cell::default());
+    let mut cells = Vec::with_capacity(end / 10);
+    bytes.extend([0; 8]);
+    while at < end {
+        let (lengths, mut words) = (u16::from_le_bytes(*bytes[at..].first_chunk()?), [0; 4]);
+        at += 2;
+        for (number, word) in words.iter_mut().enumerate() {
+            let length = u32::from(lengths >> (4 * number) & 15);
+            let mask = u64::MAX.checked_shr(64u32.checked_sub(8 * length)?).unwrap_or(0);
+            *word = u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?) & mask;
+            at += length as usize;
+        }
+        let [value, rest] = [words[2], words[3]].map(|word| f64::from_bits(word.swap_bytes()));
+        let step = cell.step.wrapping_add(words[0] as i64).wrapping_add(1);
+        cell = Cell { step, count_or_time: cell.count_or_time ^ words[1] as i64, value, rest };
+        cells.push(cell);
+    }
+    (at == end).then_some(cells)
+}
+
+impl Serialize for Rows {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let sent = |row: &Row| {
+            let listed = row.cells.iter().take_while(|_| self.is_for_outdated);
+            let cells = listed.map(|cell| (cell.step, cell.count_or_time, cell.value, cell.rest)).collect();
+            SentRow {
+                name: row.name.clone(),
+                cells,
+                packed: (!self.is_for_outdated).then(|| pack(&row.cells)),
+                cut: row.cut,
+            }
+        };
+        SentRows { aggregate: self.aggregate, rows: self.rows.iter().map(sent).collect() }.serialize(serializer)
+    }
+}
+
+impl TryFrom<SentRows> for Rows {
+    type Error = &'static str;
+
+    fn try_from(sent: SentRows) -> Result<Rows, &'static str> {
+        let row = |SentRow { name, cells, packed, cut }| {
+            let listed =
+                cells.into_iter().map(|(step, count_or_time, value, rest)| Cell { step, count_or_time, value, rest });
+            let cells = packed.map_or_else(|| Some(listed.collect()), unpack)?;
+            cells.is_sorted_by(|a, b| a.step < b.step).then_some(Row { name, cells, cut })
+        };
+        let rows =
+            sent.rows.into_iter().map(row).collect::<Option<_>>().ok_or("the steps of a series are malformed")?;
+        Ok(Rows::of(sent.aggregate, rows))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millpond_core::record;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const SUM: QueryAggregate = QueryAggregate::Sum;
+
+    fn cell(step: i64, value: f64) -> Cell {
+        Cell { step, ..Cell::of(SUM, 0, value, 0) }
+    }
+
+    #[test]
+    fn late_values_are_put_in_order_and_the_first_steps_are_kept() {
+        let mut row = Row::default();
+        for steps in [&[5, 7][..], &[3, 5, 9], &[1], &[8]] {
+            row.merge(SUM, &steps.iter().map(|step| cell(*step, 1.0)).collect::<Vec<_>>(), 3);
+        }
+        let steps: Vec<_> = row.cells.iter().map(|cell| (cell.step, cell.value)).collect();
+        assert_eq!((steps, row.cut), (vec![(1, 1.0), (3, 1.0), (5, 2.0)], Some(7)));
+    }
+
+    #[test]
+    fn a_sum_does_not_depend_on_the_order_of_its_values() {
+        let sum = |values: &[f64]| {
+            let mut sum = cell(0, 0.0);
+            values.iter().for_each(|value| sum.merge(SUM, cell(0, *value)));
+            sum.value(SUM)
+        };
+        assert_eq!((sum(&[1e16, 1.0, -1e16]), sum(&[1e16, -1e16, 1.0])), (1.0, 1.0));
+        assert_eq!(sum(&[f64::INFINITY, 1.0]), f64::INFINITY);
+    }
+
+    #[test]
+    fn outdated_peers_get_a_cell_as_a_list() {
+        let rows = Rows::of(SUM, vec![Row { cells: vec![cell(7, 2.5)], ..Row::default() }]);
+        let sent = record::encode(&Rows { is_for_outdated: true, ..rows });
+        assert!(sent.ends_with(b"\xa5cells\x91\x94\x07\x01\xcb\x40\x04\0\0\0\0\0\0\xcb\0\0\0\0\0\0\0\0\xa3cut\xc0"));
+        assert_eq!(record::decode::<Rows>(&sent).expect("rows").cells()[0].value, 2.5);
+    }
+
+    proptest! {
+        #[test]
+        fn cells_survive_packing(fields: Vec<(i64, i64, f64, f64)>, noise: Vec<u8>) {
+            let cells: Vec<_> =
+                fields.iter().map(|&(step, count_or_time, value, rest)| Cell { step, count_or_time, value, rest }).collect();
+            prop_assert_eq!(format!("{:?}", unpack(pack(&cells))), format!("{:?}", Some(cells)));
+            prop_assert!(unpack(Blob(noise.clone())).is_none_or(|cells| cells.len() <= noise.len() / 2));
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Aggregates readings by series and step.
+
+use std::{ops::Range, sync::Arc};
+
+use millpond_core::map::FixedMap;
+use millpond_store::history::{Aggregate, Run, Values};
+
+use crate::{
+    ApiError, Query, QueryAggregate,
+    budget::Gauge,
+    rows::{CELL_BYTES, Cell, ROW_BYTES, Row, Rows},
+    series::{Classes, Sought, too_many},
+    step_length, steps_max,
+};
+
+/// The memory of a device, with its name.
+const DEVICE_BYTES: usize = 96;
+
+pub(crate) struct Steps {
+    pub range: Range<i64>,
+    aggregate: QueryAggregate,
+    grid: Grid,
+    classes: Classes,
+    is_single: bool,
+    series_max: usize,
+    values_max: usize,
+    steps_max: usize,
+    rows: Vec<Row>,
+    values: usize,
+    row_of_series: FixedMap<String, usize>,
+    /// In the order in which they were met, which is mostly that of the next segment or block too.
+    devices: Vec<(Arc<str>, Option<usize>)>,
+    device_numbers: FixedMap<Arc<str>, usize>,
+    last_device: usize,
+    /// The steps of the present run.
+    cells: Vec<Cell>,
+    gauge: Gauge,
+}
+
+/// Finds the steps of times, mostly without a division.
+#[derive(Clone)]
+struct Grid {
+    /// `None` when the range is one step.
+    length: Option<i64>,
+    delay: i64,
+    /// The step of the last time: its times, and its number.
+    times: Range<i64>,
+    number: i64,
+}
+
+impl Grid {
+    #[inline(always)]
+    fn step_of(&mut self, time: i64) -> i64 {
+        if let Some(length) = self.length.filter(|_| !self.times.contains(&time)) {
+            let next = self.times.end..self.times.end.saturating_add(length);
+            if next.contains(&time) {
+                (self.times, self.number) = (next, self.number + 1);
+            } else {
+                self.jump(time, length);
+            }
+        }
+        self.number
+    }
+
+    fn jump(&mut self, time: i64, length: i64) {
+        self.number = time.saturating_sub(self.delay).div_euclid(length);
+        let start = |number: i64| number.saturating_mul(length).saturating_add(self.delay);
+        self.times = start(self.number)..start(self.number.saturating_add(1));
+    }
+}
+
+impl Steps {
+    pub fn new(query: &Query, aggregate: QueryAggregate, sought: Option<Sought>) -> Steps {
+        let (length, range) = (step_length(query), query.start.0..query.end.0);
+        // Without steps, the whole range has the number of the step in which it begins.
+        let (delay, number) = (query.step_delay(), range.start.div_euclid(length));
+        let mut grid = Grid { length: query.step.map(|_| length), delay, times: range.clone(), number };
+        if query.step.is_some() {
+            grid.jump(range.start, length);
+        }
+        Steps {
+            range,
+            aggregate,
+            grid,
+            classes: sought.as_ref().map_or_else(|| Classes::single(&query.device_id), Sought::classes),
+            is_single: sought.is_none(),
+            series_max: sought.as_ref().map_or(1, |sought| sought.series_max),
+            values_max: sought.as_ref().map_or(usize::MAX, |sought| sought.values_max),
+            // One more step than the response has shows that there are others.
+            steps_max: if sought.is_some() { query.limit } else { steps_max(query) }.saturating_add(1),
+            rows: Vec::new(),
+            values: 0,
+            row_of_series: FixedMap::default(),
+            devices: Vec::new(),
+            device_numbers: FixedMap::default(),
+            last_device: 0,
+            cells: Vec::new(),
+            gauge: query.meter.gauge(),
+        }
+    }
+
+    pub fn wants(&self, device: &str) -> bool {
+        self.classes.of(device).is_some()
+    }
+
+    pub fn is_one_step(&self, first: i64, last: i64) -> bool {
+        let mut grid = self.grid.clone();
+        self.range.start <= first && last < self.range.end && grid.step_of(first) == grid.step_of(last)
+    }
+
+    #[inline]
+    pub fn add(&mut self, run: &Run<'_>) -> Result<(), ApiError> {
+        let run = run.within(&self.range);
+        if run.times.is_empty() {
+            return Ok(());
+        }
+        let Some(row) = self.row(run.device)? else { return Ok(()) };
+        match run.values {
+            Values::F64(values) if run.quality.is_empty() => self.fold(&run, values.iter().copied()),
+            Values::I64(values) if run.quality.is_empty() => self.fold(&run, values.iter().map(|value| *value as f64)),
+            _ => self.fold(&run, (0..run.times.len()).map(|at| run.number(at).unwrap_or(f64::NAN))),
+        }
+        self.store(row)
+    }
+
+    #[inline(always)]
+    fn fold(&mut self, run: &Run<'_>, numbers: impl Iterator<Item = f64>) {
+        let readings = run.times.iter().copied().zip(numbers).filter(|(_, number)| !number.is_nan());
+        // The commonest aggregate gets a loop without branches for the others.
+        match self.aggregate {
+            QueryAggregate::Sum | QueryAggregate::Mean => {
+                let sum = QueryAggregate::Sum;
+                self.combine(sum, readings.map(|(time, number)| (time, Cell::of(sum, time, number, 0))));
+            }
+            other => {
+                self.combine(other, readings.map(|(time, number)| (time, Cell::of(other, time, number, run.order))))
+            }
+        }
+    }
+
+    pub fn add_aggregates(&mut self, device: &str, some: &[Aggregate]) -> Result<(), ApiError> {
+        let (aggregate, range) = (self.aggregate, self.range.clone());
+        let mut within = some.iter().filter(|one| range.contains(&one.first.0)).peekable();
+        if within.peek().is_none() {
+            return Ok(());
+        }
+        let Some(row) = self.row(device)? else { return Ok(()) };
+        self.combine(aggregate, within.map(|one| (one.first.0, Cell::of_aggregate(aggregate, one))));
+        self.store(row)
+    }
+
+    /// Joins cells of ascending times by step.
+    #[inline(always)]
+    fn combine(&mut self, aggregate: QueryAggregate, mut cells: impl Iterator<Item = (i64, Cell)>) {
+        let Some((time, first)) = cells.next() else { return };
+        let mut grid = self.grid.clone();
+        let mut open = Cell { step: grid.step_of(time), ..first };
+        for (time, cell) in cells {
+            if time < grid.times.end {
+                open.merge(aggregate, cell);
+            } else {
+                self.cells.push(open);
+                open = Cell { step: grid.step_of(time), ..cell };
+            }
+        }
+        self.cells.push(open);
+        self.grid = grid;
+    }
+
+    fn store(&mut self, row: usize) -> Result<(), ApiError> {
+        let row = &mut self.rows[row];
+        self.values -= row.cells.len();
+        row.merge(self.aggregate, &self.cells, self.steps_max);
+        self.values += row.cells.len();
+        self.cells.clear();
+        if let (true, Some(cut), Some(length)) = (self.is_single, row.cut, self.grid.length) {
+            self.range.end = self.range.end.min(cut.saturating_mul(length).saturating_add(self.grid.delay));
+        }
+        if self.values > self.values_max {
+            let why = "the query would return too many values: use a longer step, a shorter range or fewer devices";
+            return Err(ApiError::Invalid(why.into()));
+        }
+        let cells = self.values * if self.is_single { crate::STEP_BYTES } else { CELL_BYTES };
+        Ok(self.gauge.reach(self.rows.len() * ROW_BYTES + self.devices.len() * DEVICE_BYTES + cells)?)
+    }
+
+    #[inline]
+    fn row(&mut self, device: &str) -> Result<Option<usize>, ApiError> {
+        if self.classes.is_all && !self.rows.is_empty() {
+            return Ok(Some(0));
+        }
+        let next = Some(self.last_device + 1).filter(|next| self.devices.get(*next).is_some_and(|of| *of.0 == *device));
+        self.last_device = match next.or_else(|| self.device_numbers.get(device).copied()) {
+            Some(known) => known,
+            None => self.meet(device)?,
+        };
+        Ok(self.devices[self.last_device].1)
+    }
+
+    fn meet(&mut self, device: &str) -> Result<usize, ApiError> {
+        let row = self.classes.of(device).map(|series| {
+            self.row_of_series.get(series).copied().unwrap_or_else(|| {
+                if !self.classes.is_by_device() {
+                    self.row_of_series.insert(series.to_owned(), self.rows.len());
+                }
+                self.rows.push(Row { name: series.to_owned(), ..Row::default() });
+                self.rows.len() - 1
+            })
+        });
+        let name = Arc::<str>::from(device);
+        self.device_numbers.insert(name.clone(), self.devices.len());
+        self.devices.push((name, row));
+        if self.rows.len() > self.series_max { Err(too_many(self.series_max)) } else { Ok(self.devices.len() - 1) }
+    }
+
+    pub fn finish(self) -> Rows {
+        Rows::of(self.aggregate, self.rows)
+    }
+}

@@ -1,0 +1,75 @@
+//! History by series: records of events are *sealed* into segments, and segments are *rolled up* into aggregates.
+//!
+//! A **segment** replaces consecutive values of the class `raw`. It has their events in columns, by metric, device and
+//! time, so a query reads only its series. It also has all that is needed to restore the records, so replication,
+//! delivery, sinks and recovery read a sealed journal like any other.
+//!
+//! A **rollup** has the aggregates of each hour, or of each few minutes, of some segments. It makes long ranges cheap,
+//! and remains when the segments are deleted for lack of space.
+//!
+//! | part | job |
+//! |---|---|
+//! | `numbers`, `columns`, `readings` | the format that both share |
+//! | `segment`, `restore`, `rollup` | what each contains |
+//! | `stored`, `tiers`, `catalog` | where they are in the file |
+//! | `plan`, `sealer` | what is sealed, merged or rolled up next |
+//! | `search`, `events`, `newest`, `excluded` | reading |
+//!
+//! # Invariants
+//! 1. A segment is written in the transaction that removes what it replaces. So a record is in exactly one value.
+//! 2. A segment contains every record of events between its first and its last one. A replica seals no gap.
+//! 3. A rollup has whole segments, and no two rollups of a tier have the same one.
+//! 4. For any time, a search reads a record from one place: its value, or one rollup.
+//! 5. Every piece has a checksum, which is verified before the piece is used.
+
+mod aggregate;
+pub(crate) mod catalog;
+mod columns;
+mod events;
+pub(crate) mod excluded;
+mod newest;
+mod numbers;
+mod plan;
+mod readings;
+pub(crate) mod restore;
+mod rollup;
+mod sealer;
+mod search;
+pub(crate) mod segment;
+pub(crate) mod stored;
+#[cfg(test)]
+mod tests;
+pub(crate) mod tiers;
+
+pub use self::{
+    aggregate::{Aggregate, Part, add_exactly},
+    catalog::{Reach, Sealed},
+    events::Event,
+    plan::{Policy, Urge},
+    readings::{Run, Values},
+    sealer::{Change, Sealer},
+    search::{Coarse, Search, Sink, Steps},
+};
+use crate::fault::Fault;
+
+/// Decodes all of a segment's or a rollup's columns, for fuzzing. Returns the number of records and aggregates.
+#[doc(hidden)]
+pub fn decode_all(bytes: &[u8]) -> Option<usize> {
+    let (columns, mut count) = (columns::Columns::open(bytes).ok()?, 0);
+    for table in columns.tables(columns::Kind::Aggregates, None).ok()? {
+        for page in columns.pages(&table, |_| true).ok()? {
+            count += rollup::aggregates(&columns, &page, rollup::HOUR, None).ok()?.len();
+        }
+    }
+    if !columns.tables(columns::Kind::Records, None).ok()?.is_empty() {
+        let restored = restore::Restored::read(&columns).ok()?;
+        for at in 0..restored.len() {
+            count += restored.with_record(at, |_| 1).ok()?;
+        }
+    }
+    Some(count)
+}
+
+fn malformed() -> Fault {
+    Fault::corrupt("its columns are malformed")
+}

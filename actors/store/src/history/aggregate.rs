@@ -1,0 +1,56 @@
+//! What is known of some numbers of a series.
+
+/// The aggregates of at least one number; times in ns. NaN and bad readings do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Aggregate {
+    pub count: u64,
+    pub sum: f64,
+    /// What `sum` lacks because of rounding.
+    pub lost: f64,
+    pub min: f64,
+    pub max: f64,
+    pub first: (i64, f64),
+    pub last: (i64, f64),
+}
+
+/// The part of an [`Aggregate`] that a search needs. A sum comes with its count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    Count,
+    Sum,
+    Min,
+    Max,
+    First,
+    Last,
+}
+
+impl Aggregate {
+    pub fn of(time: i64, value: f64) -> Aggregate {
+        Aggregate { count: 1, sum: value, lost: 0.0, min: value, max: value, first: (time, value), last: (time, value) }
+    }
+
+    /// Adds numbers that arrived later.
+    #[inline]
+    pub fn merge(&mut self, more: &Aggregate) {
+        self.count = self.count.saturating_add(more.count);
+        self.lost += more.lost + add_exactly(&mut self.sum, more.sum);
+        self.min = self.min.min(more.min);
+        self.max = self.max.max(more.max);
+        if more.first.0 < self.first.0 {
+            self.first = more.first;
+        }
+        if more.last.0 >= self.last.0 {
+            self.last = more.last;
+        }
+    }
+}
+
+/// Adds to a sum, and returns the rounding error (Knuth's TwoSum). A sum and its errors have about 30 digits together.
+/// Numbers that fit into these give the same total in any order.
+#[inline(always)]
+pub fn add_exactly(sum: &mut f64, more: f64) -> f64 {
+    let before = *sum;
+    *sum += more;
+    let part = *sum - before;
+    (before - (*sum - part)) + (more - part)
+}

@@ -1,0 +1,261 @@
+//! The readings of one metric, in a table with these columns:
+//!
+//! | column | content |
+//! |---|---|
+//! | times | ns |
+//! | quality | empty when all are good |
+//! | events | the row of each reading in the segment's table of events |
+//! | values | floats, integers, 0 and 1, or positions among the texts |
+//! | texts | the different texts or bytes of the page |
+
+use std::{ops::Range, sync::Arc};
+
+use millpond_core::{
+    batch::Arena,
+    map::FixedMap,
+    value::{Quality, Value, ValueType},
+};
+
+use super::{
+    columns::{Columns, Devices, Page},
+    malformed,
+    numbers::{decode_texts, encode_floats, encode_integers, encode_texts},
+};
+use crate::fault::Fault;
+
+pub(super) const TIMES: usize = 0;
+const QUALITY: usize = 1;
+pub(super) const EVENTS: usize = 2;
+const VALUES: usize = 3;
+const TEXTS: usize = 4;
+
+/// Readings of one series.
+#[derive(Clone, Copy, Debug)]
+pub struct Run<'a> {
+    pub device: &'a str,
+    pub metric: &'a str,
+    /// Only a search for the newest values can rely on it.
+    pub unit: &'a str,
+    /// In ns and ascending. Equal ones are in order of arrival.
+    pub times: &'a [i64],
+    pub values: Values<'a>,
+    /// Empty when all are good.
+    pub quality: &'a [Quality],
+    /// Of equal times in different runs, the one with the lower order arrived first, or else the one that comes first.
+    pub order: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Values<'a> {
+    F64(&'a [f64]),
+    I64(&'a [i64]),
+    Any(&'a [Value<'a>]),
+}
+
+impl<'a> Run<'a> {
+    #[inline]
+    pub fn value(&self, row: usize) -> Value<'a> {
+        match self.values {
+            Values::F64(values) => Value::F64(values[row]),
+            Values::I64(values) => Value::I64(values[row]),
+            Values::Any(values) => values[row],
+        }
+    }
+
+    #[inline]
+    pub fn quality_of(&self, row: usize) -> Quality {
+        self.quality.get(row).copied().unwrap_or_default()
+    }
+
+    /// The value, if it counts in aggregates.
+    #[inline]
+    pub fn number(&self, row: usize) -> Option<f64> {
+        let number = match self.values {
+            Values::F64(values) => values[row],
+            Values::I64(values) => values[row] as f64,
+            Values::Any(values) => values[row].as_f64()?,
+        };
+        (!number.is_nan() && self.quality_of(row) != Quality::Bad).then_some(number)
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn slice(&self, rows: Range<usize>) -> Run<'a> {
+        let values = match self.values {
+            Values::F64(values) => Values::F64(&values[rows.clone()]),
+            Values::I64(values) => Values::I64(&values[rows.clone()]),
+            Values::Any(values) => Values::Any(&values[rows.clone()]),
+        };
+        Run { times: &self.times[rows.clone()], values, quality: self.quality.get(rows).unwrap_or_default(), ..*self }
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn within(&self, range: &Range<i64>) -> Run<'a> {
+        if self.times.first() >= Some(&range.start) && self.times.last() < Some(&range.end) {
+            return *self;
+        }
+        let start = self.times.partition_point(|time| *time < range.start);
+        self.slice(start..start + self.times[start..].partition_point(|time| *time < range.end))
+    }
+}
+
+/// Gives every value a code of 64 bits. Texts and bytes are numbered.
+#[derive(Debug, Default)]
+pub(super) struct Codes {
+    numbers: FixedMap<Arc<[u8]>, u32>,
+    texts: Vec<Arc<[u8]>>,
+    /// The memory of the texts.
+    pub bytes: usize,
+}
+
+impl Codes {
+    #[inline]
+    pub fn code(&mut self, value: Value<'_>) -> i64 {
+        let bytes = match value {
+            Value::F64(number) => return number.to_bits() as i64,
+            Value::I64(number) => return number,
+            Value::Bool(is_on) => return is_on.into(),
+            Value::Text(text) => text.as_bytes(),
+            Value::Bytes(bytes) => bytes,
+        };
+        if let Some(known) = self.numbers.get(bytes) {
+            return (*known).into();
+        }
+        let (text, number) = (Arc::<[u8]>::from(bytes), self.texts.len() as u32);
+        self.bytes += bytes.len() + 64;
+        self.texts.push(text.clone());
+        self.numbers.insert(text, number);
+        number.into()
+    }
+
+    #[inline]
+    pub fn value(&self, of: ValueType, code: i64) -> Value<'_> {
+        value_of(of, code, || &self.texts[code as usize])
+    }
+
+    pub fn text(&self, code: usize) -> &str {
+        str::from_utf8(&self.texts[code]).unwrap_or_default()
+    }
+
+    pub fn len(&self) -> usize {
+        self.texts.len()
+    }
+
+    /// The mean length of these values, if they are texts.
+    pub fn mean_bytes(&self, of: ValueType, codes: impl ExactSizeIterator<Item = i64>) -> usize {
+        let count = codes.len().max(1);
+        if is_number(of) { 0 } else { codes.map(|code| self.texts[code as usize].len()).sum::<usize>() / count }
+    }
+
+    /// The columns `values` and `texts`.
+    pub fn encode(&self, of: ValueType, codes: impl Iterator<Item = i64>) -> [Vec<u8>; 2] {
+        if of == ValueType::F64 {
+            return [encode_floats(&codes.map(|code| f64::from_bits(code as u64)).collect::<Vec<_>>()), Vec::new()];
+        }
+        if is_number(of) {
+            return [encode_integers(&codes.collect::<Vec<_>>()), Vec::new()];
+        }
+        let (mut positions, mut texts) = (FixedMap::default(), Vec::new());
+        let position = |code: i64| {
+            *positions.entry(code).or_insert_with(|| {
+                texts.push(&*self.texts[code as usize]);
+                texts.len() as i64 - 1
+            })
+        };
+        [encode_integers(&codes.map(position).collect::<Vec<_>>()), encode_texts(texts.into_iter())]
+    }
+}
+
+pub(super) fn is_number(of: ValueType) -> bool {
+    !matches!(of, ValueType::Text | ValueType::Bytes)
+}
+
+#[inline]
+fn value_of<'a>(of: ValueType, code: i64, text: impl FnOnce() -> &'a [u8]) -> Value<'a> {
+    match of {
+        ValueType::F64 => Value::F64(f64::from_bits(code as u64)),
+        ValueType::I64 => Value::I64(code),
+        ValueType::Bool => Value::Bool(code != 0),
+        ValueType::Text => Value::Text(str::from_utf8(text()).unwrap_or_default()),
+        ValueType::Bytes => Value::Bytes(text()),
+    }
+}
+
+pub(super) fn encode_quality(quality: impl Iterator<Item = Quality>) -> Vec<u8> {
+    let codes: Vec<i64> = quality.map(|quality| quality as i64).collect();
+    if codes.iter().all(|code| *code == 0) { Vec::new() } else { encode_integers(&codes) }
+}
+
+pub(super) fn quality(columns: &Columns<'_>, page: &Page) -> Result<Vec<Quality>, Fault> {
+    let codes = if columns.has(page, QUALITY) { columns.integers(page, QUALITY)? } else { Vec::new() };
+    codes.into_iter().map(|code| Quality::from_u8(code as u8).ok_or_else(malformed)).collect()
+}
+
+/// The values of a page.
+pub(super) enum Decoded {
+    Floats(Vec<f64>),
+    Coded(ValueType, Vec<i64>, Arena),
+}
+
+impl Decoded {
+    pub fn read(columns: &Columns<'_>, page: &Page, of: ValueType) -> Result<Decoded, Fault> {
+        if of == ValueType::F64 {
+            return columns.floats(page, VALUES).map(Decoded::Floats);
+        }
+        let (codes, mut texts) = (columns.integers(page, VALUES)?, Arena::default());
+        if !is_number(of) {
+            let has_all = |texts: &Arena| codes.iter().all(|code| (*code as u64) < texts.ends.len() as u64);
+            texts = decode_texts(&columns.chunk(page, TEXTS)?).filter(has_all).ok_or_else(malformed)?;
+        }
+        Ok(Decoded::Coded(of, codes, texts))
+    }
+
+    #[inline]
+    pub fn value(&self, row: usize) -> Value<'_> {
+        match self {
+            Decoded::Floats(values) => Value::F64(values[row]),
+            Decoded::Coded(of, codes, texts) => value_of(*of, codes[row], || texts.value(codes[row] as usize)),
+        }
+    }
+}
+
+/// A decoded page.
+pub(super) struct Readings {
+    pub devices: Devices,
+    times: Vec<i64>,
+    quality: Vec<Quality>,
+    values: Decoded,
+}
+
+impl Readings {
+    pub fn read(columns: &Columns<'_>, page: &Page, of: ValueType) -> Result<Readings, Fault> {
+        Ok(Readings {
+            devices: columns.devices(page)?,
+            times: columns.integers(page, TIMES)?,
+            quality: quality(columns, page)?,
+            values: Decoded::read(columns, page, of)?,
+        })
+    }
+
+    /// Shows `see` rows of one device, with the names and the order of `like`.
+    #[inline]
+    pub fn show(&self, rows: Range<usize>, like: Run<'_>, see: &mut dyn FnMut(&Run<'_>)) {
+        let any: Vec<Value<'_>>;
+        let values = match &self.values {
+            Decoded::Floats(values) => Values::F64(&values[rows.clone()]),
+            Decoded::Coded(ValueType::I64, values, _) => Values::I64(&values[rows.clone()]),
+            other => {
+                any = rows.clone().map(|row| other.value(row)).collect();
+                Values::Any(&any)
+            }
+        };
+        let quality = self.quality.get(rows.clone()).unwrap_or_default();
+        see(&Run { times: &self.times[rows], values, quality, ..like });
+    }
+}
+
+/// A run without readings.
+pub(super) fn labeled<'a>(device: &'a str, metric: &'a str, unit: &'a str, order: u64) -> Run<'a> {
+    Run { device, metric, unit, times: &[], values: Values::Any(&[]), quality: &[], order }
+}

@@ -1,0 +1,309 @@
+//! Seals, merges and rolls up. A reader prepares each change, so the writer is held up only for its commit.
+
+use std::ops::ControlFlow;
+
+use millpond_core::{
+    batch::Batch,
+    block::Decoder,
+    ids::Seq,
+    planted::{self, Bug},
+    ranges::RangeSet,
+    record::{Class, Track},
+};
+use redb::WriteTransaction;
+
+use super::{
+    Policy, Search, Urge,
+    catalog::Segment,
+    plan::{self, Job},
+    restore::Restored,
+    rollup::{self, HOUR, Input, Source},
+    segment::{self, Builder, WEIGHT_MAX},
+    stored,
+    tiers::{Rollup, Tier, Tiers},
+};
+use crate::{
+    CommitError, ReadError, Reader,
+    fault::Fault,
+    file::{File, State},
+    held::Held,
+    index::IndexRow,
+    layout::{RecordRef, Value},
+    tables::{self, INDEX, STORE},
+    verify::{guarded, seen_row},
+};
+
+/// Prepares the changes of one journal.
+#[derive(Debug)]
+pub struct Sealer {
+    reader: Reader,
+    policy: Policy,
+    /// Values that are damaged, or that a segment cannot hold, with the records and bytes of the unsealed ones.
+    skipped: (RangeSet, u64, u64),
+}
+
+/// What a store or a replica is to commit.
+#[derive(Debug)]
+pub struct Change {
+    generation: u64,
+    keeps_aggregates: bool,
+    what: What,
+}
+
+#[derive(Debug)]
+enum What {
+    /// With the number and the bytes of the values that it replaces.
+    Segment {
+        value: Vec<u8>,
+        replaces: (u64, u64),
+    },
+    /// Without content, the records get none in this tier.
+    Rollup {
+        tier: Tier,
+        rollup: Rollup,
+        content: Option<Vec<u8>>,
+        replaces: Vec<u64>,
+    },
+    Discard {
+        rollup: Rollup,
+        is_damaged: bool,
+    },
+    Policy,
+}
+
+impl Sealer {
+    pub fn new(reader: Reader, policy: Policy) -> Sealer {
+        Sealer { reader, policy, skipped: Default::default() }
+    }
+
+    /// Tries again what could not be read, because it may be repaired.
+    pub fn retry(&mut self) {
+        self.skipped = Default::default();
+    }
+
+    /// The next change; `None` when nothing is due. Takes up to a second.
+    ///
+    /// # Errors
+    /// When something cannot be read. The next call continues without it.
+    pub fn prepare(&mut self, urge: Urge) -> Result<Option<Change>, ReadError> {
+        let without = RangeSet::default();
+        let search = self.reader.search(None, &without)?;
+        let (generation, keeps_aggregates) = (search.catalog.generation, self.policy.keeps_aggregates);
+        Ok(guarded(|| self.next(&search, urge))?.map(|what| Change { generation, keeps_aggregates, what }))
+    }
+
+    fn next(&mut self, search: &Search<'_>, urge: Urge) -> Result<Option<What>, Fault> {
+        let tiers = &search.catalog.tiers;
+        if tiers.outlive != self.policy.keeps_aggregates && !tiers.rollups.is_empty() {
+            return Ok(Some(What::Policy));
+        }
+        for rollup in tiers.rollups.iter().filter(|rollup| !search.is_current(rollup)) {
+            let is_damaged = self.reader.caches().damaged_rollups.contains(&rollup.id);
+            if is_damaged || !rollup.is_only_copy {
+                return Ok(Some(What::Discard { rollup: rollup.clone(), is_damaged }));
+            }
+        }
+        if !self.policy.seals() {
+            return Ok(None);
+        }
+        let mut job = plan::next(&search.catalog, &self.policy, Urge::Busy, &self.skipped.0);
+        if job.is_none() {
+            match self.seal(search, urge)? {
+                None if matches!(urge, Urge::Before(_)) => {
+                    job = plan::next(&search.catalog, &self.policy, urge, &self.skipped.0)
+                }
+                sealed => return Ok(sealed),
+            }
+        }
+        let (made, segments) = match job {
+            None => return Ok(None),
+            Some(Job::Merge(segments)) => (merge(&search.reader, segments), segments),
+            Some(Job::RollUp(tier, segments)) => (roll_up(search, tier, segments), segments),
+            Some(Job::Combine(rollups)) => (combine(search, &rollups), &[][..]),
+        };
+        if let Err(Fault::Corrupt(_)) = made {
+            segments.iter().for_each(|segment| self.skipped.0.insert(segment.first, segment.last));
+        }
+        made.map(Some)
+    }
+
+    /// Seals the oldest values that are not sealed.
+    fn seal(&mut self, search: &Search<'_>, urge: Urge) -> Result<Option<What>, Fault> {
+        let (reader, catalog) = (&search.reader, &search.catalog);
+        let (txn, raw) = (reader.begin()?, *reader.usage()?.class(Class::Raw));
+        let sum = |of: fn(&Segment) -> u64| catalog.segments.iter().map(of).sum::<u64>();
+        let records = raw.records.saturating_sub(sum(|segment| segment.records) + self.skipped.1);
+        let bytes = raw.bytes.saturating_sub(sum(|segment| segment.bytes) + self.skipped.2);
+        if !urge.is_due(records, bytes, &self.policy) {
+            return Ok(None);
+        }
+        let (index, journal) = (txn.open_table(INDEX)?, txn.open_table(tables::journal(Class::Raw))?);
+        let held = Held::load(&txn, &txn.open_table(STORE)?)?;
+        let (mut builder, mut decoder, mut replaces) = (Builder::default(), Decoder::new(), (0, 0));
+        let end = if let Urge::Before(end) = urge { end.0 } else { u64::MAX };
+        let open = catalog.open.iter().filter(|(first, _)| *first < end);
+        let ranges: Vec<_> = open.flat_map(|(first, last)| self.skipped.0.gaps(*first, (end - 1).min(*last))).collect();
+        for (first, last) in ranges {
+            let mut begun: Option<(u64, i64)> = None;
+            for entry in index.range((Class::Raw as u8, first)..=(Class::Raw as u8, last))? {
+                let (key, row) = entry?;
+                let (key, row) = (key.value().1, IndexRow::decode(row.value())?);
+                if let Some((first, written_ms)) = begun
+                    && (replaces.1 >= self.policy.bytes_max()
+                        || row.written_ms.abs_diff(written_ms) > self.policy.span_ms_max()
+                        || held.as_ref().is_some_and(|held| !held.track(Track::Raw).covers(first, key)))
+                {
+                    break;
+                }
+                let value = journal.get(key)?.ok_or_else(|| crate::reader::missing(Class::Raw, key))?;
+                match decoded(reader, &mut decoder, key, value.value(), WEIGHT_MAX.saturating_sub(builder.weight())) {
+                    Some(records) => records.iter().for_each(|(record, batch)| builder.add(record, batch)),
+                    None if begun.is_some() => break,
+                    None => {
+                        self.skipped.0.insert(key, row.last.0);
+                        self.skipped.1 += u64::from(row.records);
+                        self.skipped.2 += u64::from(row.bytes);
+                        continue;
+                    }
+                }
+                begun.get_or_insert((key, row.written_ms));
+                replaces = (replaces.0 + 1, replaces.1 + value.value().len() as u64);
+            }
+            if !builder.is_empty() {
+                break;
+            }
+        }
+        Ok(builder.finish(reader.identity()?.origin).map(|value| What::Segment { value, replaces }))
+    }
+}
+
+/// The records of a value; `None` when it is damaged, or a segment with this `room` cannot hold it.
+fn decoded<'a>(
+    reader: &Reader,
+    decoder: &mut Decoder,
+    key: u64,
+    value: &'a [u8],
+    room: usize,
+) -> Option<Vec<(RecordRef<'a>, Batch)>> {
+    let (mut records, mut weight) = (Vec::new(), 0);
+    let read = reader.each_record(Class::Raw, key, value, |record| {
+        let Some(batch) = decoder.decode(record.payload).ok().filter(|batch| Builder::accepts(&record, batch)) else {
+            return ControlFlow::Break(());
+        };
+        weight += segment::weight(batch.rows(), batch.rows() * batch.columns.len()).max(batch.weight() / 12);
+        records.push((record, batch));
+        if weight <= room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    read.ok()?.is_continue().then_some(records)
+}
+
+fn merge(reader: &Reader, segments: &[Segment]) -> Result<What, Fault> {
+    let mut builder = Builder::default();
+    for segment in segments {
+        let restored = reader.in_segment(segment, Restored::read)?;
+        for at in (0..restored.len()).filter(|at| *at != 1 || !planted::is(Bug::MergeLosesRecords)) {
+            builder.add(&restored.head(at), &restored.batch(at)?);
+        }
+    }
+    let value = builder.finish(reader.identity()?.origin).ok_or_else(super::malformed)?;
+    Ok(What::Segment { value, replaces: (segments.len() as u64, segments.iter().map(|segment| segment.bytes).sum()) })
+}
+
+fn roll_up(search: &Search<'_>, tier: Tier, segments: &[Segment]) -> Result<What, Fault> {
+    let inputs = segments.iter().map(|of| Input::open(search, Source::Segment(of))).collect::<Result<Vec<_>, _>>()?;
+    let length = if tier == Tier::Hours { Some(HOUR) } else { rollup::minutes_for(&inputs)? };
+    let parts = segments.iter().map(|segment| Rollup {
+        id: 0,
+        length: length.unwrap_or_default(),
+        records: vec![(segment.from, segment.last)],
+        times: segment.times,
+        written_ms: (segment.facts.oldest_ms, segment.newest_ms),
+        bytes: 0,
+        events: segment.events,
+        exclusions: search.excluded.count(&[(segment.from, segment.last)]),
+        is_only_copy: false,
+    });
+    let content = length.map(|length| rollup::build(&inputs, length)).transpose()?;
+    Ok(What::Rollup { tier, rollup: joined(parts)?, content, replaces: Vec::new() })
+}
+
+fn combine(search: &Search<'_>, rollups: &[&Rollup]) -> Result<What, Fault> {
+    let inputs = rollups.iter().map(|of| Input::open(search, Source::Rollup(of))).collect::<Result<Vec<_>, _>>()?;
+    let rollup = joined(rollups.iter().copied().cloned())?;
+    let (content, replaces) = (rollup::build(&inputs, rollup.length)?, rollups.iter().map(|of| of.id).collect());
+    Ok(What::Rollup { tier: rollup.tier(), rollup, content: Some(content), replaces })
+}
+
+fn joined(parts: impl Iterator<Item = Rollup>) -> Result<Rollup, Fault> {
+    let both = |a: (i64, i64), b: (i64, i64)| (a.0.min(b.0), a.1.max(b.1));
+    let join = |a: Rollup, b: Rollup| Rollup {
+        records: a.records.iter().chain(&b.records).copied().collect::<RangeSet>().iter().collect(),
+        times: both(a.times, b.times),
+        written_ms: both(a.written_ms, b.written_ms),
+        events: a.events + b.events,
+        exclusions: a.exclusions + b.exclusions,
+        ..a
+    };
+    parts.reduce(join).ok_or_else(super::malformed)
+}
+
+impl Change {
+    /// What it does, for metrics.
+    pub fn kind(&self) -> &'static str {
+        match self.what {
+            What::Segment { .. } => "segment",
+            What::Rollup { .. } | What::Policy => "rollup",
+            What::Discard { is_damaged: false, .. } => "outdated",
+            What::Discard { .. } => "damaged",
+        }
+    }
+
+    /// The damage that it removes, in words.
+    pub fn damage(&self) -> Option<String> {
+        let What::Discard { rollup, is_damaged: true } = &self.what else { return None };
+        let (earliest, latest) =
+            (millpond_core::time::Timestamp(rollup.times.0), millpond_core::time::Timestamp(rollup.times.1));
+        let outcome = if rollup.is_only_copy { "those of deleted events are lost" } else { "they are computed again" };
+        Some(format!("aggregates from {earliest} to {latest} are damaged; {outcome}"))
+    }
+
+    /// Returns `false` when retention or a repair has overtaken the change.
+    pub(crate) fn commit(&self, file: &mut File) -> Result<bool, CommitError> {
+        let refused = |detail: String| CommitError::Refused { detail };
+        let reader = file.reader().snapshot().map_err(|error| refused(error.to_string()))?;
+        let mut is_valid = reader.catalog().map_err(|fault| refused(fault.detail()))?.generation == self.generation;
+        drop(reader);
+        let mut segment = None;
+        if let What::Segment { value, .. } = &self.what {
+            let value = Value::parse(value).map_err(|error| refused(error.to_string()))?;
+            let raw = file.state.usage.class(Class::Raw);
+            is_valid &= raw.values > 0 && raw.first_seq <= value.header.first;
+            segment = Some((value.header.first, seen_row(&value).map_err(refused)?));
+        }
+        if is_valid {
+            file.commit(None, |_, _, _| Ok(Vec::new()), |txn, state, _| self.write(txn, state, segment.as_ref()), 0)?;
+        }
+        Ok(is_valid)
+    }
+
+    fn write(&self, txn: &WriteTransaction, state: &mut State, segment: Option<&(Seq, IndexRow)>) -> Result<(), Fault> {
+        if let (What::Segment { value, replaces }, Some((first, row))) = (&self.what, segment) {
+            stored::remove(txn, Class::Raw, first.0, row.last.0)?;
+            stored::insert(txn, Class::Raw, first.0, value, row)?;
+            state.usage.class_mut(Class::Raw).replace(*replaces, *first, row);
+            return Ok(());
+        }
+        Tiers::change(txn, |tiers| {
+            tiers.outlive = self.keeps_aggregates;
+            match &self.what {
+                What::Rollup { tier, rollup, content, replaces } => {
+                    tiers.remove(txn, |rollup| replaces.contains(&rollup.id))?;
+                    tiers.mark(*tier, &rollup.records, true);
+                    content.iter().try_for_each(|content| tiers.add(txn, rollup, content))
+                }
+                What::Discard { rollup, .. } => tiers.delete(txn, true, |other| other.id == rollup.id),
+                What::Segment { .. } | What::Policy => Ok(()),
+            }
+        })
+    }
+}

@@ -1,0 +1,423 @@
+//! Reads one metric: from rollups where they fit the steps or are all that is left, then from segments and records.
+
+use std::{
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
+
+use millpond_core::{
+    batch::ColumnValues,
+    block::{self, BlockError, MetricReader},
+    ids::device_hash,
+    ranges::RangeSet,
+    record::Class,
+    time::{Span, Timestamp},
+    value::Value,
+};
+
+use super::{
+    Aggregate, Event, Part, Run, Values,
+    catalog::{Catalog, Segment},
+    columns::{Columns, Extent, Kind, Table, overlaps},
+    excluded::Excluded,
+    readings::{EVENTS, Readings, labeled},
+    rollup::{self, HOUR, MINUTES},
+    tiers::{Rollup, Tier},
+};
+use crate::{
+    ReadError, Reader,
+    fault::Fault,
+    index::IndexRow,
+    layout::RecordRef,
+    reader::may_hold,
+    tables::{self, BLOOM, INDEX},
+};
+
+/// For more devices, reading a value is cheaper than asking its filter.
+const FILTERED_MAX: usize = 32;
+
+/// Takes what a [`Search`] finds. That may include other devices and times than those that it needs.
+pub trait Sink {
+    /// The times that are still needed, in ns. The range may shrink, and an empty one ends the search.
+    fn range(&self) -> Range<i64>;
+
+    fn run(&mut self, _: &Run<'_>) {}
+
+    /// In order of time. Each belongs to the step that has the time in `first`.
+    fn aggregates(&mut self, _device: &str, _: &[Aggregate]) {}
+
+    fn event(&mut self, _: &Event<'_>) {}
+}
+
+/// How values are aggregated.
+#[derive(Clone, Copy, Debug)]
+pub struct Steps {
+    /// Steps begin at multiples of it, or 1 ns later. `None`: the range is one step.
+    pub length: Option<Span>,
+    pub part: Part,
+}
+
+/// A resolution, and the first and last time between which events are deleted that it has.
+pub type Coarse = (Span, Timestamp, Timestamp);
+
+/// Reads the events of one commit.
+pub struct Search<'a> {
+    pub(super) reader: Reader,
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) excluded: Excluded,
+    pub(super) devices: Option<&'a [String]>,
+    pub(super) without: &'a RangeSet,
+    pub(super) is_backward: bool,
+}
+
+/// A place with records.
+pub(super) enum Found<'a> {
+    Segment(&'a Segment, &'a RangeSet),
+    Record(RecordRef<'a>),
+}
+
+impl Reader {
+    /// Begins a search for `devices`, which are sorted, or for all. It skips the records `without`.
+    pub fn search<'a>(&self, devices: Option<&'a [String]>, without: &'a RangeSet) -> Result<Search<'a>, ReadError> {
+        let reader = self.snapshot()?;
+        Ok(Search {
+            catalog: reader.catalog()?,
+            excluded: reader.excluded()?,
+            reader,
+            devices,
+            without,
+            is_backward: false,
+        })
+    }
+}
+
+impl Search<'_> {
+    /// Begins with the newest records, for a sink that needs the end of its range.
+    #[must_use]
+    pub fn backward(self, is_backward: bool) -> Self {
+        Search { is_backward, ..self }
+    }
+
+    /// Finds the readings of a metric, or with `steps` also aggregates in their place.
+    pub fn metric(&self, metric: &str, steps: Option<Steps>, sink: &mut dyn Sink) -> Result<(), ReadError> {
+        let Some(steps) = steps.filter(|_| !self.catalog.tiers.rollups.is_empty()) else {
+            return Ok(self.readings(metric, sink.range(), self.without, sink)?);
+        };
+        let fits = |length: i64| steps.length.is_none_or(|step| step.0 % length == 0);
+        for (range, tier, is_whole, is_old) in self.divide(sink.range(), fits(HOUR)) {
+            let mut without = self.without.clone();
+            for rollup in self.catalog.tiers.of(tier).filter(|rollup| overlaps(rollup.times, &widened(&range, rollup)))
+            {
+                let is_exact = is_whole && fits(rollup.length) && self.is_current(rollup);
+                if (is_exact || is_old && rollup.is_only_copy) && self.may_use(rollup) {
+                    self.aggregates(rollup, metric, steps.part, &range, sink)?;
+                    rollup.records.iter().for_each(|(first, last)| without.insert(*first, *last));
+                }
+            }
+            self.readings(metric, range, &without, sink)?;
+        }
+        Ok(())
+    }
+
+    /// Where a range has only aggregates of some events.
+    pub fn coarse(&self, range: Range<i64>) -> Vec<Coarse> {
+        let (tiers, mut found, mut start) = (&self.catalog.tiers, Vec::new(), range.start);
+        for tier in [Tier::Hours, Tier::Minutes] {
+            let end = self.horizon(tier).min(range.end);
+            for rollup in tiers.of(tier).filter(|rollup| rollup.is_only_copy && self.may_use(rollup)) {
+                if overlaps(rollup.times, &(start..end)) {
+                    let (first, last) = (rollup.times.0.max(start), rollup.times.1.min(end - 1));
+                    found.push((Span(rollup.length), Timestamp(first), Timestamp(last)));
+                }
+            }
+            start = start.max(end);
+        }
+        found
+    }
+
+    /// From this time on, something finer has all that the tier has.
+    fn horizon(&self, tier: Tier) -> i64 {
+        let length = if tier == Tier::Hours { HOUR } else { MINUTES[1] };
+        let after = |latest: i64| latest.div_euclid(length).saturating_add(1).saturating_mul(length);
+        self.catalog.tiers.horizons[tier as usize].map_or(i64::MIN, after)
+    }
+
+    /// The parts of a range, each with its tier, whether it has only whole aggregates of that, and whether events of
+    /// it are deleted.
+    fn divide(&self, range: Range<i64>, fits_hours: bool) -> Vec<(Range<i64>, Tier, bool, bool)> {
+        let is_border = |time: i64, length| time.rem_euclid(length) <= 1;
+        let whole = |length: i64| {
+            let round = |time: i64, up: i64| match is_border(time, length) {
+                true => time,
+                false => (time.div_euclid(length) + up).saturating_mul(length),
+            };
+            round(range.start, 1)..round(range.end, 0)
+        };
+        let (only_hours, only_minutes) = (self.horizon(Tier::Hours), self.horizon(Tier::Minutes));
+        let inner = whole(if fits_hours { HOUR } else { MINUTES[1] });
+        let mut borders = vec![range.start, range.end, only_hours, only_minutes];
+        if !inner.is_empty() {
+            // Whole hours are right on both sides of a horizon.
+            borders.retain(|border| !(fits_hours && inner.contains(border)));
+            borders.extend([inner.start, inner.end]);
+        }
+        borders.retain(|border| (range.start..=range.end).contains(border));
+        borders.sort_unstable();
+        borders.dedup();
+        let part = |pair: &[i64]| {
+            let (is_inner, is_old) = (inner.contains(&pair[0]), pair[0] < only_hours.max(only_minutes));
+            let tier = if pair[0] < only_hours || fits_hours && is_inner { Tier::Hours } else { Tier::Minutes };
+            (pair[0]..pair[1], tier, is_inner, is_old)
+        };
+        borders.windows(2).map(part).collect()
+    }
+
+    /// Whether it has no event that was excluded afterwards, and is not known to be damaged.
+    pub(super) fn is_current(&self, rollup: &Rollup) -> bool {
+        self.excluded.count(&rollup.records) <= rollup.exclusions
+            && !self.reader.caches().damaged_rollups.contains(&rollup.id)
+    }
+
+    pub(super) fn may_use(&self, rollup: &Rollup) -> bool {
+        self.without.is_empty() || rollup.records.iter().all(|range| self.without.gaps(range.0, range.1) == [*range])
+    }
+
+    pub(super) fn wants(&self, device: &str) -> bool {
+        self.devices.is_none_or(|devices| devices.binary_search_by(|known| known.as_str().cmp(device)).is_ok())
+    }
+
+    fn aggregates(
+        &self,
+        rollup: &Rollup,
+        metric: &str,
+        part: Part,
+        range: &Range<i64>,
+        sink: &mut dyn Sink,
+    ) -> Result<(), Fault> {
+        let range = &common(range, sink);
+        let wide = widened(range, rollup);
+        self.reader.in_rollup(rollup, |columns| {
+            for table in columns.tables(Kind::Aggregates, Some(metric))? {
+                for page in columns.pages(&table, |page| page.may_have(self.devices) && page.overlaps(&wide))? {
+                    let all = rollup::aggregates(columns, &page, rollup.length, Some(part))?;
+                    for (device, rows) in columns.devices(&page)?.iter().filter(|(device, _)| self.wants(device)) {
+                        let own = &all[rows];
+                        let own = &own[own.partition_point(|one| one.first.0 < range.start)..];
+                        sink.aggregates(device, &own[..own.partition_point(|one| one.first.0 < range.end)]);
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn readings(&self, metric: &str, range: Range<i64>, without: &RangeSet, sink: &mut dyn Sink) -> Result<(), Fault> {
+        let mut blocks = MetricReader::default();
+        self.each(&range, without, sink, &|_| true, &mut |found, sink| {
+            let range = common(&range, sink);
+            let see = &mut |run: &Run<'_>| sink.run(&run.within(&range));
+            match found {
+                Found::Record(record) => self.block(&mut blocks, &record, metric, see).map_err(damaged(&record)),
+                Found::Segment(segment, hidden) => self.reader.in_segment(segment, |columns| {
+                    let rows = Rows::of(segment, hidden, columns);
+                    let is_wanted = |page: &Extent<'_>| page.may_have(self.devices) && page.overlaps(&range);
+                    rows.runs(&columns.tables(Kind::Readings, Some(metric))?, &is_wanted, &|name| self.wants(name), see)
+                }),
+            }
+        })
+    }
+
+    /// Shows `see` the segments and records that may have events of a range, in the order of the journal.
+    pub(super) fn each(
+        &self,
+        range: &Range<i64>,
+        without: &RangeSet,
+        sink: &mut dyn Sink,
+        reads: &dyn Fn(&IndexRow) -> bool,
+        see: &mut dyn FnMut(Found<'_>, &mut dyn Sink) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let (segments, mut places) = (&self.catalog.segments, Vec::new());
+        for (first, last) in without.gaps(0, u64::MAX - 1) {
+            let some =
+                segments[segments.partition_point(|of| of.last < first)..].iter().take_while(|of| of.first <= last);
+            places.extend(some.filter(|of| overlaps(of.times, range)).map(|of| (of.first, of.last, Some(of))));
+            let open = self.catalog.open.iter().map(|open| (open.0.max(first), open.1.min(last), None));
+            places.extend(open.filter(|(first, last, _)| first <= last));
+        }
+        places.sort_by_key(|(first, ..)| if self.is_backward { !*first } else { *first });
+        places.dedup_by_key(|(first, ..)| *first);
+        for (first, last, segment) in places {
+            match segment {
+                None => self.each_unsealed((first, last), range, sink, reads, see)?,
+                Some(segment) if overlaps(segment.times, &common(range, sink)) => {
+                    see(Found::Segment(segment, &*self.reader.hidden(segment, without, &self.excluded)?), sink)?;
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn each_unsealed(
+        &self,
+        (first, last): (u64, u64),
+        range: &Range<i64>,
+        sink: &mut dyn Sink,
+        reads: &dyn Fn(&IndexRow) -> bool,
+        see: &mut dyn FnMut(Found<'_>, &mut dyn Sink) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let (txn, raw) = (self.reader.begin()?, Class::Raw as u8);
+        let (index, mut opened) = (txn.open_table(INDEX)?, None);
+        let few = self.devices.filter(|devices| devices.len() <= FILTERED_MAX);
+        let hashes: Vec<u64> = few.into_iter().flatten().map(|device| device_hash(device)).collect();
+        let start =
+            index.range((raw, 0)..=(raw, first))?.next_back().transpose()?.map_or(first, |(key, _)| key.value().1);
+        let (mut rows, mut needed) = (index.range((raw, start)..=(raw, last))?, common(range, sink));
+        while let Some(entry) =
+            if self.is_backward { rows.next_back() } else { rows.next() }.filter(|_| !needed.is_empty())
+        {
+            let (key, row) = entry?;
+            if IndexRow::times(row.value()).is_some_and(|times| !overlaps(times, &needed)) {
+                continue;
+            }
+            let (key, row) = (key.value().1, IndexRow::decode(row.value())?);
+            if row.last.0 < first {
+                continue;
+            }
+            let (journal, blooms) = match &mut opened {
+                Some(both) => both,
+                none => none.insert((txn.open_table(tables::journal(Class::Raw))?, txn.open_table(BLOOM)?)),
+            };
+            let mut may_have = few.is_none();
+            for hash in &hashes {
+                may_have = may_have || may_hold(&row.filter, key, *hash, blooms)?;
+            }
+            if !may_have || !reads(&row) {
+                continue;
+            }
+            let (value, mut seen) = (journal.get(key)?.ok_or_else(|| crate::reader::missing(Class::Raw, key))?, Ok(()));
+            let _ = self.reader.each_record(Class::Raw, key, value.value(), |record| {
+                if (first..=last).contains(&record.seq.0) && overlaps((record.min_time.0, record.max_time.0), &needed) {
+                    seen = see(Found::Record(record), sink);
+                    needed = common(range, sink);
+                }
+                if seen.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            seen?;
+        }
+        Ok(())
+    }
+
+    fn block(
+        &self,
+        blocks: &mut MetricReader,
+        record: &RecordRef<'_>,
+        metric: &str,
+        see: &mut impl FnMut(&Run<'_>),
+    ) -> Result<(), BlockError> {
+        let order = record.seq.0;
+        if let Some([device]) = self.devices.filter(|_| !self.excluded.events.has(order)) {
+            let like = labeled(device, metric, "", order);
+            let mut point = |time: Timestamp, quality, value: Value<'_>| {
+                see(&Run { times: &[time.0], values: Values::Any(&[value]), quality: &[quality], ..like });
+            };
+            return block::read_series(record.payload, device, metric, &mut point).map(drop);
+        }
+        let Some(readings) = blocks.read(record.payload, metric, true)? else { return Ok(()) };
+        let (column, rows) = (&readings.column, 0..readings.times.len());
+        let times: Vec<i64> = readings.times.iter().map(|time| time.0).collect();
+        let excluded = self.excluded.events.rows_of_metric(order, readings);
+        let is_plain = readings.is_plain() && excluded.is_empty();
+        let quality: Vec<_> = rows.clone().take_while(|_| !is_plain).map(|row| readings.quality_of(row)).collect();
+        let any: Vec<Value<'_>>;
+        let values = match &column.values {
+            ColumnValues::F64(values) => Values::F64(values),
+            ColumnValues::I64(values) => Values::I64(values),
+            _ => {
+                any = rows.map(|row| column.value(row).unwrap_or(Value::Bool(false))).collect();
+                Values::Any(&any)
+            }
+        };
+        let counts = |row: usize| is_plain || column.is_present(row) && !excluded.has(row);
+        for (device, mut rows) in readings.devices().zip(readings.runs()) {
+            while let Some(start) = rows.find(|row| counts(*row)) {
+                rows.start = rows.clone().find(|row| !counts(*row) || times[*row] < times[row - 1]).unwrap_or(rows.end);
+                let all = Run { times: &times, values, quality: &quality, ..labeled(device, metric, "", order) };
+                see(&all.slice(start..rows.start));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The rows of a segment that count.
+pub(super) struct Rows<'a> {
+    pub columns: &'a Columns<'a>,
+    pub hidden: &'a RangeSet,
+    pub has_equal_times: bool,
+    pub order: u64,
+}
+
+impl<'a> Rows<'a> {
+    pub fn of(segment: &Segment, hidden: &'a RangeSet, columns: &'a Columns<'a>) -> Rows<'a> {
+        Rows { columns, hidden, has_equal_times: segment.facts.has_equal_times, order: segment.first }
+    }
+
+    /// Shows `see` the readings in the tables of one metric.
+    pub fn runs(
+        &self,
+        tables: &[Table],
+        wants_page: &dyn Fn(&Extent<'_>) -> bool,
+        wants_device: &dyn Fn(&str) -> bool,
+        see: &mut dyn FnMut(&Run<'_>),
+    ) -> Result<(), Fault> {
+        // Readings of one time with different types or units are brought into their order one by one.
+        let (is_mixed, mut mixed) = (self.has_equal_times && tables.len() > 1, Vec::new());
+        for table in tables {
+            let like = labeled("", &table.metric.name, &table.metric.unit, self.order);
+            for page in self.columns.pages(table, wants_page)? {
+                let readings = Readings::read(self.columns, &page, table.metric.value_type)?;
+                let is_plain = !is_mixed && self.hidden.is_empty();
+                let events = if is_plain { Vec::new() } else { self.columns.integers(&page, EVENTS)? };
+                if is_mixed {
+                    mixed.push((like, readings, events));
+                    continue;
+                }
+                let counts = |row: &usize| is_plain || !self.hidden.contains(events[*row] as u64);
+                for (device, mut rows) in readings.devices.iter().filter(|(device, _)| wants_device(device)) {
+                    while let Some(start) = rows.find(counts) {
+                        rows.start =
+                            if is_plain { None } else { rows.clone().find(|row| !counts(row)) }.unwrap_or(rows.end);
+                        readings.show(start..rows.start, Run { device, ..like }, see);
+                    }
+                }
+            }
+        }
+        let mut single = Vec::new();
+        for (page, (_, readings, events)) in mixed.iter().enumerate() {
+            for (device, rows) in readings.devices.iter().filter(|(device, _)| wants_device(device)) {
+                single.extend(rows.map(|row| (events[row] as u64, page, row, device)));
+            }
+        }
+        single.sort_unstable();
+        for (_, page, row, device) in single.into_iter().filter(|(event, ..)| !self.hidden.contains(*event)) {
+            mixed[page].1.show(row..row + 1, Run { device, ..mixed[page].0 }, see);
+        }
+        Ok(())
+    }
+}
+
+fn common(range: &Range<i64>, sink: &dyn Sink) -> Range<i64> {
+    let needed = sink.range();
+    range.start.max(needed.start)..range.end.min(needed.end)
+}
+
+/// The times of the events whose aggregates may begin in a range.
+fn widened(range: &Range<i64>, rollup: &Rollup) -> Range<i64> {
+    range.start..range.end.saturating_add(if range.is_empty() { 0 } else { rollup.length })
+}
+
+pub(super) fn damaged(record: &RecordRef<'_>) -> impl Fn(BlockError) -> Fault + use<> {
+    let seq = record.seq.0;
+    move |error| Fault::corrupt(format!("record {seq} is damaged (MP0402): {error}"))
+}
