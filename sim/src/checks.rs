@@ -47,6 +47,7 @@ mod critical_in_time;
 mod expected;
 mod firmware;
 mod health_is_honest;
+mod history;
 mod journal;
 mod keeps_to_terms;
 mod letters;
@@ -85,6 +86,8 @@ pub struct JournalCounts {
     /// Drop ranges, and the number of events that they cover.
     pub receipts: u64,
     pub dropped: u64,
+    /// Events that rollups of hours have.
+    pub rolled_up: u64,
     /// Distinct panes, not counting revisions, and how many were compared with the model.
     pub panes: u64,
     pub panes_compared: u64,
@@ -151,6 +154,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
     match &read {
         Ok((journal, panes)) => {
             found.stored += journal.events;
+            found.rolled_up += journal.rolled_up;
             found.dead_letters += journal.letters_ever();
             found.receipts += journal.receipts.len() as u64;
             found.dropped += journal.dropped_events();

@@ -280,6 +280,7 @@ pub struct Expect {
     pub refusals: u64,
     pub dead_letters: u64,
     pub drops: u64,
+    pub rolled_up: u64,
     pub changes: u64,
     /// Responses to readers that name no gap.
     pub complete_responses: u64,

@@ -275,6 +275,12 @@ fn critical_lane_keeps_its_promises() {
 }
 
 #[test]
+fn sealed_history_keeps_its_promises() {
+    let report = run(scenario::shipped("sealed_history").expect("it is shipped").text, 1).report;
+    assert!(report.kept(), "{:#?}", report.broken);
+}
+
+#[test]
 fn flash_slow_keeps_its_promises() {
     short("flash_slow");
 }

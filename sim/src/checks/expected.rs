@@ -22,6 +22,7 @@ pub fn check(evidence: &Evidence, found: &JournalCounts) -> Vec<Broken> {
         ("refused publishes", expect.refusals, evidence.witness.refusals),
         ("dead letters", expect.dead_letters, found.dead_letters),
         ("receipts for what was given up", expect.drops, found.receipts),
+        ("events in rollups", expect.rolled_up, found.rolled_up),
         ("acknowledged changes", expect.changes, evidence.witness.acknowledged_changes()),
         ("responses that name no gap", expect.complete_responses, complete.count() as u64),
         ("acknowledged messages for subscribers", expect.messages, evidence.witness.acknowledged_messages()),

@@ -20,6 +20,7 @@ use millpond_store::{Reader, RecordRef, Table, Usage};
 use super::{
     alerts_once,
     bits::Bits,
+    history::{Counts, Searched},
     letters,
     tally::{Tally, stamp, true_time},
 };
@@ -68,6 +69,9 @@ pub struct Journal {
     pub from_future: Tally,
     pub unreadable: Tally,
     pub repeated_records: Tally,
+    pub numbers: Counts,
+    pub searched: Searched,
+    pub rolled_up: u64,
 }
 
 /// Of one device, by sequence number.
@@ -106,6 +110,11 @@ impl Journal {
             });
             scan.map_err(said)?;
         }
+        if journal.unreadable.count == 0 && !journal.was_damaged() {
+            let excluded = journal.left_out.iter().map(|left| (left.seqs.len() + left.times.len()) as u64).sum();
+            journal.searched = journal.numbers.compare(reader, excluded, journal.dropped_events()).map_err(said)?;
+        }
+        journal.rolled_up = reader.sealed().map_err(said)?.hours.map_or(0, |hours| hours.events);
         Ok(journal)
     }
 
@@ -134,6 +143,7 @@ impl Journal {
 
     fn events(&mut self, record: &RecordRef<'_>, batch: &Batch, node: &NodeEvidence, witness: &Witness) {
         self.events += batch.rows() as u64;
+        self.numbers.add(batch);
         let received = Timestamp::from_millis(record.hlc.wall_ms());
         let future_limit = node.config.ingest.future_limit;
         // A node whose clock is behind, or was set back, does not know what is in the future.

@@ -22,6 +22,7 @@ pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: 
         readings(node, journal, evidence, said);
     }
     said.tell(&journal.altered, "readings are not stored as they were sent");
+    said.tell(&journal.searched.fewer, "searches lack stored readings");
     said.tell(&journal.strangers, "stored events were never sent");
     said.tell(&journal.unreadable, "records cannot be read");
     numbers(journal, said);
@@ -72,7 +73,7 @@ pub(super) const YOUNG: &str = "acknowledged readings were deleted for their age
 /// Whether the node may have deleted a reading for its age by the end of the run.
 pub(super) fn is_old(node: &NodeEvidence, evidence: &Evidence, sent: &Sent) -> bool {
     let age = evidence.stopped().0.saturating_sub(sent.acked.0);
-    age >= node.config.retention.raw.max_age.0.max(0) as u64
+    age >= node.config.retention.raw_max_age().0.max(0) as u64
 }
 
 /// Whether events were deleted, and only because of their age.

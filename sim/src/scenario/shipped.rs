@@ -8,7 +8,7 @@ pub struct Shipped {
 }
 
 /// In the order of `sim list`.
-pub const SHIPPED: [Shipped; 41] = [
+pub const SHIPPED: [Shipped; 42] = [
     Shipped { name: "offline_24h", text: include_str!("../../scenarios/offline_24h.toml") },
     Shipped { name: "crash_storm", text: include_str!("../../scenarios/crash_storm.toml") },
     Shipped { name: "disk_full", text: include_str!("../../scenarios/disk_full.toml") },
@@ -18,6 +18,7 @@ pub const SHIPPED: [Shipped; 41] = [
     Shipped { name: "subscribers_away", text: include_str!("../../scenarios/subscribers_away.toml") },
     Shipped { name: "subscribers_move", text: include_str!("../../scenarios/subscribers_move.toml") },
     Shipped { name: "poison_device", text: include_str!("../../scenarios/poison_device.toml") },
+    Shipped { name: "sealed_history", text: include_str!("../../scenarios/sealed_history.toml") },
     Shipped { name: "flash_slow", text: include_str!("../../scenarios/flash_slow.toml") },
     Shipped { name: "node_dies", text: include_str!("../../scenarios/node_dies.toml") },
     Shipped { name: "partition_heals", text: include_str!("../../scenarios/partition_heals.toml") },

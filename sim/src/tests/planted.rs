@@ -214,3 +214,9 @@ fn gaps_between_summaries_are_found() {
 config.retention.summaries.max_bytes = 8388608"#;
     hunt(Bug::SummariesLeaveGaps, &[Promise::ThinnedNotLost], config, "", POWER_LOSSES);
 }
+
+#[test]
+fn a_merge_of_segments_that_loses_records_is_found() {
+    let quota = r#"config.retention.raw = { max_bytes = 1_048_576, max_age = "7d", floor_bytes = 0 }"#;
+    hunt(Bug::MergeLosesRecords, &[Promise::NothingLost], quota, "", POWER_LOSSES);
+}
