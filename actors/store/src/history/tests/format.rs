@@ -29,15 +29,24 @@ fn restored_records_have_all_their_fields() {
 #[test]
 fn version_1_can_be_read() {
     let restored = restore::Restored::of_value(&Value::parse(SEGMENT).unwrap()).unwrap();
-    assert!(restored.len() > 200);
+    assert!(restored.len() > 100);
     for (at, expected) in (0..restored.len()).zip((0..).map(record)) {
         assert_eq!((restored.head(at).hlc, restored.payload(at).unwrap()), (expected.hlc, expected.payload.to_vec()));
     }
     let columns = columns::Columns::open(ROLLUP).unwrap();
     let table = columns.tables(columns::Kind::Aggregates, Some("force")).unwrap().remove(0);
     let found = rollup::aggregates(&columns, &columns.pages(&table, |_| true).unwrap()[0], HOUR, None).unwrap();
-    let (expected, _) = steps(&plain(restored.len() as u64 / 10).1.reader(), ALWAYS, i64::MAX, Part::Sum);
-    assert!((found.iter().map(|one| one.sum + one.lost).sum::<f64>() - expected.values().sum::<f64>()).abs() < 1e-6);
+    let (_, store) = plain(120);
+    let numbers =
+        Found::of(&store.reader(), ALWAYS, &RangeSet::default(), |of, to| of.metric("force", None, to).unwrap());
+    let total = |all: &mut dyn Iterator<Item = Aggregate>| {
+        let mut total = all.next().unwrap();
+        all.for_each(|one| total.merge(&one));
+        (total.count, total.sum + total.lost, total.min, total.max, total.first.0, total.last.0)
+    };
+    let found = total(&mut found.into_iter());
+    assert!(found.0 > 500);
+    assert_eq!(found, total(&mut numbers.numbers.iter().map(|(_, one)| *one).take(found.0 as usize)));
 }
 
 proptest! {

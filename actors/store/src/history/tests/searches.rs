@@ -70,21 +70,18 @@ fn an_exclusion_reaches_sealed_events_and_outlives_its_record() {
 
 #[test]
 fn aggregates_outlive_a_quota_but_not_the_age() {
-    let (disk, mut store) = plain(0);
-    let policy = Policy { retention: RetentionRule { max_bytes: 64 << 10, ..Default::default() }, ..policy() };
-    for number in 0..1200 {
-        store.commit(&Commit { retain: retention(policy.retention), ..commit(number) }).unwrap();
-        if number % 5 == 0 {
-            seal(&mut store, policy);
-        }
-    }
+    let (disk, mut store) = sealed(1200);
+    let Sealed { minutes, hours, .. } = store.reader().sealed().unwrap();
+    let rule =
+        RetentionRule { max_bytes: 2 * hours.unwrap().bytes + minutes.unwrap().bytes * 3 / 2, ..Default::default() };
+    store.commit(&Commit { retain: retention(rule), ..Commit::default() }).unwrap();
     let ((_, expected), reader) = (plain(1200), store.reader());
     let Sealed { earliest: Some(earliest), minutes: Some(minutes), hours: Some(hours), .. } = reader.sealed().unwrap()
     else {
         panic!("all tiers have something")
     };
     assert!(hours.earliest.0 <= START && hours.earliest < minutes.earliest && minutes.earliest < earliest);
-    assert!(store.usage().class(Class::Raw).bytes + minutes.bytes + hours.bytes <= policy.retention.max_bytes);
+    assert!(store.usage().class(Class::Raw).bytes + minutes.bytes + hours.bytes <= rule.max_bytes);
     for part in PARTS {
         assert_eq!(steps(&reader, ALWAYS, HOUR, part).0, steps(&expected.reader(), ALWAYS, HOUR, part).0);
     }
@@ -96,7 +93,7 @@ fn aggregates_outlive_a_quota_but_not_the_age() {
     let newest = Found::of(&reader, ALWAYS, &RangeSet::default(), |search, to| search.newest(to).unwrap());
     assert!(newest.readings.iter().any(|(key, _)| key.1 == "recipe"));
 
-    let retain = retention(RetentionRule { max_age_ms: 1, ..policy.retention });
+    let retain = retention(RetentionRule { max_age_ms: 1, ..rule });
     store.commit(&Commit { retain, now_ms: 1 << 40, ..Commit::default() }).unwrap();
     assert_eq!(reader.sealed().unwrap(), Sealed::default());
     drop(store);

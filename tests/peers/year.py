@@ -1,0 +1,84 @@
+"""Charts over a year of the plant of reads.py, beside those over its first ten hours: python year.py PROGRAM [DAYS]
+
+One day of the plant is sent again and again with later times, as CSV files of ten minutes each. Prints the CPU time of
+charts of one series, and the memory and the disk space of the node.
+"""
+
+import argparse
+import contextlib
+import io
+import os
+import pathlib
+import statistics
+import tempfile
+import time
+import urllib.request
+
+import numpy as np
+import pyarrow.csv
+from reads import HOUR, ONE, Node, Question, plant
+
+DAY, MINUTE = 24 * HOUR, HOUR // 60
+ROWS = 6000
+# Ranges with the round steps that Grafana and the console choose, and two that no aggregate fits.
+CHARTS = [(10 * HOUR, 36_000), (DAY, MINUTE), (2 * DAY, 2 * MINUTE), (7 * DAY, 10 * MINUTE), (30 * DAY, 30 * MINUTE),
+          (90 * DAY, 2 * HOUR), (364 * DAY, 12 * HOUR), (7 * DAY, 604_800), (364 * DAY, 31_449_600)]
+
+
+class File:
+    """Rows as CSV. A day is a multiple of 100 s, so only the first eight digits of their times change."""
+
+    def __init__(self, rows: pyarrow.Table) -> None:
+        text = io.BytesIO()
+        pyarrow.csv.write_csv(rows, text, pyarrow.csv.WriteOptions(quoting_style="none"))
+        self.text = np.frombuffer(text.getvalue(), np.uint8).copy()
+        self.places = np.flatnonzero(self.text == ord("\n"))[:-1, None] + 1 + np.arange(8)
+        self.times, self.of_rows = np.unique(rows["ts"].to_numpy() // 100_000, return_inverse=True)
+
+    def send(self, node: Node, day: int) -> None:
+        digits = "".join(str(first + day * DAY // 100_000) for first in self.times)
+        self.text[self.places] = np.frombuffer(digits.encode(), np.uint8).reshape(-1, 8)[self.of_rows]
+        request = urllib.request.Request(f"http://{node.http}/v1/telemetry", self.text.tobytes(), {"Content-Type": "text/csv"})
+        urllib.request.urlopen(request).read()
+
+
+def chart(node: Node, end: int, length: int, step: int) -> float:
+    """The median CPU time in ms. Each turn ends a step earlier."""
+    times = []
+    for turn in range(15):
+        last, before = (end // step - turn) * step, node.cpu()
+        answer = node.ask(Question("", "", last - length, last, f'avg_over_time(temperature{{device="{ONE}"}}[{step}ms])', step))
+        times.append((node.cpu() - before) * 1000)
+        assert len(node.values(answer)) >= length // step - turn - 1
+    return statistics.median(times)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=os.path.abspath)
+    parser.add_argument("days", type=int, nargs="?", default=365)
+    options = parser.parse_args()
+    start = (int(time.time() * 1000) // DAY - options.days) * DAY
+    rows = plant(100, 10_000, start, start + DAY).drop_columns("code")
+    files = [File(rows.slice(first, ROWS)) for first in range(0, len(rows), ROWS)]
+    with contextlib.ExitStack() as stack:
+        folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        young, old = (Node(stack, options.program, folder / name) for name in ("young", "old"))
+        for file in files[:60]:
+            file.send(young, 0)
+        young.seal()
+        for day in range(options.days):
+            for file in files:
+                file.send(old, day)
+            old.seal()
+            print(f"day {day + 1} of {options.days}", end="\r", flush=True)
+        for length, step in (one for one in CHARTS if one[0] <= options.days * DAY):
+            short, long = chart(young, start + 10 * HOUR, *CHARTS[0]), chart(old, start + options.days * DAY, length, step)
+            print(f"{length / DAY:6.1f} days in steps of {step / 1000:7g} s: {long:6.2f} ms, {long / short:5.1f} times the ten hours")
+        journal = old.get("/v1/journal")
+        print(f"{journal['sealed']['events']:,} events, at most {old.peak():.0f} MiB, directory {old.size() / 1e9:.2f} GB")
+        print(", ".join(f"{tier['resolution']} {tier['bytes'] / 1e6:.1f} MB" for tier in journal["history"]))
+
+
+if __name__ == "__main__":
+    main()
