@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use millpond_core::time::Timestamp;
 use serde_json::{Value, json};
 
 use crate::{
@@ -12,13 +13,13 @@ use crate::{
     exit,
 };
 
-/// Show how long each node keeps events and their summaries at the present rate
+/// Show how far back the history of each node reaches, and how long it will be kept at the present rate
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond budget
   millpond budget --raw-bytes 700000000 --summary-bytes 1000000000
 
-When events exceed `retention.raw`, their summaries remain: per second (1s), then per minute (1m), then only the minimum and maximum of each minute (extremes).")]
+When events exceed `retention.raw.max_bytes`, their aggregates remain: per minute or five minutes (1m, 5m) and per hour (1h). With `retention.summaries`, summaries remain instead: per second (1s), then per minute (1m), then only the minimum and maximum of each minute (extremes).")]
 pub struct Args {
     /// Estimate with this value of `retention.raw.max_bytes`. It changes nothing on the node
     #[arg(long, value_name = "BYTES")]
@@ -37,7 +38,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let peers = table::items(&answer["peers"]);
     let mut rows = Vec::new();
     for budget in [&answer].into_iter().chain(peers) {
-        for mut row in table::items(&budget["resolutions"]).iter().cloned() {
+        let all = ["resolutions", "aggregates"].map(|key| table::items(&budget[key])).concat();
+        let is_shown = |row: &Value| args.remote.json || budget["summary_bytes"] != 0 || row["importance"].is_null();
+        for mut row in all.into_iter().filter(is_shown) {
             row["node"] = budget["node"].clone();
             rows.push(row);
         }
@@ -51,7 +54,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         let (used, per_day) = (rounded(&row["bytes"], 1e6), rounded(&row["bytes_per_day"], 1e6));
         let (resolution, importance, days) = (&row["resolution"], &row["importance"], rounded(&row["days"], 1.0));
         let node = (!peers.is_empty()).then_some(&row["node"]);
-        json!({ "node": node, "resolution": resolution, "importance": importance, "used": used, "per_day": per_day, "days": days })
+        let since = row["since"].as_i64().map(|ms| Timestamp::from_millis(ms / 1000 * 1000).to_string());
+        json!({ "node": node, "back_to": since, "resolution": resolution, "importance": importance, "used": used, "per_day": per_day, "days": days })
     };
     let columns = [
         Column("NODE", "node"),
@@ -60,10 +64,13 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Column("MB", "used"),
         Column("MB PER DAY", "per_day"),
         Column("LASTS DAYS", "days"),
+        Column("BACK TO", "back_to"),
     ];
     table::print(&columns, &rows.iter().map(shown).collect::<Vec<_>>())?;
     if answer["summary_bytes"] == 0 {
-        eprintln!("hint: deleted events leave no summaries; set `retention.summaries.max_bytes` to keep them");
+        eprintln!(
+            "hint: aggregates of deleted events stay on this node; with `retention.summaries.max_bytes` a cloud gets them too"
+        );
     } else if rows.iter().any(|row| row["days"].is_null()) {
         eprintln!(
             "hint: the estimate needs a first summary, which a node with `retention.summaries` writes within an hour"
