@@ -181,9 +181,9 @@ fn schemas() -> Map<String, Value> {
                 },
                 "summarized": {
                     "type": "array",
-                    "description": "For one device: ranges in which events were deleted, and points come from summaries.",
+                    "description": "For one device: ranges in which events were deleted, and points come from aggregates or summaries.",
                     "items": {"type": "object", "properties": {
-                        "resolution": {"enum": ["1s", "1m", "extremes"]}, "start": {"type": "integer"}, "end": {"type": "integer"},
+                        "resolution": {"enum": ["1s", "1m", "5m", "1h", "extremes"]}, "start": {"type": "integer"}, "end": {"type": "integer"},
                     }},
                 },
                 "truncated": {"type": "boolean", "description": "The range has more points than `limit`. For one \

@@ -121,7 +121,7 @@ impl Devices {
 }
 
 pub async fn metrics(asking: &Asking<'_>, selector: &Selector) -> Result<Vec<String>, Refused> {
-    // Metrics that are named are found even when the newest records lack them.
+    // Metrics that are named are found even when the list of metrics lacks them.
     let named = selector
         .metric
         .clone()
