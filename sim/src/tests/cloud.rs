@@ -172,7 +172,7 @@ fn a_line_of_which_only_deliveries_are_counted_is_found() {
 
 #[test]
 fn a_box_that_does_not_see_its_time_run_out_is_found() {
-    let config = ", retention = { raw = { max_bytes = 600000, max_age = \"1d\", floor_bytes = 4096 } }";
+    let config = ", retention = { raw = { max_bytes = 600000, max_age = \"59m\", floor_bytes = 4096 } }";
     let cut = "[[fault]]\nat = \"18m\"\nkind = \"partition\"\nnode = \"above\"\nlasts = \"25m\"";
     let text = text(config, "", cut).replace("120s", "45m");
     let text = text.replace("watch = \"2s\"", "watch = \"10s\"\npromises = [\"budget_is_true\"]");
@@ -267,7 +267,7 @@ down = "3s"
 
 #[test]
 fn summaries_of_a_long_outage_close_the_ledger() {
-    let config = ", retention = { raw = { max_bytes = 262144, max_age = \"1d\", floor_bytes = 65536 }, summaries = { max_bytes = 8388608 } }";
+    let config = ", retention = { raw = { max_bytes = 262144, max_age = \"59m\", floor_bytes = 65536 }, summaries = { max_bytes = 8388608 } }";
     let faults = "[[fault]]\nat = \"20s\"\nkind = \"partition\"\nnode = \"above\"\nlasts = \"15m\"\n\
         [[fault]]\nevery = [\"1m\", \"4m\"]\nkind = \"power_loss\"\nnode = \"north\"\nmid_commit = true";
     let promises = "watch = \"10s\"\npromises = [\"ledger_closes\", \"thinned_not_lost\"]\nexpect = { drops = 1 }";

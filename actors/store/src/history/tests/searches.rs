@@ -110,3 +110,15 @@ fn aggregates_go_with_their_events_when_summaries_replace_these() {
         Found::of(&store.reader(), ALWAYS, &RangeSet::default(), |of, to| of.metric("force", None, to).unwrap());
     assert_eq!(steps(&store.reader(), ALWAYS, HOUR, Part::Count).0.values().sum::<f64>(), single.numbers.len() as f64);
 }
+
+#[test]
+fn a_full_disk_deletes_segments_and_leaves_their_aggregates() {
+    let (disk, mut store) = sealed(300);
+    disk.limit(Some(disk.allocated_bytes()));
+    let committed = store.commit(&Commit { shed: Some(crate::Shed::new(20_000)), ..Commit::default() }).unwrap();
+    assert!(committed.dropped[0].records > 500);
+    let [found, expected] = [&store, &plain(300).1].map(|of| steps(&of.reader(), ALWAYS, HOUR, Part::Sum).0);
+    assert_eq!(found, expected);
+    drop(store);
+    assert_sound(&disk);
+}
