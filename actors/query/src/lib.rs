@@ -243,6 +243,17 @@ pub fn join(found: &mut PartialResult, more: PartialResult) {
     *found = values.with(coarse);
 }
 
+/// Adds the result from later records of the same journal. Their values are no duplicates of the earlier ones.
+pub fn append(found: &mut PartialResult, later: PartialResult) {
+    join(found, later);
+    let values = if let PartialResult::Coarse(values, _) = found { &mut **values } else { found };
+    if let PartialResult::Points(parts) | PartialResult::Page(parts, _) | PartialResult::LastPage(parts, _) = values
+        && let Some((first, others)) = parts.split_first_mut()
+    {
+        others.iter_mut().for_each(|points| first.append(points));
+    }
+}
+
 /// Sorts and limits the result.
 pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
     let (found, coarse) = found.split();

@@ -64,6 +64,11 @@ fn is_outdated() -> bool {
 }
 
 impl Query {
+    /// Whether the order of values of equal time can change the result.
+    pub fn is_ordered(&self) -> bool {
+        matches!(self.aggregate, None | Some(QueryAggregate::First | QueryAggregate::Last))
+    }
+
     /// How many ns after a multiple of their length the steps begin.
     pub fn step_delay(&self) -> i64 {
         i64::from(self.includes_end && self.step.is_some())

@@ -15,6 +15,8 @@ use crate::{
 /// The memory of a series without its steps, and that of a step with spare capacity.
 pub(crate) const ROW_BYTES: usize = 160;
 pub(crate) const CELL_BYTES: usize = 40;
+/// The bits of a first or last value's order that rank its device. With them the order is never NaN.
+const RANK: u64 = 0xbfff_ff00_0000_0000;
 
 /// A query for one device has one row, without a name.
 #[derive(Clone, Debug, Deserialize)]
@@ -43,7 +45,8 @@ pub(crate) struct Cell {
     /// The time of a first or last value; otherwise the number of values.
     pub count_or_time: i64,
     pub value: f64,
-    /// What a sum lost by rounding. For a first or last value, its bits are the order within the journal.
+    /// What a sum lost by rounding. For a first or last value, its bits are the [rank](Cell::rank) of its device and
+    /// the order within the journal.
     pub rest: f64,
 }
 
@@ -68,6 +71,12 @@ impl Cell {
             QueryAggregate::Last => (of.last, 0.0),
         };
         Cell { step: 0, count_or_time, value, rest }
+    }
+
+    /// Orders values of equal time by a hash of their devices. Segments and the archive are sorted by device, so they do
+    /// not show which device was first.
+    pub fn rank(&mut self, device_hash: u64) {
+        self.rest = f64::from_bits(device_hash & RANK | self.rest.to_bits() & !RANK);
     }
 
     /// Adds later values of the same step.
@@ -152,7 +161,9 @@ impl Rows {
     pub(crate) fn of(aggregate: QueryAggregate, mut rows: Vec<Row>) -> Rows {
         if matches!(aggregate, QueryAggregate::First | QueryAggregate::Last) {
             // Between journals, the order of merging decides.
-            rows.iter_mut().flat_map(|row| &mut row.cells).for_each(|cell| cell.rest = 0.0);
+            rows.iter_mut()
+                .flat_map(|row| &mut row.cells)
+                .for_each(|cell| cell.rest = f64::from_bits(cell.rest.to_bits() & RANK));
         }
         Rows { aggregate, rows, is_for_outdated: false }
     }

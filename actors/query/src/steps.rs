@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use millpond_core::map::FixedMap;
+use millpond_core::{ids::device_hash, map::FixedMap};
 use millpond_store::history::{Aggregate, Run, Values};
 
 use crate::{
@@ -22,6 +22,8 @@ pub(crate) struct Steps {
     grid: Grid,
     classes: Classes,
     is_single: bool,
+    /// A first or last value is chosen among those of several devices.
+    ranks_devices: bool,
     series_max: usize,
     values_max: usize,
     steps_max: usize,
@@ -78,11 +80,13 @@ impl Steps {
         if query.step.is_some() {
             grid.jump(range.start, length);
         }
+        let classes = sought.as_ref().map_or_else(|| Classes::single(&query.device_id), Sought::classes);
         Steps {
             range,
             aggregate,
             grid,
-            classes: sought.as_ref().map_or_else(|| Classes::single(&query.device_id), Sought::classes),
+            ranks_devices: query.is_ordered() && sought.is_some() && !classes.is_by_device(),
+            classes,
             is_single: sought.is_none(),
             series_max: sought.as_ref().map_or(1, |sought| sought.series_max),
             values_max: sought.as_ref().map_or(usize::MAX, |sought| sought.values_max),
@@ -120,7 +124,7 @@ impl Steps {
             Values::I64(values) if run.quality.is_empty() => self.fold(&run, values.iter().map(|value| *value as f64)),
             _ => self.fold(&run, (0..run.times.len()).map(|at| run.number(at).unwrap_or(f64::NAN))),
         }
-        self.store(row)
+        self.store(row, run.device)
     }
 
     #[inline(always)]
@@ -146,7 +150,7 @@ impl Steps {
         }
         let Some(row) = self.row(device)? else { return Ok(()) };
         self.combine(aggregate, within.map(|one| (one.first.0, Cell::of_aggregate(aggregate, one))));
-        self.store(row)
+        self.store(row, device)
     }
 
     /// Joins cells of ascending times by step.
@@ -167,7 +171,11 @@ impl Steps {
         self.grid = grid;
     }
 
-    fn store(&mut self, row: usize) -> Result<(), ApiError> {
+    fn store(&mut self, row: usize, device: &str) -> Result<(), ApiError> {
+        if self.ranks_devices {
+            let hash = device_hash(device);
+            self.cells.iter_mut().for_each(|cell| cell.rank(hash));
+        }
         let row = &mut self.rows[row];
         self.values -= row.cells.len();
         row.merge(self.aggregate, &self.cells, self.steps_max);
