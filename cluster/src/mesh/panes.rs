@@ -90,7 +90,7 @@ impl MeshApi {
     }
 
     async fn compare(&self, track: Track, start: Timestamp) -> Result<Compared, ApiError> {
-        let survey = self.survey(&BTreeSet::new(), &mut BTreeSet::new()).await?;
+        let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
         let needed = survey.needed(track);
         let (warnings, peers) = self
             .read(move |mesh| {

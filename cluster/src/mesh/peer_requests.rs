@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     lineage,
-    transport::{Link, Replies},
+    transport::{Link, Replies, ReplyFrames},
 };
 
 /// How long a response waits until peers have stored the records that it is based on.
@@ -70,6 +70,7 @@ impl Mesh {
                 });
             }
             Request::Ask { what, body } if what == query_plan::QUERY => self.query_journals(&body, replies),
+            Request::Ask { what, body } if what == survey::SEARCH => self.report_and_search(&body, replies),
             Request::Ask { what, body } if what == survey::HOLDINGS => self.report_holdings(&body, replies),
             Request::Ask { what, body } if what == super::rows::SHARED => self.shared_by(from, &body, replies),
             Request::Ask { what, body } if what == super::broker::BROKER => self.ask_broker(from, body, replies),
@@ -235,14 +236,17 @@ pub(super) async fn respond(mut replies: Replies, reply: Reply) {
 
 /// Sends a result as MessagePack, or the reason why the request is invalid.
 pub(super) async fn respond_packed<T: Serialize>(replies: Replies, result: Result<T, ApiError>) {
-    let reply = match result {
+    respond(replies, pack(result)).await;
+}
+
+pub(super) fn pack<T: Serialize>(result: Result<T, ApiError>) -> Reply {
+    match result {
         Ok(found) => Reply::Answer { status: 200, body: record::encode(&found).into() },
         Err(ApiError::Invalid(error)) => Reply::Answer { status: 400, body: error.into() },
         Err(ApiError::TooLarge(error)) => Reply::Answer { status: 422, body: error.into() },
         Err(ApiError::Busy(error)) => Reply::Answer { status: 429, body: error.into() },
         Err(error) => Reply::Answer { status: 503, body: error.to_string().into() },
-    };
-    respond(replies, reply).await;
+    }
 }
 
 /// Sends a request to which [`respond_packed`] responds.
@@ -254,7 +258,11 @@ pub(super) async fn ask_packed<T: DeserializeOwned>(
     body: Bytes,
 ) -> Result<T, ApiError> {
     let request = Request::Ask { what: what.to_owned(), body };
-    let Some(Reply::Answer { status, body }) = ask(env, link, patience, &request).await else {
+    unpack(ask(env, link, patience, &request).await)
+}
+
+pub(super) fn unpack<T: DeserializeOwned>(reply: Option<Reply>) -> Result<T, ApiError> {
+    let Some(Reply::Answer { status, body }) = reply else {
         return Err(ApiError::Unavailable);
     };
     match status {
@@ -273,12 +281,7 @@ pub(crate) fn concurrently<I, T: Send + 'static, F: Future<Output = T> + Send + 
     items: Vec<I>,
     task: impl Fn(I) -> F,
 ) -> Pin<Box<dyn Future<Output = Vec<T>> + Send>> {
-    let start = |item| {
-        let ((tell, result), task) = (oneshot::channel(), task(item));
-        env.spawn(async move { drop(tell.send(task.await)) });
-        result
-    };
-    let running: Vec<_> = items.into_iter().map(start).collect();
+    let running: Vec<_> = items.into_iter().map(|item| start(env, task(item))).collect();
     Box::pin(async move {
         let mut results = Vec::new();
         for result in running {
@@ -288,17 +291,41 @@ pub(crate) fn concurrently<I, T: Send + 'static, F: Future<Output = T> + Send + 
     })
 }
 
+/// Starts a task. It has no result when the node ends it.
+pub(super) fn start<T: Send + 'static>(
+    env: &Env,
+    task: impl Future<Output = T> + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (tell, result) = oneshot::channel();
+    env.spawn(async move { drop(tell.send(task.await)) });
+    result
+}
+
 fn known_reply(known: &[Known]) -> Reply {
     Reply::Seen(known.iter().map(|known| record::encode(known).into()).collect())
 }
 
 /// Sends a request that has one response.
 pub(crate) async fn ask(env: &Env, link: &Link, patience: Span, request: &Request) -> Option<Reply> {
+    Some(ask_first(env, link, patience, request).await?.0)
+}
+
+/// Sends a request. Returns its first response, and the stream of the others.
+pub(super) async fn ask_first(
+    env: &Env,
+    link: &Link,
+    patience: Span,
+    request: &Request,
+) -> Option<(Reply, ReplyFrames)> {
     let answer = async {
         let mut replies = link.request(record::Class::State, wire::encode(request)).await.ok()?;
-        wire::decode(&replies.next().await.ok()??).ok()
+        Some((next_reply(&mut replies).await?, replies))
     };
     env.timeout(patience, answer).await.ok()?
+}
+
+pub(super) async fn next_reply(replies: &mut ReplyFrames) -> Option<Reply> {
+    wire::decode(&replies.next().await.ok()??).ok()
 }
 
 /// Queries a peer for what it knows of devices. `None` when it does not respond, or does not know yet.

@@ -16,20 +16,21 @@ use millpond_proto::{
     RangeSet,
     mesh::query_plan::{Cause, Gap, QueryPlan, Read, Records, StoreId, Stores},
     replication::JournalId,
-    wire::Reply,
+    wire::{Reply, Request},
 };
 use millpond_query::{
     self as query, ApiError, Journal, MetricUnits, PartialResult, Query,
-    budget::UNKNOWN,
+    budget::{Meter, UNKNOWN},
     warnings::{Missing, Warnings},
 };
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 
 use super::{
     actor::Mesh,
     api::MeshApi,
     outdated,
-    peer_requests::{ask_packed, concurrently, respond_packed},
+    peer_requests::{self, respond_packed, start, unpack},
 };
 use crate::transport::{Link, Replies};
 
@@ -54,8 +55,12 @@ struct Elsewhere {
     login: Option<Arc<str>>,
 }
 
+/// A search that has begun.
+pub(super) type Running = oneshot::Receiver<Result<PartialResult, ApiError>>;
+pub(super) type Searches = BTreeMap<Read, Running>;
+
 /// Where a read of the plan is carried out.
-enum Place {
+pub(super) enum Place {
     Here(Vec<Journal>),
     Peer(Link),
     /// The link has closed, or the replica was deleted.
@@ -70,7 +75,8 @@ impl MeshApi {
         let (mut found, mut own_error) = (BTreeMap::<Read, PartialResult>::new(), None);
         let (mut first_seen, mut waited) = (BTreeMap::new(), Span::ZERO);
         loop {
-            let mut survey = self.survey(&failed, &mut silent).await?;
+            let is_first = first_seen.is_empty();
+            let (mut survey, mut begun) = self.survey(&failed, &mut silent, is_first.then_some(query)).await?;
             // Records that were committed after the query began are not waited for.
             for holdings in survey.responses.values_mut() {
                 holdings.last = *first_seen.entry(holdings.journal_id).or_insert(holdings.last);
@@ -101,13 +107,12 @@ impl MeshApi {
                 return Err(error);
             }
             let open = plan.reads.iter().cloned().zip(places).filter(|(read, _)| !found.contains_key(read));
-            let results = concurrently(&self.env, open.collect(), |(read, place)| {
-                let env = self.env.clone();
-                let (query, is_outdated) = (query.clone(), outdated.contains(&read.node));
-                async move { (read.clone(), carry_out(&env, read, place, query, is_outdated).await) }
+            let running = open.map(|(read, place)| {
+                let start = || self.start_search(read.clone(), place, query, outdated.contains(&read.node));
+                (begun.remove(&read).unwrap_or_else(start), read)
             });
-            for (read, result) in results.await {
-                match result {
+            for (search, read) in running.collect::<Vec<_>>() {
+                match search.await.unwrap_or(Err(ApiError::Unavailable)) {
                     Ok(more) if query.many.is_some() && !matches!(more, PartialResult::Rows(_)) => {
                         let error = "a node of the site has an older version, which only answers for single devices";
                         return Err(ApiError::Failed(error.into()));
@@ -126,10 +131,20 @@ impl MeshApi {
             let unread: Vec<&Read> = plan.reads.iter().filter(|read| !found.contains_key(read)).collect();
             failed.extend(unread.iter().map(|read| (read.node, read.store)));
             if unread.is_empty() {
-                plan.reads.iter().filter_map(|read| found.remove(read)).for_each(|more| query::join(&mut all, more));
+                for reads in plan.reads.chunk_by(|a, b| a.store == b.store) {
+                    let mut parts = reads.iter().filter_map(|read| found.remove(read));
+                    let Some(mut of_store) = parts.next() else { continue };
+                    parts.for_each(|later| query::append(&mut of_store, later));
+                    query::join(&mut all, of_store);
+                }
                 return Ok((all, warnings));
             }
         }
+    }
+
+    pub(super) fn start_search(&self, read: Read, place: Place, query: &Query, is_outdated: bool) -> Running {
+        let (env, query) = (self.env.clone(), query.clone());
+        start(&self.env, async move { carry_out(&env, read, place, query, is_outdated).await })
     }
 }
 
@@ -161,18 +176,28 @@ async fn carry_out(
 async fn ask(env: &Env, link: &Link, read: &Read, query: Query) -> Result<PartialResult, ApiError> {
     let (meter, records) = (query.meter.clone(), read.records.clone());
     let body = record::encode(&Elsewhere { parts: parts_of(read), records, query, login: Some(meter.login()) });
-    let found: PartialResult = ask_packed(env, link, TIMEOUT, QUERY, body.into()).await?;
+    let request = Request::Ask { what: QUERY.to_owned(), body: body.into() };
+    received(peer_requests::ask(env, link, TIMEOUT, &request).await, &meter)
+}
+
+/// The result in the response of a peer.
+pub(super) fn received(reply: Option<Reply>, meter: &Meter) -> Result<PartialResult, ApiError> {
+    let found: PartialResult = unpack(reply)?;
     meter.add(found.bytes())?;
     Ok(found)
 }
 
 impl Mesh {
-    fn place_of(&self, read: &Read) -> Place {
+    pub(super) fn place_of(&self, read: &Read) -> Place {
         let place = match read.node == self.context.me.origin {
-            true => self.journals(&parts_of(read), read.records.as_ref()).map(Place::Here),
+            true => self.journals_of(read).map(Place::Here),
             false => self.connections.link(read.node).cloned().map(Place::Peer),
         };
         place.unwrap_or(Place::Nowhere)
+    }
+
+    pub(super) fn journals_of(&self, read: &Read) -> Option<Vec<Journal>> {
+        self.journals(&parts_of(read), read.records.as_ref())
     }
 
     /// The journal and the replicas that a request selects. `None` when this node does not have the `records`.

@@ -1,63 +1,91 @@
-//! Finds out what the nodes of the site have, before a read, and puts into words what they lack.
+//! Finds out what the nodes of the site have, and puts into words what they lack.
+//!
+//! In every plan, a node that responds searches its own store. So these searches begin with the survey, and a query in
+//! a healthy site takes one round trip.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{collections::BTreeSet, ops::ControlFlow, pin::pin, sync::Arc};
 
 use bytes::Bytes;
+use millpond_actors::journal::read::search;
 use millpond_core::{
     ids::{Origin, Seq},
     record::{self, Class, Track},
     time::{Span, Timestamp},
 };
+use millpond_env::Env;
 use millpond_proto::{
     RangeSet,
-    mesh::query_plan::{Cause, Gap, Holdings, StoreId, Survey},
+    mesh::query_plan::{Cause, Gap, Holdings, Read, StoreId, Survey},
     replication::{Coverage, JournalId},
-    wire::{HELD_RANGES_MAX, Reply, Request},
+    wire::{self, HELD_RANGES_MAX, Reply, Request},
 };
 use millpond_query::{
-    ApiError,
+    ApiError, Query,
+    budget::Meter,
     warnings::{Missing, Warning, Warnings},
 };
 use millpond_store::{ReadError, Reader};
+use serde::{Deserialize, Serialize};
 
 use super::{
     actor::Mesh,
     api::MeshApi,
-    peer_requests::{ask, concurrently, respond},
+    peer_requests::{ask_first, concurrently, next_reply, pack, respond, start},
+    query_plan::{self, Running, Searches, received},
 };
 use crate::transport::{Link, Replies};
 
 /// The request for a node's [`Holdings`]. Its body is JSON, which nodes that do not know it can read.
 pub(super) const HOLDINGS: &str = "holdings";
-/// Timeout of that request. It ends earlier when the peer is found to be down.
+/// The same with a [`Search`]. A second response has its result.
+pub(super) const SEARCH: &str = "search";
+/// How long the holdings wait for that result, so that both travel together.
+const TOGETHER: Span = Span::from_millis(100);
+/// Timeout for the holdings. It ends earlier when the peer is found to be down.
 const TIMEOUT: Span = Span::from_secs(4);
 /// How many records after a range of events are read, in steps, to see whether they are all results.
 const LOOKAHEAD: [u64; 3] = [8, 256, 8192];
 
+/// A query for the store to which the responding node writes.
+#[derive(Serialize, Deserialize)]
+struct Search {
+    live: BTreeSet<StoreId>,
+    query: Query,
+    /// Whose share of the budget for queries is used.
+    login: Arc<str>,
+}
+
 impl MeshApi {
     /// Asks all linked peers what they have, except for those in `silent`. Adds those that do not respond to it.
+    /// With a `query`, the nodes also begin to search their own stores, unless they are of an earlier version.
     pub(super) async fn survey(
         &self,
         failed: &BTreeSet<(Origin, StoreId)>,
         silent: &mut BTreeSet<Origin>,
-    ) -> Result<Survey, ApiError> {
+        mut query: Option<&Query>,
+    ) -> Result<(Survey, Searches), ApiError> {
+        let mut searches = Searches::new();
         // When a peer does not respond, the others have omitted their replicas of its store, and are asked again.
         loop {
-            let (without, unreadable) = (silent.clone(), failed.clone());
-            let (live, peers, here) = self
+            let (without, unreadable, query) = (silent.clone(), failed.clone(), query.take());
+            let (live, peers, here, (own, place)) = self
                 .read(move |mesh| {
                     let (live, peers) = mesh.respondents(&without, &unreadable);
-                    let here = mesh.holdings(&live);
-                    (live, peers, here)
+                    let (here, own) = (mesh.holdings(&live), Read::own(mesh.context.me));
+                    let place = mesh.place_of(&own);
+                    (live, peers, here, (own, place))
                 })
                 .await?;
-            let body = Bytes::from(serde_json::to_vec(&live).unwrap_or_default());
+            let request = request(&live, query);
             let replies = concurrently(&self.env, peers, |(peer, link)| {
-                let (env, request) = (self.env.clone(), Request::Ask { what: HOLDINGS.to_owned(), body: body.clone() });
-                async move { (peer, ask(&env, &link, TIMEOUT, &request).await) }
+                let (env, request, meter) = (self.env.clone(), request.clone(), query.map(|query| query.meter.clone()));
+                async move { (peer, ask(&env, &link, &request, meter).await) }
             });
+            searches.extend(query.map(|query| (own.clone(), self.start_search(own, place, query, false))));
             let (mut responses, silent_before) = (vec![here.await], silent.len());
-            for (peer, reply) in replies.await {
+            for (peer, response) in replies.await {
+                let (reply, search) = response.unzip();
+                searches.extend(search.flatten().map(|search| (Read::own(peer), search)));
                 let holdings = match reply {
                     Some(Reply::Answer { status: 200, body }) => record::decode::<Holdings>(&body).ok(),
                     Some(Reply::Unknown) => {
@@ -73,10 +101,31 @@ impl MeshApi {
             }
             if silent.len() == silent_before {
                 let responses = responses.into_iter().map(|holdings| (holdings.journal_id.origin, holdings));
-                return Ok(Survey { responses: responses.collect(), failed: failed.clone() });
+                return Ok((Survey { responses: responses.collect(), failed: failed.clone() }, searches));
             }
         }
     }
+}
+
+fn request(live: &BTreeSet<StoreId>, query: Option<&Query>) -> Request {
+    let search = query.map(|query| Search { live: live.clone(), query: query.clone(), login: query.meter.login() });
+    let (what, body) = match search {
+        Some(search) => (SEARCH, serde_json::to_vec(&search)),
+        None => (HOLDINGS, serde_json::to_vec(live)),
+    };
+    Request::Ask { what: what.to_owned(), body: Bytes::from(body.unwrap_or_default()) }
+}
+
+/// The first response of a peer, and the search that it has begun. `meter` is that of the request's query.
+async fn ask(env: &Env, link: &Link, request: &Request, meter: Option<Meter>) -> Option<(Reply, Option<Running>)> {
+    let (first, mut rest) = ask_first(env, link, TIMEOUT, request).await?;
+    let search = meter.filter(|_| matches!(first, Reply::Answer { .. })).map(|meter| {
+        let timer = env.clone();
+        start(env, async move {
+            received(timer.timeout(query_plan::TIMEOUT, next_reply(&mut rest)).await.ok().flatten(), &meter)
+        })
+    });
+    Some((first, search))
 }
 
 impl Mesh {
@@ -120,6 +169,28 @@ impl Mesh {
         let holdings = self.holdings(&live);
         self.context.env.spawn(async move {
             respond(replies, Reply::Answer { status: 200, body: record::encode(&holdings.await).into() }).await;
+        });
+    }
+
+    pub(super) fn report_and_search(&self, body: &[u8], mut replies: Replies) {
+        let Ok(Search { live, mut query, login }) = serde_json::from_slice(body) else { return self.reject(replies) };
+        let (holdings, env) = (self.holdings(&live), self.context.env.clone());
+        let journals = self.journals_of(&Read::own(self.context.me));
+        let meter = self.context.budgets.queries.meter(&login);
+        self.context.env.spawn(async move {
+            let holdings = holdings.await;
+            let mut search = pin!(async {
+                query.meter = meter?;
+                search(&env, journals.ok_or(ApiError::Unavailable)?, &query).await
+            });
+            let early = env.timeout(TOGETHER, &mut search).await.map(pack);
+            if replies.send(wire::encode(&pack(Ok(holdings)))).await.is_err() {
+                return;
+            }
+            match early {
+                Ok(found) => respond(replies, found).await,
+                Err(_) => respond(replies, pack(search.await)).await,
+            }
         });
     }
 

@@ -1,6 +1,6 @@
 //! Plans which nodes search the events of the site, and finds out what the result may lack.
 //!
-//! Before each query, a node asks all linked peers for their [`Holdings`]. Announcements would not do, because they
+//! With each query, a node asks all linked peers for their [`Holdings`]. Announcements would not do, because they
 //! are seconds old. The responses form a [`Survey`], from which the plan follows:
 //!
 //! - A node searches its own store.

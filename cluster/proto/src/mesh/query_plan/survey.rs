@@ -16,6 +16,9 @@ use serde::{Deserialize, Serialize};
 use super::{Holdings, StoreId};
 use crate::replication::{Coverage, JournalId};
 
+/// Maximum number of reads into which those of a store are split. Each takes the memory of a page.
+const READS_MAX: usize = 8;
+
 /// What the nodes have reported for one query.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
@@ -28,7 +31,7 @@ pub struct Survey {
 /// Which node searches what, and what none can search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryPlan {
-    /// By store.
+    /// By store, and [in the order of their records](in_order).
     pub reads: Vec<Read>,
     pub gaps: Vec<Gap>,
 }
@@ -39,6 +42,13 @@ pub struct Read {
     pub node: Origin,
     /// `None`: all that the node has of the store.
     pub records: Option<Records>,
+}
+
+impl Read {
+    /// The node of a journal searches its own store.
+    pub fn own(journal_id: JournalId) -> Read {
+        Read { store: StoreId::of(journal_id), node: journal_id.origin, records: None }
+    }
 }
 
 /// A part of one replica.
@@ -98,7 +108,7 @@ impl Survey {
             } else if !planted::is(Bug::QueryOnlyLinkedNodes) {
                 let assigned = self.assign(store, me);
                 plan.gaps.extend(self.gap(store, &assigned, &absent, &stores).map(|cause| Gap { store, cause }));
-                plan.reads.extend(assigned.reads);
+                plan.reads.extend(in_order(assigned.reads));
             }
         }
         if planted::is(Bug::HideGaps) {
@@ -217,6 +227,25 @@ impl Survey {
         let known = reported().filter(|(of, _)| *of == origin).map(|(_, copies)| *copies).min();
         known.or_else(|| reported().map(|(_, copies)| *copies).min()).unwrap_or(0)
     }
+}
+
+/// Sorts the reads of a store by their records, because values of equal time are returned in order of arrival. A read
+/// is split where another one fills its gap, unless that needs more than [`READS_MAX`].
+fn in_order(mut reads: Vec<Read>) -> Vec<Read> {
+    reads.sort_by_key(|read| read.records.as_ref().and_then(|records| records.ranges.first().copied()));
+    let mut ranges = Vec::new();
+    for (at, read) in reads.iter().enumerate() {
+        let Some(records) = &read.records else { return reads };
+        ranges.extend(records.ranges.iter().map(|range| (*range, at, records.incarnation)));
+    }
+    ranges.sort_unstable();
+    let split = ranges.chunk_by(|a, b| a.1 == b.1).map(|run| {
+        let (_, at, incarnation) = run[0];
+        let records = Records { incarnation, ranges: run.iter().map(|(range, ..)| *range).collect() };
+        Read { records: Some(records), ..reads[at] }
+    });
+    let split: Vec<Read> = split.collect();
+    if split.len() <= READS_MAX { split } else { reads }
 }
 
 /// The node of a replica that has more than these records.

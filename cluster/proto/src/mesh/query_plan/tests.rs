@@ -64,7 +64,7 @@ fn each_node_searches_its_own_store() {
 #[test]
 fn the_records_of_a_dead_node_are_read_from_all_its_holders() {
     let spread = [(1, vec![replica(&[(5, 12)], 30)]), (2, vec![replica(&[(1, 8), (13, 30)], 30)])];
-    check(&survey(1, spread), &[(2, &[(1, 8), (13, 30)]), (1, &[(9, 12)])], &[]);
+    check(&survey(1, spread), &[(2, &[(1, 8)]), (1, &[(9, 12)]), (2, &[(13, 30)])], &[]);
 }
 
 #[test]
