@@ -26,6 +26,7 @@ mod one_site;
 mod queries;
 mod recorded;
 mod replay;
+mod same_answers;
 mod segments;
 mod setup;
 mod sim;

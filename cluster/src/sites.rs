@@ -17,7 +17,7 @@
 //! 2. A record of another site is stored under the name of the site whose authority certified the node that sent it.
 //! 3. Ranges that are reported as stored are on disk.
 
-mod answer;
+pub(crate) mod answer;
 mod audit;
 mod firmware_links;
 mod metrics;
@@ -30,6 +30,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current, supervision::Branch};
 use millpond_api::{
@@ -45,7 +46,7 @@ use millpond_proto::{
     uplink::{cloud_definitions::Outcome, progress::Progress},
     wire,
 };
-use millpond_query::{ApiError, Json};
+use millpond_query::{ApiError, Json, PartialResult, Query};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use tokio::sync::{Semaphore, oneshot};
@@ -76,9 +77,13 @@ pub(crate) fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus:
 const PERMITS: usize = 2;
 
 /// The part of a cloud node that accepts what sites deliver.
+#[async_trait]
 pub trait Intake: Send + Sync {
     /// Handles a request or a delivery of a site's node in its own task.
     fn asked(&self, site: &str, from: Origin, question: sites::Question, more: ReplyFrames, replies: Replies);
+
+    /// Searches the events that a site has delivered, archived or not. `None` if the site is unknown.
+    async fn find_in_site(&self, site: &str, query: &Query) -> Result<Option<PartialResult>, ApiError>;
 }
 
 /// What the exchange with other sites gets from the rest of its node.
@@ -293,8 +298,13 @@ impl Sites {
         }
     }
 
-    /// Runs a query from the replicas on this node. `None` if it has none of the site.
+    /// Runs a query on this node's replicas and, in a cloud, the archive. `None` if it has nothing of the site.
     pub async fn answer(&self, site: &str, question: Question) -> Option<Result<Json, ApiError>> {
+        if let (Some(cloud), Question::Query { query }) = (&self.0.intake, &question) {
+            return Some(
+                cloud.find_in_site(site, query).await.transpose()?.map(|found| other_sites::values(query, found)),
+            );
+        }
         let (copies, windows) = self.0.replicas.copies(site)?;
         let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question)).await;
         Some(answer.unwrap_or(Err(ApiError::Unavailable)))

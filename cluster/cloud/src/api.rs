@@ -70,7 +70,8 @@ impl CloudApi for Cloud {
         let (tenant, blocking) = (tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()), self.inner.env.blocking.clone());
         let answer = self.inner.env.timeout(LONGEST, async {
             let _turn = self.inner.sql.acquire().await;
-            let crate::query::Tiers { journals, archived } = self.tiers(&tenant).await?;
+            let crate::query::Tiers { journals, archived } = self.read_tiers(&tenant, None, Ok).await?;
+            let journals = journals.into_iter().map(|(source, journal)| (source.site.to_string(), journal)).collect();
             let unblock = std::sync::Arc::new(move |job| blocking.run(job));
             millpond_sql::answer(millpond_sql::Readings { tenant, journals, archived, unblock }, &sql, limit, &meter)
                 .await

@@ -12,7 +12,7 @@ use millpond_core::{
     record::{self, Class, Home, RecordKind},
 };
 use millpond_proto::{replication::JournalId, wire::Record};
-use millpond_query::{self as query, ApiError, Json};
+use millpond_query::{self as query, ApiError, Json, MetricUnits};
 use millpond_store::ReadError;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -77,11 +77,9 @@ impl Cloud {
     pub async fn devices(&self, tenant: Option<&str>) -> Result<Vec<Json>, ApiError> {
         let tenants = match tenant {
             Some(tenant) => BTreeSet::from([tenant.to_owned()]),
-            None => {
-                self.inner.replicas.all().into_iter().map(|(site, _)| self.inner.settings.site(&site).tenant).collect()
-            }
+            None => self.inner.known_sites()?.iter().map(|site| self.inner.settings.site(site).tenant).collect(),
         };
-        let border = self.border()?;
+        let border = self.inner.border()?;
         let mut rows = Vec::new();
         for tenant in tenants {
             let mut devices = self.inner.devices.of(|site| self.inner.settings.site(site).tenant == tenant);
@@ -89,10 +87,7 @@ impl Cloud {
                 for stone in manifest.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
                     devices.remove(&*stone.device);
                 }
-                let archived = lake.devices(manifest, &tenant).await;
-                let archived =
-                    archived.map_err(|error| ApiError::Failed(format!("the archive cannot be read: {error}")))?;
-                for device in archived {
+                for device in lake.devices(manifest, &tenant).await? {
                     devices.entry((*device).to_owned()).or_default();
                 }
             }
@@ -103,25 +98,29 @@ impl Cloud {
         Ok(rows)
     }
 
-    /// The names of the metrics of a tenant's devices, from the archive and the newest records.
+    /// The metrics of a tenant's devices with their units, from the archive and the newest records.
     ///
     /// # Errors
     /// When a replica cannot be read.
-    pub async fn metric_names(&self, tenant: &str) -> Result<BTreeSet<String>, ApiError> {
-        let Tiers { journals, archived } = self.tiers(tenant).await?;
-        let read = move || {
-            let mut names = journals.iter().map(|(_, journal)| query::metric_names(&journal.reader));
-            names.try_fold(BTreeSet::new(), |mut all, names| {
-                all.extend(names?);
-                Ok(all)
-            })
-        };
-        let mut names = self.inner.env.unblock(read).await.unwrap_or(Err(ApiError::Unavailable))?;
+    pub async fn metric_units(&self, tenant: &str) -> Result<MetricUnits, ApiError> {
+        let read = self.read_tiers(tenant, None, |Tiers { journals, archived }| {
+            let mut units = MetricUnits::new();
+            for (_, journal) in journals {
+                query::join_units(&mut units, query::metric_units(&journal.reader)?);
+            }
+            Ok((units, archived))
+        });
+        let (mut units, archived) = read.await?;
         if let Some((_, manifest)) = &archived {
             let files = manifest.files.iter().filter(|file| *file.tenant == *tenant);
-            let columns = files.filter_map(|file| manifest.shapes.get(&file.shape)).flatten();
-            names.extend(columns.map(|column| column.name.clone()));
+            let shapes: BTreeSet<&String> = files.map(|file| &file.shape).collect();
+            for metric in shapes.into_iter().filter_map(|shape| manifest.shapes.get(shape)).flatten() {
+                units
+                    .entry(metric.name.clone())
+                    .or_default()
+                    .extend(Some(metric.unit.clone()).filter(|unit| !unit.is_empty()));
+            }
         }
-        Ok(names)
+        Ok(units)
     }
 }

@@ -52,7 +52,10 @@ use millpond_proto::{
     uplink::account::{Account, Balance},
     wire::Record,
 };
-use millpond_query::feed::{Feed, Forgotten, Forwarded, Ready};
+use millpond_query::{
+    ApiError, PartialResult, Query,
+    feed::{Feed, Forgotten, Forwarded, Ready},
+};
 use millpond_store::{ReadError, Retention};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorRef};
@@ -135,7 +138,6 @@ pub(crate) struct Inner {
     retention: Retention,
     /// What each sink has reported since the start.
     forwarded: Mutex<BTreeMap<String, Forwarded>>,
-    cache: Mutex<query::Cache>,
     devices: Arc<Devices>,
     /// Permits one SQL query at a time.
     #[cfg(feature = "sql")]
@@ -229,7 +231,6 @@ impl Cloud {
             archive,
             retention,
             forwarded: Mutex::default(),
-            cache: Mutex::default(),
             devices,
             #[cfg(feature = "sql")]
             sql: tokio::sync::Semaphore::new(1),
@@ -296,7 +297,15 @@ impl Feed for Cloud {
     }
 }
 
+#[async_trait]
 impl Intake for Cloud {
+    async fn find_in_site(&self, site: &str, query: &Query) -> Result<Option<PartialResult>, ApiError> {
+        if !self.inner.known_sites()?.contains(site) {
+            return Ok(None);
+        }
+        self.search(&self.inner.settings.site(site).tenant, Some(site), query).await.map(Some)
+    }
+
     fn asked(&self, site: &str, from: Origin, question: Question, more: ReplyFrames, replies: Replies) {
         let (cloud, site) = (self.clone(), site.to_owned());
         self.inner.env.spawn(async move { ingest::answer(&cloud, &site, from, question, more, replies).await });

@@ -17,7 +17,8 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::ValueType,
 };
-use millpond_lake::{Lake, Lifecycle, Options, Piece, Series, Taken};
+use millpond_lake::{Lake, Lifecycle, Options, Piece, Taken};
+use millpond_query::{Query, QueryAggregate};
 use object_store::{ObjectStore, local::LocalFileSystem};
 
 /// Name, level, greatest step, all in units of its resolution, and how many of them are one.
@@ -169,12 +170,13 @@ async fn store_bytes(store: &Arc<dyn ObjectStore>, manifest: &millpond_lake::Man
 }
 
 async fn queries(store: &Arc<dyn ObjectStore>, days: i64, devices: usize) {
-    let series = |device: usize, from: i64, to: i64| Series {
-        tenant: Some("acme".into()),
-        device: format!("press-{:03}", device % devices),
+    let series = |device: usize, from: i64, to: i64| Query {
+        device_id: format!("press-{:03}", device % devices),
         metric: METRICS[device % METRICS.len()].0.into(),
         start: Timestamp::from_millis(START_MS + from * 1000),
         end: Timestamp::from_millis(START_MS + to * 1000),
+        limit: 1_000_000,
+        ..Query::default()
     };
     let whole = days * DAY_S;
     for (what, span, step) in [
@@ -194,16 +196,11 @@ async fn queries(store: &Arc<dyn ObjectStore>, days: i64, devices: usize) {
                     lake = Lake::open(store.clone(), Options::default()).await.expect("it opens");
                 }
                 let from = (turn as i64 * 7919) % (whole - span + 1).max(1);
-                let series = series(turn, from, from + span);
+                let (aggregate, step) = (step.and(Some(QueryAggregate::Mean)), step.map(Span::from_secs));
+                let query = Query { aggregate, step, ..series(turn, from, from + span) };
                 let began = Instant::now();
-                found = match step {
-                    None => lake.points(&lake.manifest(), &series, usize::MAX).await.expect("it is read").points.len(),
-                    Some(step) => {
-                        let step = Some(Span::from_secs(step));
-                        let steps = lake.aggregate(&lake.manifest(), &series, step, usize::MAX).await;
-                        steps.expect("it is read").steps.len()
-                    }
-                };
+                let parts = lake.search(&lake.manifest(), "acme", None, &query).await.expect("it is read");
+                found = parts.into_values().map(|part| millpond_query::answer(&query, part).points.len()).sum();
                 times.push(began.elapsed().as_secs_f64() * 1000.0);
             }
             times.sort_by(f64::total_cmp);

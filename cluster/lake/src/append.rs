@@ -219,8 +219,7 @@ impl Part {
         let sources: Vec<Source> = pieces.iter().map(|piece| Source::of(&piece.site, &piece.record)).collect();
         let key = |row: &Row| {
             let piece = &pieces[row.piece as usize];
-            let seq = piece.batch.seq(row.row as usize);
-            (row.device, row.time, seq, &sources[row.piece as usize], piece.record.seq, row.row)
+            (&sources[row.piece as usize], piece.record.seq, row.row)
         };
         self.rows
             .sort_unstable_by(|a, b| (a.device, a.time).cmp(&(b.device, b.time)).then_with(|| key(a).cmp(&key(b))));

@@ -2,13 +2,12 @@
 
 use std::{ops::Range, sync::Arc};
 
-use bytes::Bytes;
 use millpond_core::value::{Value, ValueType};
 use parquet::{
     column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader},
     data_type::{ByteArray, DataType},
     errors::{ParquetError, Result as Parquet},
-    file::reader::SerializedPageReader,
+    file::{page_index::offset_index::PageLocation, reader::SerializedPageReader},
 };
 
 use crate::{
@@ -27,7 +26,9 @@ pub enum Cells {
 }
 
 pub struct ChunkReader {
-    path: String,
+    path: Arc<str>,
+    /// The next row.
+    row: usize,
     reader: ColumnReader,
     optional: bool,
     levels: Vec<i16>,
@@ -36,11 +37,10 @@ pub struct ChunkReader {
 
 impl ChunkReader {
     /// `pieces` must contain the column's dictionary and the pages of all rows that will be read.
-    pub fn open(footer: &Footer, group: usize, column: usize, pieces: Vec<(u64, Bytes)>) -> Result<ChunkReader> {
+    pub fn open(footer: &Footer, group: usize, column: usize, pieces: &Arc<Pieces>) -> Result<ChunkReader> {
         let chunk = footer.chunk(group, column);
         let pages = footer.pages(group, column).to_vec();
-        let pieces = Arc::new(Pieces { bytes: footer.bytes, pieces });
-        let pages = SerializedPageReader::new(pieces, chunk, footer.rows(group), Some(pages))
+        let pages = SerializedPageReader::new(pieces.clone(), chunk, footer.rows(group), Some(pages))
             .map_err(LakeError::parquet(&footer.path))?;
         let reader = get_column_reader(chunk.column_descr_ptr(), Box::new(pages));
         let cells = match &reader {
@@ -52,13 +52,18 @@ impl ChunkReader {
             _ => return Err(LakeError::damaged(&footer.path, "a column has a type that this program never writes")),
         };
         let optional = chunk.column_descr().max_def_level() > 0;
-        Ok(ChunkReader { path: footer.path.clone(), reader, optional, levels: Vec::new(), cells })
+        Ok(ChunkReader { path: footer.path.as_str().into(), row: 0, reader, optional, levels: Vec::new(), cells })
+    }
+
+    pub fn row(&self) -> usize {
+        self.row
     }
 
     pub fn skip(&mut self, rows: usize) -> Result<()> {
         fn skip<T: DataType>(reader: &mut ColumnReaderImpl<T>, rows: usize) -> Parquet<usize> {
             reader.skip_records(rows)
         }
+        self.row += rows;
         let skipped = match &mut self.reader {
             ColumnReader::BoolColumnReader(reader) => skip(reader, rows),
             ColumnReader::Int32ColumnReader(reader) => skip(reader, rows),
@@ -86,6 +91,7 @@ impl ChunkReader {
             values.reserve(rows);
             Ok(reader.read_records(rows, levels, None, values)?.0)
         }
+        self.row += rows;
         self.levels.clear();
         let levels = self.optional.then_some(&mut self.levels);
         let got = match (&mut self.reader, &mut self.cells) {
@@ -104,8 +110,10 @@ impl ChunkReader {
         Ok((&self.cells, some_missing.then_some(&self.levels[..])))
     }
 
-    pub fn path(&self) -> &str {
-        &self.path
+    /// Makes the error for values that this column cannot have.
+    pub fn wrong_type(&self) -> impl Fn() -> LakeError + use<> {
+        let path = self.path.clone();
+        move || LakeError::damaged(&path, "a column has the wrong type")
     }
 }
 
@@ -147,11 +155,10 @@ impl Cells {
     }
 }
 
-/// The smallest range of rows that contains all wanted pages of a column with `rows` rows.
-pub fn rows_of_pages(starts: &[i64], rows: usize, wanted: impl Fn(usize) -> bool) -> Range<usize> {
-    let pages = starts.len();
-    let Some(first) = (0..pages).find(|page| wanted(*page)) else { return 0..0 };
-    let last = (first..pages).rev().find(|page| wanted(*page)).unwrap_or(first);
-    let start = |page: usize| starts.get(page).map_or(rows, |row| (*row).max(0) as usize).min(rows);
-    start(first)..start(last + 1)
+/// The smallest part of `rows` that has all of them which are in wanted pages.
+pub fn rows_of_pages(pages: &[PageLocation], rows: &Range<usize>, wanted: impl Fn(usize) -> bool) -> Range<usize> {
+    let start = |page: usize| pages.get(page).map_or(rows.end, |page| page.first_row_index.max(0) as usize);
+    let within = |page: usize| start(page).max(rows.start)..start(page + 1).min(rows.end);
+    let parts = (0..pages.len()).filter(|page| !within(*page).is_empty() && wanted(*page)).map(within);
+    parts.reduce(|first, last| first.start..last.end).unwrap_or_default()
 }

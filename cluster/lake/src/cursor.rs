@@ -2,20 +2,17 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use millpond_core::{
-    ids::{Incarnation, Origin},
-    value::{Quality, Value},
-};
+use millpond_core::value::Value;
 use parquet::data_type::ByteArray;
 
 use crate::{
-    column::{Cells, ChunkReader},
+    column::ChunkReader,
     error::{LakeError, Result},
     footer::Footer,
+    group,
     lake::Lake,
-    manifest::{File, Source, Unit},
+    manifest::{File, Unit},
     rows::{Head, Rows},
-    series,
     shape::{self, METRICS},
 };
 
@@ -132,43 +129,12 @@ impl Cursor {
             into.device.push(place);
             devices = Some(name);
         }
-        into.time = series::read_times(&footer, &mut fixed[shape::TIME], nanosecond.first_mut(), rows)?;
-        into.seq = series::read_seqs(&mut fixed[shape::SEQ], rows)?;
-        let sites = text_of(&mut fixed[shape::SITE], rows).ok_or_else(wrong)??;
-        let origins = text_of(&mut fixed[shape::ORIGIN], rows).ok_or_else(wrong)??;
-        let incarnations = match fixed[shape::INCARNATION].read(rows)?.0 {
-            Cells::I32(values) => values.clone(),
-            _ => return Err(wrong()),
-        };
-        for row in 0..rows {
-            let same = row > 0
-                && sites[row] == sites[row - 1]
-                && origins[row] == origins[row - 1]
-                && incarnations[row] == incarnations[row - 1];
-            let place = match into.source.last() {
-                Some(place) if same => *place,
-                _ => {
-                    let text =
-                        |bytes: &ByteArray| std::str::from_utf8(bytes.data()).map(str::to_owned).map_err(|_| wrong());
-                    let origin = Origin::from_hex(&text(&origins[row])?).ok_or_else(wrong)?;
-                    let incarnation = Incarnation(incarnations[row] as u32);
-                    into.place_of_source(&Source { site: text(&sites[row])?.into(), origin, incarnation })
-                }
-            };
-            into.source.push(place);
-        }
-        let records = fixed[shape::RECORD].read(rows)?.0;
-        into.record = records.as_i64().ok_or_else(wrong)?.iter().map(|record| *record as u64).collect();
-        let (qualities, levels) = fixed[shape::QUALITY].read(rows)?;
-        let mut said = qualities.as_bytes().ok_or_else(wrong)?.iter();
-        for row in 0..rows {
-            let there = levels.map_or(qualities.len() > 0, |levels| levels[row] > 0);
-            let quality = match there.then(|| said.next()).flatten() {
-                Some(text) => shape::quality_of(text.data()).ok_or_else(wrong)?,
-                None => Quality::Good,
-            };
-            into.quality.push(quality);
-        }
+        into.time = group::read_times(&footer, &mut fixed[shape::TIME], nanosecond.first_mut(), rows)?;
+        into.seq = group::read_seqs(&mut fixed[shape::SEQ], rows)?;
+        let sources = fixed.get_disjoint_mut(shape::SOURCE).map_err(|_| wrong())?;
+        into.source = group::read_sources(sources, rows, |source| Ok::<_, LakeError>(into.place_of_source(source)))?;
+        into.record = group::read_records(&mut fixed[shape::RECORD], rows)?;
+        into.quality = group::read_qualities(&mut fixed[shape::QUALITY], rows)?;
         for (column, chunk) in metrics.iter_mut().enumerate() {
             let value_type = footer.columns.metrics[column].value_type;
             let (cells, levels) = chunk.read(rows)?;

@@ -1,6 +1,7 @@
 //! The errors of the lake, and the state that each one leaves.
 
 use millpond_core::ids::RecordId;
+use millpond_query::ApiError;
 use parquet::errors::ParquetError;
 
 /// After any error, the newest manifest describes the lake. It is either unchanged or contains everything that was
@@ -30,7 +31,7 @@ pub enum LakeError {
     Unwritable { path: String, why: String },
 }
 
-pub type Result<T> = std::result::Result<T, LakeError>;
+pub type Result<T, E = LakeError> = std::result::Result<T, E>;
 
 fn name(record: &RecordId) -> String {
     format!("{}/{}/{}", record.origin.short(), record.incarnation.0, record.seq.0)
@@ -47,7 +48,12 @@ impl LakeError {
     }
 
     pub(crate) fn parquet(path: &str) -> impl FnOnce(ParquetError) -> LakeError {
-        let path = path.to_owned();
-        move |error| LakeError::Damaged { path, why: error.to_string() }
+        move |error| LakeError::damaged(path, error)
+    }
+}
+
+impl From<LakeError> for ApiError {
+    fn from(error: LakeError) -> ApiError {
+        ApiError::Failed(format!("the archive cannot be read: {error}"))
     }
 }

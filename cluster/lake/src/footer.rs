@@ -13,12 +13,13 @@ use parquet::{
 };
 
 use crate::{
+    directory::Directory,
     error::{LakeError, Result},
     manifest::{File, MetricOf, Unit},
     names::NANOSECOND_COLUMN,
     partial::Sums,
     shape::{Columns, METRICS},
-    write::{BLOCK, KEY_BLOCKS, KEY_HOURS, KEY_METRICS, KEY_SUMS},
+    write::{BLOCK, KEY_BLOCKS, KEY_DEVICES, KEY_HOURS, KEY_METRICS, KEY_SUMS},
 };
 
 pub struct Footer {
@@ -30,6 +31,7 @@ pub struct Footer {
     pub nanosecond: Option<usize>,
     pub bytes: u64,
     pub sums: Sums,
+    pub directory: Directory,
     /// The positions of the hourly sums of each row group, where they exist.
     hours: Vec<Option<(u64, u64)>>,
     /// The checksums of the file's blocks.
@@ -60,8 +62,15 @@ impl Footer {
             serde_json::from_str(key(KEY_METRICS)?).map_err(|error| LakeError::damaged(&file.path, error))?;
         let base64 = |text: &str| Base64::decode_vec(text).map_err(|_| damaged("its footer is malformed"));
         let sums = Sums::decode(&base64(key(KEY_SUMS)?)?).unwrap_or_default();
-        // Files of earlier versions have none.
+        // Files of earlier versions have neither.
         let hours = key(KEY_HOURS).ok().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        let directory = match key(KEY_DEVICES) {
+            Ok(text) => {
+                let rows = meta.row_groups().iter().map(|group| group.num_rows() as usize);
+                Directory::decode(&base64(text)?, rows).ok_or_else(|| damaged("its list of devices is malformed"))?
+            }
+            Err(_) => Directory::default(),
+        };
         let blocks = base64(key(KEY_BLOCKS)?)?;
         let (words, rest) = blocks.as_chunks::<4>();
         let mut blocks: Vec<u32> = words.iter().map(|word| u32::from_le_bytes(*word)).collect();
@@ -77,7 +86,7 @@ impl Footer {
             return Err(damaged("it has unexpected columns"));
         }
         let (path, unit, bytes) = (file.path.clone(), file.unit, file.bytes);
-        Ok(Footer { path, meta, columns, unit, nanosecond, bytes, sums, hours, blocks })
+        Ok(Footer { path, meta, columns, unit, nanosecond, bytes, sums, directory, hours, blocks })
     }
 
     /// The latest time that a value of the column `time` can stand for, both in nanoseconds.
@@ -95,7 +104,7 @@ impl Footer {
     /// Its approximate size in memory.
     pub fn weight(&self) -> usize {
         let sums: usize = self.sums.0.iter().flatten().map(|sums| size_of_val(&sums[..])).sum();
-        self.meta.memory_size() + self.blocks.len() * 4 + self.hours.len() * 24 + sums + 1024
+        self.meta.memory_size() + self.blocks.len() * 4 + self.hours.len() * 24 + sums + self.directory.weight() + 1024
     }
 
     pub fn groups(&self) -> usize {
@@ -110,12 +119,6 @@ impl Footer {
         self.meta.row_group(group).column(column)
     }
 
-    /// The columns of a metric. There are several if it came with different types or units.
-    pub fn columns_of(&self, metric: &str) -> Vec<usize> {
-        let all = self.columns.metrics.iter().enumerate();
-        all.filter(|(_, known)| known.name == metric).map(|(at, _)| METRICS + at).collect()
-    }
-
     /// The parts of the file with the given rows of a column in a row group: dictionary and pages.
     pub fn parts(&self, group: usize, column: usize, rows: &Range<usize>) -> Vec<Range<u64>> {
         let (start, length) = self.chunk(group, column).byte_range();
@@ -125,10 +128,7 @@ impl Footer {
         let first_row = |at: usize| pages.get(at).map_or(usize::MAX, |page| page.first_row_index.max(0) as usize);
         let from = (0..pages.len()).take_while(|at| first_row(at + 1) <= rows.start).count();
         let to = (0..pages.len()).take_while(|at| first_row(*at) < rows.end).count();
-        if from == 0 || begins(0) == start {
-            return std::iter::once(start..begins(to).max(start)).collect();
-        }
-        vec![start..begins(0), begins(from)..begins(to).max(begins(from))]
+        [start..begins(0), begins(from)..begins(to)].into_iter().filter(|part| !part.is_empty()).collect()
     }
 
     pub fn pages(&self, group: usize, column: usize) -> &[parquet::file::page_index::offset_index::PageLocation] {

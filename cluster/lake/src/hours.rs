@@ -7,7 +7,7 @@ use millpond_core::{
     batch::{Column, ColumnValues},
     record,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{partial::Partial, rows::Rows};
 
@@ -74,16 +74,21 @@ fn sums_of_rows(rows: &Rows, of: Range<usize>) -> Vec<Partial> {
     rows.metrics.iter().map(of_column).collect()
 }
 
-pub(crate) fn encode(hours: &[Hour]) -> io::Result<Vec<u8>> {
-    zstd::encode_all(&record::encode(&hours)[..], 3)
+/// The stored form of hours, and of a directory.
+pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> io::Result<Vec<u8>> {
+    zstd::bulk::compress(&record::encode(&value), 3)
+}
+
+pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let mut plain = Vec::new();
+    let decoder = zstd::Decoder::with_buffer(bytes).ok()?.single_frame();
+    io::Read::read_to_end(&mut io::Read::take(decoder, BYTES_MAX as u64), &mut plain).ok()?;
+    record::decode(&plain).ok()
 }
 
 /// `None` if the sums do not match a row group with this number of rows and metrics.
 pub(crate) fn decode(bytes: &[u8], rows: usize, metrics: usize) -> Option<Vec<Hour>> {
-    let mut plain = Vec::new();
-    let decoder = zstd::Decoder::new(bytes).ok()?.single_frame();
-    io::Read::read_to_end(&mut io::Read::take(decoder, BYTES_MAX as u64), &mut plain).ok()?;
-    let hours: Vec<Hour> = record::decode(&plain).ok()?;
+    let hours: Vec<Hour> = unpack(bytes)?;
     let mut next = 0;
     for Hour { rows, times, sums } in &hours {
         if rows.start != next || rows.end <= rows.start || times.0 > times.1 || sums.len() != metrics {

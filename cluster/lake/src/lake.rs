@@ -15,7 +15,7 @@ use object_store::{Error as StoreError, GetOptions, ObjectStore, PutMode, PutPay
 
 use crate::{
     error::{LakeError, Result},
-    footer::{Footer, Footers},
+    footer::{Footer, Footers, Pieces},
     manifest::{Edit, File, Manifest, Tier},
     names,
     upload::parse,
@@ -253,18 +253,22 @@ impl Lake {
         Ok(footer)
     }
 
-    /// Reads parts of a file and checks them.
-    pub(crate) async fn read(&self, tier: Tier, footer: &Footer, parts: &[Range<u64>]) -> Result<Vec<(u64, Bytes)>> {
-        let around: Vec<Range<u64>> = parts.iter().map(|part| footer.around(part)).collect();
+    /// Reads the blocks with these parts of a file, each once, and checks them.
+    pub(crate) async fn read(&self, tier: Tier, footer: &Footer, parts: &[Range<u64>]) -> Result<Arc<Pieces>> {
+        let mut around: Vec<Range<u64>> = parts.iter().map(|part| footer.around(part)).collect();
+        around.sort_unstable_by_key(|blocks| blocks.start);
+        around.dedup_by(|next, blocks| {
+            let touches = next.start <= blocks.end;
+            blocks.end = if touches { blocks.end.max(next.end) } else { blocks.end };
+            touches
+        });
         let found = self.store_of(tier).get_ranges(&parse(&footer.path)?, &around).await;
-        let found = found.map_err(LakeError::store(&footer.path))?;
         let mut pieces = Vec::new();
-        for ((part, around), bytes) in parts.iter().zip(around).zip(found) {
+        for (around, bytes) in around.into_iter().zip(found.map_err(LakeError::store(&footer.path))?) {
             footer.check(around.start, &bytes, around.end - around.start)?;
-            let at = (part.start - around.start) as usize;
-            pieces.push((part.start, bytes.slice(at..at + (part.end - part.start) as usize)));
+            pieces.push((around.start, bytes));
         }
-        Ok(pieces)
+        Ok(Arc::new(Pieces { bytes: footer.bytes, pieces }))
     }
 }
 

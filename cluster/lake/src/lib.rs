@@ -7,7 +7,7 @@
 //! iceberg/T/metadata/v42.metadata.json                      the same files as a table for other programs (iceberg.rs)
 //! ```
 //!
-//! [`Lake::append`] adds records of sites. [`Lake::points`] and [`Lake::aggregate`] query them. [`Lake::compact`]
+//! [`Lake::append`] adds records of sites. [`Lake::search`] queries them. [`Lake::compact`]
 //! merges files, [`Lake::age`] moves and deletes old ones, [`Lake::leave_out`] removes excluded events, and
 //! [`Lake::forget`] removes devices. Each of these changes first writes files and then one manifest, with which it
 //! takes effect.
@@ -38,15 +38,16 @@
 //! has an encoding that one of them does not support (`shape.rs`). Between a merge and the next sweep, both the old and
 //! the new files exist. Only the list of files in the newest manifest, or in the Iceberg table, is exact.
 
-mod aggregate;
 mod append;
 pub mod avro;
 mod column;
 mod cursor;
+mod directory;
 mod error;
 pub mod export;
 mod folder;
 mod footer;
+mod group;
 mod hours;
 pub mod iceberg;
 mod lake;
@@ -54,11 +55,10 @@ mod manifest;
 mod merge;
 mod names;
 mod partial;
-mod points;
 mod rewrite;
 mod rows;
 mod scan;
-mod series;
+mod search;
 mod shape;
 #[cfg(test)]
 mod tests;
@@ -68,16 +68,13 @@ mod write;
 
 pub use object_store::ObjectStore;
 
-pub use aggregate::Steps;
 pub use append::{Piece, Taken};
 pub use error::{LakeError, Result};
 pub use lake::{Lake, Options};
 pub use manifest::{Dropped, File, Ledger, Manifest, MetricOf, Source, SpanOf, Tier, Tombstone, Unit};
-pub use partial::Partial;
-pub use points::{Cell, Points};
 pub use rewrite::{LeftOut, Remains};
 pub use scan::{Filter, Row, Scan};
-pub use series::Series;
+pub use search::Found;
 pub use upkeep::{Lifecycle, Swept};
 
 /// A lake in a local folder, which must exist. Files that it reports as written are on disk, because callers delete the

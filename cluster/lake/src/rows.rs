@@ -9,14 +9,15 @@ use millpond_core::{
 
 use crate::{manifest::Source, shape::Columns};
 
-/// The columns of a row except its metrics. Rows are sorted by them, in this order.
+/// The columns of a row except its metrics. Rows are sorted by device, time, source and record, and then keep the order
+/// of their record. Earlier versions sorted rows of equal time by `seq` first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Head<'a> {
     pub device: &'a str,
     pub time: i64,
-    pub seq: Option<u64>,
     pub source: &'a Source,
     pub record: u64,
+    pub seq: Option<u64>,
     pub quality: Quality,
 }
 

@@ -14,9 +14,9 @@ use crate::{
     cursor::Cursor,
     error::Result,
     footer::Footer,
+    group,
     lake::Lake,
     manifest::{File, Manifest, MetricOf, Source},
-    series,
 };
 
 /// Selects rows. Fields without a value do not restrict them.
@@ -107,10 +107,10 @@ impl Filter {
 
     /// Whether a row group can have a selected row.
     fn wants(&self, footer: &Footer, group: usize) -> bool {
-        let in_time = series::times_of(footer, group).is_none_or(|(first, last)| {
+        let in_time = group::times_of(footer, group).is_none_or(|(first, last)| {
             self.start.is_none_or(|start| last >= start.0) && self.end.is_none_or(|end| first < end.0)
         });
-        in_time && self.device.as_deref().is_none_or(|device| series::holds(footer, group, device).is_some())
+        in_time && self.device.as_deref().is_none_or(|device| group::may_hold(footer, group, device))
     }
 }
 

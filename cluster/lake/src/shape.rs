@@ -41,6 +41,7 @@ pub const ORIGIN: usize = 4;
 pub const INCARNATION: usize = 5;
 pub const RECORD: usize = 6;
 pub const QUALITY: usize = 7;
+pub const SOURCE: [usize; 3] = [SITE, ORIGIN, INCARNATION];
 /// Number of columns before the first metric.
 pub const METRICS: usize = names::FIXED_COLUMNS.len();
 

@@ -8,9 +8,10 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::{Quality, Value},
 };
+use millpond_query::{ApiError, Json, PartialResult, Query, QueryAggregate};
 use object_store::{ObjectStore, memory::InMemory};
 
-use crate::{Cell, Filter, Lake, Options, Piece, Taken, write::Cut};
+use crate::{Filter, Lake, Options, Piece, Taken, write::Cut};
 
 mod append;
 mod crash;
@@ -49,6 +50,8 @@ pub async fn open(store: &Arc<dyn ObjectStore>) -> Lake {
     Lake::open(store.clone(), small()).await.expect("the lake opens")
 }
 
+pub type Cell = Value<'static>;
+
 /// An event in the form that the tests use.
 #[derive(Clone, Debug)]
 pub struct Event {
@@ -80,7 +83,7 @@ pub fn batches(events: &[Event]) -> Vec<Batch> {
         event.seq.into_iter().for_each(|seq| builder.seq(seq));
         builder.quality(if is_bad(event.ms) { Quality::Bad } else { Quality::Good });
         for (name, cell) in &event.cells {
-            assert!(builder.cell(name, cell.as_value()), "{name} twice");
+            assert!(builder.cell(name, *cell), "{name} twice");
         }
         builder.end();
     }
@@ -166,4 +169,22 @@ pub fn files_by_day(lake: &Lake) -> BTreeMap<i32, usize> {
     let mut days = BTreeMap::new();
     lake.manifest().files.iter().for_each(|file| *days.entry(file.day).or_default() += 1);
     days
+}
+
+/// All temperatures of `press-1`.
+pub fn temperatures() -> Query {
+    let (device_id, metric) = ("press-1".into(), "temperature".into());
+    Query { device_id, metric, start: Timestamp(0), end: Timestamp::MAX, limit: 1_000_000, ..Query::default() }
+}
+
+pub async fn find(lake: &Lake, site: Option<&str>, query: &Query) -> Result<PartialResult, ApiError> {
+    let mut all = millpond_query::find_in(&[], query)?;
+    let found = lake.search(&lake.manifest(), TENANT, site, query).await?;
+    found.into_values().for_each(|more| millpond_query::join(&mut all, more));
+    Ok(all)
+}
+
+pub async fn values(lake: &Lake, query: &Query) -> Result<Vec<Json>, ApiError> {
+    let answer = millpond_query::answer(query, find(lake, None, query).await?);
+    Ok(answer.points.into_iter().map(|(_, value)| value).collect())
 }

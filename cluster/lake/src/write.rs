@@ -20,6 +20,7 @@ use parquet::{
 };
 
 use crate::{
+    directory::Directory,
     hours::{self, hours_of, sums_of},
     manifest::{NewFile, Source, Tier, Unit},
     partial::Sums,
@@ -32,9 +33,10 @@ pub const KEY_METRICS: &str = "millpond.metrics";
 pub const KEY_BLOCKS: &str = "millpond.blocks";
 pub const KEY_SUMS: &str = "millpond.sums";
 pub const KEY_HOURS: &str = "millpond.hours";
+pub const KEY_DEVICES: &str = "millpond.devices";
 
 /// Must be increased when the same rows give other bytes, so that a file name never stands for two contents.
-pub const LAYOUT: u32 = 2;
+pub const LAYOUT: u32 = 3;
 
 /// Whether a time is not a whole number of microseconds.
 pub fn is_finer(time: i64) -> bool {
@@ -73,6 +75,7 @@ pub struct FileWriter {
     sink: Sink,
     rows: Rows,
     sums: Sums,
+    directory: Directory,
     /// The position and length of the hourly sums of each row group.
     hours: Vec<Option<(u64, u64)>>,
     seen: Seen,
@@ -108,6 +111,7 @@ impl FileWriter {
             parquet: None,
             sink: Sink::default(),
             sums: Sums::default(),
+            directory: Directory::default(),
             hours: Vec::new(),
             seen: Seen::default(),
             values: Scratch::default(),
@@ -151,6 +155,7 @@ impl FileWriter {
             (KEY_METRICS, json(serde_json::to_string(&self.columns.metrics))),
             (KEY_BLOCKS, base64(&blocks)),
             (KEY_SUMS, base64(&self.sums.encode())),
+            (KEY_DEVICES, base64(&self.directory.encode()?)),
             (KEY_HOURS, json(serde_json::to_string(&self.hours))),
         ] {
             parquet.append_key_value_metadata(KeyValue::new(key.to_owned(), value));
@@ -171,6 +176,7 @@ impl FileWriter {
         let rows = &self.rows;
         self.seen.note(rows);
         self.sums.0.push(sums_of(rows));
+        self.directory.add(rows);
         let mut group = parquet.next_row_group()?;
         let mut column = 0;
         while let Some(mut writer) = group.next_column()? {

@@ -15,9 +15,12 @@ use millpond_core::{
     time::Timestamp,
     window::{Pane, WindowSpec},
 };
-use millpond_query::{self as query, ApiError, Json, Query, newest, warnings::Warnings};
+use millpond_query::{self as query, ApiError, Json, PartialResult, Query, newest, warnings::Warnings};
 use millpond_store::Reader;
 use serde_json::json;
+
+/// The field that confirms the order of values. Nodes of version 0.2 and earlier always return the oldest first.
+pub(crate) const NEWEST_FIRST: &str = "newest_first";
 
 /// Returns the result from these replicas, in the form that the same request to the own site has. `windows` are the
 /// other site's definitions.
@@ -26,7 +29,10 @@ use serde_json::json;
 /// When the request contradicts itself or a replica cannot be read.
 pub fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -> Result<Json, ApiError> {
     match question {
-        Question::Query { query } => values(copies, query),
+        Question::Query { query } => {
+            let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
+            Ok(values(query, query::find(&readers, query)?))
+        }
         Question::Panes { window, key, start, end, limit } => {
             let wanted = |pane: &Pane| {
                 pane.window == *window
@@ -45,9 +51,8 @@ pub fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -
     }
 }
 
-fn values(copies: &[Replica], query: &Query) -> Result<Json, ApiError> {
-    let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
-    let answer = query::answer(query, query::find(&readers, query)?);
+pub(super) fn values(query: &Query, found: PartialResult) -> Json {
+    let answer = query::answer(query, found);
     let whole = |ms: f64| if ms.fract() == 0.0 { json!(ms as i64) } else { json!(ms) };
     let points: Vec<Json> = answer.points.iter().map(|(ms, value)| json!([whole(*ms), value])).collect();
     let mut json = json!({ "device_id": answer.device_id, "metric": answer.metric, "points": points });
@@ -57,7 +62,10 @@ fn values(copies: &[Replica], query: &Query) -> Result<Json, ApiError> {
     if let Some(next) = answer.next {
         json["next_ns"] = json!(next.0);
     }
-    Ok(json)
+    if query.newest_first {
+        json[NEWEST_FIRST] = json!(true);
+    }
+    json
 }
 
 fn panes(

@@ -56,7 +56,6 @@ pub async fn run(env: &Env, plan: &CloudPlan) -> anyhow::Result<QueryTimes> {
         };
         day.record(ask(at, at + 86_400_000_000_000, "&aggregate=mean&step=1m").await?)?;
         day_raw.record(ask(at, at + 86_400_000_000_000, "").await?)?;
-        // Each query is different, because responses are cached.
         let from = start.0 + number * 1_000_000_000;
         all.record(ask(from, start.0 + seconds * 1_000_000_000, "&aggregate=mean&step=1h").await?)?;
     }

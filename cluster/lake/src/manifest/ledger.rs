@@ -21,6 +21,11 @@ impl Source {
     pub fn of(site: &Arc<str>, record: &RecordId) -> Source {
         Source { site: site.clone(), origin: record.origin, incarnation: record.incarnation }
     }
+
+    /// The first journal on the same disk. After a repair, the next one continues its record numbers.
+    pub fn store(&self) -> Source {
+        Source { incarnation: Incarnation::first_of(self.incarnation.founding()), ..self.clone() }
+    }
 }
 
 /// The records of events, by source.

@@ -93,8 +93,8 @@ fn every_type_of_value_and_every_name_is_kept() {
             cells: vec![
                 ("Time", Cell::F64([f64::NAN, -0.0, 1e300, f64::INFINITY][at as usize % 4])),
                 ("day", Cell::I64(i64::MIN + at)),
-                ("a.b", Cell::Text(format!("text {at}").into())),
-                ("", Cell::Bytes(vec![0, at as u8].into())),
+                ("a.b", Cell::Text(format!("text {at}").leak())),
+                ("", Cell::Bytes(vec![0, at as u8].leak())),
                 ("metric:x", Cell::Bool(at % 2 == 0)),
             ],
         };

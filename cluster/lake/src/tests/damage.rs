@@ -4,19 +4,14 @@ use object_store::{ObjectStoreExt, PutPayload, path::Path};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{LakeError, Result, Series};
 
 /// Reads everything in every way.
-async fn read_all(store: &Arc<dyn ObjectStore>) -> Result<(usize, usize, Vec<u64>)> {
+async fn read_all(store: &Arc<dyn ObjectStore>) -> Result<(usize, Vec<Json>, Vec<Json>), ApiError> {
     let lake = Lake::open(store.clone(), small()).await?;
-    let manifest = lake.manifest();
-    let mut seen = 0;
-    lake.scan(&manifest, &Filter::default(), &mut |_| seen += 1).await?;
-    let (start, end) = (Timestamp::MIN, Timestamp::MAX);
-    let series = Series { tenant: None, device: "press-1".into(), metric: "temperature".into(), start, end };
-    let points = lake.points(&manifest, &series, usize::MAX).await?.points.len();
-    let steps = lake.aggregate(&manifest, &series, Some(Span::from_secs(3600)), usize::MAX).await?;
-    Ok((seen, points, steps.steps.iter().map(|(_, partial)| partial.count).collect()))
+    let hourly = Query { aggregate: Some(QueryAggregate::Sum), step: Some(Span::from_secs(3600)), ..temperatures() };
+    let (points, steps, mut seen) = (values(&lake, &temperatures()).await?, values(&lake, &hourly).await?, 0);
+    lake.scan(&lake.manifest(), &Filter::default(), &mut |_| seen += 1).await?;
+    Ok((seen, points, steps))
 }
 
 proptest! {
@@ -43,8 +38,7 @@ proptest! {
             }
             store.put(&place, PutPayload::from(bytes)).await.unwrap();
             match read_all(&store).await {
-                Err(LakeError::Damaged { path: named, .. } | LakeError::Store { path: named, .. }) => assert_eq!(&named, path),
-                Err(other) => panic!("{other}"),
+                Err(error) => assert!(error.to_string().contains(path), "{error}"),
                 // Damage in bytes that are not needed may remain undetected.
                 Ok(read) => assert_eq!(read, whole),
             }
@@ -60,6 +54,6 @@ fn a_file_that_is_gone_is_an_error() {
         lake.append(&records(1, 20), &[taken(1, 20)], T0).await.unwrap();
         let path = lake.manifest().files[0].path.clone();
         store.delete(&Path::parse(&path).unwrap()).await.unwrap();
-        assert!(matches!(read_all(&store).await, Err(LakeError::Store { path: named, .. }) if named == path));
+        assert!(matches!(read_all(&store).await, Err(ApiError::Failed(why)) if why.contains(&path)));
     });
 }

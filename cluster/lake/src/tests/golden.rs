@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, path::Path};
 use object_store::{ObjectStoreExt, path::Path as Place};
 
 use super::*;
-use crate::{Lifecycle, Series, Tier, Unit};
+use crate::{Lifecycle, Tier, Unit};
 
 /// The content of `tests/golden/lake`, which never changes. The times of the first two records are whole milliseconds,
 /// those of the next two whole microseconds, and those of the last two nanoseconds. The files use these units, and an
@@ -46,6 +46,9 @@ fn a_released_archive_is_read_as_it_was_written() {
         let lake = golden().await;
         assert_eq!(units(&lake), BTreeSet::from([Unit::Ms, Unit::Us, Unit::Ns]));
         assert_rows(&lake, &released()).await;
+        for query in queries::kinds(&temperatures(), Some(Span::from_secs(3600))) {
+            queries::check(&lake, &released(), None, &query).await;
+        }
     });
 }
 
@@ -94,20 +97,10 @@ fn a_time_is_exact_to_the_nanosecond() {
         assert_rows(&lake, std::slice::from_ref(&piece)).await;
         for (from, to) in [(0, 40), (3, 4), (7, 23), (14, 15), (15, 16), (39, 40)] {
             let at = |row: i64| Timestamp(first + row * 100);
-            let series = Series {
-                tenant: None,
-                device: "press-1".into(),
-                metric: "temperature".into(),
-                start: at(from),
-                end: at(to),
-            };
-            let points = lake.points(&lake.manifest(), &series, 100).await.unwrap().points;
-            let expected: Vec<_> = (from..to).map(|row| (at(row), Cell::F64(row as f64))).collect();
-            assert_eq!(points, expected);
-            let all = lake.aggregate(&lake.manifest(), &series, None, 10).await.unwrap().steps;
-            let partial = &all[0].1;
-            assert_eq!(partial.count, (to - from) as u64);
-            assert_eq!((partial.first().unwrap().0, partial.last().unwrap().0), (at(from), at(to - 1)));
+            let query = Query { start: at(from), end: at(to), ..temperatures() };
+            assert_eq!(values(&lake, &query).await.unwrap(), Vec::from_iter((from..to).map(|row| row as f64)));
+            let count = Query { aggregate: Some(QueryAggregate::Count), ..query };
+            assert_eq!(values(&lake, &count).await.unwrap(), [(to - from) as f64]);
         }
     });
 }

@@ -1,188 +1,199 @@
-//! Compares queries with the simplest implementation.
+//! Compares searches with collectors that get every row, one by one and in order of arrival.
 
 use futures_util::FutureExt;
+use millpond_query::{
+    Collector, NEWEST_VALUES, Run, Values, WHOLE_EVENTS,
+    series::{By, Selection, SeriesQuery, question},
+};
 use proptest::prelude::*;
 
 use super::{
     faulty::{Fault, Faulty},
     *,
 };
-use crate::{Partial, Series, points::AHEAD};
+use crate::{Source, search::AHEAD};
 
-/// Pieces of rows: (device, second, value).
-type Input = Vec<Vec<(u8, u32, Option<i8>)>>;
-
-fn input() -> impl Strategy<Value = Input> {
-    let row = (0u8..4, 0u32..200_000, prop::option::weighted(0.9, any::<i8>()));
-    prop::collection::vec(prop::collection::vec(row, 1..120), 1..5)
+fn naive(pieces: &[Piece], site: Option<&str>, query: &Query) -> PartialResult {
+    let mut collectors = BTreeMap::new();
+    for Piece { site, record, batch, .. } in pieces.iter().filter(|piece| site.is_none_or(|site| *site == *piece.site))
+    {
+        let collector = collectors.entry(Source::of(site, record)).or_insert_with(|| Collector::new(query).unwrap());
+        for (device, row) in batch.runs().iter().flat_map(|run| run.rows().map(|row| (batch.device(run), row))) {
+            if !collector.wants(device) {
+                continue;
+            }
+            let columns = batch.shape.metrics().iter().zip(&batch.columns);
+            let cells =
+                &Vec::from_iter(columns.filter_map(|(metric, column)| Some((&*metric.name, column.value(row)?))));
+            let (time, seq, quality, order) = (batch.times[row], batch.seq(row), batch.quality_of(row), record.seq.0);
+            if query.metric == WHOLE_EVENTS {
+                collector.add_event(&millpond_query::Event { device, time, seq, quality, cells, order }).unwrap();
+            }
+            for (metric, value) in cells.iter().filter(|(metric, _)| [*metric, NEWEST_VALUES].contains(&&*query.metric))
+            {
+                let (times, values, quality) = (&[time.0], Values::Any(std::slice::from_ref(value)), &[quality]);
+                collector.add(&Run { device, metric, unit: "", times, values, quality, order }).unwrap();
+            }
+        }
+    }
+    let mut all = millpond_query::find_in(&[], query).unwrap();
+    collectors.into_values().for_each(|collector| millpond_query::join(&mut all, collector.finish()));
+    all
 }
 
-fn pieces_of(input: &Input) -> Vec<Piece> {
-    let mut seq = 0;
-    let mut event = |(device, s, value): &(u8, u32, Option<i8>)| {
-        seq += 1;
-        let mut cells = vec![("other", Cell::I64(3))];
-        value.iter().for_each(|value| cells.push(("temperature", Cell::F64(f64::from(*value) / 10.0))));
-        Event { device: format!("press-{device}"), ms: T0 + i64::from(*s) * 1000, seq: Some(seq), cells }
-    };
-    let mut pieces = Vec::new();
-    for rows in input {
-        let events: Vec<Event> = rows.iter().map(&mut event).collect();
-        for batch in batches(&events) {
-            let number = pieces.len() as u64 + 1;
-            pieces.push(Piece { batch, ..piece(number, &[super::event("x", 0, 0, 0.0)]) });
+/// What a client gets.
+fn shown(query: &Query, found: PartialResult) -> String {
+    if let PartialResult::Rows(rows) = found {
+        return format!("{:?}", rows.answer(query, usize::MAX));
+    }
+    let answer = millpond_query::answer(query, found);
+    if query.metric != NEWEST_VALUES {
+        return format!("{answer:?}");
+    }
+    let events = answer.points.iter().map(|(_, event)| (event["metrics"].as_object().unwrap().keys().next(), event));
+    format!("{:?}", BTreeMap::from_iter(events))
+}
+
+pub async fn check(lake: &Lake, pieces: &[Piece], site: Option<&str>, query: &Query) {
+    let found = find(lake, site, query).await.unwrap();
+    assert_eq!(shown(query, found), shown(query, naive(pieces, site, query)), "{query:?}");
+}
+
+/// A query of every kind, with the range and the limit of `base`.
+pub fn kinds(base: &Query, step: Option<Span>) -> Vec<Query> {
+    use QueryAggregate::{Count, First, Last, Max, Mean};
+    let mut all = vec![Query { metric: NEWEST_VALUES.into(), limit: 1000, ..base.clone() }];
+    for metric in ["temperature", "state", WHOLE_EVENTS] {
+        for (newest_first, page_bytes) in [(false, None), (true, None), (false, Some(2000)), (true, Some(2000))] {
+            all.push(Query { metric: metric.into(), marks_quality: true, newest_first, page_bytes, ..base.clone() });
+        }
+    }
+    for aggregate in [Count, Mean, Max, First, Last] {
+        let query = Query { aggregate: Some(aggregate), step, ..base.clone() };
+        for (devices, by) in
+            [(vec![], By::None), (vec!["press-*"], By::Device), (vec!["press-0", "press-3"], By::Device)]
+        {
+            let selection =
+                Selection { devices: devices.into_iter().map(Into::into).collect(), by, ..Selection::default() };
+            let asked = SeriesQuery { selection, query: query.clone(), series_max: 100, values_max: usize::MAX };
+            all.push(question(&asked, Vec::new()));
+        }
+        all.extend([Query { includes_end: true, ..query.clone() }, query]);
+    }
+    all
+}
+
+/// Messages: the node that gets one, and its rows of (device, second, value).
+type Input = Vec<(u8, Vec<(u8, i64, i8)>)>;
+
+/// Times are multiples of `grid` seconds. Sequence numbers decrease, so they are not the order of arrival.
+fn pieces_of(input: &Input, nodes: u8, grid: i64) -> Vec<Piece> {
+    let (mut pieces, mut seq) = (Vec::new(), 10_000);
+    for (node, rows) in input {
+        let event = |(device, s, value): &(u8, i64, i8)| {
+            seq -= 1;
+            let cell = match *value {
+                ..-100 => ("state", Cell::Text(["idle", "running"][usize::from(value % 2 == 0)])),
+                _ if rows.len() % 4 == 0 => ("temperature", Cell::I64((*value).into())),
+                127 => ("temperature", Cell::F64(f64::INFINITY)),
+                126 => ("temperature", Cell::F64(f64::NAN)),
+                _ => ("temperature", Cell::F64(f64::from(*value) / 10.0)),
+            };
+            let cells = vec![("other", Cell::I64(3)), cell];
+            Event { device: format!("press-{device}"), ms: T0 + s / grid * grid * 1000, seq: Some(seq), cells }
+        };
+        for batch in batches(&Vec::from_iter(rows.iter().map(event))) {
+            let record = RecordId { origin: Origin([node % nodes; 16]), ..record(pieces.len() as u64 + 1) };
+            let site = if node % nodes == 2 { "south" } else { "north" }.into();
+            pieces.push(Piece { tenant: TENANT.into(), site, record, batch, left_out: Default::default() });
         }
     }
     pieces
 }
 
-async fn filled(input: &Input) -> Lake {
-    let lake = open(&memory()).await;
-    for (at, piece) in pieces_of(input).iter().enumerate() {
-        let number = at as u64 + 1;
-        lake.append(std::slice::from_ref(piece), &[taken(number, number)], T0).await.unwrap();
-    }
-    lake
+async fn append(lake: &Lake, pieces: &[Piece]) {
+    let of = |Piece { site, record, .. }: &Piece| Taken {
+        site: site.clone(),
+        origin: record.origin,
+        ..taken(record.seq.0, record.seq.0)
+    };
+    lake.append(pieces, &Vec::from_iter(pieces.iter().map(of)), T0).await.unwrap();
 }
 
-fn naive(input: &Input, series: &Series) -> Vec<(Timestamp, u64, f64)> {
-    let mut points = Vec::new();
-    for (seq, (device, s, value)) in (1..).zip(input.iter().flatten()) {
-        let time = Timestamp::from_millis(T0 + i64::from(*s) * 1000);
-        let wanted = format!("press-{device}") == series.device && series.start <= time && time < series.end;
-        if let (true, Some(value)) = (wanted, value) {
-            points.push((time, seq, f64::from(*value) / 10.0));
-        }
-    }
-    points.sort_by_key(|point| (point.0, point.1));
-    points
+fn at(s: i64) -> Timestamp {
+    Timestamp::from_millis(T0 + s * 1000)
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn points_and_aggregates_are_those_of_all_rows(
-        input in input(), device in 0u8..4, start in 0u32..200_000, length in 1u32..200_000,
-        step in 1i64..100_000, limit in 0usize..200, merged in any::<bool>(),
+    fn a_search_finds_what_a_site_would(
+        input in prop::collection::vec((0u8..3, prop::collection::vec((0u8..4, 0i64..120_000, any::<i8>()), 1..300)), 1..6),
+        nodes in 1u8..4, grid in prop::sample::select(&[1i64, 300, 20_000][..]), together in 1usize..5,
+        start in -50_000i64..100_000, length in 1i64..300_000, step in prop::option::of(1i64..100_000), limit in 1usize..200,
+        site in prop::option::of(Just("north")), is_all_good in any::<bool>(),
     ) {
-        let at = |s: u32| Timestamp::from_millis(T0 + i64::from(s) * 1000);
-        let series = Series {
-            tenant: (device % 2 == 0).then(|| TENANT.to_owned()),
-            device: format!("press-{device}"),
-            metric: "temperature".into(),
-            start: at(start),
-            end: at(start.saturating_add(length)),
-        };
         block_on(async {
-            let lake = filled(&input).await;
-            if merged {
+            let (lake, mut pieces) = (open(&memory()).await, pieces_of(&input, nodes, grid));
+            pieces.iter_mut().filter(|_| is_all_good).for_each(|piece| piece.batch.quality.clear());
+            for some in pieces.chunks(together) {
+                append(&lake, some).await;
+            }
+            append(&lake, &[Piece { tenant: "rival".into(), ..records(9999, 9999).remove(0) }]).await;
+            let base = Query { start: at(start), end: at(start + length), limit, ..temperatures() };
+            for _ in ["as appended", "merged"] {
+                for query in kinds(&base, step.map(Span::from_secs)) {
+                    check(&lake, &pieces, site, &query).await;
+                }
                 lake.compact(T0 + 10 * DAY_MS).await.unwrap();
             }
-            let manifest = lake.manifest();
-            let all = naive(&input, &series);
-            let points = lake.points(&manifest, &series, limit).await.unwrap();
-            let expected: Vec<_> = all.iter().take(limit).map(|(time, _, value)| (*time, Cell::F64(*value))).collect();
-            assert_eq!((&points.points, points.more), (&expected, all.len() > limit));
-            let (mut paged, mut next) = (Vec::new(), Some(series.start));
-            while let Some(start) = next {
-                let rest = Series { start, ..series.clone() };
-                let page = lake.page(&manifest, &rest, limit - paged.len(), 1000).await.unwrap();
-                assert!(page.next.is_some() || page.more == points.more);
-                paged.extend(page.points);
-                next = page.next;
-            }
-            assert_eq!(paged, expected);
-
-            // Bad readings are returned as points, but excluded from steps.
-            let good: Vec<_> = all.iter().filter(|(time, ..)| !is_bad(time.as_millis())).collect();
-            let mut steps: BTreeMap<i64, Partial> = BTreeMap::new();
-            for (time, _, value) in &good {
-                let number = (time.0 - series.start.0) / (step * 1_000_000_000);
-                steps.entry(series.start.0 + number * step * 1_000_000_000).or_default().add(time.0, *value);
-            }
-            let found = lake.aggregate(&manifest, &series, Some(Span::from_secs(step)), 1_000_000).await.unwrap();
-            assert_eq!(found.steps.len(), steps.len());
-            for ((start, found), (expected_start, expected)) in found.steps.iter().zip(&steps) {
-                assert_eq!(start.0, *expected_start);
-                assert_eq!((found.count, found.sum.value()), (expected.count, expected.sum.value()));
-                assert_eq!((found.min(), found.max()), (expected.min(), expected.max()));
-                assert_eq!((found.first(), found.last()), (expected.first(), expected.last()));
-            }
-            let few = lake.aggregate(&manifest, &series, Some(Span::from_secs(step)), limit).await.unwrap();
-            assert_eq!((&few.steps[..], few.more), (&found.steps[..limit.min(steps.len())], steps.len() > limit));
-            let whole = lake.aggregate(&manifest, &series, None, 1).await.unwrap();
-            assert_eq!(whole.steps.first().map_or(0, |(_, partial)| partial.count), good.len() as u64);
         });
     }
 }
 
-/// A device that sends every ten seconds for a day, so that its row group has hourly sums.
-#[test]
-fn hours_come_to_the_same_as_their_values() {
-    let value = |s: i64| f64::from((s * 7919 % 1013) as i32) / 8.0;
-    let seconds: Vec<i64> = (0..86_400).step_by(10).filter(|s| s % 7_000 > 900 && !is_bad(T0 + s * 1000)).collect();
-    block_on(async {
-        let lake = Lake::open(memory(), Options::default()).await.unwrap();
-        let event = |s: &i64| Event {
-            device: "press-1".into(),
-            ms: T0 + s * 1000,
-            seq: Some(*s as u64),
-            cells: vec![("other", Cell::I64(1)), ("temperature", Cell::F64(value(*s)))],
-        };
-        let events: Vec<Event> = seconds.iter().map(event).collect();
-        let pieces: Vec<Piece> = (1..)
-            .zip(batches(&events))
-            .map(|(number, batch)| Piece { batch, ..piece(number, &[super::event("x", 0, 0, 0.0)]) })
-            .collect();
-        let last = pieces.len() as u64;
-        lake.append(&pieces, &[taken(1, last)], T0).await.unwrap();
-        lake.compact(T0 + 10 * DAY_MS).await.unwrap();
-        let manifest = lake.manifest();
-        let footer = lake.footer(&manifest.files[0]).await.unwrap();
-        assert_eq!((manifest.files.len(), footer.groups()), (1, 1));
-        assert!(footer.hours(0).is_some(), "a day of a device has hourly sums");
-        for (start, end, step) in [
-            (0, 86_400, Some(3600)),
-            (0, 86_400, Some(7200)),
-            (1_234, 80_000, Some(3600)),
-            (3600, 7200, Some(3600)),
-            (5, 20_000, Some(10_000)),
-            (30_000, 30_100, Some(3600)),
-            (100, 86_000, Some(60)),
-            (7_201, 50_000, None),
-        ] {
-            let at = |s: i64| Timestamp::from_millis(T0 + s * 1000);
-            let (device, metric) = ("press-1".into(), "temperature".into());
-            let series = Series { tenant: None, device, metric, start: at(start), end: at(end) };
-            let found = lake.aggregate(&manifest, &series, step.map(Span::from_secs), 10_000).await.unwrap();
-            let mut expected: BTreeMap<i64, Partial> = BTreeMap::new();
-            for s in seconds.iter().filter(|s| (start..end).contains(*s)) {
-                let step = step.map_or(0, |step| (s - start) / step * step);
-                expected.entry(at(start + step).0).or_default().add(at(*s).0, value(*s));
-            }
-            let expected: Vec<_> = expected.into_iter().map(|(start, partial)| (Timestamp(start), partial)).collect();
-            assert_eq!(found.steps, expected, "{start} to {end} by {step:?}");
-        }
-    });
+/// The lake in a store, and the count of its operations.
+async fn counted(store: &Arc<dyn ObjectStore>) -> (Lake, Faulty) {
+    let faulty = Faulty::new(store.clone(), u64::MAX, Fault::Hangs);
+    (Lake::open(Arc::new(faulty.clone()), Options::default()).await.unwrap(), faulty)
 }
 
-#[test]
-fn a_metric_that_changed_its_type_is_read_in_both() {
-    block_on(async {
-        let lake = open(&memory()).await;
-        let with = |ms: i64, cell: Cell| Event { device: "d".into(), ms: T0 + ms, seq: None, cells: vec![("m", cell)] };
-        let first = [with(0, Cell::I64(1)), with(2, Cell::I64(3))];
-        let second = [with(1, Cell::F64(2.5)), with(3, Cell::F64(4.5))];
-        lake.append(&[piece(1, &first), piece(2, &second)], &[taken(1, 2)], T0).await.unwrap();
-        let (start, end) = (Timestamp::MIN, Timestamp::MAX);
-        let series = Series { tenant: None, device: "d".into(), metric: "m".into(), start, end };
-        let points = lake.points(&lake.manifest(), &series, 10).await.unwrap().points;
-        let cells: Vec<Cell> = points.into_iter().map(|(_, cell)| cell).collect();
-        assert_eq!(cells, [Cell::I64(1), Cell::F64(2.5), Cell::I64(3), Cell::F64(4.5)]);
-        let steps = lake.aggregate(&lake.manifest(), &series, None, 10).await.unwrap();
-        // The first reading is bad.
-        assert_eq!(steps.steps[0].1.sum.value(), 10.0);
-    });
+/// A device that sends every ten seconds for a day, so that its row group has hourly sums.
+#[tokio::test]
+async fn stored_sums_come_to_the_same_as_their_values() {
+    let seconds = (0..86_400).step_by(10).filter(|s| s % 7_000 > 900 && !is_bad(T0 + s * 1000));
+    let events = seconds.map(|s| event("press-1", T0 + s * 1000, s as u64, (s * 7919 % 1013) as f64 / 10.0));
+    let ((lake, store), pieces) = (counted(&memory()).await, [piece(1, &Vec::from_iter(events))]);
+    append(&lake, &pieces).await;
+    assert!(lake.footer(&lake.manifest().files[0]).await.unwrap().hours(0).is_some());
+    let before = store.operations();
+    check(&lake, &pieces, None, &Query { aggregate: Some(QueryAggregate::Sum), ..temperatures() }).await;
+    assert_eq!(store.operations(), before, "the footer has the sum of the day");
+    for (start, end, step) in
+        [(0, 86_400, Some(7200)), (1_234, 80_000, Some(3600)), (5, 20_000, Some(10_000)), (7_201, 50_000, None)]
+    {
+        for query in kinds(&Query { start: at(start), end: at(end), ..temperatures() }, step.map(Span::from_secs)) {
+            check(&lake, &pieces, None, &query).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn reads_grow_neither_with_the_devices_nor_with_the_days_beyond_a_page() {
+    let (lake, store) = counted(&memory()).await;
+    for day in 0..30 {
+        let events = (0..1000).map(|n| event(&format!("press-{}", n % 50), T0 + day * DAY_MS + n, n as u64, 1.0));
+        append(&lake, &[piece(day as u64 + 1, &Vec::from_iter(events))]).await;
+    }
+    values(&lake, &temperatures()).await.unwrap();
+    let reads = async |query: &Query| {
+        let before = store.operations();
+        find(&lake, None, query).await.unwrap();
+        store.operations() - before
+    };
+    for query in kinds(&Query { limit: 5, ..temperatures() }, None) {
+        let most = if query.aggregate.is_some() { 30 } else { AHEAD as u64 };
+        assert!(reads(&query).await <= most, "{query:?}");
+    }
 }
 
 #[tokio::test]
@@ -199,10 +210,6 @@ async fn the_files_of_a_day_are_read_at_the_same_time() {
     };
     let to_open = hanging(u64::MAX).await.1.operations();
     let (lake, faulty) = hanging(to_open + 1).await;
-    let (start, end) = (Timestamp::from_millis(T0), Timestamp::from_millis(T0 + DAY_MS));
-    let series = Series { tenant: None, device: "press-1".into(), metric: "temperature".into(), start, end };
-    assert!(lake.points(&lake.manifest(), &series, 100).now_or_never().is_none());
+    assert!(values(&lake, &temperatures()).now_or_never().is_none());
     assert_eq!(faulty.operations() - to_open, AHEAD as u64);
-    assert!(lake.aggregate(&lake.manifest(), &series, None, 1).now_or_never().is_none());
-    assert_eq!(faulty.operations() - to_open, 2 * AHEAD as u64);
 }

@@ -116,7 +116,7 @@ fn a_large_file_goes_to_a_bucket_in_parts() {
     };
     let mut event = |seq: u64| {
         let note: String = (0..64).map(|_| word()).collect();
-        let cells = vec![("note", Cell::Text(note.into()))];
+        let cells = vec![("note", Cell::Text(note.leak()))];
         Event { device: "press-1".into(), ms: T0 + seq as i64 * 1000, seq: Some(seq), cells }
     };
     let events: Vec<Event> = (0..50_000).map(&mut event).collect();

@@ -1,0 +1,225 @@
+//! Answers a query in one pass over the files, for any number of devices.
+//!
+//! The manifest selects files, their footers select rows (`fetch.rs`), and these go to the same [`Collector`] as the
+//! events of a journal (`feed.rs`). Files are read in order of time, a few row groups at once, until a page is full.
+//!
+//! Values of equal time are in the order of their journals, and within a journal in that of their records. Where that
+//! matters, each journal has a collector, as at a site. The columns with source and record are read only for rows whose
+//! order does not follow from the footer and the manifest.
+
+mod feed;
+mod fetch;
+
+use std::{cmp::Reverse, collections::BTreeMap, ops::Range, task::Poll};
+
+use futures_util::future::try_join_all;
+use millpond_query::{ApiError, Collector, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS};
+
+use self::fetch::Group;
+use crate::{
+    group::is_any_within,
+    lake::Lake,
+    manifest::{File, Manifest, MetricOf, Source},
+};
+
+/// Number of footers or row groups that are fetched at once. A remote store responds slowly, but handles many requests
+/// concurrently.
+pub(crate) const AHEAD: usize = 8;
+/// No further row group is fetched along with so many bytes.
+const AHEAD_BYTES: usize = 2 << 20;
+/// Other tasks get a turn after so many rows.
+const TURN_ROWS: usize = 128 << 10;
+
+/// The results by [store](Source::store). `None` stands for all stores, if the order of values does not matter.
+pub type Found = BTreeMap<Option<Source>, PartialResult>;
+
+/// A query that is running.
+struct Search<'a> {
+    query: &'a Query,
+    site: Option<&'a str>,
+    /// The first is for all stores.
+    collectors: Vec<Collector>,
+    places: BTreeMap<Source, usize>,
+    /// The times that are still needed.
+    range: Range<i64>,
+}
+
+impl Lake {
+    /// Searches the events of a tenant, or of one of its sites.
+    ///
+    /// # Errors
+    /// When the query is contradictory or exceeds its limits, the store cannot be read, or something in it is damaged.
+    pub async fn search(
+        &self,
+        manifest: &Manifest,
+        tenant: &str,
+        site: Option<&str>,
+        query: &Query,
+    ) -> Result<Found, ApiError> {
+        let all = Collector::new(query)?;
+        let mut search = Search { query, site, range: all.range(), collectors: vec![all], places: BTreeMap::new() };
+        let files = search.files(manifest, tenant);
+        let days: BTreeMap<i32, &[&File]> =
+            files.chunk_by(|a, b| a.day == b.day).map(|day| (day[0].day, day)).collect();
+        let mut unread = files.iter().copied();
+        loop {
+            let next: Vec<&File> = unread.by_ref().filter(|file| search.needs(manifest, file)).take(AHEAD).collect();
+            if next.is_empty() {
+                return Ok(search.finish());
+            }
+            let footers = try_join_all(next.iter().map(|file| self.footer(file))).await?;
+            let mut groups = Vec::new();
+            for (file, footer) in next.into_iter().zip(&footers) {
+                let is_interleaved =
+                    search.query.is_ordered() && days[&file.day].iter().any(|other| interleave(file, other));
+                let of_file = search.in_turn(Vec::from_iter(0..footer.groups()));
+                groups.extend(of_file.into_iter().map(|number| Group { file, footer, number, is_interleaved }));
+            }
+            self.read_groups(&mut search, groups).await?;
+        }
+    }
+
+    async fn read_groups(&self, search: &mut Search<'_>, groups: Vec<Group<'_>>) -> Result<(), ApiError> {
+        let (mut groups, mut memory, mut rows) = (groups.into_iter(), search.query.meter.part().gauge(), 0);
+        while groups.len() > 0 {
+            let (mut fetches, mut bytes) = (Vec::new(), 0);
+            while fetches.len() < AHEAD
+                && bytes < AHEAD_BYTES
+                && let Some(group) = groups.next()
+            {
+                let metrics = group.needed_columns(search);
+                if !metrics.is_empty() {
+                    bytes += group.bytes(&metrics);
+                    fetches.push(group.fetch(self, search, metrics));
+                }
+            }
+            let fetched = try_join_all(fetches).await?;
+            memory.reach(fetched.iter().flat_map(|of| &of.pieces.pieces).map(|(_, bytes)| bytes.len()).sum())?;
+            for fetched in fetched {
+                rows += fetched.rows();
+                fetched.feed(search)?;
+                if rows >= TURN_ROWS {
+                    rows = 0;
+                    yield_now().await;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Search<'_> {
+    /// The files that can have a part of the result, in the order in which they are read.
+    fn files<'m>(&self, manifest: &'m Manifest, tenant: &str) -> Vec<&'m File> {
+        let names = manifest.devices.get(tenant).into_iter().flatten();
+        let places: Vec<u64> = (0..).zip(names).filter(|(_, name)| self.wants(name)).map(|(place, _)| place).collect();
+        let has_place = |(first, last): &(u64, u64)| {
+            places.get(places.partition_point(|place| place < first)).is_some_and(|place| place <= last)
+        };
+        let is_wanted = |file: &&File| {
+            *file.tenant == *tenant
+                && self.needs(manifest, file)
+                && self.wants_any((file.min_device.as_bytes(), file.max_device.as_bytes()))
+                && file.devices.as_ref().is_none_or(|ranges| ranges.iter().any(has_place))
+                && file.spans.as_ref().is_none_or(|spans| spans.iter().any(|span| self.is_of_site(&span.source)))
+        };
+        let mut files: Vec<&File> = manifest.files.iter().filter(is_wanted).collect();
+        match self.is_reversed() {
+            true => files.sort_by_key(|file| Reverse(file.max_time)),
+            false => files.sort_by_key(|file| file.min_time),
+        }
+        files
+    }
+
+    fn needs(&self, manifest: &Manifest, file: &File) -> bool {
+        let has_metric = |all: &Vec<MetricOf>| all.iter().any(|metric| self.needs_metric(metric, file.max_time.0));
+        self.reaches((file.min_time.0, file.max_time.0)) && manifest.shapes.get(&file.shape).is_none_or(has_metric)
+    }
+
+    /// Whether values of a metric up to the time `last` can change the result.
+    fn needs_metric(&self, metric: &MetricOf, last: i64) -> bool {
+        match self.query.metric.as_str() {
+            WHOLE_EVENTS => true,
+            NEWEST_VALUES => self.collectors.iter().all(|found| found.newest_time(&metric.name) <= Some(last)),
+            wanted => metric.name == wanted,
+        }
+    }
+
+    fn reaches(&self, (first, last): (i64, i64)) -> bool {
+        first < self.range.end && last >= self.range.start
+    }
+
+    fn wants(&self, device: &str) -> bool {
+        self.collectors[0].wants(device)
+    }
+
+    /// The sorted names of the devices, if the query lists them.
+    fn devices(&self) -> Option<&[String]> {
+        self.collectors[0].devices()
+    }
+
+    fn wants_any(&self, bounds: (&[u8], &[u8])) -> bool {
+        self.devices().is_none_or(|devices| is_any_within(devices, bounds))
+    }
+
+    fn is_of_site(&self, source: &Source) -> bool {
+        self.site.is_none_or(|site| *site == *source.site)
+    }
+
+    fn is_reversed(&self) -> bool {
+        self.query.aggregate.is_none() && (self.query.newest_first || self.query.metric == NEWEST_VALUES)
+    }
+
+    /// Puts parts that are in order of time into the order in which they are read.
+    fn in_turn<T>(&self, mut parts: Vec<T>) -> Vec<T> {
+        if self.is_reversed() {
+            parts.reverse();
+        }
+        parts
+    }
+
+    /// The index of the collector for the events of a source.
+    fn place_of(&mut self, source: Option<&Source>) -> Result<usize, ApiError> {
+        let Some(store) = source.filter(|_| self.query.is_ordered()).map(Source::store) else { return Ok(0) };
+        let place = *self.places.entry(store).or_insert(self.collectors.len());
+        if place == self.collectors.len() {
+            self.collectors.push(Collector::new(self.query)?);
+        }
+        Ok(place)
+    }
+
+    /// The result ends where the page of any store does.
+    fn narrow(&mut self, place: usize) {
+        let range = self.collectors[place].range();
+        self.range.start = self.range.start.max(range.start);
+        self.range.end = self.range.end.min(range.end);
+    }
+
+    fn finish(self) -> Found {
+        let mut stores = vec![None; self.collectors.len()];
+        self.places.into_iter().for_each(|(store, place)| stores[place] = Some(store));
+        stores.into_iter().zip(self.collectors.into_iter().map(Collector::finish)).collect()
+    }
+}
+
+/// Whether two files can have values of equal time from one store, without one of them having only earlier records.
+fn interleave(a: &File, b: &File) -> bool {
+    if std::ptr::eq(a, b) || a.max_time < b.min_time || b.max_time < a.min_time {
+        return false;
+    }
+    let (Some(a), Some(b)) = (&a.spans, &b.spans) else { return true };
+    let mut pairs = a.iter().flat_map(|a| b.iter().map(move |b| (a, b)));
+    pairs.any(|(a, b)| a.source.origin == b.source.origin && a.first <= b.last && b.first <= a.last)
+}
+
+async fn yield_now() {
+    let mut has_yielded = false;
+    let poll = std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    });
+    poll.await;
+}
