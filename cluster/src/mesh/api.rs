@@ -31,10 +31,14 @@ use super::{
     actor::{Mesh, call},
     entries::Published,
     journal_writer::Reply,
+    outdated::no_newest_first,
     peer_requests::{ask, ask_all, ask_seen},
     query_plan::TIMEOUT,
 };
-use crate::{sites::Sites, transport::Link};
+use crate::{
+    sites::{Sites, answer::NEWEST_FIRST},
+    transport::Link,
+};
 
 const AGAIN: Span = Span::from_millis(100);
 /// Timeout of the first node that is queried for what is known of devices.
@@ -146,6 +150,7 @@ impl OtherSiteApi for MeshApi {
     /// Handled by the node that fetches records from the other site, or else by the first one that has some.
     async fn query_other_site(&self, site: &str, question: Question) -> Result<Json, ApiError> {
         let body = json!({ "site": site, "question": question });
+        let is_reversed = matches!(&question, Question::Query { query } if query.newest_first);
         let duty = Duty::new(Duty::FETCH, site);
         let (holder, links) = self.read(move |mesh| (mesh.other_holder(&duty), mesh.reachable())).await?;
         let (first, rest): (Vec<Link>, Vec<Link>) = links.into_iter().partition(|link| Some(link.peer()) == holder);
@@ -163,6 +168,7 @@ impl OtherSiteApi for MeshApi {
                 continue;
             };
             match (status, serde_json::from_slice::<Json>(&body)) {
+                (200, Ok(answer)) if is_reversed && answer[NEWEST_FIRST] != true => return Err(no_newest_first()),
                 (200, Ok(answer)) => return Ok(answer),
                 (400, Ok(Json::String(error))) => return Err(ApiError::Invalid(error)),
                 (404, _) => _ = responded.insert(link.peer()),
