@@ -8,6 +8,7 @@ mod collector;
 mod error;
 mod events;
 pub mod feed;
+pub mod historian;
 mod newest;
 mod points;
 pub mod promql;
