@@ -1,7 +1,7 @@
 //! Devices: what the nodes know of them, and the site's registry.
 
 use async_trait::async_trait;
-use millpond_core::time::Timestamp;
+use millpond_core::{time::Timestamp, value::Quality};
 use millpond_query::{
     ApiError, Json,
     warnings::{Listed, Warnings},
@@ -151,7 +151,7 @@ pub struct Deleted {
     pub deleted: bool,
 }
 
-/// The newest value of each metric that the device sent within a minute of its last event.
+/// The newest value of each metric of a device, however old.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Latest {
     pub device_id: String,
@@ -169,6 +169,9 @@ pub struct LatestValue {
     pub time: f64,
     /// Unit of the value, if it is known.
     pub unit: Option<String>,
+    /// Only present when it is not good.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quality: Option<Quality>,
 }
 
 /// The field of a registry entry with the hash of the claim code or token.

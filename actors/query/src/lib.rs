@@ -43,8 +43,8 @@ pub use self::{
     events::{Wanted, each_event},
     newest::{join_units, metric_names, metric_units, unit_of},
     request::{
-        DEFAULT_TENANT, Json, MetricUnits, NEWEST_VALUES, NEWEST_WITHIN, Query, QueryAggregate, QueryAnswer,
-        Resolution, Summarized, WHOLE_EVENTS,
+        DEFAULT_TENANT, Json, MetricUnits, NEWEST_VALUES, Query, QueryAggregate, QueryAnswer, Resolution, Summarized,
+        WHOLE_EVENTS,
     },
     rows::Step,
 };

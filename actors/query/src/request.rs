@@ -17,8 +17,6 @@ pub const WHOLE_EVENTS: &str = "*";
 /// each metric. Each is a whole event, with its `units`.
 pub const NEWEST_VALUES: &str = "**";
 
-pub const NEWEST_WITHIN: Span = Span::from_secs(60);
-
 /// A range of one metric of one device, or of its [whole events](WHOLE_EVENTS).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Query {

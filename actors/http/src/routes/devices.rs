@@ -9,8 +9,9 @@ use millpond_api::{
 use millpond_core::{
     limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
+    value::Quality,
 };
-use millpond_query::{ApiError, NEWEST_VALUES, NEWEST_WITHIN, Query, budget::Meter, warnings::Listed};
+use millpond_query::{ApiError, NEWEST_VALUES, Query, budget::Meter, warnings::Listed};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -61,7 +62,7 @@ pub(super) fn routes() -> Vec<Route> {
             "get",
             "/v1/devices/{device}/values",
             Viewer,
-            "Returns the newest value of each metric of a device.",
+            "Returns the newest value of each metric of a device, however old, with its quality unless that is good.",
             |call| async move { Ok(latest(call.node(), call.path("device"), call.meter()?).await?) },
         ),
         endpoint_with_body(
@@ -121,26 +122,28 @@ async fn latest(node: &Services, device: &str, meter: Meter) -> Result<Latest, A
     let known = node.devices.device(device).await?.0;
     // Only the device's home node knows the time of its last event. Without that node, all times are searched.
     let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
-    let end = last.map(|last| Timestamp::from_millis(last.saturating_add(1)));
     let query = Query {
         device_id: device.to_owned(),
         metric: NEWEST_VALUES.to_owned(),
-        start: end.map_or(Timestamp(0), |end| end.saturating_sub(NEWEST_WITHIN)),
-        end: end.unwrap_or(Timestamp(i64::MAX)),
+        start: Timestamp::MIN,
+        end: last.map_or(Timestamp::MAX, |last| Timestamp::from_millis(last.saturating_add(1))),
         limit: QUERY_POINTS_MAX,
         meter,
         ..Query::default()
     };
     let (answer, conventions) = (node.queries.query(query).await?, node.ingest.conventions());
     let newest_ms = answer.points.last().map(|(time, _)| *time);
-    let oldest_ms = newest_ms.unwrap_or_default() - NEWEST_WITHIN.as_millis() as f64;
     let mut values = BTreeMap::new();
-    for (time, event) in answer.points.iter().filter(|(time, _)| *time >= oldest_ms) {
+    for (time, event) in &answer.points {
+        let quality = Quality::deserialize(&event["quality"]).ok();
         for (metric, value) in event["metrics"].as_object().into_iter().flatten() {
             // A value that came with a unit was converted into that of the schema, if that is possible.
             let unit = event["units"][metric].as_str().or_else(|| conventions.unit_of(device, metric));
             let unit = unit.filter(|unit| !unit.is_empty()).map(str::to_owned);
-            values.insert(metric, LatestValue { metric: metric.clone(), value: value.clone(), time: *time, unit });
+            values.insert(
+                metric,
+                LatestValue { metric: metric.clone(), value: value.clone(), time: *time, unit, quality },
+            );
         }
     }
     let (time, values) = (last.or(newest_ms.map(|ms| ms as i64)), values.into_values().collect());
