@@ -164,35 +164,7 @@ fn schemas() -> Map<String, Value> {
             "properties": {"accepted": count, "duplicates": count, "rejected": count},
             "required": ["accepted", "duplicates", "rejected"],
         },
-        "QueryAnswer": {
-            "type": "object",
-            "properties": {
-                "device_id": {"type": "string"},
-                "metric": {"type": "string"},
-                "points": {
-                    "type": "array",
-                    "description": "Pairs of epoch milliseconds and value, by time.",
-                    "items": {"type": "array", "prefixItems": [{"type": "number"}, {}], "minItems": 2, "maxItems": 2},
-                },
-                "series": {
-                    "type": "array",
-                    "description": "For several devices, in place of `device_id` and `points`.",
-                    "items": {"type": "object", "properties": {"name": {"type": "string"}, "points": {"type": "array"}}},
-                },
-                "summarized": {
-                    "type": "array",
-                    "description": "For one device: ranges in which events were deleted, and points come from aggregates or summaries.",
-                    "items": {"type": "object", "properties": {
-                        "resolution": {"enum": ["1s", "1m", "5m", "1h", "extremes"]}, "start": {"type": "integer"}, "end": {"type": "integer"},
-                    }},
-                },
-                "truncated": {"type": "boolean", "description": "The range has more points than `limit`. For one \
-                    device only present when it is true."},
-                "warnings": {"type": "array", "description": "What the response may lack.",
-                    "items": {"$ref": "#/components/schemas/Warning"}},
-            },
-            "required": ["metric"],
-        },
+        "QueryAnswer": query_answer(),
         "Prometheus": {
             "type": "object",
             "description": "A response of Prometheus' HTTP API.",
@@ -230,4 +202,51 @@ fn codes() -> String {
     let codes: Vec<String> =
         entries.iter().map(|entry| format!("{} ({}) {}", entry.code, entry.status, entry.title)).collect();
     codes.join("; ") + "; and MP01xx when a body cannot be decoded."
+}
+
+fn query_answer() -> Value {
+    let points = json!({
+        "type": "array",
+        "description": "Pairs of epoch milliseconds and value, by time.",
+        "items": {"type": "array", "prefixItems": [{"type": "number"}, {}], "minItems": 2, "maxItems": 2},
+    });
+    let indexes = json!({"type": "array", "items": {"type": "integer"}});
+    let quality = json!({
+        "type": "object",
+        "description": "The indexes in `points`, from 0, of readings that are not good.",
+        "properties": {"uncertain": indexes, "bad": indexes},
+    });
+    let step = json!({"type": "string", "description": "The points of a chart are the extremes of such steps."});
+    let summarized = json!({
+        "type": "array",
+        "description": "Ranges in which events were deleted, and points come from aggregates or summaries.",
+        "items": {"type": "object", "properties": {
+            "resolution": {"enum": ["1s", "1m", "5m", "1h", "extremes"]}, "start": {"type": "integer"}, "end": {"type": "integer"},
+        }},
+    });
+    json!({
+        "type": "object",
+        "properties": {
+            "device_id": {"type": "string"},
+            "metric": {"type": "string"},
+            "points": points,
+            "quality": quality,
+            "step": step,
+            "summarized": summarized,
+            "series": {
+                "type": "array",
+                "description": "For several devices or `metrics`, in place of `device_id` and `points`.",
+                "items": {"type": "object", "properties": {
+                    "name": {"type": "string"}, "metric": {"type": "string"},
+                    "points": points, "quality": quality, "step": step, "summarized": summarized,
+                }},
+            },
+            "truncated": {"type": "boolean", "description": "The range has more points than `limit`. For one \
+                device only present when it is true."},
+            "cursor": {"type": "string", "description": "Add it to the same request to get the next points."},
+            "warnings": {"type": "array", "description": "What the response may lack.",
+                "items": {"$ref": "#/components/schemas/Warning"}},
+        },
+        "required": ["metric"],
+    })
 }

@@ -203,7 +203,7 @@ fn data() -> Vec<Route> {
             "/v1/query",
             Viewer,
             get(query::query),
-            "Returns the values of one metric, of one device or of many.",
+            "Returns the values of one or several metrics, of one device or of many.",
             "QueryAnswer",
         )
         .params(
@@ -213,14 +213,26 @@ fn data() -> Vec<Route> {
                         "device_id",
                         "Name of the device; several with commas between them, or a pattern such as oven-*. Default: all.",
                     ),
-                    Param { name: "metric", required: true, about: "Name of the metric, or * for whole events." },
+                    param("metric", "Name of the metric, or * for whole events. Required without `metrics`."),
+                    param("metrics", "Several metrics with commas between them, each of which has its own series."),
                     param(
                         "start",
                         "Inclusive: RFC 3339, or epoch seconds or milliseconds. Default: one hour before `end`.",
                     ),
                     param("end", "Exclusive, in the same forms. Default: now."),
-                    param("aggregate", "One point per step: count, sum, min, max, mean, first or last. Needs `step`."),
-                    param("step", "Length of a step, such as 10s, 5m or 1h. Needs `aggregate`."),
+                    param(
+                        "aggregate",
+                        "One point per step: count, sum, min, max, mean, first, last, time_mean, integral, time_in_state, \
+                         at_start, changes, increase, stddev, median, or a percentile such as p95. Needs `step`.",
+                    ),
+                    param("step", "Length of a step, such as 10s, 5m, 8h, 1d, 1mo or 1y. Needs `aggregate`."),
+                    param("origin", "When a step begins: a local time of day such as 06:00, or start."),
+                    param("fill", "The value of steps that have none: null, previous, linear or a number."),
+                    param("interpolation", "For time_mean, integral and at_start: previous (default) or linear."),
+                    param("max_gap", "How long a reading holds at most, such as 15m. Default: unlimited."),
+                    param("previous", "true adds the last reading before `start`. Not with `aggregate`."),
+                    param("order", "asc (default), or desc for the newest point first."),
+                    param("cursor", "Continues a truncated response to the same request, which has this field."),
                     param("type", "Only devices of this type."),
                     param(
                         "by",
@@ -228,7 +240,7 @@ fn data() -> Vec<Route> {
                     ),
                     param(
                         "tz",
-                        "Time zone of steps of 1d and 7d, and of times in CSV, such as Europe/Berlin. Default: UTC.",
+                        "Time zone of steps, and of times in CSV, such as Europe/Berlin. Default: UTC.",
                     ),
                     param("format", "json (default), or csv for a spreadsheet, as with `Accept: text/csv`."),
                     param("limit", "Maximum number of points to return. Default 100000, at most 500000."),

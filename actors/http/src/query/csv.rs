@@ -9,7 +9,7 @@
 //! The mark, the columns and the name of the file depend on all points, and come before them. So a table of several pages
 //! is read twice. It fails when the second reading contradicts what was sent, for example because a peer has failed.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
@@ -19,8 +19,13 @@ use hyper::{
 };
 use jiff::tz::TimeZone;
 use millpond_client::node::WARNING_HEADER;
-use millpond_core::time::Timestamp;
-use millpond_query::{ApiError, budget::Meter, warnings::Warnings};
+use millpond_core::{time::Timestamp, value::Quality};
+use millpond_query::{
+    ApiError,
+    budget::Meter,
+    historian::{STATES_MAX, unmark},
+    warnings::Warnings,
+};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -46,6 +51,9 @@ pub struct Table {
     /// What the file is named after, such as the device and the metric.
     title: Vec<String>,
     columns: Vec<Cursor>,
+    /// The columns with values that are not good, and the quality in the present row. Each has one more column for it,
+    /// after all others, so that those keep their places.
+    qualities: BTreeMap<usize, Quality>,
     /// Whole events, whose values are moved to the columns. The first `metrics` columns are in order of their names.
     events: Cursor,
     metrics: usize,
@@ -82,17 +90,31 @@ impl Table {
         mut warnings: Warnings,
         zone: TimeZone,
     ) -> Result<Table, ApiError> {
-        let (mut is_ascii, mut truncated) = (true, false);
-        for column in &mut columns {
+        let (mut is_ascii, mut truncated, mut qualities) = (true, false, BTreeMap::new());
+        for (at, column) in columns.iter_mut().enumerate() {
+            let is_marked = column.is_marked;
             let see = |points: &VecDeque<(f64, Value)>| {
                 is_ascii &= points.iter().all(|(_, value)| has_only_ascii(value));
+                if is_marked && points.iter().any(|(_, value)| value.is_object()) {
+                    qualities.insert(at, Quality::Good);
+                }
                 Ok(())
             };
             column.preview(see).await?;
             (is_ascii, truncated) = (is_ascii && column.name.is_ascii(), truncated || column.truncated);
             warnings.add(column.warnings.clone());
         }
-        Ok(Table { title, columns, events: Cursor::default(), metrics: 0, is_ascii, truncated, warnings, zone })
+        Ok(Table {
+            title,
+            columns,
+            qualities,
+            events: Cursor::default(),
+            metrics: 0,
+            is_ascii,
+            truncated,
+            warnings,
+            zone,
+        })
     }
 
     /// A table with a column for each metric, and one for the quality if any event is not good.
@@ -120,7 +142,17 @@ impl Table {
         let (metrics, truncated, warnings) = (names.len(), events.truncated, events.warnings.clone());
         let names = names.into_iter().chain(has_quality.then(|| QUALITY.to_owned()));
         let columns = names.map(|name| Cursor::of(name, Vec::new())).collect();
-        Ok(Table { title: vec![device], columns, events, metrics, is_ascii, truncated, warnings, zone })
+        Ok(Table {
+            title: vec![device],
+            columns,
+            qualities: BTreeMap::new(),
+            events,
+            metrics,
+            is_ascii,
+            truncated,
+            warnings,
+            zone,
+        })
     }
 
     pub async fn respond(self, meter: Meter) -> Result<Response, ApiError> {
@@ -136,7 +168,7 @@ impl Table {
         let pieces = stream::try_unfold((self.head(), self), async |(mut piece, mut table)| {
             while piece.len() < PIECE_BYTES {
                 table.fill().await?;
-                if !put_row(&mut piece, &mut table.columns, &table.zone) {
+                if !table.put_row(&mut piece)? {
                     break;
                 }
             }
@@ -161,7 +193,39 @@ impl Table {
             head.push(',');
             put_text(&mut head, &column.name);
         }
+        for at in self.qualities.keys() {
+            head.push(',');
+            match self.columns.as_slice() {
+                [only] if only.name != QUALITY => head.push_str(QUALITY),
+                columns => put_text(&mut head, &format!("{} {QUALITY}", columns[*at].name)),
+            }
+        }
         head + "\r\n"
+    }
+
+    /// Appends the row of the next time. `false` when there is none.
+    fn put_row(&mut self, out: &mut String) -> Result<bool, ApiError> {
+        let newest_first = self.columns.iter().any(|column| column.newest_first);
+        let times = self.columns.iter().filter_map(|column| column.points.front().map(|(ms, _)| *ms));
+        let Some(next) = times.reduce(if newest_first { f64::max } else { f64::min }) else { return Ok(false) };
+        put_time(out, next, &self.zone);
+        for (at, Cursor { points, is_marked, .. }) in self.columns.iter_mut().enumerate() {
+            out.push(',');
+            if points.front().is_some_and(|(ms, _)| *ms == next)
+                && let Some((_, mut value)) = points.pop_front()
+            {
+                if *is_marked && value.is_object() {
+                    *self.qualities.get_mut(&at).ok_or_else(changed)? = unmark(&mut value);
+                }
+                put_value(out, &value);
+            }
+        }
+        for quality in self.qualities.values_mut().map(std::mem::take) {
+            out.push(',');
+            out.push_str(if quality == Quality::Good { "" } else { quality.name() });
+        }
+        out.push_str("\r\n");
+        Ok(true)
     }
 
     /// Gives each column its next point.
@@ -179,8 +243,9 @@ impl Table {
             }
             let is_used_up = self.columns.iter().all(|column| column.points.is_empty());
             let Some(&(time, _)) = self.events.points.front().filter(|_| is_used_up) else { return Ok(()) };
-            // Events of the same time share a row as far as they have different metrics.
-            while self.events.points.front().is_some_and(|(ms, _)| *ms == time)
+            // Events of the same time and quality share a row as far as they have different metrics.
+            let quality = self.events.points[0].1[QUALITY].clone();
+            while self.events.points.front().is_some_and(|(ms, event)| *ms == time && event[QUALITY] == quality)
                 && let Some((_, event)) = self.events.points.pop_front()
             {
                 self.spread(time, event).ok_or_else(changed)?;
@@ -204,8 +269,34 @@ impl Table {
     }
 }
 
+/// Replaces each series of times in states, which is in memory, by a column for each state.
+pub(super) fn by_state(all: Vec<Cursor>, meter: &Meter) -> Result<Vec<Cursor>, ApiError> {
+    let (mut columns, is_one) = (Vec::new(), all.len() == 1);
+    for series in all {
+        let states = series.points.iter().filter_map(|(_, seconds)| seconds.as_object()).flat_map(|of| of.keys());
+        let states = BTreeSet::from_iter(states);
+        if states.is_empty() {
+            columns.push(series);
+            continue;
+        }
+        if columns.len() + states.len() > STATES_MAX {
+            return Err(ApiError::Invalid(format!("the table has more than {STATES_MAX} states: use format=json")));
+        }
+        for state in states {
+            meter.add(COLUMN_BYTES + state.len() + series.points.len() * size_of::<(f64, Value)>())?;
+            let seconds = |of: &Value| of.is_object().then(|| of[state].as_f64().unwrap_or_default());
+            let name = if is_one { state.clone() } else { format!("{} {state}", series.name) };
+            let mut column = Cursor::of(name, series.points.iter().map(|(ms, of)| (*ms, seconds(of).into())).collect());
+            (column.newest_first, column.truncated) = (series.newest_first, series.truncated);
+            column.warnings.clone_from(&series.warnings);
+            columns.push(column);
+        }
+    }
+    Ok(columns)
+}
+
 fn has_only_ascii(value: &Value) -> bool {
-    value.as_str().is_none_or(str::is_ascii)
+    value.get("value").unwrap_or(value).as_str().is_none_or(str::is_ascii)
 }
 
 fn changed() -> ApiError {
@@ -216,23 +307,6 @@ fn last_line(error: &ApiError) -> String {
     let mut line = String::new();
     put_text(&mut line, &format!("error: the file is incomplete: {error}"));
     line + "\r\n"
-}
-
-/// Appends the row of the next time. `false` when there is none.
-fn put_row(out: &mut String, columns: &mut [Cursor], zone: &TimeZone) -> bool {
-    let next = columns.iter().filter_map(|column| column.points.front().map(|(ms, _)| *ms)).reduce(f64::min);
-    let Some(next) = next else { return false };
-    put_time(out, next, zone);
-    for Cursor { points, .. } in columns {
-        out.push(',');
-        if points.front().is_some_and(|(ms, _)| *ms <= next)
-            && let Some((_, value)) = points.pop_front()
-        {
-            put_value(out, &value);
-        }
-    }
-    out.push_str("\r\n");
-    true
 }
 
 /// RFC 3339 with milliseconds, or with microseconds when there are any.

@@ -6,13 +6,27 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use millpond_api::{Services, other_sites::Question};
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    limits::QUERY_POINTS_MAX,
+    time::{Span, Timestamp},
+};
 use millpond_env::Env;
-use millpond_query::{ApiError, Query, QueryAnswer, Summarized, budget::Meter, warnings::Warnings};
+use millpond_query::{
+    ApiError, Query, QueryAnswer, Summarized,
+    budget::Meter,
+    historian::{POINT_BYTES, Point, ms_of, time_of},
+    warnings::Warnings,
+};
 use serde_json::Value;
+
+use super::bookmark::Position;
 
 /// The memory for the pages of all series of a response, from each journal.
 pub const PAGE_BYTES: usize = 4 << 20;
+/// The smallest page of a resumed series.
+const PAGE_BYTES_MIN: usize = 32 << 10;
+/// The time of a point differs by less than this from that of its reading.
+pub const ROUNDING: Span = Span(999);
 /// How often a later page asks for memory.
 const TRIES: usize = 20;
 const AGAIN_AFTER: Span = Span::from_millis(500);
@@ -29,6 +43,14 @@ pub struct Source {
 #[derive(Default)]
 pub struct Cursor {
     pub name: String,
+    pub metric: String,
+    pub newest_first: bool,
+    /// Values that are not good are objects with their quality.
+    pub is_marked: bool,
+    /// For a chart that is drawn from aggregates.
+    pub step: Option<Span>,
+    /// Where the pages so far end.
+    pub position: Option<Position>,
     /// The rest of the present page, in order of time: (epoch ms, value).
     pub points: VecDeque<(f64, Value)>,
     /// These are about the pages so far.
@@ -40,6 +62,21 @@ pub struct Cursor {
     rest: Option<(Source, Query)>,
     /// Is charged for the present page.
     page: Meter,
+    extent: Extent,
+}
+
+/// Which points of its query a cursor has.
+#[derive(Clone, Copy, Default)]
+enum Extent {
+    /// Up to the query's limit.
+    #[default]
+    Limited,
+    All,
+    /// `left` more points after a position. Its count is that of the points that are still to be skipped.
+    After {
+        skipped: Option<Position>,
+        left: usize,
+    },
 }
 
 impl Cursor {
@@ -48,18 +85,79 @@ impl Cursor {
         Cursor { name, points: points.into(), ..Cursor::default() }
     }
 
-    /// The same from a response.
-    pub fn of_answer(name: String, answer: QueryAnswer) -> Cursor {
-        let QueryAnswer { points, truncated, summarized, warnings, .. } = answer;
-        Cursor { truncated, summarized, warnings, ..Cursor::of(name, points) }
+    /// Reads the first page.
+    pub async fn open(source: &Source, query: Query) -> Result<Cursor, ApiError> {
+        Cursor::default().begin(source, query).await
     }
 
-    /// Reads the first page.
-    pub async fn open(name: String, source: Source, query: Query) -> Result<Cursor, ApiError> {
-        let mut cursor = Cursor::of(name, Vec::new());
-        cursor.summarized = cursor.read(&source, &query).await?;
-        cursor.fill().await?;
-        Ok(cursor)
+    /// The same for any number of points.
+    pub async fn all(source: &Source, query: Query) -> Result<Cursor, ApiError> {
+        let query = Query { limit: QUERY_POINTS_MAX, page_bytes: Some(PAGE_BYTES / 2), ..query };
+        Cursor { extent: Extent::All, ..Cursor::default() }.begin(source, query).await
+    }
+
+    /// The same for the single values after a position.
+    pub async fn resume(source: &Source, mut query: Query, position: Position) -> Result<Cursor, ApiError> {
+        let time = time_of(position.ms);
+        match query.newest_first {
+            true => query.end = time.saturating_add(ROUNDING).clamp(query.start, query.end),
+            false => query.start = time.saturating_sub(ROUNDING).clamp(query.start, query.end),
+        }
+        // The number of points to skip is unknown, so the size of pages limits the search.
+        let extent = Extent::After { skipped: Some(position), left: query.limit };
+        let page_bytes = query.page_bytes.min(Some(PAGE_BYTES_MIN + query.limit * 2 * POINT_BYTES));
+        let query = Query { limit: QUERY_POINTS_MAX, page_bytes, ..query };
+        let cursor = Cursor { extent, position: Some(position), ..Cursor::default() }.begin(source, query).await?;
+        if cursor.truncated && cursor.points.is_empty() { Err(not_in_pages()) } else { Ok(cursor) }
+    }
+
+    /// Replaces the points in memory.
+    pub fn set_steps(&mut self, steps: Vec<Point>, truncated: bool) {
+        self.points = Vec::from_iter(steps.into_iter().map(|(begin, value)| (ms_of(begin), value))).into();
+        (self.truncated, self.position) = (truncated, None);
+        self.advance();
+    }
+
+    /// Orders the ascending points in memory, and keeps `limit` of them after a position.
+    pub fn arrange(&mut self, newest_first: bool, after: Option<Position>, limit: usize) {
+        if newest_first {
+            self.points.make_contiguous().reverse();
+        }
+        (self.newest_first, self.position) = (newest_first, after);
+        self.extent = Extent::After { skipped: after, left: limit };
+        self.advance();
+    }
+
+    /// Reads all pages of numbers into memory.
+    pub async fn load(&mut self, meter: &Meter) -> Result<(), ApiError> {
+        if self.rest.is_some() {
+            let mut all = VecDeque::new();
+            while !self.points.is_empty() {
+                meter.add(self.points.len() * POINT_BYTES)?;
+                all.append(&mut self.points);
+                self.fill().await?;
+            }
+            self.points = all;
+        }
+        Ok(())
+    }
+
+    /// Adds what a result lacks from which the points are made.
+    pub fn note(&mut self, warnings: Warnings, summarized: Vec<Summarized>) {
+        self.warnings.add(warnings);
+        for more in summarized {
+            match self.summarized.iter_mut().find(|held| held.resolution == more.resolution) {
+                Some(held) => (held.start, held.end) = (held.start.min(more.start), held.end.max(more.end)),
+                None => self.summarized.push(more),
+            }
+        }
+    }
+
+    pub async fn next(&mut self) -> Result<Option<(f64, Value)>, ApiError> {
+        if self.is_dry() {
+            self.fill().await?;
+        }
+        Ok(self.points.pop_front())
     }
 
     /// Reads the next page when the present one is used up. Afterwards there are no points only at the end.
@@ -107,26 +205,72 @@ impl Cursor {
         match (&mut self.rest, last) {
             // An earlier end would cut the last step, or add a part of the next one.
             (Some((_, rest)), _) if rest.step.is_some() => {}
+            (Some((_, rest)), Some(_)) if rest.newest_first => {}
             (Some((_, rest)), Some(ms)) => rest.end = rest.end.min(Timestamp::from_millis(ms.floor() as i64 + 1)),
             (rest, _) => *rest = None,
         }
         Ok(())
     }
 
-    async fn read(&mut self, source: &Source, query: &Query) -> Result<Vec<Summarized>, ApiError> {
+    async fn begin(mut self, source: &Source, query: Query) -> Result<Cursor, ApiError> {
+        (self.newest_first, self.is_marked) = (query.newest_first, query.marks_quality);
+        self.read(source, &query).await?;
+        self.name = query.device_id;
+        self.fill().await?;
+        Ok(self)
+    }
+
+    async fn read(&mut self, source: &Source, query: &Query) -> Result<(), ApiError> {
         let page = query.meter.part();
         let answer = source.query(Query { meter: page.clone(), ..query.clone() }).await?;
-        let limit = query.limit.saturating_sub(answer.points.len());
-        let next = answer.next.filter(|next| *next > query.start);
-        if next != answer.next {
-            return Err(ApiError::Failed("a node has returned a page that ends before it begins".into()));
-        }
-        self.rest = next.map(|start| (source.clone(), Query { start, limit, ..query.clone() }));
+        let limit = match self.extent {
+            Extent::Limited => query.limit.saturating_sub(answer.points.len()),
+            Extent::All if answer.truncated => return Err(not_in_pages()),
+            Extent::All | Extent::After { .. } => query.limit,
+        };
+        let rest = match answer.next {
+            None => None,
+            Some(end) if query.newest_first && end < query.end => Some(Query { end, limit, ..query.clone() }),
+            Some(start) if !query.newest_first && start > query.start => Some(Query { start, limit, ..query.clone() }),
+            Some(_) => return Err(ApiError::Failed("a node has returned a page that ends before it begins".into())),
+        };
+        self.rest = rest.map(|rest| (source.clone(), rest));
         (self.points, self.page) = (answer.points.into(), page);
         self.truncated |= answer.truncated;
-        self.warnings.add(answer.warnings);
-        Ok(answer.summarized)
+        self.note(answer.warnings, answer.summarized);
+        self.advance();
+        Ok(())
     }
+
+    /// Cuts a new page to the extent, and moves the position to its end.
+    fn advance(&mut self) {
+        if let Extent::After { skipped, left } = &mut self.extent {
+            while let (Some(skipped), Some(&(ms, _))) = (skipped.as_mut(), self.points.front()) {
+                if ms == skipped.ms && skipped.count > 0 {
+                    skipped.count -= 1;
+                } else if ms == skipped.ms || (ms < skipped.ms) == self.newest_first {
+                    break;
+                }
+                self.points.pop_front();
+            }
+            if self.points.len() > *left {
+                self.points.truncate(*left);
+                (self.truncated, self.rest) = (true, None);
+            }
+            *left -= self.points.len();
+        }
+        if let Some(&(ms, _)) = self.points.back() {
+            let here = self.points.iter().rev().take_while(|(time, _)| *time == ms).count() as u64;
+            let earlier = self.position.filter(|position| position.ms == ms).map_or(0, |position| position.count);
+            self.position = Some(Position { ms, count: earlier.saturating_add(here) });
+        }
+    }
+}
+
+fn not_in_pages() -> ApiError {
+    ApiError::TooLarge(format!(
+        "more than {QUERY_POINTS_MAX} values have the same time, or are on a node of an earlier version"
+    ))
 }
 
 impl Source {

@@ -1,52 +1,82 @@
 //! Responses as JSON, written piece by piece.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use hyper::header;
-use millpond_query::{ApiError, Summarized, budget::Meter, warnings::Warnings};
+use millpond_core::value::Quality;
+use millpond_query::{
+    ApiError,
+    budget::{Gauge, Meter},
+    historian::unmark,
+    warnings::Warnings,
+};
+use serde_json::Value;
 
-use super::cursor::Cursor;
+use super::{bookmark::Bookmark, cursor::Cursor};
 use crate::pieces::{self, PIECE_BYTES, put_json};
+
+/// The memory of the index of a point that is not good, in its list and as text.
+const MARK_BYTES: usize = 20;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Form {
+    /// `{"device_id":…,"metric":…,"points":[…]}`
+    One,
+    /// `{"metric":…,"series":[{"name":…,"points":[…]}],"truncated":false}`
+    Devices,
+    /// The same with a `metric` in each series.
+    Metrics,
+}
 
 /// What is left to write. What the response lacks is written last, when all pages have been read.
 struct Document {
     text: Vec<u8>,
     series: VecDeque<Cursor>,
-    /// The series have names, and are in a list.
-    are_many: bool,
+    form: Form,
     /// Number of points of the first series that are written; `None` before its beginning.
-    written: Option<usize>,
+    written: Option<u32>,
+    /// The indexes of those that are not good. Points stay pairs, because clients unpack them.
+    marks: BTreeMap<Quality, Vec<u32>>,
+    gauge: Gauge,
     truncated: bool,
-    summarized: Vec<Summarized>,
+    bookmark: Bookmark,
     warnings: Warnings,
     is_ended: bool,
 }
 
-/// `{"device_id":…,"metric":…,"points":[…]}`
-pub async fn one(device_id: &str, metric: &str, series: Cursor, meter: Meter) -> Result<Response, ApiError> {
-    let mut text = br#"{"device_id":"#.to_vec();
-    put_json(&mut text, &device_id);
-    text.extend(br#","metric":"#);
-    put_json(&mut text, &metric);
-    Document::new(text, vec![series], false, Warnings::default()).respond(meter).await
-}
-
-/// `{"metric":…,"series":[{"name":…,"points":[…]}],"truncated":false}`
-pub async fn many(metric: &str, series: Vec<Cursor>, warnings: Warnings, meter: Meter) -> Result<Response, ApiError> {
-    let mut text = br#"{"metric":"#.to_vec();
-    put_json(&mut text, &metric);
-    text.extend(br#","series":["#);
-    Document::new(text, series, true, warnings).respond(meter).await
+pub async fn respond(
+    form: Form,
+    metric: &str,
+    series: Vec<Cursor>,
+    warnings: Warnings,
+    bookmark: Bookmark,
+    meter: Meter,
+) -> Result<Response, ApiError> {
+    let mut text = b"{".to_vec();
+    if form != Form::One {
+        text.extend(br#""metric":"#);
+        put_json(&mut text, &metric);
+        text.extend(br#","series":["#);
+    }
+    let (series, marks, gauge) = (series.into(), BTreeMap::new(), meter.gauge());
+    let document = Document {
+        text,
+        series,
+        form,
+        written: None,
+        marks,
+        gauge,
+        truncated: false,
+        bookmark,
+        warnings,
+        is_ended: false,
+    };
+    document.respond(meter).await
 }
 
 impl Document {
-    fn new(text: Vec<u8>, series: Vec<Cursor>, are_many: bool, warnings: Warnings) -> Document {
-        let (series, summarized) = (series.into(), Vec::new());
-        Document { text, series, are_many, written: None, truncated: false, summarized, warnings, is_ended: false }
-    }
-
     async fn respond(self, meter: Meter) -> Result<Response, ApiError> {
         let pieces = stream::try_unfold(self, async |mut document| {
             while !document.is_ended && document.text.len() < PIECE_BYTES {
@@ -67,10 +97,9 @@ impl Document {
         };
         let text = &mut self.text;
         let written = self.written.get_or_insert_with(|| {
-            if self.are_many {
-                text.extend(br#"{"name":"#);
-                put_json(text, &series.name);
-            }
+            text.extend(if self.form == Form::One { r#""device_id":"# } else { r#"{"name":"# }.as_bytes());
+            put_json(text, &series.name);
+            put_field(text, "metric", (self.form != Form::Devices).then_some(&series.metric));
             text.extend(br#","points":["#);
             0
         });
@@ -80,8 +109,12 @@ impl Document {
             return Ok(());
         }
         while text.len() < PIECE_BYTES
-            && let Some((ms, value)) = series.points.pop_front()
+            && let Some((ms, mut value)) = series.points.pop_front()
         {
+            if matches!(value, Value::Object(_)) && series.is_marked {
+                self.marks.entry(unmark(&mut value)).or_default().push(*written);
+                self.gauge.reach(self.marks.values().map(Vec::len).sum::<usize>() * MARK_BYTES)?;
+            }
             text.extend((*written > 0).then_some(b','));
             // Whole milliseconds have no fraction.
             match ms.fract() == 0.0 {
@@ -97,28 +130,36 @@ impl Document {
         let Some(series) = self.series.pop_front() else { return };
         (self.written, self.truncated) = (None, self.truncated || series.truncated);
         self.warnings.add(series.warnings);
-        if self.are_many {
-            self.text.extend(if self.series.is_empty() { "]}" } else { "]}," }.as_bytes());
-        } else {
-            self.summarized = series.summarized;
+        if let Some(position) = series.position.filter(|_| series.truncated) {
+            self.bookmark.add(&series.name, &series.metric, position);
+        }
+        let text = &mut self.text;
+        text.push(b']');
+        put_field(text, "quality", Some(std::mem::take(&mut self.marks)).filter(|marks| !marks.is_empty()));
+        put_field(text, "step", series.step);
+        put_field(text, "summarized", Some(series.summarized).filter(|ranges| !ranges.is_empty()));
+        if self.form != Form::One {
+            text.extend(if self.series.is_empty() { "}" } else { "}," }.as_bytes());
         }
     }
 
     fn end(&mut self) {
-        self.text.push(b']');
-        if self.are_many || self.truncated {
-            self.text.extend(br#","truncated":"#);
-            put_json(&mut self.text, &self.truncated);
-        }
-        if !self.summarized.is_empty() {
-            self.text.extend(br#","summarized":"#);
-            put_json(&mut self.text, &self.summarized);
-        }
-        if !self.warnings.is_empty() {
-            self.text.extend(br#","warnings":"#);
-            put_json(&mut self.text, &self.warnings);
-        }
-        self.text.push(b'}');
+        let (text, are_many) = (&mut self.text, self.form != Form::One);
+        text.extend(are_many.then_some(b']'));
+        put_field(text, "truncated", (are_many || self.truncated).then_some(self.truncated));
+        put_field(text, "cursor", self.bookmark.text());
+        put_field(text, "warnings", Some(&self.warnings).filter(|warnings| !warnings.is_empty()));
+        text.push(b'}');
         self.is_ended = true;
+    }
+}
+
+/// Appends a field that is not the first one, if it has a value.
+fn put_field(text: &mut Vec<u8>, name: &str, value: Option<impl serde::Serialize>) {
+    if let Some(value) = value {
+        text.push(b',');
+        put_json(text, &name);
+        text.push(b':');
+        put_json(text, &value);
     }
 }
