@@ -6,11 +6,12 @@ use indicatif::ProgressBar;
 use millpond_client::http::query_string;
 use millpond_core::{limits::QUERY_POINTS_MAX, schema::Pattern, value::EXACT_MAX};
 use millpond_lake::export::{Export, Point};
-use millpond_query::warnings::Warnings;
+use millpond_query::{WHOLE_EVENTS, warnings::Warnings};
 use serde_json::Value;
 
 use crate::{
     commands::{
+        query::{Steps, quality_of},
         remote::{Remote, warn},
         table,
         table_file::count,
@@ -21,8 +22,9 @@ use crate::{
 
 /// Write the values of many devices to stdout, as Parquet or Avro
 ///
-/// Each value is a row with the columns device, metric, time, value and text. Booleans are 0 and 1. Integers that a double cannot hold are also
-/// in `text`. The number of rows is unlimited. Times are RFC 3339 or epoch milliseconds.
+/// Each value is a row with the columns device, metric, time, value, text and quality. Booleans are 0 and 1. Integers that a double cannot hold are also
+/// in `text`, and so is the state of time_in_state. A good value has no `quality`.
+/// The number of rows is unlimited. Times are RFC 3339 or epoch milliseconds.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond export temperature force --where 'device=press-*' --start 2026-11-01T00:00:00Z > presses.parquet
@@ -40,12 +42,8 @@ pub struct Args {
     /// End of the range, exclusive. Default: now
     #[arg(long, value_name = "TIME")]
     end: Option<String>,
-    /// One aggregate per step: count, sum, min, max, mean, first or last
-    #[arg(long, requires = "step", value_name = "NAME")]
-    aggregate: Option<String>,
-    /// Length of a step, such as 30s or 5m
-    #[arg(long, requires = "aggregate", value_name = "DURATION")]
-    step: Option<String>,
+    #[command(flatten)]
+    steps: Steps,
     /// On a cloud node: tenant that owns the devices. Default: the user's tenant, or `default`
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
@@ -60,6 +58,12 @@ pub struct Args {
 enum Format {
     Parquet,
     Avro,
+}
+
+/// Where a response begins. Nodes of earlier versions have no cursors.
+struct Resume {
+    start: String,
+    cursor: Option<String>,
 }
 
 const GROUP_ROWS: usize = 200_000;
@@ -88,7 +92,7 @@ pub async fn run(mut args: Args) -> anyhow::Result<ExitCode> {
     let (progress, mut points, mut rows) = (ProgressBar::new(devices.len() as u64), Vec::new(), 0);
     for device in &devices {
         for metric in &args.metrics {
-            let mut next = Some(args.start.clone());
+            let mut next = Some(Resume { start: args.start.clone(), cursor: None });
             while let Some(start) = next {
                 next = page(&args, device, &metric.as_str().into(), start, &mut points, &mut warnings).await?;
                 if points.len() >= GROUP_ROWS {
@@ -131,40 +135,45 @@ async fn page(
     args: &Args,
     device: &Arc<str>,
     metric: &Arc<str>,
-    start: String,
+    Resume { start, cursor }: Resume,
     out: &mut Vec<Point>,
     warnings: &mut Warnings,
-) -> anyhow::Result<Option<String>> {
-    let query = query_string(&[
+) -> anyhow::Result<Option<Resume>> {
+    let mut parameters = args.steps.parameters();
+    parameters.extend([
         ("device_id", Some(device.to_string())),
         ("metric", Some(metric.to_string())),
-        ("start", Some(start)),
+        ("start", Some(start.clone())),
         ("limit", Some(QUERY_POINTS_MAX.to_string())),
         ("end", args.end.clone()),
-        ("aggregate", args.aggregate.clone()),
-        ("step", args.step.clone()),
+        ("cursor", cursor),
         ("tenant", args.tenant.clone()),
     ]);
+    let query = query_string(&parameters);
     let (response, more) = args.remote.get_with_warnings(&format!("/v1/query{query}")).await?;
     warnings.add(more);
     let (points, ms) = (response["points"].as_array().map_or(&[][..], Vec::as_slice), |point: &Value| {
         point[0].as_f64().unwrap_or_default()
     });
-    // The last millisecond may have more points, so the next response starts with it.
-    let next = points.last().filter(|_| response["truncated"] == true).map(|last| ms(last).floor());
+    let cursor = response["cursor"].as_str().map(str::to_owned);
+    // The last millisecond may have more points, so without a cursor the next response starts with it.
+    let next = points.last().filter(|_| response["truncated"] == true && cursor.is_none()).map(|last| ms(last).floor());
     let complete = &points[..points.partition_point(|point| next.is_none_or(|next| ms(point) < next))];
     anyhow::ensure!(next.is_none() || !complete.is_empty(), "{device} has too many values in one millisecond");
-    out.extend(complete.iter().map(|point| {
-        Point {
+    for (index, point) in complete.iter().enumerate() {
+        let row = |value: &Value, text: Option<String>| Point {
             device: device.clone(),
             metric: metric.clone(),
             time_us: (ms(point) * 1000.0).round() as i64,
-            value: point[1].as_f64().or(point[1].as_bool().map(f64::from)),
-            text: point[1]
-                .as_str()
-                .map(Into::into)
-                .or(point[1].as_i64().filter(|n| n.unsigned_abs() > EXACT_MAX).map(|n| n.to_string())),
+            value: value.as_f64().or(value.as_bool().map(f64::from)),
+            text: text.or(value.as_i64().filter(|n| n.unsigned_abs() > EXACT_MAX).map(|n| n.to_string())),
+            quality: quality_of(&response, index).map(|quality| quality.name()),
+        };
+        match point[1].as_object().filter(|_| &**metric != WHOLE_EVENTS) {
+            Some(states) => out.extend(states.iter().map(|(state, seconds)| row(seconds, Some(state.clone())))),
+            None => out.push(row(&point[1], point[1].as_str().map(Into::into))),
         }
-    }));
-    Ok(next.map(|next| next.to_string()))
+    }
+    let start = if cursor.is_some() { Some(start) } else { next.map(|next| next.to_string()) };
+    Ok(start.map(|start| Resume { start, cursor }))
 }

@@ -1,11 +1,15 @@
 //! `millpond query`.
 
+mod steps;
+
 use std::process::ExitCode;
 
 use millpond_client::http::{escape, query_string};
-use millpond_core::limits::QUERY_POINTS_DEFAULT;
+use millpond_core::{limits::QUERY_POINTS_DEFAULT, value::Quality};
+use millpond_query::historian::time_of;
 use serde_json::Value;
 
+pub use self::steps::Steps;
 use crate::{
     commands::{
         out,
@@ -23,25 +27,24 @@ use crate::{
   millpond query press-1 temperature --start 2026-11-20T08:00:00Z --end 2026-11-20T09:00:00Z
   millpond query press-1 temperature --aggregate mean --step 5m --json
   millpond query press-1 temperature --format csv > press-1.csv
+  millpond query press-1 temperature force --newest-first --limit 10
+  millpond query press-1 state --aggregate time_in_state --step 8h --origin 06:00 --tz Europe/Berlin
   millpond query 'press-*' temperature --aggregate mean --step 1h
   millpond query '*' temperature --by type --aggregate max --step 1d --tz Europe/Berlin")]
 pub struct Args {
     /// Name of the device; several with commas between them, or a pattern such as 'oven-*'
     device: String,
-    /// Name of the metric
-    metric: String,
+    /// Names of the metrics
+    #[arg(required = true, value_name = "METRIC")]
+    metrics: Vec<String>,
     /// Start of the range
     #[arg(long, value_name = "TIME")]
     start: Option<String>,
     /// End of the range, exclusive
     #[arg(long, value_name = "TIME")]
     end: Option<String>,
-    /// Show one aggregate per step: count, sum, min, max, mean, first or last
-    #[arg(long, requires = "step", value_name = "NAME")]
-    aggregate: Option<String>,
-    /// Length of a step, such as 30s or 5m
-    #[arg(long, requires = "aggregate", value_name = "DURATION")]
-    step: Option<String>,
+    #[command(flatten)]
+    steps: Steps,
     /// Only devices of this type
     #[arg(long = "type", value_name = "TYPE")]
     device_type: Option<String>,
@@ -51,15 +54,18 @@ pub struct Args {
     /// Maximum number of points, up to 500000. Default: 100000
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
+    /// Show the newest point first, so that --limit keeps the newest
+    #[arg(long)]
+    newest_first: bool,
+    /// Continue where the same command has reached its limit
+    #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, conflicts_with = "format")]
+    cursor: Option<String>,
     /// Query another site, from which the node fetches records (`millpond site trusts`)
     #[arg(long, value_name = "NAME")]
     site: Option<String>,
     /// On a cloud node: tenant that owns the device. Default: the user's tenant, or `default`
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
-    /// Time zone of steps of 1d and 7d, and of times in CSV, such as Europe/Berlin. Default: UTC
-    #[arg(long, value_name = "ZONE")]
-    tz: Option<String>,
     /// Print a table for spreadsheets instead of lines of text
     #[arg(long, value_enum, value_name = "FORMAT", help_heading = "Output", conflicts_with = "json")]
     format: Option<Format>,
@@ -77,21 +83,25 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     // A hint for when the last hour has no events. Other sites and tenants have devices of the same names.
     let is_last_hour = args.start.is_none() && args.end.is_none() && args.site.is_none() && args.tenant.is_none();
     let device = format!("/v1/devices/{}", escape(&args.device));
-    let query = query_string(&[
+    if args.metrics.len() > 1 && args.metrics.iter().any(|metric| metric.contains(',')) {
+        return Err(exit::UserError::new("a metric has a comma in its name").hint("query it by itself").into());
+    }
+    let mut parameters = args.steps.parameters();
+    parameters.extend([
         ("device_id", Some(args.device)),
-        ("metric", Some(args.metric)),
+        (if args.metrics.len() == 1 { "metric" } else { "metrics" }, Some(args.metrics.join(","))),
         ("start", args.start),
         ("end", args.end),
-        ("aggregate", args.aggregate),
-        ("step", args.step),
+        ("order", args.newest_first.then(|| "desc".to_owned())),
+        ("cursor", args.cursor),
         ("type", args.device_type),
         ("by", args.by),
         ("limit", args.limit.map(|limit| limit.to_string())),
         ("site", args.site),
         ("tenant", args.tenant),
-        ("tz", args.tz),
         ("format", args.format.map(|Format::Csv| "csv".to_owned())),
     ]);
+    let query = query_string(&parameters);
     if args.format.is_some() {
         return csv(&args.remote, &format!("/v1/query{query}"), args.limit.unwrap_or(QUERY_POINTS_DEFAULT)).await;
     }
@@ -100,19 +110,11 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         out(format!("{answer}\n"))?;
         return Ok(exit::OK);
     }
-    let points = answer["points"].as_array().map_or(&[][..], Vec::as_slice);
-    let series = answer["series"].as_array().map_or(&[][..], Vec::as_slice);
-    let mut text = String::new();
-    for point in points {
-        text.push_str(&format!("{}  {}\n", time(&point[0]), shown(&point[1])));
-    }
-    for of in series {
-        for point in of["points"].as_array().into_iter().flatten() {
-            text.push_str(&format!("{}  {}  {}\n", time(&point[0]), shown(&of["name"]), shown(&point[1])));
-        }
-    }
+    let series = answer["series"].as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice);
+    let text: String = series.iter().map(lines).collect();
+    let is_empty = text.is_empty();
     out(text)?;
-    if points.is_empty() && series.is_empty() {
+    if is_empty {
         eprintln!("no events in this range");
         if is_last_hour
             && let Ok((device, _)) = args.remote.get_with_warnings(&device).await
@@ -121,10 +123,14 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             eprintln!("hint: the newest event of the device is of {}: set --start", time(&device["last_time"]));
         }
     }
-    for range in answer["summarized"].as_array().into_iter().flatten() {
+    let mut summarized = Vec::from_iter(series.iter().filter_map(|of| of["summarized"].as_array()));
+    summarized.dedup();
+    for range in summarized.into_iter().flatten() {
         let remains = match range["resolution"].as_str() {
             Some("1s") => "values per second",
             Some("1m") => "values per minute",
+            Some("5m") => "values per five minutes",
+            Some("1h") => "values per hour",
             _ => "the minimum and maximum of each minute",
         };
         eprintln!(
@@ -133,10 +139,32 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             time(&range["end"])
         );
     }
-    if answer["truncated"] == true {
+    if let Some(cursor) = answer["cursor"].as_str() {
+        eprintln!("hint: there are more points; raise --limit, or continue with --cursor {cursor}");
+    } else if answer["truncated"] == true {
         eprintln!("hint: there are more points; raise --limit, or set --start to the last time");
     }
     Ok(exit::OK)
+}
+
+/// The quality of the point with an index in a series of a response, unless it is good.
+pub fn quality_of(series: &Value, index: usize) -> Option<Quality> {
+    let marks = series.get("quality")?;
+    [Quality::Bad, Quality::Uncertain].into_iter().find(|quality| {
+        let indexes = marks[quality.name()].as_array();
+        indexes.is_some_and(|all| all.binary_search_by_key(&Some(index as u64), Value::as_u64).is_ok())
+    })
+}
+
+/// A line for each point. One of several series has its name, and its metric if those differ.
+fn lines(series: &Value) -> String {
+    let names = ["name", "metric"].into_iter().map_while(|key| series[key].as_str());
+    let names: String = names.flat_map(|name| [name, "  "]).collect();
+    let line = |(index, point): (usize, &Value)| {
+        let mark = quality_of(series, index).map(|quality| format!("  ({})", quality.name())).unwrap_or_default();
+        format!("{}  {names}{}{mark}\n", time(&point[0]), shown(&point[1]))
+    };
+    series["points"].as_array().into_iter().flatten().enumerate().map(line).collect()
 }
 
 fn shown(value: &Value) -> String {
@@ -173,7 +201,7 @@ async fn csv(remote: &Remote, path: &str, limit: usize) -> anyhow::Result<ExitCo
 /// Epoch milliseconds as RFC 3339.
 fn time(ms: &Value) -> String {
     match ms.as_f64() {
-        Some(ms) => millpond_core::time::Timestamp((ms * 1e6) as i64).to_string(),
+        Some(ms) => time_of(ms).to_string(),
         None => ms.to_string(),
     }
 }

@@ -134,7 +134,7 @@ class Objects(Case):
         node, count = Node(self, DEFINITIONS), 520_000
         for first in reversed(range(0, count, 13_000)):
             node.call("/v1/telemetry", [{"device": "press-1", "ts": START + n // 3, "n": n} for n in range(first, first + 13_000)])
-        node.call("/v1/telemetry", [{"device": name, "ts": START, "note": "grün"} for name in ("oven", "press-2")])
+        node.call("/v1/telemetry", [{"device": name, "ts": START, "note": "grün", "quality": "bad"} for name in ("oven", "press-2")])
 
         def export(*more: str) -> io.BytesIO:
             return io.BytesIO(
@@ -145,3 +145,6 @@ class Objects(Case):
         assert sorted(table["value"].drop_null().to_pylist()) == list(range(count))
         assert list(fastavro.reader(export("note", "--where=device=*-2", "--format=avro"))) == table.slice(count).to_pylist()
         assert (table["text"][count].as_py(), table["time"][count].value) == ("grün", START * 1000)
+        assert table["quality"].drop_null().to_pylist() == ["bad"]
+        states = export("n", "--aggregate=time_in_state", "--step=1s", f"--end={START + 2}", "--format=avro")
+        assert pyarrow.Table.from_pylist(list(fastavro.reader(states)))["value"].to_pylist() == [0.001, 0.001]

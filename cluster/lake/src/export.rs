@@ -19,12 +19,13 @@ use crate::avro;
 
 const PARQUET: &str = "message point {
     optional binary device (STRING); optional binary metric (STRING); optional int64 time (TIMESTAMP(MICROS, true));
-    optional double value; optional binary text (STRING);
+    optional double value; optional binary text (STRING); optional binary quality (STRING);
 }";
 const AVRO: &str = r#"{"type":"record","name":"Point","namespace":"millpond.v1","fields":[
     {"name":"device","type":"string"},{"name":"metric","type":"string"},
     {"name":"time","type":{"type":"long","logicalType":"timestamp-micros"}},
-    {"name":"value","type":["null","double"]},{"name":"text","type":["null","string"]}]}"#;
+    {"name":"value","type":["null","double"]},{"name":"text","type":["null","string"]},
+    {"name":"quality","type":["null","string"],"default":null}]}"#;
 
 type Out = Box<dyn Write + Send>;
 
@@ -34,6 +35,8 @@ pub struct Point {
     pub time_us: i64,
     pub value: Option<f64>,
     pub text: Option<String>,
+    /// Unless it is good.
+    pub quality: Option<&'static str>,
 }
 
 /// All functions fail when the output cannot be written.
@@ -66,11 +69,12 @@ impl Export {
                 column::<Int64Type>(&mut group, points, |point| Some(point.time_us))?;
                 column::<DoubleType>(&mut group, points, |point| point.value)?;
                 column::<ByteArrayType>(&mut group, points, |point| point.text.as_deref().map(ByteArray::from))?;
+                column::<ByteArrayType>(&mut group, points, |point| point.quality.map(ByteArray::from))?;
                 Ok(group.close().map(drop)?)
             }
             Export::Avro(out) => {
                 let (records, mut block) = (&mut Vec::new(), Vec::new());
-                for Point { device, metric, time_us, value, text } in points {
+                for Point { device, metric, time_us, value, text, quality } in points {
                     avro::bytes(&**device, records);
                     avro::bytes(&**metric, records);
                     avro::long(*time_us, records);
@@ -78,6 +82,8 @@ impl Export {
                     records.extend(value.iter().flat_map(|value| value.to_le_bytes()));
                     avro::long(text.is_some().into(), records);
                     text.iter().for_each(|text| avro::bytes(text, records));
+                    avro::long(quality.is_some().into(), records);
+                    quality.iter().for_each(|quality| avro::bytes(quality, records));
                 }
                 avro::block(points.len(), records, &mut block);
                 out.write_all(&block)
