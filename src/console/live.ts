@@ -1,11 +1,12 @@
 // Events as the node stores them, handed on together: in an animation frame, at most ten times a second.
 import { needsLogin, path, request } from './api';
-import type { Scalar } from './types';
+import type { Quality, Scalar } from './types';
 
 export interface LiveEvent {
   /** Epoch milliseconds. */
   time: number;
   metrics: [string, Scalar][];
+  quality: Quality | undefined;
   /** The line as the node sent it. */
   line: string;
 }
@@ -112,7 +113,8 @@ function parsed(line: string): LiveEvent | undefined {
       if (!NOT_METRICS.has(name) && (value === null || typeof value !== 'object'))
         metrics.push([name, value as Scalar]);
     }
-    return { time: Date.parse(fields.ts), metrics, line };
+    const quality = fields.quality === 'bad' || fields.quality === 'uncertain' ? fields.quality : undefined;
+    return { time: Date.parse(fields.ts), metrics, quality, line };
   } catch {
     return undefined;
   }

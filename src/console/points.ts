@@ -1,8 +1,27 @@
 // The values of a chart, before they are drawn.
+import type { Points } from './types';
 
 /** The pauses before and after one that decide whether it is unusual. */
 const NEIGHBORS = 5;
 const TIMES_LONGER = 8;
+
+/** In seconds. Nodes store aggregates for multiples of the first two. */
+const ROUND_STEPS = [3600, 300, 60];
+
+/** A round length of a step so that at most `steps` of them cover the range, as the server reads it. */
+export function stepOf(from: number, to: number, steps: number): string {
+  const least = Math.max(1, (to - from) / steps / 1000);
+  const unit = ROUND_STEPS.find((unit) => least > unit / 2) ?? 1;
+  return `${Math.ceil(least / unit) * unit}s`;
+}
+
+/** The points of a line. Text is not drawn, and a bad reading interrupts the line. */
+export function numbers({ points, quality }: Points): [number, number | null][] {
+  const bad = new Set(quality?.bad);
+  return points.flatMap(([time, value], at): [number, number | null][] =>
+    typeof value === 'number' || typeof value === 'boolean' ? [[time, bad.has(at) ? null : Number(value)]] : [],
+  );
+}
 
 /** The pause that only a part of the others exceeds. */
 function quantile(pauses: number[], part: number): number {

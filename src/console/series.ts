@@ -1,8 +1,8 @@
 // The values that charts draw.
 import { get, path } from './api';
 import { HOUR, timeZone } from './format';
-import { withGaps } from './points';
-import type { Scalar, Series } from './types';
+import { numbers, stepOf, withGaps } from './points';
+import type { Points, Series } from './types';
 
 /** Longer ranges are drawn from aggregates. */
 const RAW_MS_MAX = 6 * HOUR;
@@ -10,7 +10,7 @@ const POINTS = 1200;
 const STEPS = 400;
 
 /** One line, or mean, maximum and minimum of each step. */
-export type Lines = { lines: Series[]; hasBand: boolean };
+export type Lines = { lines: Series[]; hasBand: boolean; quality?: Points['quality'] };
 
 /** The values of a metric of a device. Peaks stay visible in every range. */
 export async function deviceLines(
@@ -22,15 +22,16 @@ export async function deviceLines(
 ): Promise<Lines> {
   const range = { device_id: device, metric, start: Math.round(from), end: Math.round(to) };
   const load = async (how: Record<string, string | number>) =>
-    get<{ points: [number, Scalar][]; truncated?: boolean }>(path(['query'], { ...range, ...how }), signal);
+    get<Points>(path(['query'], { ...range, ...how }), signal);
   if (to - from <= RAW_MS_MAX) {
-    const { points, truncated } = await load({ points: POINTS, downsample: 'min_max' });
-    if (!truncated) return { lines: [{ name: metric, points: withGaps(numbers(points)) }], hasBand: false };
+    const answer = await load({ points: POINTS, downsample: 'min_max' });
+    const lines = [{ name: metric, points: withGaps(numbers(answer)) }];
+    if (!answer.truncated) return { lines, hasBand: false, quality: answer.quality };
   }
   const step = stepOf(from, to, STEPS);
   const names = ['mean', 'max', 'min'];
   const answers = await Promise.all(names.map((aggregate) => load({ aggregate, step })));
-  const lines = answers.map(({ points }, at) => ({ name: names[at] ?? '', points: withGaps(numbers(points)) }));
+  const lines = answers.map((answer, at) => ({ name: names[at] ?? '', points: withGaps(numbers(answer)) }));
   return { lines, hasBand: true };
 }
 
@@ -45,15 +46,3 @@ export function valuesPath(device: string, metric: string, from: number, to: num
 
 /** The same values as a table, with times in the time zone of the browser. */
 export const asCsv = (url: string): string => `${url}&format=csv&tz=${encodeURIComponent(timeZone)}`;
-
-/** The length of a step so that about `steps` of them cover the range, as the server reads it. */
-export const stepOf = (from: number, to: number, steps: number): string =>
-  `${Math.max(1, Math.ceil((to - from) / steps / 1000))}s`;
-
-function numbers(points: [number, Scalar][]): [number, number][] {
-  const drawn: [number, number][] = [];
-  for (const [time, value] of points) {
-    if (typeof value === 'number' || typeof value === 'boolean') drawn.push([time, Number(value)]);
-  }
-  return drawn;
-}

@@ -7,10 +7,12 @@ const plural = (number: number, one: string, many: string) => (number === 1 ? `1
 
 const aggregates: Record<string, string> = {
   mean: 'Mean',
+  time_mean: 'Mean over time',
   min: 'Lowest',
   max: 'Highest',
   last: 'Last',
   sum: 'Sum',
+  increase: 'Increase',
   count: 'Count',
 };
 
@@ -250,7 +252,10 @@ export const t = {
     expired: 'Expired',
   },
   messages: { title: 'Messages', pause: 'Pause', resume: 'Continue', none: 'Waiting for the next message' },
+  quality: { bad: 'Bad quality', uncertain: 'Uncertain' },
   chart: {
+    hasBad: 'Readings of bad quality are not drawn.',
+    hasUncertain: 'Some readings are uncertain.',
     label: (metric: string, device: string) => `${metric} of ${device} over time`,
     empty: 'No values in this time',
     emptyHelp: 'Choose a longer range.',

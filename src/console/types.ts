@@ -100,11 +100,23 @@ export interface Devices {
 
 export type Scalar = number | boolean | string | null;
 
+/** Good readings have none. */
+export type Quality = 'uncertain' | 'bad';
+
+/** The response to a query for one device. */
+export interface Points {
+  points: [number, Scalar][];
+  /** Indexes of points. */
+  quality?: Partial<Record<Quality, number[]>>;
+  truncated?: boolean;
+}
+
 export interface Reading {
   metric: string;
   value: Scalar;
   time: number;
   unit?: string | null;
+  quality?: Quality | undefined;
 }
 
 export interface Alert {

@@ -7,7 +7,7 @@ const { deltaOf, parsedObject, patchOf } = await import(`${units}/device/patch.m
 const { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue, written } = await import(
   `${units}/definitions/text.mjs`
 );
-const { periodsOf, rounded, withGaps } = await import(`${units}/points.mjs`);
+const { numbers, periodsOf, rounded, stepOf, withGaps } = await import(`${units}/points.mjs`);
 
 test('a patch has only what differs, and null for removed keys', () => {
   const before = { speed: 4, mode: 'auto', light: { red: 1, green: 2 } };
@@ -95,4 +95,15 @@ test('text has periods from one change to the next', () => {
     { from: 30, to: 50, value: 'idle' },
   ]);
   assert.deepEqual(periodsOf([], 50), []);
+});
+
+test('steps of long ranges are multiples of five minutes or an hour', () => {
+  const steps = [0.01, 1, 24, 168, 8760].map((hours) => stepOf(0, hours * 3_600_000, 400));
+  assert.deepEqual(steps, ['1s', '9s', '300s', '1800s', '79200s']);
+});
+
+test('a bad reading interrupts a line', () => {
+  const points = ['text', 180, -999, true].map((value, time) => [time, value]);
+  const drawn = numbers({ points, quality: { uncertain: [1], bad: [2] } });
+  assert.deepEqual(drawn.flat(), [1, 180, 2, null, 3, 1]);
 });

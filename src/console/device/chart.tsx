@@ -68,7 +68,7 @@ function Numbers({ device, metric, live, alerts, limits, range }: Props & { rang
   const { from, to } = range;
   const [answer, setAnswer] = useState<Lines>();
   const [error, setError] = useState<Error>();
-  const [tail, setTail] = useState<[number, number][]>([]);
+  const [tail, setTail] = useState<[number, number | null][]>([]);
 
   useEffect(() => {
     const loading = new AbortController();
@@ -85,9 +85,9 @@ function Numbers({ device, metric, live, alerts, limits, range }: Props & { rang
   useEffect(() => {
     setTail([]);
     return live.listen((events) => {
-      const values = events.flatMap(({ time, metrics }) =>
-        metrics.flatMap(([name, value]): [number, number][] =>
-          name === metric && typeof value === 'number' ? [[time, value]] : [],
+      const values = events.flatMap(({ time, metrics, quality }) =>
+        metrics.flatMap(([name, value]): [number, number | null][] =>
+          name === metric && typeof value === 'number' ? [[time, quality === 'bad' ? null : value]] : [],
         ),
       );
       if (values.length > 0) setTail((tail) => [...tail, ...values].slice(-TAIL_MAX));
@@ -131,6 +131,8 @@ function Numbers({ device, metric, live, alerts, limits, range }: Props & { rang
           limits={limits}
         />
       )}
+      {answer?.quality?.bad && <p class="bad">{t.chart.hasBad}</p>}
+      {answer?.quality?.uncertain && <p>{t.chart.hasUncertain}</p>}
     </>
   );
 }

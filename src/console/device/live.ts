@@ -60,8 +60,8 @@ export class LiveDevice {
     this.messages.length = Math.min(this.messages.length, MESSAGES_MAX);
     const known = this.readings.size;
     const newest = new Map<string, Reading>();
-    for (const { time, metrics } of events) {
-      for (const [metric, value] of metrics) newest.set(metric, { metric, value, time });
+    for (const { time, metrics, quality } of events) {
+      for (const [metric, value] of metrics) newest.set(metric, { metric, value, time, quality });
     }
     batch(() => {
       for (const reading of newest.values()) this.set(reading);

@@ -6,7 +6,7 @@ import { periodsOf } from '../points';
 import type { Range } from '../range';
 import { valuesPath } from '../series';
 import { t } from '../texts';
-import type { Scalar } from '../types';
+import type { Points } from '../types';
 
 const VALUES_MAX = 50_000;
 const COLORS = 8;
@@ -14,10 +14,16 @@ const CHANGES_SHOWN = 8;
 
 export function States({ device, metric, range: { from, to } }: { device: string; metric: string; range: Range }) {
   const url = valuesPath(device, metric, from, to, VALUES_MAX);
-  const { data, error } = useLoaded<{ points: [number, Scalar][]; truncated?: boolean }>(url);
+  const { data, error } = useLoaded<Points>(`${url}&previous=true`);
   if (!data) return error ? <Problem error={error} /> : <Loading />;
   const end = data.truncated ? (data.points.at(-1)?.[0] ?? to) : to;
-  const periods = periodsOf(data.points, end);
+  const bad = new Set(data.quality?.bad);
+  // The first state may have begun before the range.
+  const states = data.points.map(([time, value], at): [number, unknown] => [
+    Math.max(time, from),
+    bad.has(at) ? t.quality.bad : value,
+  ]);
+  const periods = periodsOf(states, end);
   if (periods.length === 0) return <Empty title={t.chart.empty}>{t.chart.emptyHelp}</Empty>;
   const totals = new Map<string, number>();
   for (const { value, from, to } of periods) totals.set(value, (totals.get(value) ?? 0) + to - from);
@@ -40,6 +46,7 @@ export function States({ device, metric, range: { from, to } }: { device: string
         <small>{dateTime(from)}</small>
         <small>{dateTime(to)}</small>
       </div>
+      {data.quality?.uncertain && <p>{t.chart.hasUncertain}</p>}
       {data.truncated && <p>{t.chart.tooManyStates}</p>}
       <ul class="badges">
         {values.slice(0, COLORS).map(([value, ms]) => (

@@ -3,6 +3,7 @@ import { type Signal, useComputed } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import { MINUTE, now, scalar, unitOf } from '../format';
 import { Ago, Card, Empty, Loading, Name, Problem } from '../parts/basics';
+import { QualityMark } from '../parts/quality';
 import { setParams } from '../router';
 import { t } from '../texts';
 import type { Reading } from '../types';
@@ -48,12 +49,14 @@ function Value({ name, reading, isChosen }: { name: string; reading: Signal<Read
   // These change the text on the page without rendering the row again.
   const value = useComputed(() => scalar(reading.value.value));
   const unit = useComputed(() => unitOf(reading.value.unit));
+  const quality = useComputed(() => reading.value.quality).value;
   const isText = typeof reading.peek().value === 'string';
   return (
     <li>
       <button type="button" aria-pressed={isChosen} onClick={() => setParams({ metric: name })}>
         <span class="what">
           <Name text={name} />
+          <QualityMark quality={quality} />
           <Age reading={reading} />
         </span>
         <strong class={`number end ${isText ? 'text' : ''}`} data-metric={name} title={isText ? value : undefined}>

@@ -9,7 +9,7 @@ import { Icon } from '../parts/icon';
 import { RangeBar } from '../parts/range-bar';
 import { Selection, urlOf, type Wanted } from '../parts/selection';
 import { useDeviceTypes } from '../parts/types';
-import { withGaps } from '../points';
+import { numbers, withGaps } from '../points';
 import { type Range, showRange, useRange } from '../range';
 import { route, setParams } from '../router';
 import { asCsv } from '../series';
@@ -120,7 +120,7 @@ function Together({ wanted, range, aggregate, units }: TogetherProps) {
             const named = (name: string) => [first, by === 'none' ? all : name].filter(Boolean).join(' · ') || metric;
             return series.map(({ name, points }) => ({
               name: named(name),
-              points: withGaps(points),
+              points: withGaps(numbers({ points })),
               metric,
             }));
           }),

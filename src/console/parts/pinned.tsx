@@ -4,11 +4,13 @@ import { path } from '../api';
 import { HOUR, MINUTE, now, scalar, unitOf } from '../format';
 import { useLoaded } from '../loaded';
 import { type Pin, pins } from '../pins';
+import { numbers } from '../points';
 import { href } from '../router';
 import { t } from '../texts';
-import type { Reading, Scalar } from '../types';
+import type { Points, Reading } from '../types';
 import { Ago } from './basics';
 import { Curve } from './curve';
+import { QualityMark } from './quality';
 
 const EVERY_MS = 5000;
 const POINTS = 120;
@@ -29,8 +31,8 @@ function Watched({ device, metric }: Pin) {
   // The request changes once a minute, and brings the hour before it.
   const end = Math.ceil(now.value / MINUTE) * MINUTE;
   const range = { start: end - HOUR, end, points: POINTS, downsample: 'min_max' };
-  const past = useLoaded<{ points: [number, Scalar][] }>(path(['query'], { device_id: device, metric, ...range })).data;
-  const values = (past?.points ?? []).flatMap(([, value]) => (typeof value === 'number' ? value : []));
+  const past = useLoaded<Points>(path(['query'], { device_id: device, metric, ...range })).data;
+  const values = past ? numbers(past).flatMap(([, value]) => value ?? []) : [];
   return (
     <a class="card figure" href={href(['devices', device], { metric })}>
       <h2 class="name" title={device}>
@@ -40,6 +42,7 @@ function Watched({ device, metric }: Pin) {
       <strong class="name">
         {reading ? scalar(reading.value) : '–'} <small>{unitOf(reading?.unit)}</small>
       </strong>
+      <QualityMark quality={reading?.quality} />
       {reading && now.value - reading.time > OLD_MS && (
         <small>
           <Ago at={reading.time} />

@@ -1,8 +1,8 @@
 // One line of the explorer: a metric, its devices, and how they are combined.
 import { useState } from 'preact/hooks';
 import { path } from '../api';
+import { stepOf } from '../points';
 import type { Range } from '../range';
-import { stepOf } from '../series';
 import { t } from '../texts';
 import { Field, IconButton } from './action';
 import { Icon } from './icon';
