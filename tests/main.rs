@@ -13,6 +13,7 @@ mod crash;
 mod demo;
 mod disk_full;
 mod faults;
+mod historian;
 mod house;
 mod import;
 mod logins;
