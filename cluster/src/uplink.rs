@@ -145,21 +145,26 @@ async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>) {
         sites.save_budget(&trusted).await;
         let own = &sites.own;
         let reader = own.node.reader.clone();
-        let Some(Ok(usage)) = sites.env.unblock(move || reader.stats()).await else { continue };
+        let Some((Ok(usage), Ok(sealed))) = sites.env.unblock(move || (reader.stats(), reader.sealed())).await else {
+            continue;
+        };
         sites.show_unreached(&trusted.site);
         let head = own.node.progress.head().0;
         let left =
             sites.state.lock().upward.get(&trusted.site).filter(|up| up.known).map(|up| up.progress.left_at(head));
-        let retention = &sites.settings.now().retention;
+        let retention = millpond_actors::retention_of(&sites.settings.now().retention);
+        // Rollups share the quota of the events, and the newest events take more space than the others.
+        let unsealed = usage.class(Class::Raw).bytes.saturating_sub(sealed.bytes).min(sealed.bytes);
+        let taken = unsealed + sealed.minutes.iter().chain(&sealed.hours).map(|tier| tier.bytes).sum::<u64>();
         let stock = |class: Class| {
-            let (held, rule) = (usage.class(class), retention.of(class));
+            let (held, rule) = (usage.class(class), retention.rules[class as usize]);
             let deleted = held.dropped.iter().map(|dropped| dropped.records).sum();
             Stock {
                 records: held.records,
                 bytes: held.bytes,
                 deleted,
-                max_bytes: rule.max_bytes,
-                max_age: rule.max_age,
+                max_bytes: rule.max_bytes.saturating_sub(if class == Class::Raw { taken } else { 0 }),
+                max_age: Span::from_millis(rule.max_age_ms),
             }
         };
         let hours = endurance.look(sites.env.now(), Class::ALL.map(stock), head, left);
