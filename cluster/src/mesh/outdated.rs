@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use millpond_core::time::{Span, Timestamp};
-use millpond_query::{ApiError, Json, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS};
+use millpond_query::{ApiError, Json, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, find, series};
 use serde_json::json;
 
 /// The range in which the newest values are looked for.
@@ -12,12 +12,17 @@ const NEWEST_RANGE: Span = Span::from_secs(3600);
 /// The number of whole events in a page, and that of single values.
 const PAGE_EVENTS: usize = 4096;
 const PAGE_POINTS: usize = 32_768;
+/// So many devices are queried one by one.
+const DEVICES_MAX: usize = 10;
 
 /// The result that a newer peer would send. `ask` sends one request.
 pub(super) async fn search<F>(query: Query, now: Timestamp, ask: impl Fn(Query) -> F) -> Result<PartialResult, ApiError>
 where
     F: Future<Output = Result<PartialResult, ApiError>>,
 {
+    if query.many.is_some() {
+        return many(query, &ask).await;
+    }
     if query.metric != NEWEST_VALUES {
         if query.newest_first && query.aggregate.is_none() {
             return last_page(query, now, &ask).await;
@@ -43,6 +48,28 @@ where
         (time, json!({ "time_ns": time, "metrics": { metric: value } }))
     };
     Ok(PartialResult::Points(vec![newest.into_iter().map(event).collect()]))
+}
+
+/// Version 0.1 only knows single devices, so it is asked for each of a few that the query names.
+async fn many<F>(query: Query, ask: &impl Fn(Query) -> F) -> Result<PartialResult, ApiError>
+where
+    F: Future<Output = Result<PartialResult, ApiError>>,
+{
+    let (found, sought) = (ask(query.clone()).await?, series::sought(&query));
+    let (Some(sought), PartialResult::Steps(_), PartialResult::Rows(mut rows)) = (sought, &found, find(&[], &query)?)
+    else {
+        return Ok(found);
+    };
+    let Some(names) = sought.names().filter(|names| names.len() <= DEVICES_MAX) else { return Ok(found) };
+    let classes = sought.classes();
+    for device in &names {
+        let Some(series) = classes.of(device) else { continue };
+        match ask(Query { device_id: device.clone(), many: None, ..query.clone() }).await? {
+            PartialResult::Steps(steps) => rows.add_steps(series, &steps),
+            _ => return Err(ApiError::Unavailable),
+        }
+    }
+    Ok(PartialResult::Rows(rows))
 }
 
 async fn page<F>(query: Query, ask: &impl Fn(Query) -> F) -> Result<PartialResult, ApiError>
