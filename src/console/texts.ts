@@ -110,6 +110,8 @@ export const t = {
   disk: {
     title: 'Disk lasts without uplink',
     used: (used: string, quota: string) => `${used} of ${quota} used`,
+    reach: (resolution: string, back: string) => `${resolution === 'raw' ? 'Events' : resolution}: ${back} back`,
+    kept: (time: string) => `, kept for ${time}`,
   },
   nodes: {
     title: (site: string) => `Nodes of ${site}`,

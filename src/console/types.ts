@@ -192,8 +192,16 @@ export interface Uplink {
   eta_s: number | null;
 }
 
-export interface Journal {
-  classes: Record<string, { bytes: number; events: number }>;
+export interface Budget {
+  resolutions: Reach[];
+  aggregates: Reach[];
+}
+
+/** How far back a resolution reaches, and how many days of it the node will keep. */
+export interface Reach {
+  resolution: string;
+  since: number | null;
+  days: number | null;
 }
 
 export interface DeadLetter {

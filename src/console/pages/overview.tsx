@@ -1,6 +1,6 @@
 // The plant at a glance: whether it works, what it does, and what needs attention.
 import { isReachable, path } from '../api';
-import { bytes, compact, count, roughly } from '../format';
+import { bytes, compact, count, DAY, roughly } from '../format';
 import { useLoaded } from '../loaded';
 import { health, isOverviewRefused, overview, rates } from '../node';
 import { AlertList } from '../parts/alert-list';
@@ -14,7 +14,7 @@ import { Sites } from '../parts/sites';
 import { href } from '../router';
 import { session } from '../session';
 import { t } from '../texts';
-import type { Duty, FoundAlerts, Journal, Member, Overview as State, Uplink } from '../types';
+import type { Budget, Duty, FoundAlerts, Member, Overview as State, Uplink } from '../types';
 
 const ALERTS_SHOWN = 5;
 
@@ -105,20 +105,26 @@ function Figures({ state }: { state: State }) {
   );
 }
 
-/** How long the disk can store new events that no cloud takes: from the size of an event and the present rate. */
+/** How long the node keeps new events within its limits of size and age, and how far back each resolution reaches. */
 function Disk({ state }: { state: State }) {
-  const journal = useLoaded<Journal>('/v1/journal', 30_000).data;
+  const budget = useLoaded<Budget>('/v1/budget', 30_000).data;
   const { used_bytes, quota_bytes } = state.disk;
-  const recent = rates.value.slice(-30);
-  const rate = recent.reduce((sum, value) => sum + value, 0) / Math.max(recent.length, 1);
-  const stored = Object.values(journal?.classes ?? {}).reduce((sum, { bytes }) => sum + bytes, 0);
-  const events = journal?.classes.raw?.events ?? 0;
-  const seconds = events > 0 && rate > 0 ? quota_bytes / ((stored / events) * rate) : undefined;
+  const all = budget ? [...budget.resolutions, ...budget.aggregates] : [];
+  const days = all[0]?.days;
   return (
     <div class="card figure">
       <h2>{t.disk.title}</h2>
-      <strong>{seconds === undefined ? '–' : roughly(seconds * 1000)}</strong>
+      <strong>{days ? roughly(days * DAY) : '–'}</strong>
       <small>{t.disk.used(bytes(used_bytes), bytes(quota_bytes))}</small>
+      {all.map(
+        ({ resolution, since, days }, at) =>
+          since !== null && (
+            <small key={at}>
+              {t.disk.reach(resolution, roughly(Date.now() - since))}
+              {at > 0 && days ? t.disk.kept(roughly(days * DAY)) : ''}
+            </small>
+          ),
+      )}
     </div>
   );
 }
