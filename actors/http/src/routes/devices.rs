@@ -125,6 +125,7 @@ async fn latest(node: &Services, device: &str, meter: Meter) -> Result<Latest, A
     let query = Query {
         device_id: device.to_owned(),
         metric: NEWEST_VALUES.to_owned(),
+        tenant: known.get("tenant").and_then(Value::as_str).map(Into::into),
         start: Timestamp::MIN,
         end: last.map_or(Timestamp::MAX, |last| Timestamp::from_millis(last.saturating_add(1))),
         limit: QUERY_POINTS_MAX,
