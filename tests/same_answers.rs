@@ -41,7 +41,8 @@ fn send(nodes: &[Node], round: usize) {
 
 /// The paths of queries for one device.
 fn of_one_device() -> Vec<String> {
-    let plain = ["metric=force", "metric=force&limit=7", "metric=state", "metric=*"].map(String::from);
+    let plain = ["metric=force", "metric=force&limit=7", "metric=state", "metric=*", "metric=force&order=desc&limit=9"]
+        .map(String::from);
     let steps = ["sum", "mean", "min", "first", "last"].map(|of| format!("metric=force&aggregate={of}&step=30s"));
     let all = plain.iter().chain(&steps);
     all.flat_map(|what| ["press-1", "shared"].map(|device| format!("/v1/query?device_id={device}&{what}&{RANGE}")))

@@ -47,6 +47,13 @@ class Benchmarks(Case):
         names = ["kafka", "nats", "nats_arrays", "postgres", "mqtt", "influxdb", "prometheus", "victoria", "s3"]
         self.assertEqual(first_cells(script("connectors/rates.py", "peak", *names, "--backlog=10000")), names)
 
+    def test_reads(self) -> None:
+        # It fails when an answer differs from that of DuckDB.
+        self.assertEqual(script("peers/reads.py", MILLPOND, 0.05, "--devices=20", "--turns=1").count("bytes per sample"), 2)
+
+    def test_year(self) -> None:
+        self.assertIn("86,400 events", script("peers/year.py", MILLPOND, 1, "--devices=10"))
+
     def test_reconnect_storm(self) -> None:
         lines = script("peers/reconnect_storm.py", Node(self, "").mqtt, "--clients=50", "--seconds=0.05")
         self.assertEqual((lines.count("50 served"), lines.count("per second")), (3, 2))

@@ -19,7 +19,6 @@ import pyarrow.csv
 from reads import HOUR, ONE, Node, Question, plant
 
 DAY, MINUTE = 24 * HOUR, HOUR // 60
-ROWS = 6000
 # Ranges with the round steps that Grafana and the console choose, and two that no aggregate fits.
 CHARTS = [(10 * HOUR, 36_000), (DAY, MINUTE), (2 * DAY, 2 * MINUTE), (7 * DAY, 10 * MINUTE), (30 * DAY, 30 * MINUTE),
           (90 * DAY, 2 * HOUR), (364 * DAY, 12 * HOUR), (7 * DAY, 604_800), (364 * DAY, 31_449_600)]
@@ -57,10 +56,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=os.path.abspath)
     parser.add_argument("days", type=int, nargs="?", default=365)
+    parser.add_argument("--devices", type=int, default=100, help="machines, at least 8")
     options = parser.parse_args()
     start = (int(time.time() * 1000) // DAY - options.days) * DAY
-    rows = plant(100, 10_000, start, start + DAY).drop_columns("code")
-    files = [File(rows.slice(first, ROWS)) for first in range(0, len(rows), ROWS)]
+    rows = plant(options.devices, 10_000, start, start + DAY).drop_columns("code")
+    files = [File(rows.slice(first, 60 * options.devices)) for first in range(0, len(rows), 60 * options.devices)]
     with contextlib.ExitStack() as stack:
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
         young, old = (Node(stack, options.program, folder / name) for name in ("young", "old"))

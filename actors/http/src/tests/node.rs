@@ -241,8 +241,14 @@ impl QueryApi for MemoryBackend {
         }
     }
 
-    async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
-        Err(ApiError::Unavailable)
+    async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
+        let mut all = Vec::new();
+        for name in asked.selection.devices.into_iter().filter(|name| name != "nobody") {
+            let answer = self.query(Query { device_id: name.clone(), ..asked.query.clone() }).await?;
+            let points = answer.points.iter().filter_map(|(ms, value)| Some((*ms as i64 * 1_000_000, value.as_f64()?)));
+            all.push(Series { name, points: points.collect(), truncated: false });
+        }
+        if all.is_empty() { Err(ApiError::Unavailable) } else { Ok(Listed::complete(all)) }
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
