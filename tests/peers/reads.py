@@ -204,7 +204,8 @@ class Node(Server):
         """One publish at QoS 1; returns with its acknowledgement."""
         if not self.line:
             self.line = socket.create_connection(("127.0.0.1", int(self.mqtt.split(":")[1])), 60)
-            self.line.sendall(b"\x10\x10\0\x04MQTT\x04\x02\0\0\0\x04load")
+            # The nodes of a site are one broker, so each connection needs its own identifier.
+            self.line.sendall(b"\x10\x10\0\x04MQTT\x04\x02\0\0\0\x04" + self.data.name[:4].encode())
             assert self.line.recv(4, socket.MSG_WAITALL) == b"\x20\x02\0\0", "not let in"
         body = b"\0\x09telemetry\0\x01" + json.dumps(rows if len(rows) > 1 else rows[0]).encode()
         head, left = b"\x32", len(body)
