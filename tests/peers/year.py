@@ -1,21 +1,23 @@
 """Charts over a year of the plant of reads.py, beside those over its first ten hours: python year.py PROGRAM [DAYS]
 
-One day of the plant is sent again and again with later times, as CSV files of ten minutes each. Prints the CPU time of
+One day of the plant is sent again and again with later times, in requests of ten minutes each. Prints the CPU time of
 charts of one series, and the memory and the disk space of the node.
 """
 
 import argparse
 import contextlib
-import io
+import functools
 import os
 import pathlib
 import statistics
+import struct
 import tempfile
 import time
 import urllib.request
+from collections.abc import Callable
 
 import numpy as np
-import pyarrow.csv
+import pyarrow
 from reads import HOUR, ONE, Node, Question, plant
 
 DAY, MINUTE = 24 * HOUR, HOUR // 60
@@ -24,21 +26,32 @@ CHARTS = [(10 * HOUR, 36_000), (DAY, MINUTE), (2 * DAY, 2 * MINUTE), (7 * DAY, 1
           (90 * DAY, 2 * HOUR), (364 * DAY, 12 * HOUR), (7 * DAY, 604_800), (364 * DAY, 31_449_600)]
 
 
-class File:
-    """Rows as CSV. A day is a multiple of 100 s, so only the first eight digits of their times change."""
+def text(word: str) -> bytes:
+    return bytes([0xA0 | len(word)]) + word.encode()
+
+
+class Request:
+    """Rows as MessagePack, in which only the times change."""
 
     def __init__(self, rows: pyarrow.Table) -> None:
-        text = io.BytesIO()
-        pyarrow.csv.write_csv(rows, text, pyarrow.csv.WriteOptions(quoting_style="none"))
-        self.text = np.frombuffer(text.getvalue(), np.uint8).copy()
-        self.places = np.flatnonzero(self.text == ord("\n"))[:-1, None] + 1 + np.arange(8)
-        self.times, self.of_rows = np.unique(rows["ts"].to_numpy() // 100_000, return_inverse=True)
+        body, places = bytearray(struct.pack(">BH", 0xDC, len(rows))), []
+        keys = [text(name) for name in rows.column_names]
+        for row in zip(*rows.to_pydict().values(), strict=True):
+            body.append(0x80 | len(row))
+            places.append(len(body) + len(keys[0]) + 1)
+            for key, value in zip(keys, row, strict=True):
+                body += key + FORMS[type(value)](value)
+        self.body, self.places, self.times = np.frombuffer(body, np.uint8), np.array(places), rows["ts"].to_numpy()
 
     def send(self, node: Node, day: int) -> None:
-        digits = "".join(str(first + day * DAY // 100_000) for first in self.times)
-        self.text[self.places] = np.frombuffer(digits.encode(), np.uint8).reshape(-1, 8)[self.of_rows]
-        request = urllib.request.Request(f"http://{node.http}/v1/telemetry", self.text.tobytes(), {"Content-Type": "text/csv"})
-        urllib.request.urlopen(request).read()
+        np.ndarray(len(self.body) - 7, ">i8", self.body.data, strides=1)[self.places] = self.times + day * DAY
+        headers = {"Content-Type": "application/msgpack"}
+        urllib.request.urlopen(urllib.request.Request(f"http://{node.http}/v1/telemetry", self.body.data, headers)).read()
+
+
+FORMS: dict[type, Callable] = {
+    str: text, int: functools.partial(struct.pack, ">Bq", 0xD3), float: functools.partial(struct.pack, ">Bd", 0xCB),
+}
 
 
 def chart(node: Node, end: int, length: int, step: int) -> float:
@@ -60,16 +73,16 @@ def main() -> None:
     options = parser.parse_args()
     start = (int(time.time() * 1000) // DAY - options.days) * DAY
     rows = plant(options.devices, 10_000, start, start + DAY).drop_columns("code")
-    files = [File(rows.slice(first, 60 * options.devices)) for first in range(0, len(rows), 60 * options.devices)]
+    requests = [Request(rows.slice(first, 60 * options.devices)) for first in range(0, len(rows), 60 * options.devices)]
     with contextlib.ExitStack() as stack:
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
         young, old = (Node(stack, options.program, folder / name) for name in ("young", "old"))
-        for file in files[:60]:
-            file.send(young, 0)
+        for request in requests[:60]:
+            request.send(young, 0)
         young.seal()
         for day in range(options.days):
-            for file in files:
-                file.send(old, day)
+            for request in requests:
+                request.send(old, day)
             old.seal()
             print(f"day {day + 1} of {options.days}", end="\r", flush=True)
         for length, step in (one for one in CHARTS if one[0] <= options.days * DAY):

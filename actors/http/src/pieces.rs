@@ -27,6 +27,7 @@ pub async fn body(
     let (mut pieces, mut first) = (pieces.boxed(), Vec::new());
     while first.len() < WHOLE_BYTES {
         match pieces.try_next().await? {
+            Some(piece) if first.is_empty() => first = piece,
             Some(piece) => first.extend(piece),
             None => return Ok(Body::from(first)),
         }

@@ -19,6 +19,7 @@ mod tests;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+pub(crate) use meter::ALLOCATION_BYTES;
 pub use meter::{Gauge, Meter, bytes_of};
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, core::Collector};

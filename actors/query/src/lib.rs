@@ -341,7 +341,10 @@ pub fn json_of(value: Value<'_>) -> Json {
 
 /// Whole milliseconds are exact; a fraction is rounded to about 200 ns.
 fn epoch_ms(time: Timestamp) -> f64 {
-    time.as_millis() as f64 + time.0.rem_euclid(1_000_000) as f64 / 1e6
+    match (time.0.div_euclid(1_000_000) as f64, time.0.rem_euclid(1_000_000)) {
+        (ms, 0) => ms,
+        (ms, ns) => ms + ns as f64 / 1e6,
+    }
 }
 
 /// Maximum number of records that are read for one list.

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use millpond_core::value::Quality;
+use millpond_core::value::{Quality, Value};
 use millpond_store::history::Run;
 use serde_json::json;
 
 use crate::{
     ApiError, Json, PartialResult, Query,
-    budget::{Gauge, bytes_of},
+    budget::{ALLOCATION_BYTES, Gauge, bytes_of},
     json_of,
 };
 
@@ -59,6 +59,21 @@ impl FirstPoints {
         let count = run.times.len().min(self.count_max);
         let first = if self.newest_first { run.times.len() - count } else { 0 };
         self.points.reserve(count);
+        if run.quality.is_empty() && count == run.times.len() {
+            let text = |row| match run.value(row) {
+                Value::Text(text) => ALLOCATION_BYTES + text.len(),
+                Value::Bytes(bytes) => ALLOCATION_BYTES + 2 * bytes.len(),
+                _ => 0,
+            };
+            let bytes = self.bytes + count * POINT_BYTES + (0..count).map(text).sum::<usize>();
+            // Most runs fit as a whole.
+            if bytes <= self.trim_at && self.points.len() + count < self.count_max {
+                self.gauge.reach(bytes)?;
+                self.bytes = bytes;
+                self.points.extend((0..count).map(|row| ((run.times[row], run.order), json_of(run.value(row)))));
+                return Ok(());
+            }
+        }
         for row in first..first + count {
             self.add(run.times[row], run.order, || match (json_of(run.value(row)), run.quality_of(row)) {
                 (value, quality) if marks_quality && quality != Quality::Good => {
@@ -98,7 +113,12 @@ impl FirstPoints {
     }
 
     fn trim(&mut self) {
-        self.points.sort_by_key(|(at, _)| *at);
+        if !self.points.is_sorted_by_key(|(at, _)| *at) {
+            self.points.sort_by_key(|(at, _)| *at);
+        }
+        if self.points.len() < self.count_max && self.bytes < self.page_bytes {
+            return;
+        }
         let (all, mut kept, mut bytes, mut last) = (self.points.len(), 0, 0, 0);
         while kept < all.min(self.count_max) {
             let ((time, _), value) = &self.points[if self.newest_first { all - 1 - kept } else { kept }];

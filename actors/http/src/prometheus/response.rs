@@ -103,7 +103,12 @@ fn put_point(text: &mut Vec<u8>, at: Timestamp, value: f64) {
         return put_json(text, &point(at, value));
     }
     text.push(b'[');
-    put_json(text, &(at.as_millis() as f64 / 1e3));
+    if at.0 % 1_000_000_000 == 0 {
+        put_json(text, &(at.0 / 1_000_000_000));
+        text.extend(b".0");
+    } else {
+        put_json(text, &(at.as_millis() as f64 / 1e3));
+    }
     text.extend(b",\"");
     put_json(text, &value);
     text.truncate(text.strip_suffix(b".0").unwrap_or(text).len());

@@ -108,6 +108,7 @@ impl Document {
             self.end_series();
             return Ok(());
         }
+        text.reserve((series.points.len() * 32).min(PIECE_BYTES + 64));
         while text.len() < PIECE_BYTES
             && let Some((ms, mut value)) = series.points.pop_front()
         {
@@ -115,12 +116,26 @@ impl Document {
                 self.marks.entry(unmark(&mut value)).or_default().push(*written);
                 self.gauge.reach(self.marks.values().map(Vec::len).sum::<usize>() * MARK_BYTES)?;
             }
-            text.extend((*written > 0).then_some(b','));
-            // Whole milliseconds have no fraction.
-            match ms.fract() == 0.0 {
-                true => put_json(text, &(ms as i64, value)),
-                false => put_json(text, &(ms, value)),
+            if *written > 0 {
+                text.push(b',');
             }
+            text.push(b'[');
+            // Whole milliseconds have no fraction.
+            if ms as i64 as f64 == ms {
+                put_json(text, &(ms as i64))
+            } else {
+                put_json(text, &ms)
+            }
+            text.push(b',');
+            match &value {
+                Value::String(plain) if plain.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\') => {
+                    text.push(b'"');
+                    text.extend_from_slice(plain.as_bytes());
+                    text.push(b'"');
+                }
+                other => put_json(text, other),
+            }
+            text.push(b']');
             *written += 1;
         }
         Ok(())

@@ -15,7 +15,7 @@ const BASE_BYTES: usize = 128 << 10;
 /// A gauge reports to its meter in steps of this size.
 const STEP_BYTES: usize = 4 << 10;
 /// An allocation is at least so much larger than its content.
-const ALLOCATION_BYTES: usize = 24;
+pub(crate) const ALLOCATION_BYTES: usize = 24;
 /// A node of the tree of a JSON object. The only one has up to 11 fields, and each of several about 6.
 const NODE_BYTES: usize = 640;
 

@@ -5,6 +5,8 @@
 //!           0 step           they rise evenly
 //!           1 unit, varints  differences in that unit
 //!           2 unit, Pco      distances from the first one in that unit
+//!           3 unit, blocks   differences in that unit; for each 128: the least, a width, and what each has more in
+//!                            so many bits, the lowest first
 //! floats    0 digits, integers     divided by 10^digits
 //!           1 exponent, integers   multiplied by 2^exponent
 //!           2 Pco
@@ -15,6 +17,10 @@ use pco::{ChunkConfig, DeltaSpec, ModeSpec, data_types::Number, standalone};
 
 /// Fewer numbers do not pay for the tables of Pco.
 const PCO_FROM: usize = 48;
+const BLOCK: usize = 128;
+const WIDTH_MAX: u32 = 56;
+/// Blocks decode several times as fast as Pco, which is worth up to this size, in percent of Pco's.
+const BLOCKS_PERCENT_MAX: usize = 140;
 /// How many numbers are looked at to decide between values and their differences.
 const SAMPLE: usize = 64;
 pub(super) const POWERS: [f64; 10] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
@@ -87,16 +93,64 @@ pub(super) fn encode_integers(numbers: &[i64]) -> Vec<u8> {
     if unit > 1 {
         distances.iter_mut().for_each(|distance| *distance /= unit);
     }
-    out.push(if numbers.len() < PCO_FROM { 1 } else { 2 });
-    put_signed(&mut out, unit);
-    if numbers.len() < PCO_FROM {
-        differences(&distances).for_each(|difference| put_signed(&mut out, difference));
+    let (form, content) = if numbers.len() < PCO_FROM {
+        let mut varints = Vec::new();
+        differences(&distances).for_each(|difference| put_signed(&mut varints, difference));
+        (1, varints)
     } else {
         let delta = if is_smooth(&distances) { DeltaSpec::TryConsecutive(1) } else { DeltaSpec::NoOp };
-        let config = ChunkConfig::default().with_mode_spec(ModeSpec::Classic).with_delta_spec(delta);
-        out.extend(compress(&distances, &config));
-    }
+        let pco =
+            compress(&distances, &ChunkConfig::default().with_mode_spec(ModeSpec::Classic).with_delta_spec(delta));
+        pack(&distances, pco.len() * BLOCKS_PERCENT_MAX / 100).map_or((2, pco), |blocks| (3, blocks))
+    };
+    out.push(form);
+    put_signed(&mut out, unit);
+    out.extend(content);
     out
+}
+
+fn pack(numbers: &[i64], bytes_max: usize) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    for block in differences(numbers).collect::<Vec<_>>().chunks(BLOCK) {
+        let least = *block.iter().min()?;
+        let width = 64 - block.iter().max()?.abs_diff(least).leading_zeros();
+        if width > WIDTH_MAX || out.len() + block.len() * width as usize / 8 > bytes_max {
+            return None;
+        }
+        put_signed(&mut out, least);
+        out.push(width as u8);
+        let (mut word, mut bits) = (0, 0);
+        for number in block {
+            (word, bits) = (word | number.abs_diff(least) << bits, bits + width);
+            while bits >= 8 {
+                out.push(word as u8);
+                (word, bits) = (word >> 8, bits - 8);
+            }
+        }
+        out.extend((bits > 0).then_some(word as u8));
+    }
+    Some(out)
+}
+
+fn unpack(mut input: Input<'_>, mut number: i64, unit: i64, count: usize) -> Option<Vec<i64>> {
+    // The bits of a block fit into 1,024 bytes, so the loop needs no check of its index.
+    let (mut numbers, mut bytes) = (Vec::with_capacity(count), [0; 1024 + 8]);
+    numbers.extend((count > 0).then_some(number));
+    while numbers.len() < count {
+        let (least, width) = (input.signed()?, input.size().filter(|width| *width <= WIDTH_MAX as usize)?);
+        let (rows, mask) = (BLOCK.min(count - numbers.len()), (1u64 << width) - 1);
+        let packed = input.0.split_off(..(rows * width).div_ceil(8))?;
+        bytes[..packed.len()].copy_from_slice(packed);
+        let bytes = &bytes;
+        numbers.extend((0..rows).map(move |row| {
+            let word = bytes[row * width / 8 % 1024..].first_chunk().map_or(0, |word| u64::from_le_bytes(*word));
+            let difference = least.wrapping_add((word >> (row * width % 8) & mask) as i64);
+            number = number.wrapping_add(difference.wrapping_mul(unit));
+            number
+        }));
+        number = *numbers.last()?;
+    }
+    Some(numbers)
 }
 
 pub(super) fn decode_integers(bytes: &[u8], count: usize) -> Option<Vec<i64>> {
@@ -114,6 +168,7 @@ pub(super) fn decode_integers(bytes: &[u8], count: usize) -> Option<Vec<i64>> {
             (0..count).map(&mut next).collect::<Option<_>>()?
         }
         2 => decompress(input.0, count)?,
+        3 => return unpack(input, first, unit, count),
         _ => return None,
     };
     match unit {
@@ -155,8 +210,8 @@ pub(super) fn decode_floats(bytes: &[u8], count: usize) -> Option<Vec<f64>> {
     }
     let (scale, integers) = (input.signed()?, decode_integers(input.0, count)?.into_iter());
     match form {
-        0 => POWERS.get(usize::try_from(scale).ok()?).map(|&by| integers.map(|n| n as f64 / by).collect()),
-        1 => power_of_two(scale).map(|by| integers.map(|n| n as f64 * by).collect()),
+        0 => POWERS.get(usize::try_from(scale).ok()?).map(|&by| integers.map(|n| float(n) / by).collect()),
+        1 => power_of_two(scale).map(|by| integers.map(|n| float(n) * by).collect()),
         _ => None,
     }
 }
@@ -210,6 +265,13 @@ fn is_smooth(numbers: &[i64]) -> bool {
         sample.iter().map(|number| 64 - number.abs_diff(median).leading_zeros()).sum()
     };
     bits(|pair| pair[1].wrapping_sub(pair[0])) < bits(|pair| pair[1])
+}
+
+/// Converts an integer of at most 51 bits in a way that every processor can do for several at once.
+#[inline(always)]
+fn float(integer: i64) -> f64 {
+    const OFFSET: f64 = (3u64 << 51) as f64;
+    f64::from_bits(OFFSET.to_bits().wrapping_add(integer as u64)) - OFFSET
 }
 
 fn power_of_two(exponent: i64) -> Option<f64> {

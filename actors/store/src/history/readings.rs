@@ -241,12 +241,16 @@ impl Readings {
     /// Shows `see` rows of one device, with the names and the order of `like`.
     #[inline]
     pub fn show(&self, rows: Range<usize>, like: Run<'_>, see: &mut dyn FnMut(&Run<'_>)) {
-        let any: Vec<Value<'_>>;
+        let mut any = Vec::new();
         let values = match &self.values {
             Decoded::Floats(values) => Values::F64(&values[rows.clone()]),
             Decoded::Coded(ValueType::I64, values, _) => Values::I64(&values[rows.clone()]),
-            other => {
-                any = rows.clone().map(|row| other.value(row)).collect();
+            other @ Decoded::Coded(_, codes, _) => {
+                // States repeat, and a text is checked once for all its repetitions.
+                any.reserve(rows.len());
+                for same in codes[rows.clone()].chunk_by(|a, b| a == b) {
+                    any.resize(any.len() + same.len(), other.value(rows.start + any.len()));
+                }
                 Values::Any(&any)
             }
         };

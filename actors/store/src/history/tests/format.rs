@@ -49,9 +49,16 @@ fn version_1_can_be_read() {
     assert_eq!(found, total(&mut numbers.numbers.iter().map(|(_, one)| *one).take(found.0 as usize)));
 }
 
+#[test]
+fn blocks_of_version_1_can_be_read() {
+    // Four numbers from 100 in units of 10. The differences are -1 and 2, 0 and 7 more, in three bits each.
+    let chunk = [4, 200, 1, 3, 20, 1, 3, 0b1100_0010, 1];
+    assert_eq!(numbers::decode_integers(&chunk, 4), Some(vec![100, 110, 100, 160]));
+}
+
 proptest! {
     #[test]
-    fn numbers_keep_their_bits(integers: Vec<i64>, shift in 0..64u32, unit in 1..2000i64) {
+    fn numbers_keep_their_bits(integers in prop::collection::vec(any::<i64>(), 0..400), shift in 0..64u32, unit in 1..2000i64) {
         let integers: Vec<i64> = integers.iter().map(|number| (number >> shift).wrapping_mul(unit)).collect();
         prop_assert_eq!(numbers::decode_integers(&numbers::encode_integers(&integers), integers.len()), Some(integers.clone()));
         let forms: [fn(i64) -> f64; 3] = [|n| f64::from_bits(n as u64), |n| n as f64 / -100.0, |n| (n as f32 / 7.0).into()];
