@@ -19,17 +19,19 @@ pub fn stamps(journal: &Reader, at: &[Seq]) -> Result<Vec<Option<Stamp>>, ReadEr
 }
 
 fn newest(journal: &Reader, upto: Seq) -> Result<Option<Stamp>, ReadError> {
-    let mut found: Option<Stamp> = None;
+    let (usage, mut found) = (journal.stats()?, None);
     for class in Class::ALL {
-        journal.scan_newest(class, Seq(upto.0.saturating_add(1)), |record| {
-            let stamp = Stamp { seq: record.seq, hlc: record.hlc };
-            if found.is_none_or(|found| found.seq < stamp.seq) {
-                found = Some(stamp);
-            }
+        let last = usage.class(class).last_seq;
+        if last <= upto {
+            found = found.max(journal.stamp_from(class, last)?.filter(|(seq, _)| *seq <= upto));
+            continue;
+        }
+        journal.scan_newest(class, upto.next(), |record| {
+            found = found.max(Some((record.seq, record.hlc)));
             ControlFlow::Break(())
         })?;
     }
-    Ok(found)
+    Ok(found.map(|(seq, hlc)| Stamp { seq, hlc }))
 }
 
 /// The last record that this node's journal has in common with a replica of it, or `None` inside `Some` when they do
@@ -72,8 +74,14 @@ pub async fn compare<A: Future<Output = Option<Vec<Option<Stamp>>>>>(
     }
 }
 
+/// Avoids decoding a segment: a damaged one is repaired only from peers with which the journal was compared.
 fn clock_of(journal: &Reader, seq: Seq) -> Result<Option<Hlc>, ReadError> {
-    Ok(newest(journal, seq)?.filter(|stamp| stamp.seq == seq).map(|stamp| stamp.hlc))
+    for class in Class::ALL {
+        if let Some((_, hlc)) = journal.stamp_from(class, seq)?.filter(|(found, _)| *found == seq) {
+            return Ok(Some(hlc));
+        }
+    }
+    Ok(None)
 }
 
 /// Finds the last common record between two numbers between which the replica has no record. The journals differ from
