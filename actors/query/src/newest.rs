@@ -5,18 +5,20 @@ use std::{
     ops::Range,
 };
 
-use millpond_core::{ranges::RangeSet, time::Timestamp, value::Quality};
+use millpond_core::{block, ranges::RangeSet, record::Class, value::Quality};
 use millpond_store::{Reader, history::Run};
 use serde_json::json;
 
 use crate::{
-    ApiError, Json, MetricUnits, NEWEST_VALUES, PartialResult, Query,
+    ApiError, Json, MetricUnits, PartialResult, Query,
     budget::{Gauge, bytes_of},
     json_of, unreadable,
 };
 
 /// The memory of a metric in the result, without its value.
 const METRIC_BYTES: usize = 2400;
+/// Number of records that are searched for a unit, for which a notification waits.
+const NAMING_RECORDS_MAX: usize = 64;
 
 pub(crate) struct Newest {
     pub range: Range<i64>,
@@ -89,22 +91,25 @@ pub fn metric_units(reader: &Reader) -> Result<MetricUnits, ApiError> {
     Ok(found)
 }
 
-/// The unit in which a device has last sent a metric. For a device without such a value, or the key of a pane, it is
-/// the unit of that metric if all devices use the same. Empty when it is unknown.
+/// The unit in which a device has last sent a metric. For a device without such a value in the newest records, or the
+/// key of a pane, it is the unit of that metric if all devices use the same. Empty when it is unknown.
 ///
 /// # Errors
 /// When the journal cannot be read.
 pub fn unit_of(reader: &Reader, device: &str, metric: &str) -> Result<String, ApiError> {
-    let (device_id, start, end) = (device.to_owned(), Timestamp::MIN, Timestamp::MAX);
-    let query = Query { device_id, metric: NEWEST_VALUES.into(), start, end, ..Query::default() };
-    let (events, _) = crate::find(&[reader], &query)?.into_points().unwrap_or_default();
-    if let Some((_, event)) = events.iter().flatten().find(|(_, event)| event["metrics"].get(metric).is_some()) {
-        return Ok(event["units"][metric].as_str().unwrap_or_default().to_owned());
-    }
-    let mut units = BTreeSet::new();
-    let mut see = |of: &millpond_core::batch::Metric| units.extend((*of.name == *metric).then(|| of.unit.to_string()));
-    reader.search(None, &RangeSet::default()).and_then(|search| search.metrics(&mut see)).map_err(unreadable)?;
-    Ok(units.pop_first().filter(|_| units.is_empty()).unwrap_or_default())
+    let (mut own, mut of_all, mut read, mut decoder) = (None, BTreeSet::new(), 0, block::Decoder::new());
+    crate::newest(reader, Class::Raw, |row| {
+        if let Ok(batch) = decoder.decode(row.payload)
+            && let Some(at) = batch.shape.position(metric)
+        {
+            let unit = batch.shape.metrics()[at].unit.to_string();
+            own = batch.runs().iter().any(|run| batch.device(run) == device).then(|| unit.clone());
+            of_all.insert(unit);
+        }
+        read += 1;
+        own.is_none() && read < NAMING_RECORDS_MAX
+    })?;
+    Ok(own.or(of_all.pop_first().filter(|_| of_all.is_empty())).unwrap_or_default())
 }
 
 /// Adds the metrics and units of another journal.
