@@ -112,7 +112,8 @@ fn forgotten_duplicates_are_found() {
 
 #[test]
 fn a_forgotten_quota_is_found() {
-    let config = r#"config.retention.raw = { max_bytes = 16384, max_age = "1d", floor_bytes = 4096 }"#;
+    // Sealed, the events would fit into the quota.
+    let config = r#"config.retention.raw = { max_bytes = 16384, max_age = "59m", floor_bytes = 4096 }"#;
     hunt(Bug::ForgetQuota, &[Promise::StaysBounded], config, "", "");
 }
 
