@@ -101,7 +101,8 @@ kind = "clock_step"
 node = "edge"
 ahead = "31d"
 "#;
-    hunt(Bug::AgeByWallClock, &[Promise::NothingLost], "", "", fault);
+    let config = r#"config.retention.raw = { max_bytes = 4294967296, max_age = "30d", floor_bytes = 8388608 }"#;
+    hunt(Bug::AgeByWallClock, &[Promise::NothingLost], config, "", fault);
 }
 
 #[test]
