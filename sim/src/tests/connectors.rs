@@ -115,7 +115,7 @@ fn wrong_silences_notifications_and_outcomes_are_found() {
 /// The records of a returning peer arrive while it still counts as down, and before it has excluded their duplicates.
 #[test]
 fn a_time_slot_reaches_a_sink_under_one_key_when_a_partition_heals() {
-    super::keeps("like_one_node", Promise::LikeOneNode, &[2, 5, 13]);
+    super::keeps("like_one_node", Promise::LikeOneNode, &[3, 5, 13]);
 }
 
 #[test]
