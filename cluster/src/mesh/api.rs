@@ -194,7 +194,7 @@ impl MeshApi {
         self.node.site.replicas().unwrap_or_default()
     }
 
-    /// The metrics in the newest records of the replicas, and of the peers that respond.
+    /// The metrics of the replicas, and of the peers that respond.
     pub async fn metric_units(&self) -> Result<MetricUnits, ApiError> {
         let (here, links) = self.read(|mesh| (mesh.metric_units(false), mesh.reachable())).await?;
         let mut units = here.await;

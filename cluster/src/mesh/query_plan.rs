@@ -237,7 +237,7 @@ impl Mesh {
         });
     }
 
-    /// The metrics in the newest records of the replicas, and of this node's journal if `with_own`. Those of a journal
+    /// The metrics of the replicas, and of this node's journal if `with_own`. Those of a journal
     /// that cannot be read come from its other copies.
     pub(super) fn metric_units(&self, with_own: bool) -> impl Future<Output = MetricUnits> + Send + use<> {
         let own = Some(&self.context.node.reader).filter(|_| with_own);

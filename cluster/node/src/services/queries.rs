@@ -34,7 +34,7 @@ impl QueryApi for Combined {
         types.map(|of| TypePatterns { name: of.name.clone(), devices: of.devices.clone() }).collect()
     }
 
-    /// Names from the schemas, from the newest records, and from the sites of a cloud.
+    /// Names from the schemas, from the stored events, and from the sites of a cloud.
     async fn metric_names(&self, tenant: Option<&str>) -> Result<Vec<String>, ApiError> {
         Ok(self.metric_units(tenant).await?.into_keys().collect())
     }
