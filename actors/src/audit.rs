@@ -36,7 +36,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, Mono, catalog::Register};
-use millpond_query::{ApiError, unreadable, warnings::Warnings};
+use millpond_query::{ApiError, warnings::Warnings};
 use millpond_store::Reader;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
@@ -50,7 +50,10 @@ pub use self::{
 };
 use crate::{
     DataPlaneHandle, JournalWriter,
-    journal::{ages::Ages, read::read},
+    journal::{
+        ages::Ages,
+        read::{read, unreadable},
+    },
 };
 
 /// How long a request waits until its record is on disk.

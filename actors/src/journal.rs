@@ -8,6 +8,8 @@
 
 pub mod ages;
 mod delivered;
+pub mod events;
+pub mod feed;
 pub mod group;
 pub mod pace;
 mod parties;
@@ -18,8 +20,10 @@ pub mod replica;
 pub mod saved;
 pub mod schemas;
 pub mod sealing;
+pub mod search;
 pub(crate) mod summarizer;
 mod unit;
+pub mod units;
 pub(crate) mod writer;
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -28,6 +28,7 @@ use anyhow::{Result, anyhow};
 pub use iceberg::IcebergSettings;
 pub use login::Login;
 pub use metrics::Metrics;
+use millpond_actors::journal::feed::{Feed, SiteFeeds};
 use millpond_actors::{
     DataPlaneHandle, duties::DutyBoard, journal::progress::JournalProgress, settings::Current, supervision::Supervisor,
 };
@@ -36,7 +37,6 @@ use millpond_core::{problem::SpecProblem, time::Span};
 use millpond_env::Env;
 use millpond_gateway::{auth::Auth, broker::Broker};
 use millpond_lake::Lake;
-use millpond_query::feed::{Feed, SiteFeeds};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -106,7 +106,7 @@ impl Node {
 #[derive(Clone)]
 pub struct Cloud {
     pub region: String,
-    pub sites: Arc<dyn millpond_query::feed::CloudFeeds>,
+    pub sites: Arc<dyn millpond_actors::journal::feed::CloudFeeds>,
     pub lake: Lake,
     /// The absolute address of the lake.
     pub location: String,

@@ -7,9 +7,9 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
+use millpond_actors::journal::feed::Feed;
 use millpond_core::{record::Class, time::Span};
 use millpond_payload::{Datum, Reading};
-use millpond_query::feed::Feed;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -43,6 +43,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
+use millpond_actors::journal::feed::Feed;
 use millpond_core::{
     duty::Duty,
     ids::device_hash,
@@ -51,7 +52,6 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_lake::Lake;
-use millpond_query::feed::Feed;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

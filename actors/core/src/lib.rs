@@ -28,6 +28,7 @@ pub mod planted;
 pub mod problem;
 pub mod quality;
 pub mod ranges;
+pub mod readings;
 pub mod record;
 pub mod replay;
 pub mod rule;

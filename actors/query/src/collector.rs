@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use millpond_store::history::{Aggregate, Event, Run, Sink};
+use millpond_core::readings::{Aggregate, Event, Run, Sink};
 
 use crate::{
     ApiError, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, events, newest::Newest, points::FirstPoints, series,
@@ -117,7 +117,10 @@ impl Collector {
     }
 
     /// The result after it was used as a [`Sink`].
-    pub(crate) fn outcome(mut self) -> Result<PartialResult, ApiError> {
+    ///
+    /// # Errors
+    /// The first one that occurred meanwhile.
+    pub fn outcome(mut self) -> Result<PartialResult, ApiError> {
         self.failure.take().map_or_else(|| Ok(self.finish()), Err)
     }
 

@@ -4,10 +4,10 @@
 //! of other journals and nodes before it becomes the response.
 
 pub mod budget;
+mod coarse;
 mod collector;
 mod error;
 mod events;
-pub mod feed;
 pub mod historian;
 mod newest;
 mod points;
@@ -17,42 +17,26 @@ mod rows;
 pub mod series;
 pub mod sql;
 mod steps;
-mod summaries;
 pub mod warnings;
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::collections::BTreeMap;
 
-use millpond_core::{
-    ids::Seq,
-    ranges::RangeSet,
-    record::Class,
-    time::{Span, Timestamp},
-    value::Value,
-};
-pub use millpond_store::history::{Aggregate, Event, Run, Values, add_exactly};
-use millpond_store::{
-    ReadError, Reader, RecordRef,
-    history::{Part, Steps},
-};
+use millpond_core::{time::Timestamp, value::Value};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use self::{
+    coarse::{Coarse, widen},
     collector::Collector,
     error::ApiError,
-    events::{Wanted, each_event},
-    newest::{join_units, metric_names, metric_units, unit_of},
+    newest::join_units,
     request::{
         DEFAULT_TENANT, Json, MetricUnits, NEWEST_VALUES, Query, QueryAggregate, QueryAnswer, Resolution, Summarized,
         WHOLE_EVENTS,
     },
     rows::Step,
 };
-use self::{
-    points::bytes_of_point,
-    summaries::{Coarse, Summaries, widen},
-    warnings::Warnings,
-};
+use self::{points::bytes_of_point, warnings::Warnings};
 
 /// The memory of a step on its way to the response.
 const STEP_BYTES: usize = 200;
@@ -120,100 +104,6 @@ impl PartialResult {
     #[must_use]
     pub fn with(self, coarse: Coarse) -> PartialResult {
         if coarse.is_empty() { self } else { PartialResult::Coarse(Box::new(self), coarse) }
-    }
-}
-
-/// A journal, without the records that are queried elsewhere.
-#[derive(Clone, Debug)]
-pub struct Journal {
-    pub reader: Reader,
-    pub without: RangeSet,
-}
-
-impl Journal {
-    pub fn whole(reader: Reader) -> Journal {
-        Journal { reader, without: RangeSet::default() }
-    }
-
-    /// The journal as it is now, so that events that retention replaces by summaries during a query count once.
-    ///
-    /// # Errors
-    /// When the journal cannot be read.
-    pub fn snapshot(&self) -> Result<Journal, ApiError> {
-        Ok(Journal { reader: self.reader.snapshot().map_err(self::unreadable)?, without: self.without.clone() })
-    }
-}
-
-/// Queries journals, each of another origin.
-///
-/// # Errors
-/// When the query contradicts itself or a journal cannot be read.
-pub fn find(journals: &[&Reader], query: &Query) -> Result<PartialResult, ApiError> {
-    find_in(&journals.iter().map(|reader| Journal::whole((*reader).clone())).collect::<Vec<_>>(), query)
-}
-
-/// Queries parts of journals, each of another origin.
-///
-/// # Errors
-/// When the query contradicts itself or a journal cannot be read.
-pub fn find_in(journals: &[Journal], query: &Query) -> Result<PartialResult, ApiError> {
-    let mut found = journals.iter().map(|journal| find_one(&journal.snapshot()?, query));
-    let mut all = found.next().unwrap_or_else(|| Ok(Collector::new(query)?.finish()))?;
-    for more in found {
-        join(&mut all, more?);
-    }
-    let (all, coarse) = all.split();
-    let all = match all {
-        PartialResult::Rows(rows) if query.is_outdated && query.many.is_none() => PartialResult::Steps(rows.steps()),
-        PartialResult::Rows(mut rows) => {
-            rows.is_for_outdated = query.is_outdated;
-            PartialResult::Rows(rows)
-        }
-        other => other,
-    };
-    Ok(all.with(coarse))
-}
-
-fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError> {
-    let (mut collector, mut coarse) = (Collector::new(query)?, Coarse::new());
-    let devices = collector.devices().map(<[_]>::to_vec);
-    let search = journal.reader.search(devices.as_deref(), &journal.without).map_err(unreadable)?;
-    let search = search.backward(query.newest_first && query.aggregate.is_none());
-    if query.metric == NEWEST_VALUES && query.aggregate.is_none() {
-        search.newest(&mut collector).map_err(unreadable)?;
-        return collector.outcome();
-    }
-    let summaries = Summaries::of(&journal.reader, query.start, query.end)?;
-    if query.many.is_none() {
-        summaries.describe(query, &mut coarse)?;
-        for (length, first, last) in search.coarse(collector.range()) {
-            let resolution = match length {
-                _ if query.is_outdated || length <= Span::from_secs(60) => Resolution::Minute,
-                _ if length < Span::from_secs(3600) => Resolution::FiveMinutes,
-                _ => Resolution::Hour,
-            };
-            widen(&mut coarse, resolution, (first, last));
-        }
-    }
-    if query.metric == WHOLE_EVENTS {
-        search.events(&mut collector).map_err(unreadable)?;
-    } else {
-        summaries.feed(query, &mut collector)?;
-        let length = query.step.map(|_| Span(step_length(query)));
-        let steps = query.aggregate.map(|aggregate| Steps { length, part: part_of(aggregate) });
-        search.metric(&query.metric, steps, &mut collector).map_err(unreadable)?;
-    }
-    Ok(collector.outcome()?.with(coarse))
-}
-
-fn part_of(aggregate: QueryAggregate) -> Part {
-    match aggregate {
-        QueryAggregate::Count => Part::Count,
-        QueryAggregate::Sum | QueryAggregate::Mean => Part::Sum,
-        QueryAggregate::Min => Part::Min,
-        QueryAggregate::Max => Part::Max,
-        QueryAggregate::First => Part::First,
-        QueryAggregate::Last => Part::Last,
     }
 }
 
@@ -345,26 +235,6 @@ fn epoch_ms(time: Timestamp) -> f64 {
         (ms, 0) => ms,
         (ms, ns) => ms + ns as f64 / 1e6,
     }
-}
-
-/// Maximum number of records that are read for one list.
-const RECORDS_READ_MAX: usize = 100_000;
-
-pub fn unreadable(error: ReadError) -> ApiError {
-    match error {
-        ReadError::Closed => ApiError::Unavailable,
-        other => ApiError::Failed(other.to_string()),
-    }
-}
-
-/// Calls `f` for the records of a class, newest first, until it returns `false`.
-pub fn newest(reader: &Reader, class: Class, mut f: impl FnMut(RecordRef<'_>) -> bool) -> Result<(), ApiError> {
-    let mut read = 0;
-    let scanned = reader.scan_newest(class, Seq(u64::MAX), |row| {
-        read += 1;
-        if f(row) && read < RECORDS_READ_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    });
-    scanned.map_err(unreadable)
 }
 
 #[cfg(test)]

@@ -1,24 +1,18 @@
-//! The newest value of each metric of a device, and the metrics of a journal.
+//! The newest value of each metric of a device.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::{collections::BTreeMap, ops::Range};
 
-use millpond_core::{block, ranges::RangeSet, record::Class, value::Quality};
-use millpond_store::{Reader, history::Run};
+use millpond_core::{readings::Run, value::Quality};
 use serde_json::json;
 
 use crate::{
     ApiError, Json, MetricUnits, PartialResult, Query,
     budget::{Gauge, bytes_of},
-    json_of, unreadable,
+    json_of,
 };
 
 /// The memory of a metric in the result, without its value.
 const METRIC_BYTES: usize = 2400;
-/// Number of records that are searched for a unit, for which a notification waits.
-const NAMING_RECORDS_MAX: usize = 64;
 
 pub(crate) struct Newest {
     pub range: Range<i64>,
@@ -69,47 +63,6 @@ impl Newest {
         };
         PartialResult::Points(vec![self.metrics.into_iter().map(event).collect()])
     }
-}
-
-/// # Errors
-/// When the journal cannot be read.
-pub fn metric_names(reader: &Reader) -> Result<BTreeSet<String>, ApiError> {
-    Ok(metric_units(reader)?.into_keys().collect())
-}
-
-/// The metrics of a journal, with the units that came with their values.
-///
-/// # Errors
-/// When the journal cannot be read.
-pub fn metric_units(reader: &Reader) -> Result<MetricUnits, ApiError> {
-    let mut found = MetricUnits::new();
-    let mut see = |metric: &millpond_core::batch::Metric| {
-        let unit = Some(metric.unit.to_string()).filter(|unit| !unit.is_empty());
-        found.entry(metric.name.to_string()).or_default().extend(unit);
-    };
-    reader.search(None, &RangeSet::default()).and_then(|search| search.metrics(&mut see)).map_err(unreadable)?;
-    Ok(found)
-}
-
-/// The unit in which a device has last sent a metric. For a device without such a value in the newest records, or the
-/// key of a pane, it is the unit of that metric if all devices use the same. Empty when it is unknown.
-///
-/// # Errors
-/// When the journal cannot be read.
-pub fn unit_of(reader: &Reader, device: &str, metric: &str) -> Result<String, ApiError> {
-    let (mut own, mut of_all, mut read, mut decoder) = (None, BTreeSet::new(), 0, block::Decoder::new());
-    crate::newest(reader, Class::Raw, |row| {
-        if let Ok(batch) = decoder.decode(row.payload)
-            && let Some(at) = batch.shape.position(metric)
-        {
-            let unit = batch.shape.metrics()[at].unit.to_string();
-            own = batch.runs().iter().any(|run| batch.device(run) == device).then(|| unit.clone());
-            of_all.insert(unit);
-        }
-        read += 1;
-        own.is_none() && read < NAMING_RECORDS_MAX
-    })?;
-    Ok(own.or(of_all.pop_first().filter(|_| of_all.is_empty())).unwrap_or_default())
 }
 
 /// Adds the metrics and units of another journal.

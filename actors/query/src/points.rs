@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
-use millpond_core::value::{Quality, Value};
-use millpond_store::history::Run;
+use millpond_core::{
+    readings::Run,
+    value::{Quality, Value},
+};
 use serde_json::json;
 
 use crate::{

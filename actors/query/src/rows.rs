@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use millpond_core::{map::FixedMap, record::Blob};
-use millpond_store::history::{Aggregate, add_exactly};
+use millpond_core::{
+    map::FixedMap,
+    readings::{Aggregate, add_exactly},
+    record::Blob,
+};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
@@ -25,7 +28,7 @@ pub struct Rows {
     pub(crate) aggregate: QueryAggregate,
     rows: Vec<Row>,
     /// It is sent in the form of version 0.2.
-    pub(crate) is_for_outdated: bool,
+    pub is_for_outdated: bool,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -2,8 +2,11 @@
 
 use std::{ops::Range, sync::Arc};
 
-use millpond_core::{ids::device_hash, map::FixedMap};
-use millpond_store::history::{Aggregate, Run, Values};
+use millpond_core::{
+    ids::device_hash,
+    map::FixedMap,
+    readings::{Aggregate, Run, Values},
+};
 
 use crate::{
     ApiError, Query, QueryAggregate,

@@ -8,13 +8,13 @@ use millpond_api::{
 };
 use millpond_core::time::Timestamp;
 use millpond_query::{
-    ApiError, unreadable,
+    ApiError,
     warnings::{Missing, Warning, Warnings},
 };
 use millpond_store::Reader;
 
 use super::{Head, Share, StreamId, Trail, rows};
-use crate::journal::read::read;
+use crate::journal::read::{read, unreadable};
 
 /// A page ends before its records exceed this size.
 const PAGE_BYTES_MAX: u64 = 2 << 20;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millpond_api::audit::AuditRecord;
 use millpond_core::time::{Span, Timestamp};
-use millpond_query::{ApiError, unreadable};
+use millpond_query::ApiError;
 use millpond_store::Put;
 use serde::Deserialize;
 
@@ -14,7 +14,7 @@ use super::{
     rows::{self, Row},
     streams::{Excess, Head, Run, StreamId},
 };
-use crate::journal::read::read;
+use crate::journal::read::{read, unreadable};
 
 const RETRY_AFTER: Span = Span::from_secs(1);
 /// How often the node looks for records that are too old.

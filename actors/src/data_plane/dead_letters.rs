@@ -11,11 +11,14 @@ use millpond_api::{
 };
 use millpond_core::{dead_letter::DeadLetter, record};
 use millpond_payload::{Delivery, PayloadDecoder};
-use millpond_query::{ApiError, unreadable};
+use millpond_query::ApiError;
 use millpond_store::{Reader, Table};
 use tokio::sync::oneshot;
 
-use crate::{DataPlaneHandle, journal::Work};
+use crate::{
+    DataPlaneHandle,
+    journal::{Work, read::unreadable},
+};
 
 #[async_trait]
 impl DeadLetterApi for DataPlaneHandle {

@@ -19,10 +19,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_payload::tap::Tap;
-use millpond_query::{
-    ApiError,
-    feed::{Feed, Ready},
-};
+use millpond_query::ApiError;
 use millpond_store::{CommitError, Opened, Reader, Store};
 use parking_lot::Mutex;
 use prometheus::Registry;
@@ -44,6 +41,7 @@ use crate::{
     journal::{
         JournalMsg, Unit, Work,
         ages::Ages,
+        feed::{Feed, Ready},
         progress::{CheckpointGate, JournalProgress},
         read::read,
         replica::Replica,

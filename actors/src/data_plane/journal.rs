@@ -9,10 +9,14 @@ use millpond_core::{
     schema::Importance,
     summary::{Head, Limits, Resolution, forecast},
 };
-use millpond_query::{ApiError, newest, unreadable};
+use millpond_query::ApiError;
 use millpond_store::{Dropped, Usage, history};
 
-use crate::{DataPlaneHandle, settings::RetentionSettings};
+use crate::{
+    DataPlaneHandle,
+    journal::read::{newest, unreadable},
+    settings::RetentionSettings,
+};
 
 const DAY_MS: f64 = 86_400_000.0;
 /// Number of the newest summaries from which their size is estimated.

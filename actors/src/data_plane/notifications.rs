@@ -8,13 +8,13 @@ use millpond_core::{
     problem::did_you_mean,
     time::{Span, Timestamp},
 };
-use millpond_query::{ApiError, unreadable};
+use millpond_query::ApiError;
 use millpond_store::{Reader, Table};
 use rand::RngExt;
 
 use crate::{
     DataPlaneHandle,
-    journal::Work,
+    journal::{Work, read::unreadable},
     notifier::{mutes, receiver, status::Status, trial},
 };
 

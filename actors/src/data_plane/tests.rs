@@ -26,7 +26,7 @@ use millpond_env::{
     testing::{self, IN_APPLY, IN_GATE, Memory},
 };
 use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder};
-use millpond_query::{ApiError, Journal, Json, Query, QueryAggregate, QueryAnswer};
+use millpond_query::{ApiError, Json, Query, QueryAggregate, QueryAnswer};
 use millpond_store::Append;
 use prometheus::Registry;
 use serde_json::json;
@@ -34,7 +34,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     DataPlane, OpenJournal, Settings, StartError,
-    journal::read::search,
+    journal::{read::search, search::Journal},
     panes::site_windows,
     settings::{CheckpointSettings, RetentionSettings, StoreSettings},
 };

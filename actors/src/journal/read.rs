@@ -1,10 +1,13 @@
 //! Reads journals off the executor.
 
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
-use millpond_core::time::Span;
+use millpond_core::{ids::Seq, record::Class, time::Span};
 use millpond_env::Env;
-use millpond_query::{ApiError, Journal, PartialResult, Query, find_in};
+use millpond_query::{ApiError, PartialResult, Query};
+use millpond_store::{ReadError, Reader, RecordRef};
+
+use crate::journal::search::{Journal, find_in};
 
 const READ_TRIES: usize = 5;
 
@@ -34,4 +37,24 @@ pub(crate) async fn read<T: Send + 'static>(
 pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<PartialResult, ApiError> {
     let query = query.clone();
     read(env, move || find_in(&journals, &query)).await
+}
+
+/// Maximum number of records that are read for one list.
+const RECORDS_READ_MAX: usize = 100_000;
+
+pub fn unreadable(error: ReadError) -> ApiError {
+    match error {
+        ReadError::Closed => ApiError::Unavailable,
+        other => ApiError::Failed(other.to_string()),
+    }
+}
+
+/// Calls `f` for the records of a class, newest first, until it returns `false`.
+pub fn newest(reader: &Reader, class: Class, mut f: impl FnMut(RecordRef<'_>) -> bool) -> Result<(), ApiError> {
+    let mut read = 0;
+    let scanned = reader.scan_newest(class, Seq(u64::MAX), |row| {
+        read += 1;
+        if f(row) && read < RECORDS_READ_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    scanned.map_err(unreadable)
 }

@@ -10,13 +10,15 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_env::Env;
-use millpond_query::{ApiError, unreadable};
+use millpond_query::ApiError;
 use millpond_store::{
     CommitError, ReadError, Reader,
     history::{Change, Policy, Sealer, Urge},
 };
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
+
+use crate::journal::read::unreadable;
 
 const FLOOD_PER_S: f64 = 50_000.0;
 /// A journal that gets so many events a second is looked at more often, to keep its unsealed end short.

@@ -13,13 +13,14 @@ use millpond_core::{
     value::Quality,
 };
 use millpond_env::{Env, Mono};
-use millpond_query::{ApiError, unreadable};
+use millpond_query::ApiError;
 use millpond_store::{Put, Reader, Usage, summaries};
 
 use super::{ages::Ages, progress::JournalProgress};
 use crate::{
     JournalWriter,
     ingest::ingress::Ingress,
+    journal::read::unreadable,
     monitoring::metrics::SummaryMetrics,
     settings::{Current, RetentionSettings},
 };

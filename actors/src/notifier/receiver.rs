@@ -6,7 +6,6 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_query as query;
 use millpond_store::Reader;
 
 use super::{
@@ -17,7 +16,10 @@ use super::{
     settings::{MailSettings, WebhookSettings},
     webhook,
 };
-use crate::settings::{Current, Settings};
+use crate::{
+    journal::units::unit_of,
+    settings::{Current, Settings},
+};
 
 /// One address that receives notifications, with a queue of its own in the outbox.
 #[derive(Clone, Debug)]
@@ -172,7 +174,7 @@ impl Sender {
         let sent = match (&self.reader, metric) {
             (Some(reader), metric) if unit.is_none() && !metric.is_empty() => {
                 let (reader, device, metric) = (reader.clone(), device.to_owned(), metric.to_owned());
-                self.env.unblock(move || query::unit_of(&reader, &device, &metric)).await.and_then(Result::ok)
+                self.env.unblock(move || unit_of(&reader, &device, &metric)).await.and_then(Result::ok)
             }
             _ => None,
         };

@@ -11,14 +11,17 @@ use millpond_core::{
     window::{self, Pane, WindowSpec, decode_panes},
 };
 use millpond_env::Env;
-use millpond_query::{ApiError, budget::Meter, newest};
+use millpond_query::{ApiError, budget::Meter};
 use millpond_store::Reader;
 
 use super::{
     cross_site_windows::tenant_of,
     partial_panes::{PaneShares, Said},
 };
-use crate::journal::{read::read, replica::Replica};
+use crate::journal::{
+    read::{newest, read},
+    replica::Replica,
+};
 
 /// The panes that a request selects.
 pub struct Selected {

@@ -17,12 +17,12 @@ use millpond_core::{
     time::{Mono, Span},
     window::{self, GroupBy, Pane, WindowSpec, decode_panes},
 };
-use millpond_query::newest;
 use millpond_store::Reader;
 
 use super::{alerted::Alerted, window::Arguments};
 use crate::{
     duties::Offer,
+    journal::read::newest,
     panes::site_panes::{SitePanes, Source},
     site::Site,
 };

@@ -4,11 +4,11 @@
 use std::ops::ControlFlow;
 
 use millpond_core::record;
-use millpond_query::{ApiError, unreadable};
+use millpond_query::ApiError;
 use millpond_store::{Put, Table};
 use serde::{Deserialize, Serialize};
 
-use crate::DataPlaneHandle;
+use crate::{DataPlaneHandle, journal::read::unreadable};
 
 /// Of the rows in [`Table::Meta`].
 pub const PREFIX: &str = "logbook/";

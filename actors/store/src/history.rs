@@ -22,7 +22,6 @@
 //! 4. For any time, a search reads a record from one place: its value, or one rollup.
 //! 5. Every piece has a checksum, which is verified before the piece is used.
 
-mod aggregate;
 pub(crate) mod catalog;
 mod columns;
 mod events;
@@ -42,13 +41,10 @@ mod tests;
 pub(crate) mod tiers;
 
 pub use self::{
-    aggregate::{Aggregate, Part, add_exactly},
     catalog::{Reach, Sealed},
-    events::Event,
     plan::{Policy, Urge},
-    readings::{Run, Values},
     sealer::{Change, Sealer},
-    search::{Coarse, Search, Sink, Steps},
+    search::{Coarse, Search, Steps},
 };
 use crate::fault::Fault;
 

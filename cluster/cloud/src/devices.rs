@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use millpond_actors::journal::units::metric_units;
 use millpond_query::{self as query, ApiError, Json, MetricUnits};
 use serde_json::json;
 
@@ -51,7 +52,7 @@ impl Cloud {
         let read = self.read_tiers(tenant, None, |Tiers { journals, archived }| {
             let mut units = MetricUnits::new();
             for (_, journal) in journals {
-                query::join_units(&mut units, query::metric_units(&journal.reader)?);
+                query::join_units(&mut units, metric_units(&journal.reader)?);
             }
             Ok((units, archived))
         });

@@ -39,7 +39,11 @@ mod summaries;
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_actors::{DataPlaneHandle, journal::ages::Ages, monitoring::traces::Tracer};
+use millpond_actors::{
+    DataPlaneHandle,
+    journal::{ages::Ages, feed::Forgotten},
+    monitoring::traces::Tracer,
+};
 use millpond_api::tenants::SiteOfCloud;
 use millpond_cluster::sites::Intake;
 use millpond_cluster::{
@@ -56,7 +60,7 @@ use millpond_proto::{
     uplink::account::{Account, Balance},
     wire::Record,
 };
-use millpond_query::{ApiError, PartialResult, Query, feed::Forgotten};
+use millpond_query::{ApiError, PartialResult, Query};
 use millpond_store::{ReadError, Retention};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorRef};

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use millpond_actors::journal::search::{Journal, find_in};
 use millpond_core::planted::{self, Bug};
 use millpond_lake::{Found, Lake, Manifest, Source};
-use millpond_query::{self as query, ApiError, DEFAULT_TENANT, Journal, PartialResult, Query};
+use millpond_query::{self as query, ApiError, DEFAULT_TENANT, PartialResult, Query};
 
 use crate::{Cloud, Inner, archive::source_of};
 
@@ -36,8 +37,7 @@ impl Cloud {
         let asked = &Query { is_outdated: false, ..asked.clone() };
         let question = asked.clone();
         let hot = self.read_tiers(tenant, site, move |Tiers { journals, archived }| {
-            let find =
-                |(source, journal): (Source, _)| Ok((Some(source.store()), query::find_in(&[journal], &question)?));
+            let find = |(source, journal): (Source, _)| Ok((Some(source.store()), find_in(&[journal], &question)?));
             Ok((journals.into_iter().map(find).collect::<Result<Vec<_>, ApiError>>()?, archived))
         });
         let (hot, archived) = hot.await?;
@@ -51,7 +51,7 @@ impl Cloud {
                 None => drop(stores.insert(store, later)),
             }
         }
-        let mut all = query::find_in(&[], asked)?;
+        let mut all = find_in(&[], asked)?;
         stores.into_values().for_each(|found| query::join(&mut all, found));
         Ok(all)
     }

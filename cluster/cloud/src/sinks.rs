@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
+use millpond_actors::journal::feed::{CloudFeeds, Cursors, Feed, Forwarded, Ready};
 use millpond_core::ids::Seq;
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_proto::replication::JournalId;
-use millpond_query::feed::{CloudFeeds, Cursors, Feed, Forwarded, Ready};
 use serde::{Deserialize, Serialize};
 
 use crate::{Cloud, Inner, board::Row};

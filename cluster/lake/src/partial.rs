@@ -1,7 +1,6 @@
 //! The aggregates that files store for row groups and hours.
 
-use millpond_core::{record, window::ExactSum};
-use millpond_query::Aggregate;
+use millpond_core::{readings::Aggregate, record, window::ExactSum};
 use serde::{Deserialize, Serialize};
 
 /// NaN and infinities are only counted in `skipped`. Of several values at the same time, the smallest is the first one

@@ -178,7 +178,7 @@ pub fn temperatures() -> Query {
 }
 
 pub async fn find(lake: &Lake, site: Option<&str>, query: &Query) -> Result<PartialResult, ApiError> {
-    let mut all = millpond_query::find_in(&[], query)?;
+    let mut all = millpond_query::Collector::new(query)?.finish();
     let found = lake.search(&lake.manifest(), TENANT, site, query).await?;
     found.into_values().for_each(|more| millpond_query::join(&mut all, more));
     Ok(all)

@@ -17,9 +17,13 @@ use datafusion::{
     },
 };
 use futures_util::stream;
+use millpond_actors::journal::{
+    events::{Wanted, each_event},
+    search::Journal,
+};
 use millpond_core::time::Timestamp;
 use millpond_lake::{Filter, Lake, LakeError, Manifest, Row, Scan};
-use millpond_query::{ApiError, Journal, Wanted, each_event};
+use millpond_query::ApiError;
 use tokio::sync::mpsc;
 
 use crate::{

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use millpond_actors::journal::feed::{Cursors, Feed, Ready, SiteFeeds};
 use millpond_api::duties::{self as api, DutyApi};
 use millpond_core::{
     duty::Duty,
@@ -16,10 +17,7 @@ use millpond_proto::{
     promises::Promise,
     replication::JournalId,
 };
-use millpond_query::{
-    ApiError,
-    feed::{Cursors, Feed, Ready, SiteFeeds},
-};
+use millpond_query::ApiError;
 use millpond_store::{Put, Table};
 
 use super::{Mesh, MeshApi, journal_writer::Job};

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use millpond_actors::journal::search::find;
 use millpond_core::time::{Span, Timestamp};
-use millpond_query::{ApiError, Json, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, find, series};
+use millpond_query::{ApiError, Json, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, series};
 use serde_json::json;
 
 /// The range in which the newest values are looked for.

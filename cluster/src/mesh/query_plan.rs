@@ -5,7 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use millpond_actors::journal::read::search;
+use millpond_actors::journal::{
+    read::search,
+    search::{Journal, find},
+    units::metric_units,
+};
 use millpond_core::{
     ids::Origin,
     record::{self, Track},
@@ -19,7 +23,7 @@ use millpond_proto::{
     wire::{Reply, Request},
 };
 use millpond_query::{
-    self as query, ApiError, Journal, MetricUnits, PartialResult, Query,
+    self as query, ApiError, MetricUnits, PartialResult, Query,
     budget::{Meter, UNKNOWN},
     warnings::{Missing, Warnings},
 };
@@ -70,7 +74,7 @@ pub(super) enum Place {
 impl MeshApi {
     /// Searches until each read of a plan has succeeded. A read that fails is replaced by other copies.
     pub async fn search_site(&self, query: &Query) -> Result<(PartialResult, Warnings), ApiError> {
-        let mut all = query::find(&[], query)?;
+        let mut all = find(&[], query)?;
         let (mut failed, mut silent) = (BTreeSet::new(), BTreeSet::new());
         let (mut found, mut own_error) = (BTreeMap::<Read, PartialResult>::new(), None);
         let (mut first_seen, mut waited) = (BTreeMap::new(), Span::ZERO);
@@ -246,7 +250,7 @@ impl Mesh {
         async move {
             let read = env.unblock(move || {
                 let mut all = MetricUnits::new();
-                readers.iter().flat_map(query::metric_units).for_each(|more| query::join_units(&mut all, more));
+                readers.iter().flat_map(metric_units).for_each(|more| query::join_units(&mut all, more));
                 all
             });
             read.await.unwrap_or_default()

@@ -4,7 +4,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use millpond_actors::{
-    journal::replica::Replica,
+    journal::{read::newest, replica::Replica, search::find},
     panes::site_windows::{Shares, last_left_out},
 };
 pub use millpond_api::other_sites::Question;
@@ -15,7 +15,7 @@ use millpond_core::{
     time::Timestamp,
     window::{Pane, WindowSpec},
 };
-use millpond_query::{self as query, ApiError, Json, PartialResult, Query, newest, warnings::Warnings};
+use millpond_query::{self as query, ApiError, Json, PartialResult, Query, warnings::Warnings};
 use millpond_store::Reader;
 use serde_json::json;
 
@@ -31,7 +31,7 @@ pub fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -
     match question {
         Question::Query { query } => {
             let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
-            Ok(values(query, query::find(&readers, query)?))
+            Ok(values(query, find(&readers, query)?))
         }
         Question::Panes { window, key, start, end, limit } => {
             let wanted = |pane: &Pane| {

@@ -2,11 +2,14 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use millpond_core::{batch::Batch, ranges::RangeSet, time::Span, value::Quality};
-use millpond_store::{
-    ReadError, Reader,
-    history::{Aggregate, Part, Run, Sink, Steps},
+use millpond_core::{
+    batch::Batch,
+    ranges::RangeSet,
+    readings::{Aggregate, Part, Run, Sink},
+    time::Span,
+    value::Quality,
 };
+use millpond_store::{ReadError, Reader, history::Steps};
 
 use super::tally::Tally;
 

@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use millpond_actors::journal::feed::Ready;
 use millpond_core::{
     batch::{Batch, BatchBuilder},
     ids::Seq,
     time::Timestamp,
 };
 use millpond_lake::{File, Lake, Manifest, Row, Source};
-use millpond_query::feed::Ready;
 
 const BYTES_MAX: usize = 64 << 20;
 /// Estimates of the memory for a record, a row and a value.

@@ -1,10 +1,10 @@
 //! How far a sink is, and the file in which that is saved.
 
 use anyhow::Result;
+pub use millpond_actors::journal::feed::Cursors;
+use millpond_actors::journal::feed::Ready;
 use millpond_core::ids::{RecordId, Seq};
 use millpond_env::{Encoding, Env, StateFile};
-pub use millpond_query::feed::Cursors;
-use millpond_query::feed::Ready;
 
 pub fn of(cursors: &Cursors, journal: &Ready) -> [Seq; 2] {
     cursors.get(&(journal.origin, journal.incarnation)).copied().unwrap_or_default()

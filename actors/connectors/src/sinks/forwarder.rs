@@ -12,6 +12,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use async_trait::async_trait;
+use millpond_actors::journal::feed::{Feed, Ready};
 use millpond_api::sinks::SinkState;
 use millpond_core::{
     planted::{self, Bug},
@@ -19,10 +20,7 @@ use millpond_core::{
 };
 use millpond_env::Mono;
 use millpond_lake::Lake;
-use millpond_query::{
-    ApiError,
-    feed::{Feed, Ready},
-};
+use millpond_query::ApiError;
 
 use self::progress::Progress;
 use super::{

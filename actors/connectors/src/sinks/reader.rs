@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt::Write, ops::ControlFlow, sync::Arc};
 
 use anyhow::Result;
+use millpond_actors::journal::feed::{Forgotten, Forwarded, Ready};
 use millpond_core::{
     alert::Alert,
     batch::Batch,
@@ -15,10 +16,7 @@ use millpond_core::{
     window::decode_panes,
 };
 use millpond_lake::Lake;
-use millpond_query::{
-    Json,
-    feed::{Forgotten, Forwarded, Ready},
-};
+use millpond_query::Json;
 use millpond_store::RecordRef;
 use serde_json::json;
 

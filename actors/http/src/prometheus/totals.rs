@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use millpond_core::readings::add_exactly;
 use millpond_query::{
-    ApiError, add_exactly,
+    ApiError,
     promql::{
         eval::{LabelSet, TimeSeries},
         times::Times,

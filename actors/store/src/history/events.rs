@@ -3,12 +3,12 @@
 use millpond_core::{
     batch::Batch,
     block::Decoder,
+    readings::{Event, Sink},
     time::Timestamp,
-    value::{Quality, Value},
 };
 
 use super::{
-    Search, Sink,
+    Search,
     columns::{Extent, Kind, overlaps},
     malformed,
     readings::{self, Decoded, EVENTS, TIMES},
@@ -16,25 +16,6 @@ use super::{
     search::{Found, Rows, damaged},
 };
 use crate::{ReadError, fault::Fault};
-
-#[derive(Clone, Copy, Debug)]
-pub struct Event<'a> {
-    pub device: &'a str,
-    pub time: Timestamp,
-    /// The device's own sequence number.
-    pub seq: Option<u64>,
-    pub quality: Quality,
-    /// Its metrics, by name.
-    pub cells: &'a [(&'a str, Value<'a>)],
-    /// As in a [`Run`](super::Run).
-    pub order: u64,
-}
-
-impl<'a> Event<'a> {
-    pub fn cells(&self) -> impl Iterator<Item = (&'a str, Value<'a>)> + use<'a> {
-        self.cells.iter().copied()
-    }
-}
 
 impl Search<'_> {
     /// Finds the events of the devices in the sink's range, and no others.

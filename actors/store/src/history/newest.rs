@@ -2,10 +2,15 @@
 
 use std::{cell::Cell, collections::BTreeMap, ops::Range};
 
-use millpond_core::{batch::Metric, block::Decoder, ranges::RangeSet};
+use millpond_core::{
+    batch::Metric,
+    block::Decoder,
+    ranges::RangeSet,
+    readings::{Run, Sink, Values},
+};
 
 use super::{
-    Run, Search, Sink, Values,
+    Search,
     columns::{Columns, Extent, Kind, Table, overlaps},
     readings::labeled,
     search::{Found, Rows, damaged},

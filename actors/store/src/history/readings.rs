@@ -13,6 +13,7 @@ use std::{ops::Range, sync::Arc};
 use millpond_core::{
     batch::Arena,
     map::FixedMap,
+    readings::{Run, Values},
     value::{Quality, Value, ValueType},
 };
 
@@ -28,77 +29,6 @@ const QUALITY: usize = 1;
 pub(super) const EVENTS: usize = 2;
 const VALUES: usize = 3;
 const TEXTS: usize = 4;
-
-/// Readings of one series.
-#[derive(Clone, Copy, Debug)]
-pub struct Run<'a> {
-    pub device: &'a str,
-    pub metric: &'a str,
-    /// Only a search for the newest values can rely on it.
-    pub unit: &'a str,
-    /// In ns and ascending. Equal ones are in order of arrival.
-    pub times: &'a [i64],
-    pub values: Values<'a>,
-    /// Empty when all are good.
-    pub quality: &'a [Quality],
-    /// Of equal times in different runs, the one with the lower order arrived first, or else the one that comes first.
-    pub order: u64,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub enum Values<'a> {
-    F64(&'a [f64]),
-    I64(&'a [i64]),
-    Any(&'a [Value<'a>]),
-}
-
-impl<'a> Run<'a> {
-    #[inline]
-    pub fn value(&self, row: usize) -> Value<'a> {
-        match self.values {
-            Values::F64(values) => Value::F64(values[row]),
-            Values::I64(values) => Value::I64(values[row]),
-            Values::Any(values) => values[row],
-        }
-    }
-
-    #[inline]
-    pub fn quality_of(&self, row: usize) -> Quality {
-        self.quality.get(row).copied().unwrap_or_default()
-    }
-
-    /// The value, if it counts in aggregates.
-    #[inline]
-    pub fn number(&self, row: usize) -> Option<f64> {
-        let number = match self.values {
-            Values::F64(values) => values[row],
-            Values::I64(values) => values[row] as f64,
-            Values::Any(values) => values[row].as_f64()?,
-        };
-        (!number.is_nan() && self.quality_of(row) != Quality::Bad).then_some(number)
-    }
-
-    #[inline]
-    #[must_use]
-    pub fn slice(&self, rows: Range<usize>) -> Run<'a> {
-        let values = match self.values {
-            Values::F64(values) => Values::F64(&values[rows.clone()]),
-            Values::I64(values) => Values::I64(&values[rows.clone()]),
-            Values::Any(values) => Values::Any(&values[rows.clone()]),
-        };
-        Run { times: &self.times[rows.clone()], values, quality: self.quality.get(rows).unwrap_or_default(), ..*self }
-    }
-
-    #[inline]
-    #[must_use]
-    pub fn within(&self, range: &Range<i64>) -> Run<'a> {
-        if self.times.first() >= Some(&range.start) && self.times.last() < Some(&range.end) {
-            return *self;
-        }
-        let start = self.times.partition_point(|time| *time < range.start);
-        self.slice(start..start + self.times[start..].partition_point(|time| *time < range.end))
-    }
-}
 
 /// Gives every value a code of 64 bits. Texts and bytes are numbered.
 #[derive(Debug, Default)]

@@ -15,11 +15,12 @@ use std::{
 use millpond_core::{
     batch::Metric,
     ranges::RangeSet,
+    readings::{Aggregate, Part, Run, add_exactly},
     value::{Quality, ValueType},
 };
 
 use super::{
-    Aggregate, Part, Run, Search, add_exactly,
+    Search,
     catalog::Segment,
     columns::{Columns, Extent, Kind, Page, Table, Writer, named},
     newest::by_name,

@@ -10,13 +10,13 @@ use millpond_core::{
     block::{self, BlockError, MetricReader},
     ids::device_hash,
     ranges::RangeSet,
+    readings::{Part, Run, Sink, Values},
     record::Class,
     time::{Span, Timestamp},
     value::Value,
 };
 
 use super::{
-    Aggregate, Event, Part, Run, Values,
     catalog::{Catalog, Segment},
     columns::{Columns, Extent, Kind, Table, overlaps},
     excluded::Excluded,
@@ -35,19 +35,6 @@ use crate::{
 
 /// For more devices, reading a value is cheaper than asking its filter.
 const FILTERED_MAX: usize = 32;
-
-/// Takes what a [`Search`] finds. That may include other devices and times than those that it needs.
-pub trait Sink {
-    /// The times that are still needed, in ns. The range may shrink, and an empty one ends the search.
-    fn range(&self) -> Range<i64>;
-
-    fn run(&mut self, _: &Run<'_>) {}
-
-    /// In order of time. Each belongs to the step that has the time in `first`.
-    fn aggregates(&mut self, _device: &str, _: &[Aggregate]) {}
-
-    fn event(&mut self, _: &Event<'_>) {}
-}
 
 /// How values are aggregated.
 #[derive(Clone, Copy, Debug)]

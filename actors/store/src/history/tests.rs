@@ -15,6 +15,7 @@ use millpond_core::{
     block,
     ids::Seq,
     ranges::RangeSet,
+    readings::{Aggregate, Event, Part, Run, Sink},
     record::{Class, Hlc, RecordKind},
     time::{Span, Timestamp},
     value::{Quality, Value, ValueType},

@@ -3,10 +3,11 @@
 use std::{borrow::Cow, ops::Range};
 
 use millpond_core::{
+    readings::{Aggregate, Event, Run, Values},
     time::Timestamp,
     value::{Quality, Value, ValueType},
 };
-use millpond_query::{Aggregate, ApiError, Event, QueryAggregate, Run, Values, WHOLE_EVENTS};
+use millpond_query::{ApiError, QueryAggregate, WHOLE_EVENTS};
 
 use super::{
     Search,

@@ -2,8 +2,8 @@
 
 use std::{borrow::Cow, ops::Range, sync::Arc};
 
-use millpond_core::value::Quality;
-use millpond_query::{Aggregate, WHOLE_EVENTS};
+use millpond_core::{readings::Aggregate, value::Quality};
+use millpond_query::WHOLE_EVENTS;
 use parquet::file::reader::ChunkReader as _;
 
 use super::Search;

@@ -1,8 +1,9 @@
 //! Compares searches with collectors that get every row, one by one and in order of arrival.
 
 use futures_util::FutureExt;
+use millpond_core::readings::{Run, Values};
 use millpond_query::{
-    Collector, NEWEST_VALUES, Run, Values, WHOLE_EVENTS,
+    Collector, NEWEST_VALUES, WHOLE_EVENTS,
     series::{By, Selection, SeriesQuery, question},
 };
 use proptest::prelude::*;
@@ -27,7 +28,9 @@ fn naive(pieces: &[Piece], site: Option<&str>, query: &Query) -> PartialResult {
                 &Vec::from_iter(columns.filter_map(|(metric, column)| Some((&*metric.name, column.value(row)?))));
             let (time, seq, quality, order) = (batch.times[row], batch.seq(row), batch.quality_of(row), record.seq.0);
             if query.metric == WHOLE_EVENTS {
-                collector.add_event(&millpond_query::Event { device, time, seq, quality, cells, order }).unwrap();
+                collector
+                    .add_event(&millpond_core::readings::Event { device, time, seq, quality, cells, order })
+                    .unwrap();
             }
             for (metric, value) in cells.iter().filter(|(metric, _)| [*metric, NEWEST_VALUES].contains(&&*query.metric))
             {
@@ -36,7 +39,7 @@ fn naive(pieces: &[Piece], site: Option<&str>, query: &Query) -> PartialResult {
             }
         }
     }
-    let mut all = millpond_query::find_in(&[], query).unwrap();
+    let mut all = Collector::new(query).unwrap().finish();
     collectors.into_values().for_each(|collector| millpond_query::join(&mut all, collector.finish()));
     all
 }

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use millpond_actors::journal::replica::Replica;
+use millpond_actors::journal::{read::unreadable, replica::Replica};
 use millpond_api::{
     peers::{Answers, Peer},
     rules::{Preview, PreviewedAlert},
@@ -16,7 +16,7 @@ use millpond_core::{
     window::decode_panes,
 };
 use millpond_proto::replication::JournalId;
-use millpond_query::{ApiError, unreadable, warnings::Warnings};
+use millpond_query::{ApiError, warnings::Warnings};
 use millpond_store::Reader;
 use serde::{Deserialize, Serialize};
 

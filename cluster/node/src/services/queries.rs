@@ -1,11 +1,15 @@
 //! Queries over the events of one device, or of many.
 
 use async_trait::async_trait;
-use millpond_actors::journal::read::search;
+use millpond_actors::journal::{
+    read::search,
+    search::{Journal, find},
+    units::metric_units,
+};
 use millpond_api::{queries::QueryApi, rules::Preview};
 use millpond_core::time::Timestamp;
 use millpond_query::{
-    self as query, ApiError, DEFAULT_TENANT, Journal, MetricUnits, PartialResult, Query, QueryAnswer,
+    self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer,
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -47,7 +51,7 @@ impl QueryApi for Combined {
         if is_of_another(tenant) {
             return Ok(units);
         }
-        query::join_units(&mut units, self.plane.read(query::metric_units).await?);
+        query::join_units(&mut units, self.plane.read(metric_units).await?);
         if let Some(site) = self.with_peers() {
             query::join_units(&mut units, site.metric_units().await?);
         }
@@ -75,7 +79,7 @@ impl Combined {
     /// Searches the events of this node and its site. They belong to the default tenant only.
     async fn search_own(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
         let found = match self.with_peers() {
-            _ if is_of_another(question.tenant.as_deref()) => query::find(&[], question)?,
+            _ if is_of_another(question.tenant.as_deref()) => find(&[], question)?,
             Some(site) => return site.search_site(question).await,
             None => search(&self.plane.env, vec![Journal::whole(self.plane.reader.clone())], question).await?,
         };

@@ -1,7 +1,7 @@
 //! The panes of the site, and late events.
 
 use async_trait::async_trait;
-use millpond_actors::panes::site_windows;
+use millpond_actors::{journal::read::newest, panes::site_windows};
 use millpond_api::{
     self as api,
     windows::{PaneQuery, WindowApi},
@@ -11,7 +11,7 @@ use millpond_core::{
     record::{self, Class, RecordKind},
     window::{LateEvent, WindowSpec},
 };
-use millpond_query::{ApiError, newest, warnings::Listed};
+use millpond_query::{ApiError, warnings::Listed};
 
 use crate::services::Combined;
 

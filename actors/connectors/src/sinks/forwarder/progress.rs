@@ -3,13 +3,13 @@
 //! `sinks/NAME` has the floor of its lanes. `sinks/NAME.lanes` has the rest, and is written only when that changes.
 
 use anyhow::Result;
+use millpond_actors::journal::feed::Ready;
 use millpond_core::{
     ids::Seq,
     record::{Class, Track},
     time::Timestamp,
 };
 use millpond_env::{Encoding, StateFile};
-use millpond_query::feed::Ready;
 use serde::{Deserialize, Serialize};
 
 use super::Forwarder;

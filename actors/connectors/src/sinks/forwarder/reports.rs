@@ -1,7 +1,7 @@
 //! Tells metrics, alerts, the log and the API what a sink does.
 
+use millpond_actors::journal::feed::Ready;
 use millpond_api::{built_in_alerts, sinks::SinkState};
-use millpond_query::feed::Ready;
 use prometheus::IntCounterVec;
 
 use super::{LIVE, Running};

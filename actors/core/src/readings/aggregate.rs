@@ -25,6 +25,7 @@ pub enum Part {
 }
 
 impl Aggregate {
+    #[inline]
     pub fn of(time: i64, value: f64) -> Aggregate {
         Aggregate { count: 1, sum: value, lost: 0.0, min: value, max: value, first: (time, value), last: (time, value) }
     }

@@ -1,21 +1,15 @@
 //! Reads the summaries of events that a journal no longer has.
 
-use std::collections::BTreeMap;
-
 use millpond_core::{
+    readings::{Aggregate, Run, Sink, Values},
     schema::Importance,
     summary::{Head, Layer},
     time::{Span, Timestamp},
 };
-use millpond_store::{
-    Reader,
-    history::{Aggregate, Run, Sink, Values},
-};
+use millpond_query::{ApiError, Coarse, Query, QueryAggregate, widen};
+use millpond_store::Reader;
 
-use crate::{ApiError, Query, QueryAggregate, Resolution, unreadable};
-
-/// For each resolution, the earliest and the latest time at which a result has no finer one.
-pub type Coarse = BTreeMap<Resolution, (Timestamp, Timestamp)>;
+use crate::journal::read::unreadable;
 
 /// The summaries that replace events in a range of time.
 pub struct Summaries<'a> {
@@ -124,8 +118,4 @@ impl<'a> Summaries<'a> {
         let damaged = |error| format!("the summary up to record {} is damaged (MP0402): {error}", head.last());
         pairs.read(&query.metric, see).map_err(|error| ApiError::Failed(damaged(error)))
     }
-}
-
-pub(super) fn widen(coarse: &mut Coarse, resolution: Resolution, (start, end): (Timestamp, Timestamp)) {
-    coarse.entry(resolution).and_modify(|held| *held = (held.0.min(start), held.1.max(end))).or_insert((start, end));
 }

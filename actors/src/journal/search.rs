@@ -1,0 +1,107 @@
+//! Feeds the readings of journals to the collector of a query.
+
+mod summaries;
+
+use millpond_core::{ranges::RangeSet, readings::Part, time::Span};
+use millpond_query::{
+    ApiError, Coarse, Collector, NEWEST_VALUES, PartialResult, Query, QueryAggregate, Resolution, WHOLE_EVENTS, join,
+    step_length, widen,
+};
+use millpond_store::{Reader, history::Steps};
+
+use self::summaries::Summaries;
+use super::read::unreadable;
+
+/// A journal, without the records that are queried elsewhere.
+#[derive(Clone, Debug)]
+pub struct Journal {
+    pub reader: Reader,
+    pub without: RangeSet,
+}
+
+impl Journal {
+    pub fn whole(reader: Reader) -> Journal {
+        Journal { reader, without: RangeSet::default() }
+    }
+
+    /// The journal as it is now, so that events that retention replaces by summaries during a query count once.
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub fn snapshot(&self) -> Result<Journal, ApiError> {
+        Ok(Journal { reader: self.reader.snapshot().map_err(unreadable)?, without: self.without.clone() })
+    }
+}
+
+/// Queries journals, each of another origin.
+///
+/// # Errors
+/// When the query contradicts itself or a journal cannot be read.
+pub fn find(journals: &[&Reader], query: &Query) -> Result<PartialResult, ApiError> {
+    find_in(&journals.iter().map(|reader| Journal::whole((*reader).clone())).collect::<Vec<_>>(), query)
+}
+
+/// Queries parts of journals, each of another origin.
+///
+/// # Errors
+/// When the query contradicts itself or a journal cannot be read.
+pub fn find_in(journals: &[Journal], query: &Query) -> Result<PartialResult, ApiError> {
+    let mut found = journals.iter().map(|journal| find_one(&journal.snapshot()?, query));
+    let mut all = found.next().unwrap_or_else(|| Ok(Collector::new(query)?.finish()))?;
+    for more in found {
+        join(&mut all, more?);
+    }
+    let (all, coarse) = all.split();
+    let all = match all {
+        PartialResult::Rows(rows) if query.is_outdated && query.many.is_none() => PartialResult::Steps(rows.steps()),
+        PartialResult::Rows(mut rows) => {
+            rows.is_for_outdated = query.is_outdated;
+            PartialResult::Rows(rows)
+        }
+        other => other,
+    };
+    Ok(all.with(coarse))
+}
+
+fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError> {
+    let (mut collector, mut coarse) = (Collector::new(query)?, Coarse::new());
+    let devices = collector.devices().map(<[_]>::to_vec);
+    let search = journal.reader.search(devices.as_deref(), &journal.without).map_err(unreadable)?;
+    let search = search.backward(query.newest_first && query.aggregate.is_none());
+    if query.metric == NEWEST_VALUES && query.aggregate.is_none() {
+        search.newest(&mut collector).map_err(unreadable)?;
+        return collector.outcome();
+    }
+    let summaries = Summaries::of(&journal.reader, query.start, query.end)?;
+    if query.many.is_none() {
+        summaries.describe(query, &mut coarse)?;
+        for (length, first, last) in search.coarse(collector.range()) {
+            let resolution = match length {
+                _ if query.is_outdated || length <= Span::from_secs(60) => Resolution::Minute,
+                _ if length < Span::from_secs(3600) => Resolution::FiveMinutes,
+                _ => Resolution::Hour,
+            };
+            widen(&mut coarse, resolution, (first, last));
+        }
+    }
+    if query.metric == WHOLE_EVENTS {
+        search.events(&mut collector).map_err(unreadable)?;
+    } else {
+        summaries.feed(query, &mut collector)?;
+        let length = query.step.map(|_| Span(step_length(query)));
+        let steps = query.aggregate.map(|aggregate| Steps { length, part: part_of(aggregate) });
+        search.metric(&query.metric, steps, &mut collector).map_err(unreadable)?;
+    }
+    Ok(collector.outcome()?.with(coarse))
+}
+
+fn part_of(aggregate: QueryAggregate) -> Part {
+    match aggregate {
+        QueryAggregate::Count => Part::Count,
+        QueryAggregate::Sum | QueryAggregate::Mean => Part::Sum,
+        QueryAggregate::Min => Part::Min,
+        QueryAggregate::Max => Part::Max,
+        QueryAggregate::First => Part::First,
+        QueryAggregate::Last => Part::Last,
+    }
+}
