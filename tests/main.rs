@@ -6,7 +6,6 @@ mod care;
 mod clients;
 mod cloud;
 mod commands;
-mod connectors;
 mod console;
 mod control;
 mod crash;

@@ -2,20 +2,22 @@
 
 pub mod crowd;
 pub mod mqtt;
+mod ports;
 pub mod relay;
 pub mod site;
 pub mod tls;
 
 use std::{
     io::{BufRead, BufReader, Read},
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, ChildStdout, Command, Stdio},
-    sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
 
 use serde_json::Value;
+
+pub use self::ports::free;
 
 pub const MILLPOND: &str = env!("CARGO_BIN_EXE_millpond");
 
@@ -141,20 +143,6 @@ fn agent() -> ureq::Agent {
 pub fn post(http: SocketAddr, path: &str, content_type: &str, body: &str) -> Option<u16> {
     let response = agent().post(format!("http://{http}{path}")).header("content-type", content_type).send(body);
     response.ok().map(|response| response.status().as_u16())
-}
-
-/// An address of this machine that nothing uses, and that no other test gets.
-///
-/// Its port is below those that the system assigns, so it also stays free while a node restarts.
-pub fn free() -> SocketAddr {
-    const FIRST: u32 = 10_000;
-    const COUNT: u32 = 20_000;
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    // Two runs at the same time begin far from each other.
-    let next = || FIRST + (std::process::id() % 16 * (COUNT / 16) + TAKEN.fetch_add(1, Ordering::Relaxed)) % COUNT;
-    let mut addresses = (0..COUNT).map(|_| SocketAddr::from(([127, 0, 0, 1], next() as u16)));
-    // A trial listener could live on in a child that another thread is just starting.
-    addresses.find(|at| TcpStream::connect(at).is_err()).expect("a free port")
 }
 
 /// A folder of its own for a test, removed when dropped.

@@ -1,4 +1,7 @@
-"""Access that is taken away, and logins that get no more than they should. The MQTT client is Paho."""
+"""Access that is taken away, and logins that get no more than they should. The MQTT client is Paho.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import base64
 import hashlib

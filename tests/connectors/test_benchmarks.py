@@ -1,4 +1,7 @@
-"""The scripts behind docs/benchmarks.md, with small loads. Their figures mean nothing at this size; their counts must be right."""
+"""The scripts behind docs/benchmarks.md, with small loads. Their figures mean nothing at this size; their counts must be right.
+
+Needs Python with tests/requirements.txt, the servers of all sinks, valgrind, unshare, iproute2 and user namespaces.
+"""
 
 import json
 import sys

@@ -1,4 +1,7 @@
-"""Kafka, NATS and mosquitto."""
+"""Kafka, NATS and mosquitto.
+
+Needs Python with tests/requirements.txt, kcat, mosquitto and its clients, and zstd.
+"""
 
 import base64
 import hmac

@@ -1,4 +1,7 @@
-"""The nodes of a cloud answer like one."""
+"""The nodes of a cloud answer like one.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import http.server
 import json

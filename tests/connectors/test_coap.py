@@ -1,4 +1,7 @@
-"""CoAP, with libcoap's client and aiocoap."""
+"""CoAP, with libcoap's client and aiocoap.
+
+Needs Python with tests/requirements.txt, libcoap's clients and openssl.
+"""
 
 import asyncio
 import json

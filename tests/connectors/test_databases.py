@@ -1,4 +1,7 @@
-"""PostgreSQL, Prometheus, VictoriaMetrics and InfluxDB."""
+"""PostgreSQL, Prometheus, VictoriaMetrics and InfluxDB.
+
+Needs Python with tests/requirements.txt, PostgreSQL, pgbouncer, InfluxDB, Prometheus, VictoriaMetrics and openssl.
+"""
 
 import json
 import os

@@ -1,4 +1,7 @@
-"""The same troubles for every kind of sink. After each, acknowledged = arrived + refused + counted as lost."""
+"""The same troubles for every kind of sink. After each, acknowledged = arrived + refused + counted as lost.
+
+Needs Python with tests/requirements.txt, and the servers of all sinks.
+"""
 
 import ctypes
 import dataclasses

@@ -1,4 +1,7 @@
-"""The same troubles for every kind of source. In each, the good values arrive or an alert fires."""
+"""The same troubles for every kind of source. In each, the good values arrive or an alert fires.
+
+Needs Python with tests/requirements.txt, mosquitto and libcoap's clients.
+"""
 
 import json
 import signal

@@ -1,4 +1,7 @@
-"""Rollouts: from a cloud to a fleet, and over each protocol."""
+"""Rollouts: from a cloud to a fleet, and over each protocol.
+
+Needs Python with tests/requirements.txt, a C compiler, and the clients of libcoap and mosquitto.
+"""
 
 import json
 import subprocess

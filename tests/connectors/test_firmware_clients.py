@@ -1,4 +1,7 @@
-"""The clients in deploy/device: power cuts, changed files, and firmware that does not work."""
+"""The clients in deploy/device: power cuts, changed files, and firmware that does not work.
+
+Needs Python with tests/requirements.txt, a C compiler, strace and zstd.
+"""
 
 import ctypes
 import hashlib

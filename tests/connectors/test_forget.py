@@ -1,4 +1,7 @@
-"""A cloud forgets a device while one of its sinks is down."""
+"""A cloud forgets a device while one of its sinks is down.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import http.server
 import json

@@ -1,4 +1,7 @@
-"""The archive of a cloud as an Iceberg table, read by pyiceberg, DuckDB and Spark."""
+"""The archive of a cloud as an Iceberg table, read by pyiceberg, DuckDB and Spark.
+
+Needs Python with tests/requirements.txt, SeaweedFS and Java.
+"""
 
 import json
 import os

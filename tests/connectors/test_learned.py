@@ -1,4 +1,7 @@
-"""A learned rule in the whole program."""
+"""A learned rule in the whole program.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import random
 

@@ -1,4 +1,7 @@
-"""Modbus, with pymodbus as the devices."""
+"""Modbus, with pymodbus as the devices.
+
+Needs Python with tests/requirements.txt, socat and mosquitto's clients.
+"""
 
 import itertools
 import re

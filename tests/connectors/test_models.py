@@ -1,4 +1,7 @@
-"""Models, with ONNX Runtime from its Python package."""
+"""Models, with ONNX Runtime from its Python package.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import os
 import pathlib

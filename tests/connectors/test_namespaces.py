@@ -1,4 +1,7 @@
-"""Redundant networks, marks, the disk's reserve, and default ports. See networks.py for how to run them."""
+"""Redundant networks, marks, the disk's reserve, and default ports. See networks.py for how to run them.
+
+Needs Python with tests/requirements.txt, unshare, iproute2 and user namespaces.
+"""
 
 import contextlib
 import os

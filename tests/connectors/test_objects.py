@@ -1,4 +1,7 @@
-"""S3, the formats, selection and masks, and `millpond export`."""
+"""S3, the formats, selection and masks, and `millpond export`.
+
+Needs Python with tests/requirements.txt, SeaweedFS and Prometheus's node exporter.
+"""
 
 import importlib
 import io

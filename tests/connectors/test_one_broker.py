@@ -1,4 +1,7 @@
-"""MQTT clients of a site, at different nodes and behind a balancer."""
+"""MQTT clients of a site, at different nodes and behind a balancer.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import contextlib
 import itertools

@@ -1,4 +1,7 @@
-"""A site that is set up once, and outlives each of its nodes. Its meter is pymodbus, and its history is in PostgreSQL."""
+"""A site that is set up once, and outlives each of its nodes. Its meter is pymodbus, and its history is in PostgreSQL.
+
+Needs Python with tests/requirements.txt, PostgreSQL and openssl.
+"""
 
 import contextlib
 import itertools

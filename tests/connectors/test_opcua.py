@@ -1,4 +1,7 @@
-"""OPC UA, with asyncua as the server."""
+"""OPC UA, with asyncua as the server.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import asyncio
 import shutil

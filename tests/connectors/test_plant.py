@@ -1,4 +1,7 @@
-"""The model of a plant: its figures, computed metrics, reports and rights, and its setup in a browser."""
+"""The model of a plant: its figures, computed metrics, reports and rights, and its setup in a browser.
+
+Needs Python with tests/requirements.txt, Chromium, and Node.js with tests/package.json.
+"""
 
 import email
 import email.policy

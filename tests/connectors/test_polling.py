@@ -1,4 +1,7 @@
-"""Scraping the node exporter of Prometheus, and polling JSON."""
+"""Scraping the node exporter of Prometheus, and polling JSON.
+
+Needs Python with tests/requirements.txt, and Prometheus's node exporter.
+"""
 
 import sys
 

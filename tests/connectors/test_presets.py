@@ -1,4 +1,7 @@
-"""The presets in deploy/device, called by the client. RAUC, SWUpdate and Tasmota need their hardware, so stand-ins record what they get."""
+"""The presets in deploy/device, called by the client. RAUC, SWUpdate and Tasmota need their hardware, so stand-ins record what they get.
+
+Needs Python with tests/requirements.txt, and curl.
+"""
 
 import email
 import http.server

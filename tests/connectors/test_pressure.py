@@ -1,4 +1,7 @@
-"""Sampling, importance and noisy devices."""
+"""Sampling, importance and noisy devices.
+
+Needs Python with tests/requirements.txt, and the permission for real-time priority.
+"""
 
 import contextlib
 import json

@@ -2,6 +2,8 @@
 
 Version 2 of Prometheus includes the start of a range, and version 3 does not. So its ranges are 1 ms shorter here, which is
 written `[60s-]`, or they begin between two readings.
+
+Needs Python with tests/requirements.txt, and Prometheus.
 """
 
 import json

@@ -1,4 +1,7 @@
-"""The registry as a table, and logins by claim code."""
+"""The registry as a table, and logins by claim code.
+
+Needs Python with tests/requirements.txt, and mosquitto's clients.
+"""
 
 import json
 

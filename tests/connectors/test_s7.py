@@ -1,4 +1,7 @@
-"""Siemens S7, with python-snap7 as the controller."""
+"""Siemens S7, with python-snap7 as the controller.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import datetime
 from typing import Any

@@ -1,4 +1,7 @@
-"""Sealed metrics on their way through a site to a cloud."""
+"""Sealed metrics on their way through a site to a cloud.
+
+Needs Python with tests/requirements.txt, and mosquitto's clients.
+"""
 
 import base64
 import json

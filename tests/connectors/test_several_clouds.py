@@ -1,4 +1,7 @@
-"""Two cloud nodes with one archive and one topic in Kafka."""
+"""Two cloud nodes with one archive and one topic in Kafka.
+
+Needs Python with tests/requirements.txt, and kcat.
+"""
 
 import json
 

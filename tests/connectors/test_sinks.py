@@ -1,4 +1,7 @@
-"""What an operator does with sinks, where they start, and their proxy."""
+"""What an operator does with sinks, where they start, and their proxy.
+
+Needs Python, tinyproxy, Chromium, and Node.js with tests/package.json.
+"""
 
 import json
 import os

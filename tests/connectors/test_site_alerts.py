@@ -1,4 +1,7 @@
-"""Alerts, notifications and commands of a site of three nodes, whose devices move and whose nodes fail."""
+"""Alerts, notifications and commands of a site of three nodes, whose devices move and whose nodes fail.
+
+Needs Python.
+"""
 
 import contextlib
 import itertools

@@ -1,4 +1,7 @@
-"""Sparkplug B, with pysparkplug as the edge node and as the host."""
+"""Sparkplug B, with pysparkplug as the edge node and as the host.
+
+Needs Python with tests/requirements.txt, and mosquitto.
+"""
 
 import contextlib
 import dataclasses

@@ -1,4 +1,7 @@
-"""Two nodes of a cloud steer their sites."""
+"""Two nodes of a cloud steer their sites.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import base64
 from typing import Any

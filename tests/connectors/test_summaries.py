@@ -1,4 +1,7 @@
-"""A node without its cloud deletes events. Their summaries remain, on the node and later in the cloud."""
+"""A node without its cloud deletes events. Their summaries remain, on the node and later in the cloud.
+
+Needs Python with tests/requirements.txt.
+"""
 
 import json
 import random

@@ -1,4 +1,7 @@
-"""A site of three nodes that loses one of them, or a part of its data."""
+"""A site of three nodes that loses one of them, or a part of its data.
+
+Needs Python with tests/requirements.txt.
+"""
 
 
 from line import web
