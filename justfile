@@ -6,9 +6,13 @@ millpond := "target/release/millpond"
 default:
     @just --list --unsorted
 
+# Check format, lints and types, and run the tests that need no other programs
+check:
+    .ci/check
+
 # Lint one crate with its tests: just lint millpond-core
 lint crate="millpond":
-    cargo clippy -p {{ crate }} --all-targets
+    cargo clippy -p {{ crate }} --all-targets --profile test
 
 # Format all crates
 fmt:
@@ -60,6 +64,6 @@ features:
 lock-python:
     echo 'paho-mqtt>=2.1' | uv pip compile --quiet --python-version 3.11 --overrides /dev/stdin --no-header --no-annotate tests/requirements.in -o tests/requirements.txt
 
-# Run everything that must pass before a change lands
-ci:
-    .ci/run
+# Run what must pass before a change lands; needs root. With the second tier in any case: just ci --all
+ci *flags:
+    .ci/run {{ flags }}

@@ -253,13 +253,13 @@ fn a_site_with_a_dead_node_and_its_cloud_have_all_records() {
 }
 
 #[test]
-#[ignore = "needs the program of the last release in MILLPOND_EARLIER"]
-fn a_peer_of_the_last_release_gets_the_records_when_it_is_upgraded() {
+#[ignore = "needs the program of version 0.2 in MILLPOND_0_2"]
+fn a_peer_without_a_trail_gets_the_records_when_it_is_upgraded() {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", "");
     let (first, north) = Place::found("mill", "north", &config, &[]);
     let mut second = Place::join(&first, "south");
-    second.program = std::env::var("MILLPOND_EARLIER").expect("the program of the last release").into();
+    second.program = std::env::var("MILLPOND_0_2").expect("MILLPOND_0_2 names the program of version 0.2").into();
     let south = second.start(&config, &[]);
     has_members(&north, 2);
     done(&north, "", "PUT", HOT, RULE);
