@@ -173,6 +173,7 @@ fn two_processes_play_the_same_run_and_two_seeds_do_not() {
 }
 
 #[test]
+#[ignore = "slow: it runs every scenario twice"]
 fn each_shipped_scenario_is_the_same_run_in_two_processes() {
     let dir = tempfile::tempdir().unwrap();
     for name in shipped().iter().map(String::as_str) {

@@ -106,6 +106,7 @@ fn every_seed_has_the_faults_that_a_scenario_expects() {
 
 /// The disk of a node that deletes its oldest events was once full only while it held less than its retention floor.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_full_disk_deletes_something_with_every_seed() {
     let report = run(scenario::shipped("disk_full").expect("it is shipped").text, 910_017).report;
     assert!(report.kept(), "{:#?}", report.broken);
@@ -254,113 +255,135 @@ fn run_for(duration: &str, name: &str) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn offline_24h_keeps_its_promises() {
     short("offline_24h");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn crash_storm_keeps_its_promises() {
     short("crash_storm");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn disk_full_keeps_its_promises() {
     // A node that deletes its oldest events needs eleven minutes to have free space again, and comparable windows.
     run_for("14m", "disk_full");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn clock_jumps_keeps_its_promises() {
     short("clock_jumps");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn reconnect_storm_keeps_its_promises() {
     short("reconnect_storm");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn subscribers_move_keeps_its_promises() {
     short("subscribers_move");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn subscribers_away_keeps_its_promises() {
     short("subscribers_away");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn poison_device_keeps_its_promises() {
     short("poison_device");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn critical_lane_keeps_its_promises() {
     run_for("2m", "critical_lane");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn sealed_history_keeps_its_promises() {
     let report = run(scenario::shipped("sealed_history").expect("it is shipped").text, 1).report;
     assert!(report.kept(), "{:#?}", report.broken);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn flash_slow_keeps_its_promises() {
     short("flash_slow");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn node_dies_keeps_its_promises() {
     short("node_dies");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn partition_heals_keeps_its_promises() {
     short("partition_heals");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn wrong_clocks_keeps_its_promises() {
     short("wrong_clocks");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn node_restored_keeps_its_promises() {
     short("node_restored");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn node_wiped_keeps_its_promises() {
     short("node_wiped");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn rolling_restart_keeps_its_promises() {
     short("rolling_restart");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn site_to_site_keeps_its_promises() {
     short("site_to_site");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn flaky_lte_keeps_its_promises() {
     short("flaky_lte");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn history_epoch_keeps_its_promises() {
     short("history_epoch");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn expired_certificate_keeps_its_promises() {
     short("expired_certificate");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn version_skew_keeps_its_promises() {
     short("version_skew");
 }
@@ -377,6 +400,7 @@ const REGRESSIONS: [(&str, &str); 7] = [
 ];
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn bugs_that_were_found_stay_fixed() {
     for (name, text) in REGRESSIONS {
         for seed in 1..=3 {

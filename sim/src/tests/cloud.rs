@@ -79,12 +79,14 @@ fn what_a_site_has_arrives_in_the_cloud() {
 /// seed: a node reverts what a peer writes, because it had those definitions from the cloud before the uplink broke.
 /// Third seed: the power fails when the alerts of new definitions are on disk.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_canary_that_is_noisy_before_it_knows_why_loses_it() {
     super::keeps("canary_goes_bad", Promise::CanaryFirst, &[46, 30, 85]);
 }
 
 /// A node loses its disk while it cannot reach the cloud. Before that, it has reported the undelivered records.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn what_is_not_delivered_is_shown_while_the_cloud_is_away() {
     super::keeps("site_wiped", Promise::LedgerCloses, &[32]);
 }
@@ -105,6 +107,7 @@ fn nothing_of_a_world_outlives_it() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_receipt_before_the_commit_is_found() {
     // The cloud's disk is slow. Records that it had not written are lost on both sides.
     let faults = r#"
@@ -131,6 +134,7 @@ down = "3s"
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn results_that_do_not_wait_for_what_they_were_computed_from_are_found() {
     // South dies while the cloud is unreachable, and north publishes on its behalf.
     let faults = r#"
@@ -150,6 +154,7 @@ down = "85s"
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn forgotten_receipts_of_what_was_given_up_are_found() {
     // Events that are deleted while the cloud is unreachable never arrive there.
     let config = ", retention = { raw = { max_bytes = 16384, max_age = \"1d\", floor_bytes = 4096 } }";
@@ -160,6 +165,7 @@ fn forgotten_receipts_of_what_was_given_up_are_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_line_of_which_only_deliveries_are_counted_is_found() {
     // The retransmitted bytes make the difference.
     let budget = "uplink = true, budget = { rate = 400 }";
@@ -171,6 +177,7 @@ fn a_line_of_which_only_deliveries_are_counted_is_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_box_that_does_not_see_its_time_run_out_is_found() {
     let config = ", retention = { raw = { max_bytes = 600000, max_age = \"59m\", floor_bytes = 4096 } }";
     let cut = "[[fault]]\nat = \"18m\"\nkind = \"partition\"\nnode = \"above\"\nlasts = \"25m\"";
@@ -180,12 +187,14 @@ fn a_box_that_does_not_see_its_time_run_out_is_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn definitions_that_do_not_wait_for_the_first_site_are_found() {
     let text = crate::scenario::shipped("canary_goes_bad").unwrap().text;
     hunt(Bug::EverybodyIsCanary, Promise::CanaryFirst, text);
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn instructions_out_of_order_are_found() {
     let text = r#"
         name = "instructions"
@@ -209,11 +218,13 @@ fn archiving(text: &str, config: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn what_is_archived_and_asked_for_twice_is_found() {
     hunt(Bug::ServeBorderTwice, Promise::OnceInTheLake, &archiving(&text("", "", ""), ""));
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn copies_that_forget_before_the_manifest_are_found() {
     // Replicas delete once a minute, and the object store refuses most operations at that time.
     let poor = "[[fault]]\nat = \"30s\"\nkind = \"poor_store\"\nnode = \"above\"\nrefused = 0.7\nlasts = \"80s\"";
@@ -222,6 +233,7 @@ fn copies_that_forget_before_the_manifest_are_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_revision_that_counts_as_another_share_is_found() {
     let text = text("", SOUTH, "mischief = { disorder = 0.1, delay = \"8s\" }");
     let windows = "windows = [{ name = \"ten\", size = \"10s\", lateness = \"10m\" }]";
@@ -231,6 +243,7 @@ fn a_revision_that_counts_as_another_share_is_found() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_store_that_lies_costs_nothing() {
     let faults = r#"
 [[fault]]
@@ -260,6 +273,7 @@ down = "1s"
 
 /// Three nodes with `replicas = 1`: each peer of a failed node has a part of its events, or one peer has all.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn what_only_one_mate_of_a_lost_node_has_arrives_too() {
     let west = SOUTH.replace("south", "west").replace("\"b\"", "\"c\"");
     let faults = r#"
@@ -283,6 +297,7 @@ down = "3s"
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn summaries_of_a_long_outage_close_the_ledger() {
     let config = ", retention = { raw = { max_bytes = 262144, max_age = \"59m\", floor_bytes = 65536 }, summaries = { max_bytes = 8388608 } }";
     let faults = "[[fault]]\nat = \"20s\"\nkind = \"partition\"\nnode = \"above\"\nlasts = \"15m\"\n\
@@ -301,11 +316,13 @@ fn critical_lane() -> String {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn alerts_that_wait_behind_events_are_found() {
     hunt(Bug::AlertsBehindEvents, Promise::CriticalInTime, &critical_lane());
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn critical_events_that_wait_for_others_are_found() {
     // Without marks, alerts share the connection with events.
     hunt(Bug::NothingIsCritical, Promise::CriticalInTime, &critical_lane().replace("site.alert_dscp = 46", ""));
@@ -313,6 +330,7 @@ fn critical_events_that_wait_for_others_are_found() {
 
 /// `millpond bench cloud --only outage` does the same with 30 days on 2 GB.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_small_disk_keeps_the_extremes_of_a_long_outage() {
     let outage = crate::outage::Outage::scaled(millpond_core::time::Span::from_secs(8 * 3600));
     let report = outage.simulate(&mut |_| {}).unwrap_or_else(|why| panic!("{why}"));

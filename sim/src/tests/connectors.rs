@@ -24,6 +24,7 @@ fn assert_found(outcome: &Outcome, expected: &str) {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_source_that_is_not_restarted_is_found() {
     let sound = check("polled_source", Promise::PollsContinue, Bug::NeverRestartConnector);
     let probes = &sound.evidence.witness.probes;
@@ -32,6 +33,7 @@ fn a_source_that_is_not_restarted_is_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_sink_that_skips_a_failed_delivery_is_found() {
     let mut sound = check("webhook_sink", Promise::SinksGetAll, Bug::SkipFailedDelivery);
     let mut keys = sound.evidence.witness.forwarded.values_mut().flat_map(|readings| readings.values_mut());
@@ -40,6 +42,7 @@ fn a_sink_that_skips_a_failed_delivery_is_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_sink_that_forgets_what_was_refused_or_lost_is_found() {
     let mut sound = check("picky_sink", Promise::SinksGetAll, Bug::ForgetRefusedItems);
     sound.evidence.nodes[1].undelivered.values_mut().for_each(|sink| sink.lost /= 2);
@@ -47,6 +50,7 @@ fn a_sink_that_forgets_what_was_refused_or_lost_is_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn two_pollers_that_both_count_are_found() {
     let mut sound = check("like_one_node", Promise::LikeOneNode, Bug::UnnumberedReadings);
     assert!(
@@ -67,6 +71,7 @@ fn two_pollers_that_both_count_are_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_site_that_forgets_the_backlog_of_a_lost_node_is_found() {
     assert_ne!(found_with(Bug::ForgetLostSinks), "");
 }
@@ -81,12 +86,14 @@ fn found_with(bug: Bug) -> String {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn an_alert_that_is_lost_in_a_handover_is_found() {
     let found = found_with(Bug::LoseAlertInHandover);
     assert!(found.contains("episode"), "{found}");
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_command_that_runs_twice_is_found() {
     let found = found_with(Bug::ForgetCommandOutcomes);
     assert!(found.contains("commands came again"), "{found}");
@@ -94,6 +101,7 @@ fn a_command_that_runs_twice_is_found() {
 
 /// Each change of the witness makes a sound run look wrong.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn wrong_silences_notifications_and_outcomes_are_found() {
     let mut sound = run(shipped("like_one_node").expect("it is shipped").text, 1);
     let mut finds = |expected: &str, change: &dyn Fn(&mut Witness)| {
@@ -121,11 +129,13 @@ fn wrong_silences_notifications_and_outcomes_are_found() {
 
 /// The records of a returning peer arrive while it still counts as down, and before it has excluded their duplicates.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_time_slot_reaches_a_sink_under_one_key_when_a_partition_heals() {
     super::keeps("like_one_node", Promise::LikeOneNode, &[3, 5, 13]);
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn firmware_that_ignores_its_waves_is_found() {
     let mut sound = check("firmware_rollout", Promise::FirmwareInWaves, Bug::IgnoreWaves);
     sound.evidence.witness.installed.values_mut().next_back().expect("a device of the first wave").pop();

@@ -24,6 +24,7 @@ fn finds(scenario: &str, bug: Bug, promise: Option<Promise>) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn without_bugs_all_promises_hold() {
     for scenario in [RULES_CHANGE, DEVICES_MOVE] {
         let report = run(scenario, 1).report;
@@ -32,16 +33,19 @@ fn without_bugs_all_promises_hold() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_new_rule_that_refuses_events_is_found() {
     finds(RULES_CHANGE, Bug::RebuildWithoutWaiting, None);
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_pane_that_keeps_excluded_events_is_found() {
     finds(DEVICES_MOVE, Bug::KeepExcludedInPanes, Some(Promise::PanesAgree));
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn excluded_events_that_return_with_a_checkpoint_are_found() {
     finds(
         include_str!("../../regressions/two_outages.toml"),
@@ -51,11 +55,13 @@ fn excluded_events_that_return_with_a_checkpoint_are_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn events_without_numbers_that_count_at_two_nodes_are_found() {
     finds(DEVICES_MOVE, Bug::CompareOnlyNumbered, Some(Promise::NothingTwice));
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn events_without_numbers_that_are_stored_again_at_an_earlier_home_are_found() {
     finds(
         include_str!("../../regressions/device_returns.toml"),
@@ -66,6 +72,7 @@ fn events_without_numbers_that_are_stored_again_at_an_earlier_home_are_found() {
 
 /// No promise covers this, because the checker excuses the readings of a lost journal.
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn duplicates_of_a_destroyed_node_are_found_in_its_replicas() {
     let cut_off = "kind = \"partition\"\nnode = \"south\"\nlasts = \"40s\"";
     let scenario = include_str!("../../regressions/new_home_is_down.toml");

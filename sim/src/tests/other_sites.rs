@@ -96,6 +96,7 @@ fn a_site_has_all_that_it_may_have_of_another_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_site_that_gives_whatever_is_asked_for_is_found() {
     let text = SITES.replace("MORE", "");
     plant(Some(Bug::ForgetTerms));

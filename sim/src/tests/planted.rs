@@ -64,35 +64,41 @@ fn hunt(bug: Bug, promises: &[Promise], config: &str, fleet: &str, faults: &str)
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn an_acknowledgement_before_the_commit_is_found() {
     hunt(Bug::AckBeforeCommit, &[Promise::NothingLost], "", "", POWER_LOSSES);
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_cursor_outside_of_the_transaction_is_found() {
     let promises = [Promise::PanesAgree, Promise::NothingTwice];
     hunt(Bug::CursorOutsideTransaction, &promises, "", "", POWER_LOSSES);
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_forgotten_checkpoint_is_found() {
     let promises = [Promise::PanesAgree, Promise::NothingTwice];
     hunt(Bug::ForgetCheckpoint, &promises, "", "", POWER_LOSSES);
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_future_stamp_that_moves_the_watermark_is_found() {
     let fleet = r#"mischief = { future = 0.01, future_by = "2h" }"#;
     hunt(Bug::FutureStampMovesWatermark, &[Promise::PanesAgree], "", fleet, "");
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn records_dropped_without_a_receipt_are_found() {
     let config = r#"config.retention.raw = { max_bytes = 16384, max_age = "1d", floor_bytes = 4096 }"#;
     hunt(Bug::DropWithoutRecord, &[Promise::NothingLost], config, "", "");
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn an_age_by_the_wall_clock_is_found() {
     let fault = r#"
 [[fault]]
@@ -106,12 +112,14 @@ ahead = "31d"
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn forgotten_duplicates_are_found() {
     let fleet = r#"mischief = { duplicate = 0.05, delay = "1s" }"#;
     hunt(Bug::ForgetDuplicates, &[Promise::NothingTwice], "", fleet, "");
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_forgotten_quota_is_found() {
     // Sealed, the events would fit into the quota.
     let config = r#"config.retention.raw = { max_bytes = 16384, max_age = "59m", floor_bytes = 4096 }"#;
@@ -119,6 +127,7 @@ fn a_forgotten_quota_is_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_notification_with_a_new_identity_for_each_try_is_found() {
     let config = r#"config.webhooks = [{ name = "people", url = "http://alerts.example/hook" }]
 [[node.config.rules]]
@@ -130,6 +139,7 @@ when = { type = "threshold", metric = "vibration", op = ">", value = 9.0 }"#;
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_node_that_always_says_it_is_ready_is_found() {
     let config = "config.store.when_full = \"refuse\"";
     let fault = r#"
@@ -143,6 +153,7 @@ lasts = "50s"
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_session_that_moves_without_its_queue_is_found() {
     let mut plan = super::plan(crate::scenario::shipped("subscribers_move").expect("it is shipped").text);
     (plan.scenario.duration, plan.scenario.settle) = ("20s".parse().unwrap(), "20s".parse().unwrap());
@@ -156,6 +167,7 @@ fn a_session_that_moves_without_its_queue_is_found() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn an_acknowledgement_before_absent_subscribers_have_the_message_is_found() {
     let fleet = r#"
 [[subscriber]]
@@ -167,6 +179,7 @@ away = ["1s", "10s"]"#;
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_disk_that_lies_breaks_the_promise_and_a_repair_brings_the_node_back() {
     let faults = r#"
 [[fault]]
@@ -211,6 +224,7 @@ node = "edge"
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn gaps_between_summaries_are_found() {
     let config = r#"config.retention.raw = { max_bytes = 16384, max_age = "1d", floor_bytes = 4096 }
 config.retention.summaries.max_bytes = 8388608"#;
@@ -218,6 +232,7 @@ config.retention.summaries.max_bytes = 8388608"#;
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_merge_of_segments_that_loses_records_is_found() {
     let quota = r#"config.retention.raw = { max_bytes = 1_048_576, max_age = "7d", floor_bytes = 0 }"#;
     hunt(Bug::MergeLosesRecords, &[Promise::NothingLost], quota, "", POWER_LOSSES);

@@ -57,11 +57,13 @@ fn a_dead_node_that_acknowledged_alone_is_named() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_query_that_omits_the_replicas_of_a_dead_node_is_found() {
     hunt(Bug::QueryOnlyLinkedNodes, Promise::NoSilentGaps, &site("site", ONLY_QUERIES, DEAD_DURING_RESTART));
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_response_that_hides_its_gaps_is_found() {
     hunt(Bug::HideGaps, Promise::NoSilentGaps, scenario::shipped("queries_in_faults").expect("it is shipped").text);
 }

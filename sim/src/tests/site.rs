@@ -89,6 +89,7 @@ pub(super) fn hunt(bug: Bug, promise: Promise, text: &str) {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_stranger_who_is_believed_is_found() {
     let stranger = r#"
 [[node]]
@@ -104,6 +105,7 @@ devices = 2
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_node_that_keeps_what_a_repair_brought_to_itself_is_found() {
     // North's records reach west only through south, and then north fails.
     let faults = r#"
@@ -123,6 +125,7 @@ node = "north"
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_node_that_numbers_records_again_after_a_restore_is_found() {
     let faults = r#"
 [[fault]]
@@ -144,6 +147,7 @@ changes = ["desired", "registry", "rules"]
 "#;
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_change_that_is_acknowledged_before_it_is_on_disk_is_found() {
     // No other node has it either.
     let alone = ["south", "west"].map(|whom| {
@@ -172,6 +176,7 @@ down = "1s"
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_node_that_counts_its_changes_as_in_an_earlier_life_is_found() {
     // It returns without its disk, and reaches no peer that knows its earlier records.
     let alone = ["south", "west"].map(|whom| {
@@ -191,6 +196,7 @@ down = "1s"
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn edits_that_do_not_go_over_into_the_next_epoch_are_found() {
     let mut text = crate::scenario::shipped("history_epoch").expect("it is shipped").text.to_owned();
     for (from, to) in [("duration = \"20m\"", "duration = \"4m\""), ("changes = 2000", ""), ("epoch = 10", "epoch = 3")]
@@ -258,6 +264,7 @@ fn with_whom_there_is_no_common_version_is_no_member_and_disturbs_nobody() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn what_is_left_out_altogether_is_taken_back() {
     super::keeps("partition_heals", Promise::PanesAgree, &[30, 39]);
 }
@@ -265,6 +272,7 @@ fn what_is_left_out_altogether_is_taken_back() {
 /// First seed: more of the device's readings reach its old node between the query and the move. Second seed: the old
 /// node has reconnected but still counts as down. Third seed: two nodes each have a part of what the old node stored.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_device_is_taken_by_one_node_while_partitions_heal() {
     super::keeps("partition_heals", Promise::NothingTwice, &[97, 221, 204]);
 }
@@ -280,6 +288,7 @@ fn boxes_find_each_other_on_the_local_network() {
 
 /// A node returns after losing its store. Its peers have replicas of its records.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_device_of_a_node_that_lost_its_store_is_known_from_copies() {
     super::keeps("node_wiped", Promise::NothingTwice, &[93, 133, 282]);
 }

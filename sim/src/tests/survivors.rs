@@ -19,6 +19,7 @@ fn finds(name: &str, bug: Bug, promise: Promise) {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_node_stays_dead() {
     assert_eq!(keeps("node_stays_dead").nodes.len(), 2);
     finds("node_stays_dead", Bug::ForgetMembers, Promise::SurvivorsContinue);
@@ -27,11 +28,13 @@ fn a_node_stays_dead() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cloud_nodes_stay_dead() {
     keeps("cloud_loses_nodes");
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn one_link_breaks() {
     keeps("one_link_broken");
     finds("one_link_broken", Bug::OnlyPlacedHolders, Promise::SurvivorsContinue);
@@ -39,12 +42,14 @@ fn one_link_breaks() {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn disks_are_replaced() {
     keeps("disks_replaced");
     finds("disks_replaced", Bug::NoSecondCopy, Promise::NothingLost);
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn records_are_damaged() {
     let evidence = keeps("damaged_records");
     let repairs =

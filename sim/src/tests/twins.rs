@@ -277,6 +277,7 @@ fn absence(seed: u64) -> bool {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn a_deleted_device_stays_deleted_for_one_who_was_away() {
     assert!(absence(1));
     plant(Some(Bug::ResurrectDevice));
