@@ -21,7 +21,7 @@ use millpond_core::{
     ids::{Origin, Seq},
     problem::SpecProblem,
 };
-use millpond_env::{Disk, Env};
+use millpond_env::{Boxed, Disk, Env};
 use millpond_store::{
     Append, Commit, CommitError, Hole, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store, with_log,
 };
@@ -98,59 +98,61 @@ impl OpenJournal {
     ///
     /// # Errors
     /// See [`StartError`]. The store is left as it was.
-    pub async fn open(
+    pub fn open(
         env: Env,
         mut settings: Settings,
         tracer: Option<Arc<Tracer>>,
         registry: Registry,
-    ) -> Result<OpenJournal, StartError> {
-        let (mut store, opened) = open_store(&env, &settings).await?;
-        if let Some((certificate, _)) = settings.enrolled().filter(|(origin, _)| *origin != opened.origin) {
-            return Err(StartError::Foreign { certificate, journal: opened.origin });
-        }
-        let reader = store.reader();
-        let problems = note_schemas(&env, &mut store, &mut settings)?;
-        let (settings, metrics) = (Arc::new(settings), Metrics::new(&registry)?);
-        let ages = Arc::new(Ages::resume(env.clone(), &reader, metrics.clock.clone()).map_err(tree)?);
-        let health = Arc::new(HealthState::new(env.now()));
-        health.set_schema_problems(&problems);
-        let (ack, settled) = match settings.membership.as_ref().filter(|membership| membership.enrolled.is_some()) {
-            Some(membership) => (membership.ack, Some(Saved::read(&reader).map_err(tree)?.settled())),
-            None => (Ack::Local, None),
-        };
-        let checkpoints = Arc::new(CheckpointGate::default());
-        let awaits_site_definitions = settings.membership.is_some() && !opened.created;
-        if awaits_site_definitions {
-            checkpoints.suspend();
-        }
-        let progress = Arc::new(JournalProgress::new(Seq(opened.next_seq.0 - 1), settled));
-        let args = root::Arguments {
-            site: Arc::new(Site::new(&env, opened.origin, &settings.name)),
-            duties: Arc::new(DutyBoard::new(progress.is_alone())),
-            supervisor: Supervisor::new(env.clone(), health.clone(), metrics.restarts.clone()),
-            current: Current::new(settings.clone()),
-            store: Arc::new(Mutex::new(store)),
-            reader: reader.clone(),
-            journal_id: (opened.origin, opened.incarnation),
-            next_seq: opened.next_seq,
-            ingress: Arc::new(Ingress::new(settings.in_flight_bytes)),
-            progress,
-            acks: Arc::new(PendingAcks::new(ack)),
-            ages: ages.clone(),
-            tap: Arc::default(),
-            tally: Arc::default(),
-            env,
-            settings,
-            metrics,
-            health,
-            checkpoints,
-            tracer,
-        };
-        let recovered = root::recover(&args, None, None).await.map_err(tree)?;
-        let (journal, _) =
-            Actor::spawn(None, Journal, root::journal_arguments(&args, &recovered)).await.map_err(tree)?;
-        let writer = JournalWriter::new(journal.clone());
-        Ok(OpenJournal { reader, writer, ages, args, recovered, journal, registry, opened })
+    ) -> Boxed<'static, Result<OpenJournal, StartError>> {
+        Box::pin(async move {
+            let (mut store, opened) = open_store(&env, &settings).await?;
+            if let Some((certificate, _)) = settings.enrolled().filter(|(origin, _)| *origin != opened.origin) {
+                return Err(StartError::Foreign { certificate, journal: opened.origin });
+            }
+            let reader = store.reader();
+            let problems = note_schemas(&env, &mut store, &mut settings)?;
+            let (settings, metrics) = (Arc::new(settings), Metrics::new(&registry)?);
+            let ages = Arc::new(Ages::resume(env.clone(), &reader, metrics.clock.clone()).map_err(tree)?);
+            let health = Arc::new(HealthState::new(env.now()));
+            health.set_schema_problems(&problems);
+            let (ack, settled) = match settings.membership.as_ref().filter(|membership| membership.enrolled.is_some()) {
+                Some(membership) => (membership.ack, Some(Saved::read(&reader).map_err(tree)?.settled())),
+                None => (Ack::Local, None),
+            };
+            let checkpoints = Arc::new(CheckpointGate::default());
+            let awaits_site_definitions = settings.membership.is_some() && !opened.created;
+            if awaits_site_definitions {
+                checkpoints.suspend();
+            }
+            let progress = Arc::new(JournalProgress::new(Seq(opened.next_seq.0 - 1), settled));
+            let args = root::Arguments {
+                site: Arc::new(Site::new(&env, opened.origin, &settings.name)),
+                duties: Arc::new(DutyBoard::new(progress.is_alone())),
+                supervisor: Supervisor::new(env.clone(), health.clone(), metrics.restarts.clone()),
+                current: Current::new(settings.clone()),
+                store: Arc::new(Mutex::new(store)),
+                reader: reader.clone(),
+                journal_id: (opened.origin, opened.incarnation),
+                next_seq: opened.next_seq,
+                ingress: Arc::new(Ingress::new(settings.in_flight_bytes)),
+                progress,
+                acks: Arc::new(PendingAcks::new(ack)),
+                ages: ages.clone(),
+                tap: Arc::default(),
+                tally: Arc::default(),
+                env,
+                settings,
+                metrics,
+                health,
+                checkpoints,
+                tracer,
+            };
+            let recovered = root::recover(&args, None, None).await.map_err(tree)?;
+            let (journal, _) =
+                Actor::spawn(None, Journal, root::journal_arguments(&args, &recovered)).await.map_err(tree)?;
+            let writer = JournalWriter::new(journal.clone());
+            Ok(OpenJournal { reader, writer, ages, args, recovered, journal, registry, opened })
+        })
     }
 
     /// The settings, which can still be changed before windows and alerts run.
@@ -166,75 +168,78 @@ impl OpenJournal {
     ///
     /// # Errors
     /// When one of its actors cannot start.
-    pub async fn start(self, publisher: Arc<dyn Publisher>) -> Result<DataPlane, StartError> {
-        let (args, writer, registry, opened) =
-            (self.args.clone(), self.writer.clone(), self.registry.clone(), self.opened);
-        let root::Arguments {
-            env,
-            current: settings,
-            store,
-            reader,
-            ingress,
-            tap,
-            metrics,
-            health,
-            progress,
-            acks,
-            checkpoints,
-            tracer,
-            tally,
-            ages,
-            supervisor,
-            site,
-            duties,
-            ..
-        } = args;
-        let (end, ended) = oneshot::channel();
-        let (root, _) = Actor::spawn(None, Root, (self, publisher, end)).await.map_err(tree)?;
-        let (reply, refs) = oneshot::channel();
-        let _ = root.cast(RootMsg::Refs(reply));
-        let refs = refs.await.map_err(|_| tree(ROOT_STOPPED))?;
-        let sealing = Sealing::start(&env, metrics.sealed.clone());
-        sealing.add(&store, reader.clone(), settings.now().retention.of_history(), Store::seal);
-        let (handover, store) = (Arc::new(Handover::new(refs.journal.clone(), site.clone())), Arc::downgrade(&store));
-        let handle = DataPlaneHandle {
-            sealing,
-            duties,
-            site,
-            env,
-            settings,
-            registry,
-            opened,
-            reader,
-            writer,
-            ages,
-            progress,
-            acks,
-            checkpoints,
-            tally,
-            tracer,
-            tap,
-            handover,
-            health,
-            supervisor,
-            homes: None,
-            ingress,
-            metrics,
-            refs,
-            root,
-            store,
-        };
-        // After summaries were turned off, the summarizer deletes them.
-        let retention = handle.settings.now().retention.clone();
-        if retention.summaries.max_bytes > 0 || matches!(handle.reader.summarized(), Ok(Some(_))) {
-            let DataPlaneHandle { env, settings, progress, reader, writer, ages, ingress, metrics, .. } =
-                handle.clone();
-            let metrics = metrics.summaries.clone();
-            handle
-                .env
-                .spawn(Summarizer { env, retention, settings, progress, reader, writer, ages, ingress, metrics }.run());
-        }
-        Ok(DataPlane { handle, ended })
+    pub fn start(self, publisher: Arc<dyn Publisher>) -> Boxed<'static, Result<DataPlane, StartError>> {
+        Box::pin(async move {
+            let (args, writer, registry, opened) =
+                (self.args.clone(), self.writer.clone(), self.registry.clone(), self.opened);
+            let root::Arguments {
+                env,
+                current: settings,
+                store,
+                reader,
+                ingress,
+                tap,
+                metrics,
+                health,
+                progress,
+                acks,
+                checkpoints,
+                tracer,
+                tally,
+                ages,
+                supervisor,
+                site,
+                duties,
+                ..
+            } = args;
+            let (end, ended) = oneshot::channel();
+            let (root, _) = Actor::spawn(None, Root, (self, publisher, end)).await.map_err(tree)?;
+            let (reply, refs) = oneshot::channel();
+            let _ = root.cast(RootMsg::Refs(reply));
+            let refs = refs.await.map_err(|_| tree(ROOT_STOPPED))?;
+            let sealing = Sealing::start(&env, metrics.sealed.clone());
+            sealing.add(&store, reader.clone(), settings.now().retention.of_history(), Store::seal);
+            let (handover, store) =
+                (Arc::new(Handover::new(refs.journal.clone(), site.clone())), Arc::downgrade(&store));
+            let handle = DataPlaneHandle {
+                sealing,
+                duties,
+                site,
+                env,
+                settings,
+                registry,
+                opened,
+                reader,
+                writer,
+                ages,
+                progress,
+                acks,
+                checkpoints,
+                tally,
+                tracer,
+                tap,
+                handover,
+                health,
+                supervisor,
+                homes: None,
+                ingress,
+                metrics,
+                refs,
+                root,
+                store,
+            };
+            // After summaries were turned off, the summarizer deletes them.
+            let retention = handle.settings.now().retention.clone();
+            if retention.summaries.max_bytes > 0 || matches!(handle.reader.summarized(), Ok(Some(_))) {
+                let DataPlaneHandle { env, settings, progress, reader, writer, ages, ingress, metrics, .. } =
+                    handle.clone();
+                let metrics = metrics.summaries.clone();
+                handle.env.spawn(
+                    Summarizer { env, retention, settings, progress, reader, writer, ages, ingress, metrics }.run(),
+                );
+            }
+            Ok(DataPlane { handle, ended })
+        })
     }
 }
 

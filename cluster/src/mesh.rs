@@ -63,7 +63,7 @@ use std::{net::SocketAddr, sync::Arc};
 use millpond_actors::DataPlaneHandle;
 use millpond_api::{Publisher, audit::AuditApi, broker::SiteBroker, peers::Peer};
 use millpond_core::{definitions::DefinitionSet, time::Span};
-use millpond_env::{Env, catalog::Register};
+use millpond_env::{Boxed, Env, catalog::Register};
 use millpond_proto::{documents::Kind, identity::Known};
 use millpond_query::budget::Budgets;
 use ractor::{Actor, ActorRef, ActorStatus};
@@ -151,104 +151,106 @@ impl MeshHandle {
     ///
     /// # Errors
     /// See [`MeshError`].
-    pub async fn start(
-        running: &DataPlaneHandle,
-        config: &SiteSettings,
+    pub fn start<'a>(
+        running: &'a DataPlaneHandle,
+        config: &'a SiteSettings,
         parts: Parts,
-    ) -> Result<MeshHandle, MeshError> {
-        let Parts {
-            identity,
-            known,
-            has_saved_identity,
-            provider,
-            options,
-            definitions,
-            publisher,
-            broker,
-            budgets,
-            sites,
-        } = parts;
-        let env = running.env.clone();
-        let port = Options { listen: config.listen, identity: identity.clone(), provider: provider.clone() };
-        let (transport, mut events) = Transport::dormant(&env, port, links::network(config, &running.registry)?)?;
-        transport.set_dialect(options.dialect);
-        transport.set_admitted(known.admitted(&identity.revoked));
-        let mut config = config.clone();
-        if running.progress.is_alone() {
-            config.seeds.clear();
-        } else {
-            alone::open_port(&env, &transport, &config).await?;
-        }
-        let listing = env.clone();
-        let found = env.unblock(move || replicas::Replicas::found(&listing)).await;
-        let found =
-            found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into())).map_err(MeshError::Replicas)?;
-        let published = Arc::<entries::Published>::default();
-        let arguments = Arguments {
-            env: env.clone(),
-            config: Arc::new(config),
-            known,
-            published: published.clone(),
-            node: running.clone(),
-            transport: transport.clone(),
+    ) -> Boxed<'a, Result<MeshHandle, MeshError>> {
+        Box::pin(async move {
+            let Parts {
+                identity,
+                known,
+                has_saved_identity,
+                provider,
+                options,
+                definitions,
+                publisher,
+                broker,
+                budgets,
+                sites,
+            } = parts;
+            let env = running.env.clone();
+            let port = Options { listen: config.listen, identity: identity.clone(), provider: provider.clone() };
+            let (transport, mut events) = Transport::dormant(&env, port, links::network(config, &running.registry)?)?;
+            transport.set_dialect(options.dialect);
+            transport.set_admitted(known.admitted(&identity.revoked));
+            let mut config = config.clone();
+            if running.progress.is_alone() {
+                config.seeds.clear();
+            } else {
+                alone::open_port(&env, &transport, &config).await?;
+            }
+            let listing = env.clone();
+            let found = env.unblock(move || replicas::Replicas::found(&listing)).await;
+            let found =
+                found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into())).map_err(MeshError::Replicas)?;
+            let published = Arc::<entries::Published>::default();
+            let arguments = Arguments {
+                env: env.clone(),
+                config: Arc::new(config),
+                known,
+                published: published.clone(),
+                node: running.clone(),
+                transport: transport.clone(),
 
-            definitions,
-            identity,
-            provider,
-            publisher,
-            broker,
-            budgets,
-            options,
-            found,
-            sites,
-        };
-        let started = Actor::spawn(None, MeshActor, arguments).await;
-        let (actor, _) = started.map_err(|error| MeshError::Actor(error.to_string()))?;
-        let sites = call(&actor, |mesh, reply| drop(reply.send(mesh.context.sites.clone()))).await;
-        let sites = sites.ok_or_else(|| MeshError::Actor("it has stopped".into()))?;
-        sites.audit().start();
-        let (to, others) = (actor.clone(), sites.clone());
-        env.spawn(async move {
-            while let Some(event) = events.recv().await {
-                if let Event::OtherSite { site, from, frame, more, replies } = event {
-                    others.asked(&site, from, &frame, more, replies);
-                    continue;
+                definitions,
+                identity,
+                provider,
+                publisher,
+                broker,
+                budgets,
+                options,
+                found,
+                sites,
+            };
+            let started = Actor::spawn(None, MeshActor, arguments).await;
+            let (actor, _) = started.map_err(|error| MeshError::Actor(error.to_string()))?;
+            let sites = call(&actor, |mesh, reply| drop(reply.send(mesh.context.sites.clone()))).await;
+            let sites = sites.ok_or_else(|| MeshError::Actor("it has stopped".into()))?;
+            sites.audit().start();
+            let (to, others) = (actor.clone(), sites.clone());
+            env.spawn(async move {
+                while let Some(event) = events.recv().await {
+                    if let Event::OtherSite { site, from, frame, more, replies } = event {
+                        others.asked(&site, from, &frame, more, replies);
+                        continue;
+                    }
+                    if to.cast(MeshMsg::Transport(event)).is_err() {
+                        return;
+                    }
                 }
-                if to.cast(MeshMsg::Transport(event)).is_err() {
-                    return;
+            });
+            let (progress, to) = (running.progress.clone(), actor.clone());
+            env.spawn(async move {
+                loop {
+                    progress.moved().await;
+                    // A node that is alone has no one to push records to.
+                    let is_running = if progress.is_alone() {
+                        to.get_status() <= ActorStatus::Running
+                    } else {
+                        to.cast(MeshMsg::Journal).is_ok()
+                    };
+                    if !is_running {
+                        return;
+                    }
                 }
-            }
-        });
-        let (progress, to) = (running.progress.clone(), actor.clone());
-        env.spawn(async move {
-            loop {
-                progress.moved().await;
-                // A node that is alone has no one to push records to.
-                let is_running = if progress.is_alone() {
-                    to.get_status() <= ActorStatus::Running
-                } else {
-                    to.cast(MeshMsg::Journal).is_ok()
-                };
-                if !is_running {
-                    return;
-                }
-            }
-        });
-        let me = Peer { origin: running.opened.origin, name: running.settings.now().name.clone() };
-        let (node, of_api) = (running.clone(), sites.clone());
-        let api = Arc::new(MeshApi {
-            env: env.clone(),
-            node,
-            me,
-            has_saved_identity,
-            actor: actor.clone(),
-            published,
-            sites: of_api,
-        });
-        // If this takes too long, the listeners open with the definitions of the configuration.
-        let _ = api.call(|mesh, reply| mesh.answer_when_saved((Kind::Rules, ""), Ok(()), reply)).await;
-        let addr = (!running.progress.is_alone()).then(|| transport.local_addr());
-        Ok(MeshHandle { addr, api, actor, transport, sites, env })
+            });
+            let me = Peer { origin: running.opened.origin, name: running.settings.now().name.clone() };
+            let (node, of_api) = (running.clone(), sites.clone());
+            let api = Arc::new(MeshApi {
+                env: env.clone(),
+                node,
+                me,
+                has_saved_identity,
+                actor: actor.clone(),
+                published,
+                sites: of_api,
+            });
+            // If this takes too long, the listeners open with the definitions of the configuration.
+            let _ = api.call(|mesh, reply| mesh.answer_when_saved((Kind::Rules, ""), Ok(()), reply)).await;
+            let addr = (!running.progress.is_alone()).then(|| transport.local_addr());
+            Ok(MeshHandle { addr, api, actor, transport, sites, env })
+        })
     }
 
     /// Begins to carry out the instructions of clouds.

@@ -20,7 +20,7 @@ pub use entropy::Entropy;
 pub use net::{Datagrams, Listener, Marks, Neighbours, Net, Proxies, SerialMode, Stream};
 pub use rand::rngs::StdRng;
 pub use state_file::{DAMAGED_FOLDER, Encoding, StateFile, StateFileError, StateFiles};
-pub use task::{Blocking, Placement, Spawner, Trace, Worker, yield_now};
+pub use task::{Blocking, Boxed, Placement, Spawner, Trace, Worker, yield_now};
 
 /// The environment of one node. Cheap to clone.
 #[derive(Clone, Debug)]

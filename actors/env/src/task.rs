@@ -25,6 +25,10 @@ pub trait Spawner: Debug + Send + Sync + 'static {
     }
 }
 
+/// What a large asynchronous function returns when other crates call it. The body of an `async fn` is compiled in each
+/// crate that awaits it, with all the generic code that it uses. A boxed future is compiled once, where it is written.
+pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 /// Whether a task runs in the background, where it delays no task of the foreground. It moves when it next waits.
 #[derive(Clone, Debug, Default)]
 pub struct Placement(Arc<AtomicBool>);

@@ -47,7 +47,7 @@ use millpond_core::{
     problem::SpecProblem,
     time::{Span, Timestamp},
 };
-use millpond_env::Env;
+use millpond_env::{Boxed, Env};
 use millpond_query::ApiError;
 use parking_lot::{Mutex, RwLock};
 pub use password::{HashError, hash_password, hash_token, new_token};
@@ -160,51 +160,63 @@ impl Auth {
     ///
     /// # Errors
     /// After a delay.
-    pub async fn password(&self, user: &str, password: &[u8], from: IpAddr) -> Result<Login, Reason> {
-        let (began, text) = (self.env.now(), std::str::from_utf8(password).unwrap_or_default());
-        let checked = if self.is_jwt(text) {
-            self.issued(text, from).await
-        } else {
-            let login = match claims::credential(text) {
-                Some((device, claimed)) if device == user && self.user(user).is_none() => self.log_in(claimed).await,
-                _ => self.check(user, password, from).await,
+    pub fn password<'a>(&'a self, user: &'a str, password: &'a [u8], from: IpAddr) -> Boxed<'a, Result<Login, Reason>> {
+        Box::pin(async move {
+            let (began, text) = (self.env.now(), std::str::from_utf8(password).unwrap_or_default());
+            let checked = if self.is_jwt(text) {
+                self.issued(text, from).await
+            } else {
+                let login = match claims::credential(text) {
+                    Some((device, claimed)) if device == user && self.user(user).is_none() => {
+                        self.log_in(claimed).await
+                    }
+                    _ => self.check(user, password, from).await,
+                };
+                login.map_err(|reason| Refusal::new(Way::Password, user, from, reason))
             };
-            login.map_err(|reason| Refusal::new(Way::Password, user, from, reason))
-        };
-        if let Err(refusal) = &checked {
-            self.note_refusal(refusal);
-            let delay = self.state.lock().failures.delay(refusal);
-            self.env.clock.timer(began.after(delay)).await;
-        }
-        checked.map_err(|refusal| refusal.reason)
+            if let Err(refusal) = &checked {
+                self.note_refusal(refusal);
+                let delay = self.state.lock().failures.delay(refusal);
+                self.env.clock.timer(began.after(delay)).await;
+            }
+            checked.map_err(|refusal| refusal.reason)
+        })
     }
 
     /// The login of the user who has `token` (`Authorization: Bearer …`).
     ///
     /// # Errors
     /// When it gives none.
-    pub async fn token(&self, token: &str, from: IpAddr) -> Result<Login, Reason> {
-        if self.is_jwt(token) {
-            return self.noted(self.issued(token, from).await);
-        }
-        // A timing attack on this look-up could reveal the order of the hashes, but not their preimages.
-        let of_user = self.directory().of_token(&blake3::hash(token.as_bytes())).map(|user| user.credential());
-        let login = match (of_user, claims::credential(token)) {
-            (Some(credential), _) => self.log_in(credential).await,
-            (None, Some((_, claimed))) => self.log_in(claimed).await,
-            (None, None) => Err(Reason::Wrong),
-        };
-        // No part of a wrong token is given as the name: it may be the secret of another system.
-        self.noted(login.map_err(|reason| Refusal::new(Way::Token, "", from, reason)))
+    pub fn token<'a>(&'a self, token: &'a str, from: IpAddr) -> Boxed<'a, Result<Login, Reason>> {
+        Box::pin(async move {
+            if self.is_jwt(token) {
+                return self.noted(self.issued(token, from).await);
+            }
+            // A timing attack on this look-up could reveal the order of the hashes, but not their preimages.
+            let of_user = self.directory().of_token(&blake3::hash(token.as_bytes())).map(|user| user.credential());
+            let login = match (of_user, claims::credential(token)) {
+                (Some(credential), _) => self.log_in(credential).await,
+                (None, Some((_, claimed))) => self.log_in(claimed).await,
+                (None, None) => Err(Reason::Wrong),
+            };
+            // No part of a wrong token is given as the name: it may be the secret of another system.
+            self.noted(login.map_err(|reason| Refusal::new(Way::Token, "", from, reason)))
+        })
     }
 
     /// The login of a client with a certificate: a user with `certificate = true`, or a device.
     ///
     /// # Errors
     /// When it gives none.
-    pub async fn certified(&self, certificate: &ClientCertificate, from: IpAddr) -> Result<Login, Reason> {
-        let login = self.log_in(Credential::Certificate(certificate.clone())).await;
-        self.noted(login.map_err(|reason| Refusal::new(Way::Certificate, &certificate.name, from, reason)))
+    pub fn certified<'a>(
+        &'a self,
+        certificate: &'a ClientCertificate,
+        from: IpAddr,
+    ) -> Boxed<'a, Result<Login, Reason>> {
+        Box::pin(async move {
+            let login = self.log_in(Credential::Certificate(certificate.clone())).await;
+            self.noted(login.map_err(|reason| Refusal::new(Way::Certificate, &certificate.name, from, reason)))
+        })
     }
 
     /// The same for a client whose pre-shared key has this name.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use millpond_actors::journal::units::metric_units;
+use millpond_env::Boxed;
 use millpond_query::{self as query, ApiError, Json, MetricUnits};
 use serde_json::json;
 
@@ -14,34 +15,37 @@ impl Cloud {
     ///
     /// # Errors
     /// When a file of the archive cannot be read.
-    pub async fn devices(&self, tenant: Option<&str>) -> Result<Vec<Json>, ApiError> {
-        let tenants = match tenant {
-            Some(tenant) => BTreeSet::from([tenant.to_owned()]),
-            None => self
-                .inner
-                .known_sites()?
-                .iter()
-                .chain(&self.inner.control.sites())
-                .map(|site| self.inner.settings.site(site).tenant)
-                .collect(),
-        };
-        let border = self.inner.border()?;
-        let mut rows = Vec::new();
-        for tenant in tenants {
-            let mut devices = self.inner.facts.0.lock().devices(|site| self.inner.settings.site(site).tenant == tenant);
-            if let Some((lake, manifest)) = &border {
-                for stone in manifest.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
-                    devices.remove(&*stone.device);
+    pub fn devices<'a>(&'a self, tenant: Option<&'a str>) -> Boxed<'a, Result<Vec<Json>, ApiError>> {
+        Box::pin(async move {
+            let tenants = match tenant {
+                Some(tenant) => BTreeSet::from([tenant.to_owned()]),
+                None => self
+                    .inner
+                    .known_sites()?
+                    .iter()
+                    .chain(&self.inner.control.sites())
+                    .map(|site| self.inner.settings.site(site).tenant)
+                    .collect(),
+            };
+            let border = self.inner.border()?;
+            let mut rows = Vec::new();
+            for tenant in tenants {
+                let mut devices =
+                    self.inner.facts.0.lock().devices(|site| self.inner.settings.site(site).tenant == tenant);
+                if let Some((lake, manifest)) = &border {
+                    for stone in manifest.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
+                        devices.remove(&*stone.device);
+                    }
+                    for device in lake.devices(manifest, &tenant).await? {
+                        devices.entry((*device).to_owned()).or_default();
+                    }
                 }
-                for device in lake.devices(manifest, &tenant).await? {
-                    devices.entry((*device).to_owned()).or_default();
-                }
+                let row = |(device, sites)| json!({ "device_id": device, "tenant": tenant, "sites": sites });
+                rows.extend(devices.into_iter().map(row));
             }
-            let row = |(device, sites)| json!({ "device_id": device, "tenant": tenant, "sites": sites });
-            rows.extend(devices.into_iter().map(row));
-        }
-        rows.sort_by(|a, b| a["device_id"].as_str().cmp(&b["device_id"].as_str()));
-        Ok(rows)
+            rows.sort_by(|a, b| a["device_id"].as_str().cmp(&b["device_id"].as_str()));
+            Ok(rows)
+        })
     }
 
     /// The metrics of a tenant's devices with their units, from the archive and the newest records.

@@ -51,7 +51,7 @@ use millpond_cluster::{
     transport::{Replies, ReplyFrames},
 };
 use millpond_core::{ids::Origin, record::Class, time::Span};
-use millpond_env::{Env, catalog::Register};
+use millpond_env::{Boxed, Env, catalog::Register};
 use millpond_lake::ObjectStore;
 use millpond_lake::{Lake, LakeError, Options};
 use millpond_proto::{
@@ -227,85 +227,88 @@ impl Cloud {
     ///
     /// # Errors
     /// See [`CloudError`].
-    pub async fn start(
+    pub fn start(
         mut settings: Settings,
         replicas: Arc<SiteReplicas>,
         running: &DataPlaneHandle,
         parts: Parts,
-    ) -> Result<Cloud, CloudError> {
-        let (env, registry) = (running.env.clone(), &running.registry);
-        settings.sites.sort_by(|a, b| a.site.cmp(&b.site));
-        let metrics = Metrics::new(registry)?;
-        let Parts { store, mut consumers } = parts;
-        let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
-        windows.say().await;
-        consumers.push(windows);
-        let facts = Arc::new(Facts::open(&replicas)?);
-        consumers.push(facts.clone());
-        let reports = peers::reports_file(&env)
-            .load()
-            .await
-            .map_err(|error| CloudError::Control(std::io::Error::other(error)))?;
-        let mut sinks = sinks::Sinks::default();
-        sinks.merge(
-            sinks::file(&env)
+    ) -> Boxed<'_, Result<Cloud, CloudError>> {
+        Box::pin(async move {
+            let (env, registry) = (running.env.clone(), &running.registry);
+            settings.sites.sort_by(|a, b| a.site.cmp(&b.site));
+            let metrics = Metrics::new(registry)?;
+            let Parts { store, mut consumers } = parts;
+            let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
+            windows.say().await;
+            consumers.push(windows);
+            let facts = Arc::new(Facts::open(&replicas)?);
+            consumers.push(facts.clone());
+            let reports = peers::reports_file(&env)
                 .load()
                 .await
-                .map_err(|error| CloudError::Control(std::io::Error::other(error)))?
-                .unwrap_or_default(),
-        );
-        let mut archive = None;
-        if let Some(store) = store {
-            let lake = Lake::unread(store, Options::default());
-            archive::look(&env, &lake).await?;
-            let opened = Arc::new(Archive::new(env.clone(), running.ages.clone(), settings.clone(), lake, registry)?);
-            consumers.push(opened.clone());
-            archive = Some(opened);
-        }
-        let mut retention = Retention::default();
-        retention.rules[Class::Raw as usize].max_age_ms = settings.hot.as_millis();
-        let control = Control::start(env.clone(), settings.clone(), metrics.clone()).await;
-        let control = control.map_err(CloudError::Control)?;
-        let inner = Arc::new(Inner {
-            presence: Presence::new(reports.unwrap_or_default(), env.now()).into(),
-            run: env.wall().0,
-            started: env.now(),
-            writers: std::array::from_fn(|_| env.blocking.worker("site")),
-            env,
-            ages: running.ages.clone(),
-            tracer: running.tracer.clone(),
-            settings,
-            replicas,
-            metrics,
-            consumers,
-            archive,
-            retention,
-            sinks: sinks.into(),
-            board: Mutex::default(),
-            caught_up: Mutex::default(),
-            me: running.opened.origin,
-            readers: tokio::sync::Semaphore::new(THREADS),
-            facts,
-            polls: Mutex::default(),
-            cursors: Mutex::default(),
-            services: Default::default(),
-            progress: running.progress.clone(),
-            stop: Default::default(),
-            #[cfg(feature = "sql")]
-            sql: tokio::sync::Semaphore::new(1),
-            control,
-        });
-        let started = Actor::spawn(None, root::Root, inner.clone()).await;
-        let (root, _) = started.map_err(|error| CloudError::Actor(error.to_string()))?;
-        let cloud = Cloud { inner, root };
-        // Results that were delivered before the restart are applied.
-        for (site, _) in cloud.inner.replicas.all() {
-            cloud.site(&site).await;
-        }
-        if let Some(archive) = &cloud.inner.archive {
-            cloud.inner.env.spawn(archive.clone().run(cloud.clone()));
-        }
-        Ok(cloud)
+                .map_err(|error| CloudError::Control(std::io::Error::other(error)))?;
+            let mut sinks = sinks::Sinks::default();
+            sinks.merge(
+                sinks::file(&env)
+                    .load()
+                    .await
+                    .map_err(|error| CloudError::Control(std::io::Error::other(error)))?
+                    .unwrap_or_default(),
+            );
+            let mut archive = None;
+            if let Some(store) = store {
+                let lake = Lake::unread(store, Options::default());
+                archive::look(&env, &lake).await?;
+                let opened =
+                    Arc::new(Archive::new(env.clone(), running.ages.clone(), settings.clone(), lake, registry)?);
+                consumers.push(opened.clone());
+                archive = Some(opened);
+            }
+            let mut retention = Retention::default();
+            retention.rules[Class::Raw as usize].max_age_ms = settings.hot.as_millis();
+            let control = Control::start(env.clone(), settings.clone(), metrics.clone()).await;
+            let control = control.map_err(CloudError::Control)?;
+            let inner = Arc::new(Inner {
+                presence: Presence::new(reports.unwrap_or_default(), env.now()).into(),
+                run: env.wall().0,
+                started: env.now(),
+                writers: std::array::from_fn(|_| env.blocking.worker("site")),
+                env,
+                ages: running.ages.clone(),
+                tracer: running.tracer.clone(),
+                settings,
+                replicas,
+                metrics,
+                consumers,
+                archive,
+                retention,
+                sinks: sinks.into(),
+                board: Mutex::default(),
+                caught_up: Mutex::default(),
+                me: running.opened.origin,
+                readers: tokio::sync::Semaphore::new(THREADS),
+                facts,
+                polls: Mutex::default(),
+                cursors: Mutex::default(),
+                services: Default::default(),
+                progress: running.progress.clone(),
+                stop: Default::default(),
+                #[cfg(feature = "sql")]
+                sql: tokio::sync::Semaphore::new(1),
+                control,
+            });
+            let started = Actor::spawn(None, root::Root, inner.clone()).await;
+            let (root, _) = started.map_err(|error| CloudError::Actor(error.to_string()))?;
+            let cloud = Cloud { inner, root };
+            // Results that were delivered before the restart are applied.
+            for (site, _) in cloud.inner.replicas.all() {
+                cloud.site(&site).await;
+            }
+            if let Some(archive) = &cloud.inner.archive {
+                cloud.inner.env.spawn(archive.clone().run(cloud.clone()));
+            }
+            Ok(cloud)
+        })
     }
 
     pub fn lake(&self) -> Option<Lake> {

@@ -16,7 +16,7 @@ use millpond_api::{
     peers::Peer,
 };
 use millpond_core::{admission::Known, duty::Duty, time::Span};
-use millpond_env::Env;
+use millpond_env::{Boxed, Env};
 use millpond_proto::{
     mesh::{Arrival, Asked, Input},
     wire::{self, Request},
@@ -195,13 +195,15 @@ impl MeshApi {
     }
 
     /// The metrics of the replicas, and of the peers that respond.
-    pub async fn metric_units(&self) -> Result<MetricUnits, ApiError> {
-        let (here, links) = self.read(|mesh| (mesh.metric_units(false), mesh.reachable())).await?;
-        let mut units = here.await;
-        for (_, more) in ask_all(&self.env, links, METRICS, &json!({})).await {
-            query::join_units(&mut units, more);
-        }
-        Ok(units)
+    pub fn metric_units(&self) -> Boxed<'_, Result<MetricUnits, ApiError>> {
+        Box::pin(async move {
+            let (here, links) = self.read(|mesh| (mesh.metric_units(false), mesh.reachable())).await?;
+            let mut units = here.await;
+            for (_, more) in ask_all(&self.env, links, METRICS, &json!({})).await {
+                query::join_units(&mut units, more);
+            }
+            Ok(units)
+        })
     }
 
     /// Adds the devices of the registry and of other nodes to `here`, those that this node has received events from.

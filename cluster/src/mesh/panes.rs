@@ -11,6 +11,7 @@ use millpond_core::{
     time::{Span, Timestamp},
     window::{Pane, WindowSpec},
 };
+use millpond_env::Boxed;
 use millpond_proto::{
     mesh::query_plan::Needed,
     replication::JournalId,
@@ -55,38 +56,47 @@ struct Compared {
 }
 
 impl MeshApi {
-    pub async fn list_panes(&self, spec: WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
-        let start = asked.start.unwrap_or(Timestamp::MIN);
-        let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, start).await?;
-        let question = asked.clone();
-        let here = self.read(move |mesh| mesh.select_panes(spec, question)).await?.await;
-        if let Err(refusal @ (ApiError::Busy(_) | ApiError::TooLarge(_))) = here {
-            return Err(refusal);
-        }
-        if !lagging.is_empty() || !here.as_ref().is_ok_and(|here| here.unreadable.is_empty()) {
-            let body = bytes::Bytes::from(record::encode(&Elsewhere { asked, needed }));
-            for link in peers {
-                if let Ok(items) = ask_packed(&self.env, &link, TIMEOUT, PANES, body.clone()).await {
-                    return Ok(Listed { items, warnings });
+    pub fn list_panes(&self, spec: WindowSpec, asked: PaneQuery) -> Boxed<'_, Result<Listed<Pane>, ApiError>> {
+        Box::pin(async move {
+            let start = asked.start.unwrap_or(Timestamp::MIN);
+            let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, start).await?;
+            let question = asked.clone();
+            let here = self.read(move |mesh| mesh.select_panes(spec, question)).await?.await;
+            if let Err(refusal @ (ApiError::Busy(_) | ApiError::TooLarge(_))) = here {
+                return Err(refusal);
+            }
+            if !lagging.is_empty() || !here.as_ref().is_ok_and(|here| here.unreadable.is_empty()) {
+                let body = bytes::Bytes::from(record::encode(&Elsewhere { asked, needed }));
+                for link in peers {
+                    if let Ok(items) = ask_packed(&self.env, &link, TIMEOUT, PANES, body.clone()).await {
+                        return Ok(Listed { items, warnings });
+                    }
                 }
             }
-        }
-        let Selected { panes, unreadable } = here?;
-        warnings.add(self.lacking(lagging, Missing::Panes, "they have not reached this node yet").await?);
-        warnings.add(self.lacking(unreadable, Missing::Panes, "this node cannot read its replica").await?);
-        Ok(Listed { items: panes, warnings })
+            let Selected { panes, unreadable } = here?;
+            warnings.add(self.lacking(lagging, Missing::Panes, "they have not reached this node yet").await?);
+            warnings.add(self.lacking(unreadable, Missing::Panes, "this node cannot read its replica").await?);
+            Ok(Listed { items: panes, warnings })
+        })
     }
 
     /// For reading a track at each node: what no node that responds has, and the journals of the peers that can read their
     /// own.
-    pub async fn preview_plan(&self, track: Track, start: Timestamp) -> Result<(Warnings, Vec<JournalId>), ApiError> {
-        let Compared { mut warnings, mut lagging, .. } = self.compare(track, start).await?;
-        let writers =
-            |mesh: &Mesh| mesh.core.writers().filter(|writer| mesh.core.has_duties(writer.origin)).collect::<Vec<_>>();
-        let writers = self.read(writers).await?;
-        lagging.retain(|node| writers.iter().all(|writer| writer.origin != *node));
-        warnings.add(self.lacking(lagging, missing_of(track), "this node has no complete replica of them").await?);
-        Ok((warnings, writers))
+    pub fn preview_plan(
+        &self,
+        track: Track,
+        start: Timestamp,
+    ) -> Boxed<'_, Result<(Warnings, Vec<JournalId>), ApiError>> {
+        Box::pin(async move {
+            let Compared { mut warnings, mut lagging, .. } = self.compare(track, start).await?;
+            let writers = |mesh: &Mesh| {
+                mesh.core.writers().filter(|writer| mesh.core.has_duties(writer.origin)).collect::<Vec<_>>()
+            };
+            let writers = self.read(writers).await?;
+            lagging.retain(|node| writers.iter().all(|writer| writer.origin != *node));
+            warnings.add(self.lacking(lagging, missing_of(track), "this node has no complete replica of them").await?);
+            Ok((warnings, writers))
+        })
     }
 
     async fn compare(&self, track: Track, start: Timestamp) -> Result<Compared, ApiError> {

@@ -15,7 +15,7 @@ use millpond_core::{
     record::{self, Track},
     time::Span,
 };
-use millpond_env::Env;
+use millpond_env::{Boxed, Env};
 use millpond_proto::{
     RangeSet,
     mesh::query_plan::{Cause, Gap, QueryPlan, Read, Records, StoreId, Stores},
@@ -73,77 +73,81 @@ pub(super) enum Place {
 
 impl MeshApi {
     /// Searches until each read of a plan has succeeded. A read that fails is replaced by other copies.
-    pub async fn search_site(&self, query: &Query) -> Result<(PartialResult, Warnings), ApiError> {
-        let mut all = find(&[], query)?;
-        let (mut failed, mut silent) = (BTreeSet::new(), BTreeSet::new());
-        let (mut found, mut own_error) = (BTreeMap::<Read, PartialResult>::new(), None);
-        let (mut first_seen, mut waited) = (BTreeMap::new(), Span::ZERO);
-        loop {
-            let is_first = first_seen.is_empty();
-            let (mut survey, mut begun) = self.survey(&failed, &mut silent, is_first.then_some(query)).await?;
-            // Records that were committed after the query began are not waited for.
-            for holdings in survey.responses.values_mut() {
-                holdings.last = *first_seen.entry(holdings.journal_id).or_insert(holdings.last);
-            }
-            let outdated: Vec<Origin> =
-                survey.responses.iter().filter(|(_, of)| of.is_outdated).map(|(node, _)| *node).collect();
-            let start = query.start;
-            let (me, plan, places, warnings) = self
-                .read(move |mesh| {
-                    let mut plan = mesh.core.plan_query(&survey);
-                    plan.gaps.retain(|gap| mesh.reaches(gap, start));
-                    let places: Vec<Place> = plan.reads.iter().map(|read| mesh.place_of(read)).collect();
-                    let warnings = mesh.warnings(&plan.gaps, Missing::Events, start);
-                    (StoreId::of(mesh.context.me), plan, places, warnings)
-                })
-                .await?;
-            // The newest records of a journal that cannot be read may be on their way to a replica.
-            let is_behind = |gap: &Gap| {
-                gap.cause == Cause::NoCopy { before_ms: None } && failed.contains(&(gap.store.origin, gap.store))
-            };
-            if waited < CATCH_UP && plan.gaps.iter().any(is_behind) {
-                self.env.sleep(AGAIN).await;
-                waited = Span(waited.0 + AGAIN.0);
-                continue;
-            }
-            // A damaged journal that no replica replaces is an error, as on a node that is alone.
-            if let Some(error) = own_error.take_if(|_| lacks(&plan, me)) {
-                return Err(error);
-            }
-            let open = plan.reads.iter().cloned().zip(places).filter(|(read, _)| !found.contains_key(read));
-            let running = open.map(|(read, place)| {
-                let start = || self.start_search(read.clone(), place, query, outdated.contains(&read.node));
-                (begun.remove(&read).unwrap_or_else(start), read)
-            });
-            for (search, read) in running.collect::<Vec<_>>() {
-                match search.await.unwrap_or(Err(ApiError::Unavailable)) {
-                    Ok(more) if query.many.is_some() && !matches!(more, PartialResult::Rows(_)) => {
-                        let error = "a node of the site has an older version, which only answers for single devices";
-                        return Err(ApiError::Failed(error.into()));
-                    }
-                    Ok(more) => _ = found.insert(read, more),
-                    // Other copies would refuse the query too.
-                    Err(error @ (ApiError::Invalid(_) | ApiError::TooLarge(_))) => return Err(error),
-                    // A retry gets a complete result, which other copies may not have.
-                    Err(error @ ApiError::Busy(_)) => return Err(error),
-                    Err(error) => {
-                        tracing::debug!(node = %read.node, origin = %read.store.origin, %error, "a search failed");
-                        own_error = if read.store == me && read.node == me.origin { Some(error) } else { own_error };
+    pub fn search_site<'a>(&'a self, query: &'a Query) -> Boxed<'a, Result<(PartialResult, Warnings), ApiError>> {
+        Box::pin(async move {
+            let mut all = find(&[], query)?;
+            let (mut failed, mut silent) = (BTreeSet::new(), BTreeSet::new());
+            let (mut found, mut own_error) = (BTreeMap::<Read, PartialResult>::new(), None);
+            let (mut first_seen, mut waited) = (BTreeMap::new(), Span::ZERO);
+            loop {
+                let is_first = first_seen.is_empty();
+                let (mut survey, mut begun) = self.survey(&failed, &mut silent, is_first.then_some(query)).await?;
+                // Records that were committed after the query began are not waited for.
+                for holdings in survey.responses.values_mut() {
+                    holdings.last = *first_seen.entry(holdings.journal_id).or_insert(holdings.last);
+                }
+                let outdated: Vec<Origin> =
+                    survey.responses.iter().filter(|(_, of)| of.is_outdated).map(|(node, _)| *node).collect();
+                let start = query.start;
+                let (me, plan, places, warnings) = self
+                    .read(move |mesh| {
+                        let mut plan = mesh.core.plan_query(&survey);
+                        plan.gaps.retain(|gap| mesh.reaches(gap, start));
+                        let places: Vec<Place> = plan.reads.iter().map(|read| mesh.place_of(read)).collect();
+                        let warnings = mesh.warnings(&plan.gaps, Missing::Events, start);
+                        (StoreId::of(mesh.context.me), plan, places, warnings)
+                    })
+                    .await?;
+                // The newest records of a journal that cannot be read may be on their way to a replica.
+                let is_behind = |gap: &Gap| {
+                    gap.cause == Cause::NoCopy { before_ms: None } && failed.contains(&(gap.store.origin, gap.store))
+                };
+                if waited < CATCH_UP && plan.gaps.iter().any(is_behind) {
+                    self.env.sleep(AGAIN).await;
+                    waited = Span(waited.0 + AGAIN.0);
+                    continue;
+                }
+                // A damaged journal that no replica replaces is an error, as on a node that is alone.
+                if let Some(error) = own_error.take_if(|_| lacks(&plan, me)) {
+                    return Err(error);
+                }
+                let open = plan.reads.iter().cloned().zip(places).filter(|(read, _)| !found.contains_key(read));
+                let running = open.map(|(read, place)| {
+                    let start = || self.start_search(read.clone(), place, query, outdated.contains(&read.node));
+                    (begun.remove(&read).unwrap_or_else(start), read)
+                });
+                for (search, read) in running.collect::<Vec<_>>() {
+                    match search.await.unwrap_or(Err(ApiError::Unavailable)) {
+                        Ok(more) if query.many.is_some() && !matches!(more, PartialResult::Rows(_)) => {
+                            let error =
+                                "a node of the site has an older version, which only answers for single devices";
+                            return Err(ApiError::Failed(error.into()));
+                        }
+                        Ok(more) => _ = found.insert(read, more),
+                        // Other copies would refuse the query too.
+                        Err(error @ (ApiError::Invalid(_) | ApiError::TooLarge(_))) => return Err(error),
+                        // A retry gets a complete result, which other copies may not have.
+                        Err(error @ ApiError::Busy(_)) => return Err(error),
+                        Err(error) => {
+                            tracing::debug!(node = %read.node, origin = %read.store.origin, %error, "a search failed");
+                            own_error =
+                                if read.store == me && read.node == me.origin { Some(error) } else { own_error };
+                        }
                     }
                 }
-            }
-            let unread: Vec<&Read> = plan.reads.iter().filter(|read| !found.contains_key(read)).collect();
-            failed.extend(unread.iter().map(|read| (read.node, read.store)));
-            if unread.is_empty() {
-                for reads in plan.reads.chunk_by(|a, b| a.store == b.store) {
-                    let mut parts = reads.iter().filter_map(|read| found.remove(read));
-                    let Some(mut of_store) = parts.next() else { continue };
-                    parts.for_each(|later| query::append(&mut of_store, later));
-                    query::join(&mut all, of_store);
+                let unread: Vec<&Read> = plan.reads.iter().filter(|read| !found.contains_key(read)).collect();
+                failed.extend(unread.iter().map(|read| (read.node, read.store)));
+                if unread.is_empty() {
+                    for reads in plan.reads.chunk_by(|a, b| a.store == b.store) {
+                        let mut parts = reads.iter().filter_map(|read| found.remove(read));
+                        let Some(mut of_store) = parts.next() else { continue };
+                        parts.for_each(|later| query::append(&mut of_store, later));
+                        query::join(&mut all, of_store);
+                    }
+                    return Ok((all, warnings));
                 }
-                return Ok((all, warnings));
             }
-        }
+        })
     }
 
     pub(super) fn start_search(&self, read: Read, place: Place, query: &Query, is_outdated: bool) -> Running {

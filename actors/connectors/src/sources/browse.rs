@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Result, bail};
 use millpond_core::time::Span;
-use millpond_env::Env;
+use millpond_env::{Boxed, Env};
 use millpond_query::Json;
 use serde_json::{from_value, json};
 
@@ -42,24 +42,28 @@ pub struct Offer {
 impl Browse {
     /// # Errors
     /// When the address is invalid, or the device does not respond.
-    pub async fn run(&self, env: &Env) -> Result<Offer> {
-        match self.url.split_once("://").unwrap_or_default().0 {
-            #[cfg(feature = "modbus")]
-            "tcp" | "rtu" | "rtu+tcp" => self.modbus(env).await,
-            #[cfg(feature = "opcua")]
-            "opc.tcp" => self.opcua(env).await,
-            #[cfg(not(feature = "opcua"))]
-            "opc.tcp" => {
-                bail!("this program was built without OPC UA: use a package, or build it with --features opcua")
+    pub fn run<'a>(&'a self, env: &'a Env) -> Boxed<'a, Result<Offer>> {
+        Box::pin(async move {
+            match self.url.split_once("://").unwrap_or_default().0 {
+                #[cfg(feature = "modbus")]
+                "tcp" | "rtu" | "rtu+tcp" => self.modbus(env).await,
+                #[cfg(feature = "opcua")]
+                "opc.tcp" => self.opcua(env).await,
+                #[cfg(not(feature = "opcua"))]
+                "opc.tcp" => {
+                    bail!("this program was built without OPC UA: use a package, or build it with --features opcua")
+                }
+                #[cfg(feature = "http-sources")]
+                "http" | "https" => self.http(env).await,
+                #[cfg(feature = "mqtt")]
+                "mqtt" | "mqtts" | "mqtt+tls" => self.mqtt(env).await,
+                _ => {
+                    bail!(
+                        "the address must start with tcp:// or rtu:// for Modbus, or with opc.tcp://, http:// or mqtt://"
+                    )
+                }
             }
-            #[cfg(feature = "http-sources")]
-            "http" | "https" => self.http(env).await,
-            #[cfg(feature = "mqtt")]
-            "mqtt" | "mqtts" | "mqtt+tls" => self.mqtt(env).await,
-            _ => {
-                bail!("the address must start with tcp:// or rtu:// for Modbus, or with opc.tcp://, http:// or mqtt://")
-            }
-        }
+        })
     }
 
     #[cfg(feature = "modbus")]

@@ -20,7 +20,7 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 use millpond_core::time::Span;
-use millpond_env::Env;
+use millpond_env::{Boxed, Env};
 use parking_lot::Mutex;
 
 use super::{Auth, Credential, Login, Reason};
@@ -170,21 +170,23 @@ impl Auth {
     }
 
     /// Checks the credentials that a change may concern.
-    pub async fn review(&self) {
-        if self.directory().settings.disconnect_expired {
-            let now = self.env.wall();
-            self.leases.lock().end(&Change::Expired, |open| open.login.expires.is_some_and(|end| end <= now));
-        }
-        // These come first, because the site may be slow to respond.
-        let generation = self.generation();
-        let is_local = |open: &Open| !open.login.credential.depends_on_site();
-        self.check_again(None, |open| is_local(open) && open.login.generation != generation).await;
-        if self.leases.lock().open.values().all(is_local) {
-            return;
-        }
-        let Ok(version) = self.site_version().await else { return };
-        let is_due = |open: &Open| (open.login.generation, open.site_version) != (generation, Some(version));
-        self.check_again(Some(version), |open| !is_local(open) && is_due(open)).await;
+    pub fn review(&self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            if self.directory().settings.disconnect_expired {
+                let now = self.env.wall();
+                self.leases.lock().end(&Change::Expired, |open| open.login.expires.is_some_and(|end| end <= now));
+            }
+            // These come first, because the site may be slow to respond.
+            let generation = self.generation();
+            let is_local = |open: &Open| !open.login.credential.depends_on_site();
+            self.check_again(None, |open| is_local(open) && open.login.generation != generation).await;
+            if self.leases.lock().open.values().all(is_local) {
+                return;
+            }
+            let Ok(version) = self.site_version().await else { return };
+            let is_due = |open: &Open| (open.login.generation, open.site_version) != (generation, Some(version));
+            self.check_again(Some(version), |open| !is_local(open) && is_due(open)).await;
+        })
     }
 
     async fn check_again(&self, site_version: Option<u64>, is_due: impl Fn(&Open) -> bool) {

@@ -12,7 +12,7 @@ use std::{
 
 use millpond_api::{certificates::ClientCertificate, devices::Revocation};
 use millpond_core::time::Timestamp;
-use millpond_env::{Encoding, Env, StateFile};
+use millpond_env::{Boxed, Encoding, Env, StateFile};
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
@@ -85,20 +85,26 @@ impl Auth {
     ///
     /// # Errors
     /// When that could not be saved.
-    pub async fn revoke_certificates(&self, name: &str, keep: Vec<String>) -> Result<Revocation, ApiError> {
-        let earlier = self.revocation(name).await.map_err(|_| ApiError::Unavailable)?;
-        // The node's clock may be behind that of an earlier revocation, or that of the issuer.
-        let later = earlier.map(|earlier| earlier.issued_until).max(self.newest_certificate_in_use(name));
-        let issued_until = self.env.wall().as_millis().max(later.unwrap_or(i64::MIN));
-        let revocation = Revocation { issued_until, keep };
-        let insert = |saved: &mut Saved| drop(saved.certificates.insert(name.to_owned(), revocation.clone()));
-        let mut saved = self.revocations.change(&self.env, insert).await;
-        if let Some(site) = &self.site {
-            saved = site.revoke_certificates(name, revocation.clone()).await.and(saved);
-        }
-        self.changed();
-        self.review().await;
-        saved.map(|()| revocation)
+    pub fn revoke_certificates<'a>(
+        &'a self,
+        name: &'a str,
+        keep: Vec<String>,
+    ) -> Boxed<'a, Result<Revocation, ApiError>> {
+        Box::pin(async move {
+            let earlier = self.revocation(name).await.map_err(|_| ApiError::Unavailable)?;
+            // The node's clock may be behind that of an earlier revocation, or that of the issuer.
+            let later = earlier.map(|earlier| earlier.issued_until).max(self.newest_certificate_in_use(name));
+            let issued_until = self.env.wall().as_millis().max(later.unwrap_or(i64::MIN));
+            let revocation = Revocation { issued_until, keep };
+            let insert = |saved: &mut Saved| drop(saved.certificates.insert(name.to_owned(), revocation.clone()));
+            let mut saved = self.revocations.change(&self.env, insert).await;
+            if let Some(site) = &self.site {
+                saved = site.revoke_certificates(name, revocation.clone()).await.and(saved);
+            }
+            self.changed();
+            self.review().await;
+            saved.map(|()| revocation)
+        })
     }
 
     /// Tells the site of the revocations that it lacks, because this node made them before it belonged to it.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use base64ct::{Base64UrlUnpadded, Encoding};
 use millpond_core::time::{Span, Timestamp};
-use millpond_env::Env;
+use millpond_env::{Boxed, Env};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -60,14 +60,16 @@ impl Auth {
     ///
     /// # Errors
     /// When the login is neither a configured user nor a JSON Web Token.
-    pub async fn begin_session(&self, login: &Login) -> Result<String, Reason> {
-        let least = self.unused_session_number(login.id()).await?.max((self.env.wall().0 / 1000).max(0) as u64);
-        let number = {
-            let mut last = self.sessions.last_number.lock();
-            *last = least.max(*last + 1);
-            *last
-        };
-        self.sign(login, &login.credential, number).await
+    pub fn begin_session<'a>(&'a self, login: &'a Login) -> Boxed<'a, Result<String, Reason>> {
+        Box::pin(async move {
+            let least = self.unused_session_number(login.id()).await?.max((self.env.wall().0 / 1000).max(0) as u64);
+            let number = {
+                let mut last = self.sessions.last_number.lock();
+                *last = least.max(*last + 1);
+                *last
+            };
+            self.sign(login, &login.credential, number).await
+        })
     }
 
     /// The cookie of the same session with a later end. `None` when the login has no session.
@@ -80,16 +82,18 @@ impl Auth {
     ///
     /// # Errors
     /// When that could not be saved.
-    pub async fn end_session(&self, cookie: &str) -> Result<Option<Login>, ApiError> {
-        let login = match self.session(cookie).await {
-            Ok(login) => login,
-            Err(Reason::Unavailable) => return Err(ApiError::Unavailable),
-            Err(_) => return Ok(None),
-        };
-        let Credential::Cookie { number, until_ms, .. } = *login.credential else { return Ok(None) };
-        let until = self.env.wall().saturating_add(SESSION_LASTS).max(Timestamp::from_millis(until_ms));
-        self.revoke_session(login.id(), number, until).await?;
-        Ok(Some(login))
+    pub fn end_session<'a>(&'a self, cookie: &'a str) -> Boxed<'a, Result<Option<Login>, ApiError>> {
+        Box::pin(async move {
+            let login = match self.session(cookie).await {
+                Ok(login) => login,
+                Err(Reason::Unavailable) => return Err(ApiError::Unavailable),
+                Err(_) => return Ok(None),
+            };
+            let Credential::Cookie { number, until_ms, .. } = *login.credential else { return Ok(None) };
+            let until = self.env.wall().saturating_add(SESSION_LASTS).max(Timestamp::from_millis(until_ms));
+            self.revoke_session(login.id(), number, until).await?;
+            Ok(Some(login))
+        })
     }
 
     async fn sign(&self, login: &Login, of: &Credential, number: u64) -> Result<String, Reason> {
@@ -117,9 +121,11 @@ impl Auth {
     ///
     /// # Errors
     /// The caller decides whether that is a failed login, because browsers send old cookies by themselves.
-    pub async fn session(&self, cookie: &str) -> Result<Login, Reason> {
-        let credential = self.read_cookie(cookie).await.ok_or(Reason::Wrong)?;
-        self.log_in(credential).await
+    pub fn session<'a>(&'a self, cookie: &'a str) -> Boxed<'a, Result<Login, Reason>> {
+        Box::pin(async move {
+            let credential = self.read_cookie(cookie).await.ok_or(Reason::Wrong)?;
+            self.log_in(credential).await
+        })
     }
 
     /// `None` when no node of the site has signed it.

@@ -9,6 +9,7 @@ use millpond_client::{
     http::{Call, Client, Response, basic, escape},
 };
 use millpond_core::{problem::SpecProblem, time::Span};
+use millpond_env::Boxed;
 use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -140,36 +141,40 @@ impl Auth {
     ///
     /// # Errors
     /// When the provider refuses the code, or its token gives no login.
-    pub async fn redeem(&self, attempt: &Attempt, code: &str, from: IpAddr) -> Result<Login, String> {
-        let provider = self.provider().await?;
-        let mut pairs = vec![
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", &attempt.callback),
-            ("code_verifier", &attempt.secret),
-        ];
-        let mut headers = vec![("content-type".into(), "application/x-www-form-urlencoded".into())];
-        match &provider.settings.secret_file {
-            Some(file) => {
-                let secret = configured_files::secret(&self.env, file).await?;
-                headers.push(("authorization".into(), basic(&escape(&provider.client_id), &escape(&secret))));
+    pub fn redeem<'a>(&'a self, attempt: &'a Attempt, code: &'a str, from: IpAddr) -> Boxed<'a, Result<Login, String>> {
+        Box::pin(async move {
+            let provider = self.provider().await?;
+            let mut pairs = vec![
+                ("grant_type", "authorization_code"),
+                ("code", code),
+                ("redirect_uri", &attempt.callback),
+                ("code_verifier", &attempt.secret),
+            ];
+            let mut headers = vec![("content-type".into(), "application/x-www-form-urlencoded".into())];
+            match &provider.settings.secret_file {
+                Some(file) => {
+                    let secret = configured_files::secret(&self.env, file).await?;
+                    headers.push(("authorization".into(), basic(&escape(&provider.client_id), &escape(&secret))));
+                }
+                None => pairs.push(("client_id", &provider.client_id)),
             }
-            None => pairs.push(("client_id", &provider.client_id)),
-        }
-        let url = provider.endpoint("token_endpoint")?.to_owned();
-        let answer = ask(&provider.client, Call { method: "POST", url, headers, body: form(&pairs).into() }).await?;
-        let is_own = |token: &&str| Signed::read(token).is_some_and(|token| token.claims["nonce"] == attempt.state());
-        let token =
-            answer["id_token"].as_str().filter(is_own).ok_or("the provider has sent no ID token for this login")?;
-        let login = async {
-            let mut claims =
-                self.read_token(token).await.map_err(|error| Refusal::new(Way::Jwt, "", from, error.into()))?;
-            // The token's own time is only that for which it proves the login.
-            claims.expires_ms = Some(self.env.wall().saturating_add(provider.settings.lasts).as_millis());
-            self.log_in(Credential::Jwt(claims.clone()))
-                .await
-                .map_err(|reason| Refusal::new(Way::Jwt, &claims.name, from, reason))
-        };
-        self.noted(login.await).map_err(|reason| reason.to_string())
+            let url = provider.endpoint("token_endpoint")?.to_owned();
+            let answer =
+                ask(&provider.client, Call { method: "POST", url, headers, body: form(&pairs).into() }).await?;
+            let is_own =
+                |token: &&str| Signed::read(token).is_some_and(|token| token.claims["nonce"] == attempt.state());
+            let token =
+                answer["id_token"].as_str().filter(is_own).ok_or("the provider has sent no ID token for this login")?;
+            let login = async {
+                let mut claims =
+                    self.read_token(token).await.map_err(|error| Refusal::new(Way::Jwt, "", from, error.into()))?;
+                // The token's own time is only that for which it proves the login.
+                claims.expires_ms = Some(self.env.wall().saturating_add(provider.settings.lasts).as_millis());
+                self.log_in(Credential::Jwt(claims.clone()))
+                    .await
+                    .map_err(|reason| Refusal::new(Way::Jwt, &claims.name, from, reason))
+            };
+            self.noted(login.await).map_err(|reason| reason.to_string())
+        })
     }
 }
