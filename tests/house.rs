@@ -85,17 +85,21 @@ fn cargo(args: &[&str]) -> String {
     run(Command::new(env!("CARGO")).args(args).arg("--offline").current_dir(env!("CARGO_MANIFEST_DIR")))
 }
 
-/// Direct dependencies of each of our crates, without those of tests.
-fn dependencies() -> BTreeMap<String, Vec<String>> {
+/// Our crates, as cargo describes them.
+fn packages() -> Vec<Value> {
     let metadata = cargo(&["metadata", "--format-version", "1", "--no-deps"]);
     let metadata: Value = serde_json::from_str(&metadata).expect("metadata is JSON");
+    metadata["packages"].as_array().expect("a list").clone()
+}
+
+/// Direct dependencies of each of our crates, without those of tests.
+fn dependencies() -> BTreeMap<String, Vec<String>> {
     let names = |package: &Value| {
         let all = package["dependencies"].as_array().expect("a list").iter();
         let normal = all.filter(|dependency| dependency["kind"].as_str() != Some("dev"));
         normal.map(|dependency| dependency["name"].as_str().expect("a name").to_string()).collect()
     };
-    let packages = metadata["packages"].as_array().expect("a list").iter();
-    packages.map(|package| (package["name"].as_str().expect("a name").to_string(), names(package))).collect()
+    packages().iter().map(|package| (package["name"].as_str().expect("a name").to_string(), names(package))).collect()
 }
 
 fn short(name: &str) -> &str {
@@ -129,6 +133,22 @@ fn only_tests_import_everything_of_their_parent() {
                 .iter()
                 .any(|name| path.iter().any(|part| part == *name));
             assert!(is_test || !text.contains("\nuse super::*"), "{} must name what it imports", path.display());
+        });
+    }
+}
+
+/// Cargo would pass over them without a word.
+#[test]
+fn a_crate_that_turns_unit_tests_off_has_none() {
+    for package in packages() {
+        let targets = package["targets"].as_array().expect("a list");
+        let Some(library) = targets.iter().find(|target| target["kind"][0] == "lib" && target["test"] == false) else {
+            continue;
+        };
+        let root = Path::new(library["src_path"].as_str().expect("a path"));
+        sources(root.parent().expect("a folder"), &mut |path, text| {
+            let has_tests = text.contains("#[test]") || text.contains("#[tokio::test");
+            assert!(!has_tests, "the tests in {} do not run: remove `test = false` from its manifest", path.display());
         });
     }
 }
@@ -189,7 +209,8 @@ fn every_script_is_run_by_something() {
         let text = std::fs::read_to_string(path).expect("a text");
         text.lines().filter(|line| !["#", "//"].iter().any(|mark| line.trim_start().starts_with(mark))).collect()
     };
-    let mut callers = code(&root.join(".ci/run")) + &code(&root.join("src/console/package.json"));
+    let mut callers =
+        code(&root.join(".ci/run")) + &code(&root.join(".ci/steps.sh")) + &code(&root.join("src/console/package.json"));
     let mut scripts = Vec::new();
     for folder in ["deploy", "tests"] {
         files(&root.join(folder), &mut |path| {

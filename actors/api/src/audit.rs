@@ -1,17 +1,13 @@
 //! The audit trail: who changed what, and which logins failed. `http::audited` writes the records of all routes.
 
-mod mask;
-
 use std::pin::Pin;
 
 use async_trait::async_trait;
-use millpond_core::{schema::Pattern, time::Timestamp};
+use millpond_core::{schema::Pattern, secrets, time::Timestamp};
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-pub use self::mask::{has_secrets, name as masked_name};
 
 /// The operation of a failed login.
 pub const LOG_IN: &str = "login";
@@ -152,10 +148,10 @@ impl AuditRecord {
     pub fn masked(mut self) -> AuditRecord {
         let Author { login, tenant, .. } = &mut self.author;
         for text in [login, &mut self.operation, &mut self.object, &mut self.reason].into_iter().chain(tenant) {
-            *text = mask::line(text);
+            *text = secrets::line(text);
         }
         for value in [&mut self.request, &mut self.before, &mut self.after] {
-            mask::value(value);
+            secrets::value(value);
         }
         self
     }

@@ -34,6 +34,7 @@ pub mod replay;
 pub mod rule;
 pub mod sampling;
 pub mod schema;
+pub mod secrets;
 mod simd;
 pub mod site;
 pub mod summary;

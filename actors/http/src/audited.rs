@@ -18,9 +18,9 @@ use axum::{
 };
 use bytes::Bytes;
 use hyper::{StatusCode, header::HeaderValue};
-use millpond_api::audit::{AuditApi, AuditOutcome, AuditRecord, has_secrets, value_of};
+use millpond_api::audit::{AuditApi, AuditOutcome, AuditRecord, value_of};
 use millpond_client::node::WARNING_HEADER;
-use millpond_core::{ids::device_hash, time::Span};
+use millpond_core::{ids::device_hash, secrets::has_secrets, time::Span};
 use millpond_gateway::{
     auth::{Login, author},
     listeners::Caller,

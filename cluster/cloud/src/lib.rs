@@ -28,7 +28,7 @@ mod ingest;
 mod instructions;
 mod metrics;
 mod peers;
-mod presence;
+pub mod presence;
 mod query;
 mod rollouts;
 mod root;
@@ -66,10 +66,13 @@ use parking_lot::Mutex;
 use ractor::{Actor, ActorRef};
 use tokio::sync::oneshot;
 
-pub use crate::site::{ACCOUNT, account_of};
 use crate::{
     archive::Archive, cross_site_windows::Windows, facts::Facts, metrics::Metrics, presence::Presence,
     rollouts::Control, root::RootMsg, site::SiteMsg,
+};
+pub use crate::{
+    rollouts::{head_file, rollouts_file},
+    site::{ACCOUNT, account_of},
 };
 
 /// The number of threads that write replicas, and of those that read them.

@@ -17,9 +17,9 @@ const GRACE: Span = Span::from_secs(120);
 const SPEAKER_SILENCE: Span = Span::from_secs(15);
 
 /// With the time of the cloud at which it arrived, in ms since 1970.
-pub(crate) type Reports = BTreeMap<String, (i64, SiteReport)>;
+pub type Reports = BTreeMap<String, (i64, SiteReport)>;
 
-pub(crate) struct Presence {
+pub struct Presence {
     pub reports: Reports,
     /// When, and through which peer.
     heard: BTreeMap<String, (Mono, Option<Origin>)>,
@@ -31,7 +31,7 @@ pub(crate) struct Presence {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Shared {
+pub struct Shared {
     /// The ms since this node itself has heard each site.
     heard: BTreeMap<String, i64>,
     reports: Reports,
@@ -122,21 +122,5 @@ impl Presence {
                 self.reports.insert(site, report);
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_site_is_silent_later_when_its_node_of_the_cloud_has_failed() {
-        let (at, peer) = (|s| Mono(0).after(Span::from_secs(s)), Origin([1; 16]));
-        let [mut here, mut there] = [(); 2].map(|()| Presence::new(Reports::new(), at(0)));
-        there.hear("mill", Origin([2; 16]), at(10));
-        here.merge(peer, there.share(0, at(11)), at(11));
-        assert_eq!([50, 60, 130].map(|s| here.is_silent("mill", at(s))), [Some(false), None, Some(true)]);
-        here.peers.push(peer);
-        assert_eq!(here.is_silent("mill", at(60)), Some(true));
     }
 }

@@ -248,11 +248,11 @@ fn state_of(rollouts: &Rollouts, site: &str) -> &'static str {
     }
 }
 
-fn rollouts_file(env: &Env) -> StateFile<Rollouts> {
+pub fn rollouts_file(env: &Env) -> StateFile<Rollouts> {
     StateFile::new(env, ROLLOUTS, Encoding::Json)
 }
 
-fn head_file(env: &Env, head: &str) -> StateFile<Vec<Text>> {
+pub fn head_file(env: &Env, head: &str) -> StateFile<Vec<Text>> {
     StateFile::new(env, format!("{FOLDER}/head-{head}.json"), Encoding::Json)
 }
 
@@ -264,20 +264,4 @@ async fn load_heads(env: &Env) -> io::Result<BTreeMap<String, Arc<Vec<Text>>>> {
         heads.extend(texts.map(|texts| (head.to_owned(), Arc::new(texts))));
     }
     Ok(heads)
-}
-
-#[cfg(test)]
-mod tests {
-    #[tokio::test]
-    async fn the_file_keeps_its_bytes() {
-        let env = millpond_env::testing::blank_env();
-        millpond_env::testing::assert_keeps_bytes(
-            &super::rollouts_file(&env),
-            include_bytes!("../../../tests/golden/state/rollouts.json"),
-        );
-        millpond_env::testing::assert_keeps_bytes(
-            &super::head_file(&env, "1"),
-            include_bytes!("../../../tests/golden/state/head.json"),
-        );
-    }
 }

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use millpond_api::audit::{AuditOutcome, AuditRecord, Author, LOG_IN, masked_name};
+use millpond_api::audit::{AuditOutcome, AuditRecord, Author, LOG_IN};
 use millpond_core::{
     limits::REFUSED_NAMES_MAX,
+    secrets,
     time::{Span, Timestamp},
 };
 use millpond_env::Mono;
@@ -70,7 +71,7 @@ impl Refusal {
 
     /// For the audit trail. `is_doubtful`: the name may be a secret in the wrong field.
     pub(super) fn record(&self, is_doubtful: bool) -> AuditRecord {
-        let login = if is_doubtful { masked_name(&self.name) } else { self.name.clone() };
+        let login = if is_doubtful { secrets::name(&self.name) } else { self.name.clone() };
         let (kind, address) = (self.way.name().to_owned(), self.address.to_canonical().to_string());
         AuditRecord {
             outcome: AuditOutcome::Refused,

@@ -21,7 +21,7 @@ const WORDS: [&str; 11] = ["key", "keys", "pass", "pw", "pwd", "psk", "pin", "co
 /// With one of these words a name only describes a secret, as `token_lasts` does.
 const HARMLESS: [&str; 3] = ["public", "lasts", "expires"];
 
-pub(super) fn value(value: &mut Value) {
+pub fn value(value: &mut Value) {
     walk(value, 0);
     let json = value.to_string();
     if json.len() > VALUE_BYTES_MAX {
@@ -30,7 +30,7 @@ pub(super) fn value(value: &mut Value) {
     }
 }
 
-pub(super) fn line(line: &str) -> String {
+pub fn line(line: &str) -> String {
     cut(&text(line), LINE_BYTES_MAX)
 }
 
