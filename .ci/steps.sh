@@ -74,5 +74,8 @@ build_tests() { cargo test --locked --no-run --quiet; }
 # The README's test command. Many tests mostly wait, so more run at once than there are cores. It names those that hang.
 cargo_test() { RUST_TEST_THREADS=$((2 * $(nproc))) timeout --foreground 30m cargo test --locked --no-fail-fast; }
 
-# One run sees everything: also the fuzz targets and SQL. The profile lets it use the macros that the tests have built.
-lints() { cargo clippy --locked --profile test --workspace --all-targets --features fuzz,sql --quiet -- -D warnings; }
+# The profile lets clippy use the macros that the tests have built.
+clippy() { cargo clippy --locked --profile test --all-targets --quiet "$@" -- -D warnings; }
+
+# With the fuzz targets. The feature `sql` has a step of its own.
+lints() { clippy --features fuzz; }
