@@ -24,7 +24,7 @@ use millpond_api::cloud::AppliedDefinitions;
 use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
 use millpond_proto::uplink::{
-    cloud_definitions::{Order, Text},
+    cloud_definitions::{Knowledge, Order, Text},
     rollout::{Effect, Rollouts},
 };
 use parking_lot::Mutex;
@@ -200,7 +200,8 @@ impl Control {
         }
         // A definition set that is missing on disk cannot be sent. The site keeps what it has.
         let texts = if head.is_empty() { Vec::new() } else { state.heads.get(head)?.to_vec() };
-        Some(Order { head: head.to_owned(), number, texts, write, as_of: Some(state.on_disk.as_of(site)) })
+        let Knowledge { as_of, latest_begun } = state.on_disk.knowledge(site);
+        Some(Order { head: head.to_owned(), number, texts, write, as_of: Some(as_of), latest_begun })
     }
 
     /// The definition set of a site and its state, for the list of sites.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use millpond_api::other_sites::CloudDefinitions;
 use millpond_core::{record::Class, time::Span};
-use millpond_env::{Encoding, Env, StateFile};
+use millpond_env::{Encoding, Env, StateFile, StateFileError};
 use millpond_proto::{
     sites::{Question, VERSION},
-    uplink::cloud_definitions::{Action, Applying, CloudStatus, Order, Outcome, PROBLEMS_MAX, Shadow, State},
+    uplink::cloud_definitions::{
+        Action, Applying, CloudStatus, Knowledge, Order, Outcome, PROBLEMS_MAX, Shadow, State,
+    },
     wire,
 };
 use millpond_query::ApiError;
@@ -64,14 +66,40 @@ struct Heard {
     news: Notify,
 }
 
+/// The most that a node of the cloud has known of the site's rollouts. The first file is also that of version 0.3.
+struct KnowledgeFiles {
+    as_of: StateFile<i64>,
+    latest_begun: StateFile<Option<i64>>,
+}
+
+impl KnowledgeFiles {
+    fn new(env: &Env, cloud: &str) -> KnowledgeFiles {
+        KnowledgeFiles {
+            as_of: StateFile::new(env, format!("control/as-of-{cloud}"), Encoding::Json),
+            latest_begun: StateFile::new(env, format!("control/latest-begun-{cloud}"), Encoding::Json),
+        }
+    }
+
+    async fn load(&self) -> Knowledge {
+        let as_of = self.as_of.load().await.ok().flatten().unwrap_or(0);
+        let latest_begun = self.latest_begun.load().await.ok().flatten().flatten();
+        Knowledge { as_of, latest_begun }
+    }
+
+    async fn save(&self, knowledge: Knowledge) -> Result<(), StateFileError> {
+        self.as_of.save(knowledge.as_of).await?;
+        self.latest_begun.save(knowledge.latest_begun).await
+    }
+}
+
 async fn hear(env: &Env, trusted: &Trusted, mut orders: ReplyFrames, heard: &Heard) -> Why {
-    let file = StateFile::<i64>::new(env, format!("control/as-of-{}", trusted.site), Encoding::Json);
-    let mut newest = file.load().await.ok().flatten().unwrap_or(0);
+    let files = KnowledgeFiles::new(env, &trusted.site);
+    let mut newest = files.load().await;
     while let Ok(Some(frame)) = orders.next().await {
         // A cloud without definitions for sites sends another message and ends the stream.
         let Ok(order) = wire::decode::<Order>(&frame) else { break };
-        match order.as_of {
-            Some(as_of) if as_of < newest => {
+        match order.knowledge() {
+            Some(knowledge) if knowledge.is_behind(newest) => {
                 tracing::warn!(
                     cloud = trusted.site,
                     "this node of the cloud has missed a rollout; keeping the definitions"
@@ -79,7 +107,10 @@ async fn hear(env: &Env, trusted: &Trusted, mut orders: ReplyFrames, heard: &Hea
                 env.sleep(bandwidth::unhurried(trusted, TIMEOUT)).await;
                 return Why::Changed;
             }
-            Some(as_of) if as_of > newest && file.save(as_of).await.is_ok() => newest = as_of,
+            // A cloud without rollouts for the site causes no write.
+            Some(knowledge) if knowledge.as_of > 0 && knowledge != newest && files.save(knowledge).await.is_ok() => {
+                newest = knowledge;
+            }
             _ => {}
         }
         if !order.is_sound() {

@@ -62,6 +62,26 @@ pub struct Order {
     /// than one that it has had.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub as_of: Option<i64>,
+    /// When the latest of those rollouts began. Clouds of version 0.3 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest_begun: Option<i64>,
+}
+
+/// How much a node of the cloud knows of a site's rollouts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Knowledge {
+    pub as_of: i64,
+    pub latest_begun: Option<i64>,
+}
+
+impl Knowledge {
+    /// The beginning decides first: a node that has missed a rollout still advances the one before it, at a later time.
+    pub fn is_behind(self, other: Knowledge) -> bool {
+        match (self.latest_begun, other.latest_begun) {
+            (Some(own), Some(theirs)) if own != theirs => own < theirs,
+            _ => self.as_of < other.as_of,
+        }
+    }
 }
 
 /// A definition, in the format of `rules apply`.
@@ -130,6 +150,11 @@ impl Text {
 }
 
 impl Order {
+    /// `None` for an order of a cloud of version 0.2.
+    pub fn knowledge(&self) -> Option<Knowledge> {
+        Some(Knowledge { as_of: self.as_of?, latest_begun: self.latest_begun })
+    }
+
     pub fn entries(&self) -> impl Iterator<Item = &Text> {
         self.texts.iter().filter(|text| text.is_entry())
     }

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     fn order() -> Order {
-        Order { head: "ab".to_owned(), number: 1, texts: Vec::new(), write: true, as_of: None }
+        Order { head: "ab".to_owned(), number: 1, write: true, ..Order::default() }
     }
 
     #[test]

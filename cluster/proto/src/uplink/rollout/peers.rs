@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Effect, NODES_MAX, Node, Rollout, Rollouts, Step};
+use crate::uplink::cloud_definitions::Knowledge;
 
 /// A node of a site, as one node of the cloud sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,10 +51,14 @@ impl Rollouts {
         }
     }
 
-    /// When the rollouts for a site last changed, as far as this node knows.
-    pub fn as_of(&self, site: &str) -> i64 {
+    /// What this node knows of the rollouts for a site.
+    pub fn knowledge(&self, site: &str) -> Knowledge {
         let tenant = self.sites.get(site).map_or("", |known| &known.tenant);
-        self.rollouts.values().filter(|one| one.plan.names(site, tenant)).map(|one| one.since_ms).max().unwrap_or(0)
+        let for_site = || self.rollouts.values().filter(|one| one.plan.names(site, tenant));
+        Knowledge {
+            as_of: for_site().map(|one| one.since_ms).max().unwrap_or(0),
+            latest_begun: Some(for_site().map(|one| one.begun_ms).max().unwrap_or(0)),
+        }
     }
 
     pub fn seen(&self, only_connected: bool) -> Vec<Seen> {

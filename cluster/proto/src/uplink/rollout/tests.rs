@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::uplink::cloud_definitions::{State, Text, head_of};
+use crate::uplink::cloud_definitions::{Knowledge, State, Text, head_of};
 
 const MINUTE: i64 = 60_000;
 
@@ -392,7 +392,29 @@ fn nodes_that_were_apart_agree_on_numbers_and_rollbacks() {
     exchange(&mut one, &mut other);
     assert_eq!([&one, &other].map(|cloud| cloud.rollouts.wanted("plant-3")), [(2, "newer"); 2]);
     one.rollouts.undo(0, 2, &mut one.out).unwrap();
-    assert!(one.rollouts.as_of("plant-3") >= other.rollouts.as_of("plant-3"));
+    assert!(!one.rollouts.knowledge("plant-3").is_behind(other.rollouts.knowledge("plant-3")));
     exchange(&mut one, &mut other);
     assert_eq!(other.rollouts.wanted("plant-3"), (1, "older"));
+}
+
+#[test]
+fn a_node_that_has_missed_a_rollout_stays_behind_when_it_ends_the_one_before() {
+    let (mut current, mut outdated) = (Cloud::new(&PLANTS), Cloud::new(&PLANTS));
+    current.begin(plan("older"));
+    outdated.begin(plan("older"));
+    current.work(MINUTE);
+    current.begin(plan("newer"));
+    outdated.work(11 * MINUTE);
+    assert_eq!(outdated.step(1), Step::Done);
+    let [current, outdated] = [current, outdated].map(|cloud| cloud.rollouts.knowledge("plant-3"));
+    assert!(outdated.as_of > current.as_of);
+    assert!(outdated.is_behind(current) && !current.is_behind(outdated));
+}
+
+#[test]
+fn without_the_beginning_the_last_change_decides() {
+    let of_version_0_3 = Knowledge { as_of: 20, latest_begun: None };
+    assert!(Knowledge { as_of: 10, latest_begun: Some(5) }.is_behind(of_version_0_3));
+    assert!(of_version_0_3.is_behind(Knowledge { as_of: 30, latest_begun: Some(5) }));
+    assert!(!Knowledge { as_of: 20, latest_begun: Some(5) }.is_behind(of_version_0_3));
 }
