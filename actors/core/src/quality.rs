@@ -9,8 +9,11 @@ pub struct Qualities([bool; 3]);
 impl Qualities {
     /// The named qualities. By default bad events are excluded, unless the condition uses the quality itself.
     pub fn of(named: Option<&[Quality]>, condition: Option<&Expr>) -> Qualities {
-        let decides = condition.is_some_and(Expr::reads_quality);
-        let is_in = |quality| named.map_or(decides || quality != Quality::Bad, |named| named.contains(&quality));
+        let condition_decides = condition.is_some_and(Expr::reads_quality);
+        let is_in = |quality| match named {
+            Some(named) => named.contains(&quality),
+            None => condition_decides || quality != Quality::Bad,
+        };
         Qualities([Quality::Good, Quality::Uncertain, Quality::Bad].map(is_in))
     }
 
