@@ -496,18 +496,23 @@ fn windows_and_alerts_span_sites_and_sinks_hand_on_what_came() {
     assert!(lines.iter().all(|line| line["site"] == "mill"));
     let keys: std::collections::BTreeSet<&str> = lines.iter().filter_map(|line| line["key"].as_str()).collect();
     assert_eq!(keys.len(), lines.len(), "nothing came twice while nothing failed");
-    // After a restart it resumes where it stopped.
+    // After a restart it resumes where it stopped. Only the load that was under way may come again: the sink saves its
+    // cursor after each load, and before it reads the next one.
+    let delivered = |seq: i64| {
+        let text = std::fs::read_to_string(cloud_data.join("panes.ndjson")).unwrap_or_default();
+        let lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        lines.filter(|line| line["class"] == "raw" && line["item"]["seq"] == seq).count()
+    };
+    let send = |above: &Node, seq| {
+        assert_eq!(sites[0].1.post("/v1/telemetry", "application/x-ndjson", &events("press-0", seq, 1)), Some(200));
+        above.wait_for("the next event", |_| (delivered(seq) > 0).then_some(()));
+    };
+    send(&above, 110);
     above.terminate();
     let listen = format!("site.listen={door}");
     let above = cloud(&cloud_data, &above_config, &[&listen]);
-    let more = events("press-0", 110, 1);
-    assert_eq!(sites[0].1.post("/v1/telemetry", "application/x-ndjson", &more), Some(200));
-    above.wait_for("the next event", |_| {
-        let text = std::fs::read_to_string(cloud_data.join("panes.ndjson")).unwrap_or_default();
-        text.lines().any(|line| line.contains("\"seq\":110")).then_some(())
-    });
-    let text = std::fs::read_to_string(cloud_data.join("panes.ndjson")).unwrap_or_default();
-    assert_eq!(text.lines().filter(|line| line.contains("\"class\":\"raw\"")).count(), 110);
+    send(&above, 111);
+    assert_eq!(Vec::from_iter((1..=109).map(delivered)), [1; 109]);
     sites.into_iter().for_each(|(_, node)| node.terminate());
     above.terminate();
 }
