@@ -9,11 +9,8 @@
 
 pub mod checks;
 pub mod evidence;
-pub mod excuse;
 pub mod fleet;
 pub mod floor;
-pub mod follow;
-pub mod known;
 pub mod outage;
 pub mod promise;
 pub mod rehearsal;
@@ -22,10 +19,8 @@ pub mod scenario;
 pub mod shrink;
 pub mod site;
 pub mod spread;
-pub mod swarm;
 pub mod tls;
 pub mod trace_file;
-pub mod verdict;
 pub mod witness;
 pub mod world;
 

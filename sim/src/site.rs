@@ -151,8 +151,7 @@ impl Node {
     }
 
     /// Requests a clean shutdown.
-    pub fn stop(&self, world: &mut World) {
-        world.resume(self.host);
+    pub fn stop(&self, world: &World) {
         let stop = self.life.state.lock().stop.take();
         if let Some(stop) = stop {
             self.life.state.lock().phase = Phase::Stopping;

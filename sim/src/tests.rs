@@ -10,7 +10,6 @@ mod queries;
 mod site;
 mod supervision;
 mod survivors;
-mod swarm;
 mod twins;
 
 use std::sync::Arc;

@@ -1,9 +1,12 @@
 //! The actor of the mesh. It passes what happens to [`MeshCore`], which decides, and carries out the effects.
 
-use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
-use futures_util::FutureExt;
 use millpond_actors::{DataPlaneHandle, journal::replica::Replica};
 use millpond_api::{Publisher, broker::SiteBroker, peers::Question};
 use millpond_core::{
@@ -443,12 +446,12 @@ impl Actor for MeshActor {
 
     async fn handle(&self, _: ActorRef<MeshMsg>, msg: MeshMsg, mesh: &mut Mesh) -> Result<(), ActorProcessingErr> {
         let env = mesh.context.env.clone();
-        let handle = async {
-            env.schedule_point().await;
+        env.schedule_point().await;
+        let handle = || {
             env.trace.panic_point("mesh");
             mesh.handle(msg);
         };
-        if AssertUnwindSafe(handle).catch_unwind().await.is_err() {
+        if catch_unwind(AssertUnwindSafe(handle)).is_err() {
             mesh.fail();
         }
         Ok(())

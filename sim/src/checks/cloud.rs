@@ -33,9 +33,8 @@ use super::{
 };
 use crate::{
     evidence::{Evidence, JournalId, NodeEvidence},
-    promise::Promise,
+    promise::{Broken, Promise},
     scenario::TrustSpec,
-    verdict::Verdicts,
     world::core::Instant,
 };
 
@@ -58,11 +57,12 @@ struct Delivered<'a> {
 }
 
 /// Checks the promises of cloud nodes about the sites that deliver to them.
-pub fn check(evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verdicts) {
+pub fn check(evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
+    let mut broken = Vec::new();
     let clouds =
         BTreeSet::from_iter(evidence.scenario.nodes.iter().filter(|spec| spec.cloud).flat_map(|spec| &spec.site));
     for cloud in clouds.into_iter().filter(|_| evidence.scenario.checks(Promise::InstructionsArrive)) {
-        instructions::check(cloud, evidence).finish(verdicts);
+        broken.extend(instructions::check(cloud, evidence));
     }
     for spec in evidence.scenario.nodes.iter().filter(|spec| spec.cloud) {
         let (Some(cloud), Some(own)) = (evidence.node(&spec.name), &spec.site) else { continue };
@@ -70,21 +70,21 @@ pub fn check(evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verd
             if *promise == Promise::CausalOrder {
                 let mut said = Findings::new(*promise, &spec.name);
                 found.given += order::check(cloud, &mut said);
-                said.finish(verdicts);
+                broken.extend(said.finish());
             }
         }
         if evidence.scenario.checks(Promise::CanaryFirst) {
-            canary::check(cloud, evidence).finish(verdicts);
+            broken.extend(canary::check(cloud, evidence));
         }
         if evidence.scenario.checks(Promise::BudgetIsTrue) {
-            budget::check(own, evidence, verdicts);
+            broken.extend(budget::check(own, evidence));
         }
         let lake = match Archived::read(cloud, evidence) {
             Ok(lake) => lake.map(Rc::new),
             Err(why) => {
                 let mut said = Findings::new(Promise::OnceInTheLake, &spec.name);
                 said.say(why);
-                said.finish(verdicts);
+                broken.extend(said.finish());
                 continue;
             }
         };
@@ -94,20 +94,21 @@ pub fn check(evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verd
             let mut said = Findings::new(Promise::LedgerCloses, &spec.name);
             match Delivered::read((cloud, &lake), own, site, evidence) {
                 Ok(Some(delivered)) => {
-                    delivered.check(found, verdicts);
+                    broken.extend(delivered.check(found));
                     all.push(delivered);
                 }
                 Ok(None) => {}
                 Err(why) => said.say(why),
             }
-            said.finish(verdicts);
+            broken.extend(said.finish());
         }
         if evidence.scenario.checks(Promise::EdgeAndCloudAgree) {
             let mut said = Findings::new(Promise::EdgeAndCloudAgree, &spec.name);
             found.agreed += whole::check(cloud, &all, evidence, &mut said);
-            said.finish(verdicts);
+            broken.extend(said.finish());
         }
     }
+    broken
 }
 
 /// The sites with a node that delivers to this cloud and shares everything.
@@ -147,7 +148,8 @@ impl<'a> Delivered<'a> {
         Ok(Some(Delivered { cloud, name, site, copies, lake: lake.clone(), delivers, until }))
     }
 
-    fn check(&self, found: &mut JournalCounts, verdicts: &mut Verdicts) {
+    fn check(&self, found: &mut JournalCounts) -> Vec<Broken> {
+        let mut broken = Vec::new();
         for promise in &self.site.evidence.scenario.promises {
             let mut said = Findings::new(*promise, &self.cloud.name);
             match promise {
@@ -165,8 +167,9 @@ impl<'a> Delivered<'a> {
                 }
                 _ => {}
             }
-            said.finish(verdicts);
+            broken.extend(said.finish());
         }
+        broken
     }
 
     /// Whether a record of events is archived and deleted from the replica.

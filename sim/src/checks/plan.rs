@@ -3,7 +3,6 @@
 use millpond_core::{
     batch::{Batch, DeviceRef},
     expr::Expr,
-    quality::Qualities,
     schema::Pattern,
     value::ValueType,
     window::{GroupBy, WindowSpec},
@@ -23,7 +22,6 @@ pub struct Types {
 pub struct Plan {
     pub rules: Rules,
     filter: Option<Expr>,
-    qualities: Qualities,
     metrics: Vec<String>,
     admitted: Vec<bool>,
     untyped: bool,
@@ -69,11 +67,9 @@ impl Types {
 impl Plan {
     pub fn of(spec: &WindowSpec, types: &Types) -> Plan {
         let admits = |name: &String| spec.device_types.is_empty() || spec.device_types.contains(name);
-        let filter = spec.filter.as_ref().and_then(|source| Expr::compile(source).ok());
         Plan {
             rules: Rules::of(spec),
-            qualities: Qualities::of(spec.quality.as_deref(), filter.as_ref()),
-            filter,
+            filter: spec.filter.as_ref().and_then(|source| Expr::compile(source).ok()),
             metrics: spec.metrics.clone(),
             admitted: types.names.iter().map(admits).collect(),
             untyped: spec.device_types.is_empty() && spec.by != GroupBy::Type,
@@ -115,8 +111,7 @@ impl Plan {
             };
             let key = names.enter(name);
             for row in run.rows() {
-                let is_selected = mask.get(row) != Some(&false) && self.qualities.has(batch.quality_of(row));
-                let counts = !columns.is_empty() && is_selected;
+                let counts = !columns.is_empty() && mask.get(row) != Some(&false);
                 values.clear();
                 if counts {
                     let value = |(at, name): &(usize, u32)| Some((*name, batch.columns[*at].value(row)?.as_f64()?));

@@ -8,7 +8,6 @@
 mod answers;
 pub(super) mod book;
 mod converges;
-mod doubts;
 mod ledger;
 mod like_one_node;
 mod lost;
@@ -30,14 +29,13 @@ use millpond_store::{Held, Reader, ReplicaStore};
 pub(super) use self::{
     book::{JournalIndex, Reading, Row, sequence_of},
     converges::is_settled,
-    doubts::Doubts,
-    panes::{Name, describe, told_by},
+    panes::{Name, describe, told_by, uncertain},
+    twice::cut_off,
 };
 use super::{JournalCounts, tally::Findings};
 use crate::{
     evidence::{Destroyed, Evidence, JournalId, NodeEvidence},
-    promise::Promise,
-    verdict::Verdicts,
+    promise::{Broken, Promise},
 };
 
 /// The contents of the disks of a site's nodes.
@@ -66,17 +64,18 @@ pub(super) struct Replica {
 }
 
 /// Checks the joint promises of a site's nodes. Skips a site with an unreadable journal, which is already reported.
-pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verdicts) {
+pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
     let nodes: Vec<&NodeEvidence> = evidence.nodes.iter().filter(|node| evidence.site_of(node) == Some(name)).collect();
     let site = match Site::read(nodes, evidence) {
         Ok(Some(site)) => site,
-        Ok(None) => return,
+        Ok(None) => return Vec::new(),
         Err(why) => {
             let mut said = Findings::new(Promise::LedgerCloses, name);
             said.say(why);
-            return said.finish(verdicts);
+            return said.finish();
         }
     };
+    let mut broken = Vec::new();
     for promise in &evidence.scenario.promises {
         let mut said = Findings::new(*promise, name);
         match promise {
@@ -106,12 +105,11 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             | Promise::PollsContinue
             | Promise::SinksGetAll
             | Promise::FirmwareInWaves
-            | Promise::StatusIsTrue
-            | Promise::Recovers
             | Promise::ThinnedNotLost => {}
         }
-        said.finish(verdicts);
+        broken.extend(said.finish());
     }
+    broken
 }
 
 impl<'a> Site<'a> {
@@ -163,11 +161,6 @@ impl<'a> Site<'a> {
     /// Of all nodes, including the destroyed ones.
     fn names(&self) -> impl Iterator<Item = &str> {
         self.members.iter().map(|member| &*member.node.name).chain(self.destroyed.iter().map(|node| node.name))
-    }
-
-    /// The name of any node, which stands for the site.
-    pub fn any_node(&self) -> &str {
-        self.names().next().unwrap_or_default()
     }
 
     /// Each journal once.
