@@ -200,6 +200,18 @@ fn a_broken_promise_leaves_a_trace_that_is_replayed_stepped_through_and_shrunk()
     assert_eq!(last(&again), (line.clone(), 1));
     assert!(text(&again.stderr).contains("the same run as in"), "{}", text(&again.stderr));
 
+    let followed = sim(dir.path(), &["replay", trace, "--follow"], "");
+    assert_eq!(last(&followed), (line.clone(), 1), "following has changed the run");
+    let way = text(&followed.stdout);
+    assert!(way.contains("edge has acknowledged it") && way.contains("FAULT power_loss"), "{way}");
+    assert!(!way.contains("has it in record"), "the event was lost: {way}");
+
+    let logged = sim(dir.path(), &["replay", trace, "--log"], "");
+    assert_eq!(last(&logged), (line.clone(), 1), "the log has changed the run");
+    let log = text(&logged.stdout);
+    let is_of_node = |line: &str| line.starts_with("00:00:") && line.contains(" edge ") && line.contains(" INFO ");
+    assert!(log.lines().any(is_of_node), "{log}");
+
     let script =
         "next 3\nmark\nto fault\nshow edge\nshow floor\nevents 5\nto 20s\ndiff\nfaults\nto event 2000\nto end\n";
     let stepped = sim(dir.path(), &["replay", trace, "--step"], script);
@@ -218,6 +230,17 @@ fn a_broken_promise_leaves_a_trace_that_is_replayed_stepped_through_and_shrunk()
     let page = std::fs::read_to_string(dir.path().join("lying.html")).unwrap();
     assert!(page.contains("nothing lost") && page.contains("<svg") && !page.contains("src=\"http"), "{page}");
     assert!(text(&sim(dir.path(), &["report", "lying.json"], "").stdout).contains("small"));
+}
+
+#[test]
+fn the_scenario_that_the_swarm_draws_is_the_same_run_from_a_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let drawn = sim(dir.path(), &["list", "swarm", "--seed", "2"], "");
+    write(dir.path(), "drawn.toml", &text(&drawn.stdout));
+    let [of_file, of_seed] =
+        ["drawn.toml", "swarm"].map(|name| last(&sim(dir.path(), &["run", name, "--seed", "2"], "")));
+    assert_eq!(of_file, of_seed);
+    assert!(of_seed.0.ends_with("promises=kept"), "{of_seed:?}");
 }
 
 #[test]

@@ -7,6 +7,8 @@
 //! | `thinned_not_lost` | deleted readings; summaries |
 //! | `critical_in_time` | when readings were measured and alerts stored; when they were acknowledged and replicated |
 //! | `messages_arrive` | acknowledged messages; what subscribers got |
+//! | `status_is_true` | which machines are connected; their retained status at each node |
+//! | `recovers` | health, links, acknowledgements, sinks and uplinks after the faults; what a sound site has |
 //! | `polls_continue` | readings that a polled server returned; the journal, and faults |
 //! | `sinks_get_all` | acknowledged readings; what the receiver of a sink accepted |
 //! | `firmware_in_waves` | versions that devices installed; the waves of the rollout |
@@ -36,8 +38,8 @@
 //!
 //! A site's nodes also keep the first three together ([`site`]): a reading may be in any one journal, but only one.
 //!
-//! A checker that is lenient towards the node has a comment that explains where. Standard deviations, quantiles, and
-//! session windows by type or node are not compared.
+//! Each checker counts what it compares. No fault turns one off: it may [excuse](crate::excuse) single items that a fault
+//! has touched ([`faults`]). Standard deviations, quantiles, and session windows by type or node are not compared.
 
 mod alerts_once;
 mod bits;
@@ -46,6 +48,7 @@ mod cloud;
 mod connectors;
 mod critical_in_time;
 mod expected;
+mod faults;
 mod firmware;
 mod health_is_honest;
 mod history;
@@ -56,10 +59,13 @@ mod messages_arrive;
 mod model;
 mod nothing_lost;
 mod nothing_twice;
+mod outages;
 mod panes;
 mod panes_agree;
+mod places;
 mod plan;
 mod site;
+mod status_is_true;
 mod stays_bounded;
 mod tally;
 #[cfg(test)]
@@ -70,11 +76,14 @@ use std::collections::BTreeSet;
 
 use crate::{
     evidence::{Evidence, NodeEvidence},
-    promise::{Broken, Promise},
+    promise::Promise,
+    verdict::Verdicts,
 };
 pub use expected::store_failures;
+pub use faults::lacks_peers_since;
 use journal::Journal;
 use panes::Panes;
+pub use places::places_of;
 use tally::Findings;
 
 /// Counts of what the journals of all nodes contain.
@@ -117,32 +126,37 @@ pub struct JournalCounts {
 }
 
 /// Checks the scenario's promises and its expectations.
-pub fn check(evidence: &Evidence) -> (Vec<Broken>, JournalCounts) {
-    let (mut broken, mut found) = (Vec::new(), JournalCounts::default());
+pub fn check(evidence: &Evidence) -> (Verdicts, JournalCounts) {
+    let scenario = &evidence.scenario;
+    let mut verdicts = Verdicts::default();
+    let mut found = JournalCounts::default();
     for node in &evidence.nodes {
-        broken.extend(check_node(node, evidence, &mut found));
+        check_node(node, evidence, &mut found, &mut verdicts);
     }
-    for node in evidence.scenario.nodes.iter().filter(|_| evidence.scenario.promises.contains(&Promise::MessagesArrive))
-    {
+    for node in scenario.nodes.iter().filter(|_| scenario.checks(Promise::MessagesArrive)) {
         let mut said = Findings::new(Promise::MessagesArrive, &node.name);
         messages_arrive::messages(&node.name, evidence, &mut said);
-        broken.extend(said.finish());
+        said.finish(&mut verdicts);
     }
     let sites: BTreeSet<&str> = evidence.nodes.iter().filter_map(|node| evidence.site_of(node)).collect();
     for name in sites {
-        broken.extend(site::check(name, evidence, &mut found));
+        site::check(name, evidence, &mut found, &mut verdicts);
     }
-    if evidence.scenario.promises.contains(&Promise::KeepsToTerms) {
-        let (said, compared) = keeps_to_terms::check(evidence);
-        broken.extend(said);
-        found.of_other_sites = compared;
+    if scenario.checks(Promise::KeepsToTerms) {
+        found.of_other_sites = keeps_to_terms::check(evidence, &mut verdicts);
     }
-    broken.extend(cloud::check(evidence, &mut found));
-    broken.extend(expected::check(evidence, &found));
-    (broken, found)
+    if let Some(recovery) = evidence.recovery.as_ref().filter(|_| scenario.checks(Promise::Recovers)) {
+        let mut said = Findings::new(Promise::Recovers, "");
+        said.compared(recovery.compared);
+        recovery.pending.iter().for_each(|pending| said.say(pending.clone()));
+        said.finish(&mut verdicts);
+    }
+    cloud::check(evidence, &mut found, &mut verdicts);
+    verdicts.broken.extend(expected::check(evidence, &found));
+    (verdicts, found)
 }
 
-fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
+fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verdicts) {
     let findings = |promise| Findings::new(promise, &node.name);
     let read = || -> Result<(Journal, Panes), String> {
         let reader = node.reader().map_err(str::to_owned)?;
@@ -150,7 +164,6 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
         let panes = Panes::read(&reader, &node.config, evidence)?;
         Ok((journal, panes))
     };
-    let mut broken = Vec::new();
     let read = read();
     match &read {
         Ok((journal, panes)) => {
@@ -166,7 +179,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
         Err(why) => {
             let mut said = findings(Promise::NothingLost);
             said.say(format!("the journal cannot be read: {why}"));
-            broken.extend(said.finish());
+            said.finish(verdicts);
         }
     }
     for promise in &evidence.scenario.promises {
@@ -179,6 +192,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
             (Promise::HealthIsHonest, _) => health_is_honest::check(node, evidence, &mut said),
             (Promise::CriticalInTime, _) => critical_in_time::check(node, evidence, &mut said),
             (Promise::FirmwareInWaves, _) => firmware::check(&node.name, evidence, &mut said),
+            (Promise::StatusIsTrue, _) => status_is_true::check(&node.name, evidence, &mut said),
             (_, Err(_)) => {}
             (Promise::PollsContinue, Ok((journal, _))) => {
                 connectors::polls_continue(node, journal, evidence, &mut said)
@@ -209,11 +223,11 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
                 | Promise::BudgetIsTrue
                 | Promise::OnceInTheLake
                 | Promise::InstructionsArrive
-                | Promise::CanaryFirst,
+                | Promise::CanaryFirst
+                | Promise::Recovers,
                 Ok(_),
             ) => {}
         }
-        broken.extend(said.finish());
+        said.finish(verdicts);
     }
-    broken
 }

@@ -32,6 +32,18 @@ pub struct Evidence {
     /// When devices stopped measuring, and when the run was over.
     pub ended: (Instant, Instant),
     pub divergence: Option<Divergence>,
+    /// `None`: the scenario has no `recovers_within`.
+    pub recovery: Option<Recovery>,
+}
+
+/// The state of the nodes when everything worked again after the faults, or when the time for that was over.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Recovery {
+    pub at: Instant,
+    /// The number of things that must work.
+    pub compared: u64,
+    /// Those that did not.
+    pub pending: Vec<String>,
 }
 
 /// One node, after a clean shutdown.
@@ -171,11 +183,17 @@ impl Evidence {
         }
     }
 
+    /// Whether two nodes are the same one, or of one site. They may have been destroyed.
+    pub fn are_mates(&self, one: &str, other: &str) -> bool {
+        let site = |name: &str| self.scenario.nodes.iter().find(|spec| spec.name == name)?.site.as_deref();
+        one == other || site(one).is_some() && site(one) == site(other)
+    }
+
     /// The nodes that a site has lost permanently.
     pub fn destroyed(&self, site: &str) -> Vec<Destroyed<'_>> {
         let of_site = self.scenario.nodes.iter().filter(|spec| spec.site.as_deref() == Some(site));
         let destroyed = of_site.filter_map(|spec| {
-            let is_end = |fault: &Fault| matches!(fault, Fault::Destroy { node } if *node == spec.name);
+            let is_end = |fault: &Fault| matches!(fault, Fault::Destroy { node, .. } if *node == spec.name);
             let at = Instant(self.injections.iter().find(|injection| is_end(&injection.fault))?.at_ns);
             Some(Destroyed { name: &spec.name, origin: authority(self.seed, site).origin(&spec.name), at })
         });

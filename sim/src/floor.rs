@@ -7,7 +7,9 @@ mod census;
 mod commander;
 mod firmware;
 mod line;
+mod mqtt_client;
 mod operator;
+mod presence;
 mod probe;
 mod profile;
 mod reader;
@@ -22,13 +24,18 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_node::config::Config;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-pub use self::operator::{read_rule, rule};
 use self::profile::DeviceProfile;
+pub use self::{
+    operator::{read_rule, rule},
+    presence::machine_id,
+    subscriber::{chat_topic, client_id},
+};
 use crate::{
     fleet::Reading,
     promise::Promise,
@@ -37,8 +44,10 @@ use crate::{
     world::core::Instant,
 };
 
-/// Cloud nodes are queried for all readings this long before the end, if the quiet time is that long.
-const COUNTED_BEFORE_NS: u64 = 20_000_000_000;
+/// Clients take a last look at the nodes this long before the end, if the quiet time is long enough.
+const LAST_LOOK_BEFORE_NS: u64 = 20_000_000_000;
+/// How often they check for that time while the end of the run is open.
+const LAST_LOOK_POLL: Span = Span::from_secs(1);
 
 /// The addresses of a node's listeners.
 #[derive(Clone, Debug)]
@@ -65,6 +74,8 @@ struct Shared {
     quiet: bool,
     /// Nodes are shutting down, so clients send no more requests.
     closed: bool,
+    /// When clients ask the nodes for their final state. `None`: the end of the run is not known yet.
+    last_look: Option<Instant>,
 }
 
 /// What faults do to a fleet.
@@ -150,13 +161,14 @@ impl Floor {
         for spec in &scenario.subscribers {
             subscriber::start(env, self, spec, addresses);
         }
-        let end = scenario.duration.0.saturating_add(scenario.settle.0).max(0) as u64;
-        let count_at = Instant(end.saturating_sub((scenario.settle.0.max(0) as u64 / 4).min(COUNTED_BEFORE_NS)));
+        for spec in &scenario.presences {
+            presence::start(env, self, spec, addresses);
+        }
         for fleet in scenario.fleets.iter().filter(|fleet| fleet.answers) {
             let site = scenario.nodes.iter().find(|node| node.name == fleet.node).and_then(|node| node.site.as_ref());
             for node in scenario.nodes.iter().filter(|node| site.is_some() && node.site.as_ref() == site) {
                 let Some(addresses) = addresses.get(&node.name).cloned() else { continue };
-                env.spawn(commander::look(env.clone(), self.clone(), fleet.name.clone(), addresses, count_at));
+                env.spawn(commander::look(env.clone(), self.clone(), fleet.name.clone(), addresses));
             }
         }
         for fleet in &scenario.fleets {
@@ -173,15 +185,7 @@ impl Floor {
                 let site = scenario.nodes.iter().find(|node| node.name == fleet.node)?.site.clone()?;
                 let cloud = scenario.trusts_of(&fleet.node).into_iter().find(|trust| trust.uplink)?.site.clone();
                 let line = self.shared.lock().fleets.get(&fleet.name)?.lines.first()?.clone();
-                Some(steering::Steering {
-                    of_cloud: of(&cloud),
-                    of_site: of(&site),
-                    site,
-                    cloud,
-                    every,
-                    line,
-                    end: count_at,
-                })
+                Some(steering::Steering { of_cloud: of(&cloud), of_site: of(&site), site, cloud, every, line })
             });
             steering
                 .into_iter()
@@ -197,7 +201,7 @@ impl Floor {
             let plain = scenario.fleets.iter().filter(|fleet| fleet.device_type.is_none());
             let plain: BTreeSet<String> = plain.map(|fleet| fleet.name.clone()).collect();
             let tenant_of = move |node: &str, fleet: &str| tenants.get(node).filter(|_| plain.contains(fleet)).cloned();
-            env.spawn(census::count(env.clone(), self.clone(), (spec.name.clone(), addresses), count_at, tenant_of));
+            env.spawn(census::count(env.clone(), self.clone(), (spec.name.clone(), addresses), tenant_of));
         }
         for (number, spec) in scenario.rollouts.iter().enumerate() {
             let Some(addresses) = addresses.get(&spec.node).cloned() else { continue };
@@ -205,7 +209,7 @@ impl Floor {
         }
         for spec in scenario.nodes.iter().filter(|_| !scenario.rollouts.is_empty()) {
             let Some(addresses) = addresses.get(&spec.name).cloned() else { continue };
-            env.spawn(rollout::look(env.clone(), self.clone(), (spec.name.clone(), addresses), spec.cloud, count_at));
+            env.spawn(rollout::look(env.clone(), self.clone(), (spec.name.clone(), addresses), spec.cloud));
         }
         for (node, addresses) in addresses {
             env.spawn(probe::ask(env.clone(), self.clone(), node.clone(), addresses.clone(), scenario.watch));
@@ -247,6 +251,17 @@ impl Floor {
         }
     }
 
+    /// Sets the end of the run, which comes after a quiet time of `settle`.
+    pub fn end_at(&self, end: Instant, settle: Span) {
+        let before = (settle.0.max(0) as u64 / 4).min(LAST_LOOK_BEFORE_NS);
+        self.shared.lock().last_look = Some(Instant(end.0.saturating_sub(before)));
+    }
+
+    /// Starts an operator who removes a node from its site after a pause, at any of these peers.
+    pub fn remove(&self, env: &Env, node: &str, after: Span, peers: Vec<NodeAddresses>) {
+        env.spawn(operator::remove(env.clone(), self.clone(), node.to_owned(), after, peers));
+    }
+
     /// Stops the health checks.
     pub fn stop_asking(&self) {
         self.shared.lock().closed = true;
@@ -281,6 +296,18 @@ impl Floor {
 
     pub fn take_witness(&self) -> Witness {
         std::mem::take(&mut self.shared.lock().witness)
+    }
+
+    /// Waits until shortly before the end, and returns that time.
+    async fn until_last_look(&self, env: &Env) -> Instant {
+        loop {
+            let last_look = self.shared.lock().last_look;
+            if let Some(at) = last_look {
+                env.sleep(Span(at.0.saturating_sub(true_time(env).0) as i64)).await;
+                return at;
+            }
+            env.sleep(LAST_LOOK_POLL).await;
+        }
     }
 
     fn is_quiet(&self) -> bool {

@@ -9,8 +9,11 @@
 
 pub mod checks;
 pub mod evidence;
+pub mod excuse;
 pub mod fleet;
 pub mod floor;
+pub mod follow;
+pub mod known;
 pub mod outage;
 pub mod promise;
 pub mod rehearsal;
@@ -19,8 +22,10 @@ pub mod scenario;
 pub mod shrink;
 pub mod site;
 pub mod spread;
+pub mod swarm;
 pub mod tls;
 pub mod trace_file;
+pub mod verdict;
 pub mod witness;
 pub mod world;
 

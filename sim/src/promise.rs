@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::follow::Subject;
+
 /// [`Promise::meaning`] says when each of them holds.
 #[derive(
     Clone,
@@ -47,6 +49,8 @@ pub enum Promise {
     FirmwareInWaves,
     LikeOneNode,
     InstructionsArrive,
+    StatusIsTrue,
+    Recovers,
 }
 
 impl Promise {
@@ -91,7 +95,7 @@ impl Promise {
             Promise::SurvivorsContinue => {
                 "while nodes are down and links are broken, a node that reaches enough peers acknowledges within 3 s, \
                  and one that reaches a majority makes events final within 15 s; in the end one alert fires for each \
-                 destroyed node; not checked with other faults"
+                 destroyed node that was not removed"
             }
             Promise::LedgerCloses => {
                 "replicas of a journal have the records that they claim to cover, and claim no sequence number that \
@@ -146,7 +150,8 @@ impl Promise {
             Promise::MessagesArrive => {
                 "each MQTT message that a node acknowledged reaches every client that had subscribed before it was \
                  sent with a session that outlives its connection, in order, and with QoS 2 once; the client finds its \
-                 session at any node of the site; each accepted command reaches its device"
+                 session at any node of the site; a client with a clean session misses nothing while it is connected; one \
+                 member of a shared subscription gets each message; each accepted command reaches its device"
             }
             Promise::ThinnedNotLost => {
                 "a node with `retention.summaries` has the extremes of each minute in which it deleted acknowledged \
@@ -182,6 +187,15 @@ impl Promise {
                  a device that moves to a node which reaches fewer than half of the site may get a second alert, or a \
                  command again"
             }
+            Promise::StatusIsTrue => {
+                "at the end, the retained status of each machine of a `[[presence]]` is the same at all nodes: its own \
+                 message if it is connected, and otherwise its will"
+            }
+            Promise::Recovers => {
+                "within `recovers_within` after the faults end, every remaining node is ready, is linked with its peers \
+                 and reports no trouble except a node that stays dead; devices have all their acknowledgements; and \
+                 sinks and uplinks deliver"
+            }
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \
                  error, or has `warnings`; a minute after the last fault it is neither"
@@ -204,4 +218,44 @@ pub struct Broken {
     pub node: String,
     /// The violation, with an example.
     pub detail: String,
+    /// What `sim replay --follow` can trace to explain the first example.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<Subject>,
+}
+
+impl Broken {
+    /// A failure of the run itself.
+    pub fn of_run(node: &str, detail: String) -> Broken {
+        Broken { promise: None, node: node.to_owned(), detail, subject: None }
+    }
+
+    /// What went wrong, without numbers and examples. Two violations of one kind are the same fault.
+    pub fn kind(&self) -> String {
+        let line = self.detail.lines().next().unwrap_or_default();
+        let statement = match self.promise {
+            Some(_) => line.split(": ").next().unwrap_or_default(),
+            None => line,
+        };
+        let words = statement.split_whitespace().filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
+        words.collect::<Vec<_>>().join(" ")
+    }
+
+    pub fn is_like(&self, other: &Broken) -> bool {
+        self.promise == other.promise && self.kind() == other.kind()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn violations_are_alike_when_only_numbers_and_examples_differ() {
+        let broken =
+            |detail: &str| Broken { promise: Some(Promise::MessagesArrive), ..Broken::of_run("", detail.into()) };
+        let lost = broken("3 acknowledged messages did not arrive: 7, for subscriber 1");
+        assert!(lost.is_like(&broken("12 acknowledged messages did not arrive: 20, for a group")));
+        assert!(!lost.is_like(&broken("3 logins found no session: subscriber 1")));
+        assert!(!lost.is_like(&Broken { promise: Some(Promise::LikeOneNode), ..lost.clone() }));
+    }
 }

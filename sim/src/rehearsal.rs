@@ -7,6 +7,7 @@
 mod agenda;
 mod damage;
 mod inject;
+mod recovery;
 mod sinks;
 
 use std::{
@@ -25,7 +26,7 @@ use millpond_store::{OpenDevice, Options as StoreOptions, ReplicaStore, Store, w
 
 use self::agenda::{Agenda, Todo};
 use crate::{
-    evidence::{Evidence, JournalId, LakeEvidence, NodeEvidence, OtherSiteReplica, ReplicaEvidence, Sample},
+    evidence::{Evidence, JournalId, LakeEvidence, NodeEvidence, OtherSiteReplica, Recovery, ReplicaEvidence, Sample},
     floor::{Floor, NodeAddresses},
     report::{self, Report},
     scenario::{Fault, Injection, NodeSpec, Scenario, TrustSpec, timeline},
@@ -94,12 +95,17 @@ pub struct Rehearsal {
     /// Nodes whose files are damaged before their next start, and how much.
     damage: BTreeMap<usize, f64>,
     measured_until: Instant,
+    recovery: Option<Recovery>,
     done: bool,
     panics: mishap::Watch,
 }
 
 impl Rehearsal {
-    pub fn new(plan: Plan, options: Options) -> Rehearsal {
+    pub fn new(mut plan: Plan, options: Options) -> Rehearsal {
+        // The longest quiet time, until the actual one is known.
+        if let Some(within) = plan.scenario.recovers_within {
+            plan.scenario.settle = within + recovery::OBSERVED;
+        }
         let panics = mishap::Watch::begin();
         let scenario = &plan.scenario;
         let mut world = World::new(options.seed, scenario.yields);
@@ -177,6 +183,7 @@ impl Rehearsal {
             backups: BTreeMap::new(),
             damage: BTreeMap::new(),
             measured_until: Instant(scenario.duration.0.max(0) as u64),
+            recovery: None,
             done: false,
             panics,
             nodes,
@@ -199,11 +206,20 @@ impl Rehearsal {
             self.world.enter(*host, || floor.start_receiver(&env, name));
         }
         for node in &mut self.nodes {
-            node.start(&mut self.world);
+            let joins =
+                |injection: &Injection| matches!(&injection.fault, Fault::Join { node: late } if *late == node.name);
+            if !self.injections.iter().any(joins) {
+                node.start(&mut self.world);
+            }
         }
         for (at, node) in self.nodes.iter().enumerate() {
             let now = self.world.now();
             self.clock_errors[at].push((now, self.world.clock(node.host).error(now).0));
+        }
+        let end = self.measured_until.after(self.plan.scenario.settle.0.max(0) as u64);
+        let is_end_open = self.plan.scenario.recovers_within.is_some();
+        if !is_end_open {
+            self.floor.end_at(end, self.plan.scenario.settle);
         }
         let (floor, scenario, seed) = (self.floor.clone(), self.plan.scenario.clone(), self.seed);
         self.world.enter(self.floor_host, || floor.start(&floor_env, &scenario, &addresses, seed));
@@ -216,7 +232,10 @@ impl Rehearsal {
         }
         self.agenda.add(Instant(0).after(self.plan.scenario.watch.0.max(1) as u64), Todo::Sample);
         self.agenda.add(self.measured_until, Todo::Heal);
-        self.agenda.add(self.measured_until.after(self.plan.scenario.settle.0.max(0) as u64), Todo::Stop);
+        match is_end_open {
+            true => self.agenda.add(self.measured_until, Todo::Recover),
+            false => self.agenda.add(end, Todo::Stop),
+        }
     }
 
     /// Starts another client on the floor. It gets the addresses of the nodes.
@@ -320,12 +339,13 @@ impl Rehearsal {
                 }
             }
             Todo::Heal => self.heal(),
+            Todo::Recover => self.check_recovery(),
             Todo::Stop => {
                 self.sample();
                 self.floor.stop_asking();
                 for at in 0..self.nodes.len() {
                     match self.nodes[at].phase() {
-                        Phase::Up => self.nodes[at].stop(&self.world),
+                        Phase::Up => self.nodes[at].stop(&mut self.world),
                         _ if self.nodes[at].is_destroyed => {}
                         phase => {
                             let why = format!("at the end of the run it was not up but {phase:?}");
@@ -416,6 +436,7 @@ impl Rehearsal {
             net,
             ended: (self.measured_until, now),
             divergence,
+            recovery: self.recovery.take(),
         };
         let report = report::of(&evidence, report::Run { hash, noted, happened: self.world.core().happened(), panics });
         Outcome { report, evidence }

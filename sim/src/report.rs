@@ -8,6 +8,7 @@ use crate::{
     checks,
     evidence::Evidence,
     promise::{Broken, Promise},
+    verdict::{Trial, Verdict, Verdicts},
     world::{disk::DiskStats, mishap::Panic},
 };
 
@@ -24,6 +25,11 @@ pub struct Report {
     pub hash: String,
     pub promises: Vec<Promise>,
     pub broken: Vec<Broken>,
+    #[serde(default)]
+    pub trials: BTreeMap<Promise, Trial>,
+    /// A site that acknowledges with its peers had too few of them left in the end.
+    #[serde(default)]
+    pub lacks_peers: bool,
     /// Length of the run in simulated nanoseconds.
     pub simulated_ns: u64,
     /// The number of events in the simulated world, and in the trace.
@@ -124,18 +130,29 @@ impl Report {
         format!("scenario={} seed={} hash={} promises={promises}", self.scenario, self.seed, self.hash)
     }
 
-    /// Whether a promise held; `None`: it was not checked.
+    pub fn verdict(&self, promise: Promise) -> Verdict {
+        if self.broken.iter().any(|broken| broken.promise == Some(promise)) {
+            return Verdict::Broken;
+        }
+        self.trials.get(&promise).map_or(Verdict::NotTried, Trial::verdict)
+    }
+
+    /// Whether a promise held; `None`: it was not tried.
     pub fn holds(&self, promise: Promise) -> Option<bool> {
-        self.promises.contains(&promise).then(|| !self.broken.iter().any(|broken| broken.promise == Some(promise)))
+        match self.verdict(promise) {
+            Verdict::Kept(_) => Some(true),
+            Verdict::Broken => Some(false),
+            Verdict::NotTried => None,
+        }
     }
 }
 
 /// Checks the promises and counts.
 pub fn of(evidence: &Evidence, run: Run) -> Report {
-    let (mut broken, found) = checks::check(evidence);
+    let (Verdicts { mut broken, trials }, found) = checks::check(evidence);
     for panic in run.panics.iter().take(3) {
         let place = ours(&panic.backtrace);
-        broken.push(Broken { promise: None, node: String::new(), detail: format!("{}\n{place}", panic.message) });
+        broken.push(Broken::of_run("", format!("{}\n{place}", panic.message)));
     }
     if let Some(parts) = &evidence.divergence {
         let detail = format!(
@@ -146,7 +163,7 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
             parts.host.0,
             ours(&parts.backtrace)
         );
-        broken.push(Broken { promise: None, node: String::new(), detail });
+        broken.push(Broken::of_run("", detail));
     }
     let mut faults: BTreeMap<String, u64> = BTreeMap::new();
     for injection in &evidence.injections {
@@ -160,6 +177,8 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
         hash: format!("{:016x}", run.hash),
         promises: evidence.scenario.promises.clone(),
         broken,
+        trials,
+        lacks_peers: evidence.nodes.iter().any(|node| checks::lacks_peers_since(evidence, &node.name).is_some()),
         simulated_ns: evidence.ended.1.0,
         happened: run.happened,
         noted: run.noted,

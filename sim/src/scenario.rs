@@ -3,6 +3,7 @@
 mod fault;
 mod firmware;
 mod operator;
+mod presence;
 mod range;
 mod reader;
 mod rollout;
@@ -20,11 +21,12 @@ use serde::{Deserialize, Serialize};
 pub use fault::{Fault, Scheduled, Way, When};
 pub use firmware::FirmwareSpec;
 pub use operator::{OperatorSpec, What};
+pub use presence::PresenceSpec;
 pub use range::Range;
 pub use reader::ReaderSpec;
 pub use rollout::{Ends, RolloutSpec};
 pub use shipped::{SHIPPED, Shipped, shipped};
-pub use subscriber::SubscriberSpec;
+pub use subscriber::{SubscriberSpec, Subscription};
 pub use timeline::{Injection, timeline};
 pub use trust::TrustSpec;
 
@@ -46,6 +48,10 @@ pub struct Scenario {
     /// Quiet time after `duration`, in which all faults end and data in flight arrives. Default: 3m.
     #[serde(default = "Span::seconds::<180>")]
     pub settle: Span,
+    /// The time after `duration` in which everything must work again. With it, `settle` does not apply: the run ends
+    /// when the nodes have worked for a little more than a minute. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovers_within: Option<Span>,
     /// The probability that an actor's handler yields to other tasks, from 0 to 1. Default: 0.05.
     #[serde(default = "default_yields")]
     pub yields: f64,
@@ -68,6 +74,9 @@ pub struct Scenario {
     /// Clients that exchange messages by MQTT.
     #[serde(rename = "subscriber", default, skip_serializing_if = "Vec::is_empty")]
     pub subscribers: Vec<SubscriberSpec>,
+    /// Machines that publish their status, with a will.
+    #[serde(rename = "presence", default, skip_serializing_if = "Vec::is_empty")]
+    pub presences: Vec<PresenceSpec>,
     /// Hosts that receive notifications on port 80, by name.
     #[serde(default)]
     pub receivers: Vec<String>,
@@ -434,6 +443,11 @@ impl Scenario {
         {
             return wrong(format!("firmware[{at}].nodes"), "must name nodes of the scenario".to_owned());
         }
+        if let Some(at) =
+            self.presences.iter().position(|of| of.nodes.is_empty() || !of.nodes.iter().all(|node| known(node)))
+        {
+            return wrong(format!("presence[{at}].nodes"), "must name nodes of the scenario".to_owned());
+        }
         for (at, operator) in self.operators.iter().enumerate() {
             let place = format!("operator[{at}]");
             if self.operators[..at].iter().any(|other| other.name == operator.name) {
@@ -470,6 +484,11 @@ impl Scenario {
         for (at, fault) in self.faults.iter().enumerate() {
             if let Some(node) = fault.fault.node().filter(|node| !known(node)) {
                 return wrong(format!("fault[{at}].node"), format!("there is no node `{node}`"));
+            }
+            if let Fault::Blackout { site, .. } = &fault.fault
+                && !self.nodes.iter().any(|node| node.site.as_ref() == Some(site))
+            {
+                return wrong(format!("fault[{at}].site"), format!("there is no site `{site}`"));
             }
             if let Some(fleet) = fault.fault.fleet().filter(|name| !self.fleets.iter().any(|fleet| fleet.name == *name))
             {

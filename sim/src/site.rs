@@ -151,7 +151,8 @@ impl Node {
     }
 
     /// Requests a clean shutdown.
-    pub fn stop(&self, world: &World) {
+    pub fn stop(&self, world: &mut World) {
+        world.resume(self.host);
         let stop = self.life.state.lock().stop.take();
         if let Some(stop) = stop {
             self.life.state.lock().phase = Phase::Stopping;

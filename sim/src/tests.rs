@@ -10,6 +10,7 @@ mod queries;
 mod site;
 mod supervision;
 mod survivors;
+mod swarm;
 mod twins;
 
 use std::sync::Arc;

@@ -97,12 +97,8 @@ mod tests {
         let scenario = Scenario::parse(text).unwrap();
         let injections = timeline(&scenario, &mut World::new(3, 0.0).core().rng("faults"));
         let broken = vec![
-            Broken {
-                promise: Some(Promise::NothingLost),
-                node: "edge".into(),
-                detail: "one \"reading\"\nis gone".into(),
-            },
-            Broken { promise: None, node: String::new(), detail: "a panic".into() },
+            Broken { promise: Some(Promise::NothingLost), ..Broken::of_run("edge", "one \"reading\"\nis gone".into()) },
+            Broken { subject: "message:0/7".parse().ok(), ..Broken::of_run("", "a panic".into()) },
         ];
         TraceFile { format: FORMAT, program: "1".into(), seed: 3, hash: "00ff".into(), broken, scenario, injections }
     }

@@ -7,7 +7,12 @@ use std::{
 };
 
 use foldhash::fast::{FixedState, FoldHasher};
-use millpond_core::{ranges::RangeSet, time::Timestamp, value::Value};
+use millpond_core::{
+    ranges::RangeSet,
+    time::Timestamp,
+    value::Value,
+    window::{GroupBy, WindowSpec},
+};
 
 use crate::{scenario::What, world::core::Instant};
 
@@ -35,6 +40,12 @@ pub struct Witness {
     pub values: BTreeMap<(u32, String), Vec<Option<f64>>>,
     /// By subscribers of the scenario.
     pub chats: Vec<Chat>,
+    /// By `[[presence]]` of the scenario.
+    pub presences: Vec<Presence>,
+    /// The nodes that an operator has removed from their site, and when.
+    pub removed: BTreeMap<String, Instant>,
+    /// The values of users and places that each node returned in the end, by node, kind and name.
+    pub entries: BTreeMap<(String, What, String), usize>,
     /// The id of each is its position.
     pub commands: Vec<Command>,
     /// The changes that operators requested. The value of each is its index.
@@ -120,6 +131,28 @@ pub struct Login {
     pub at: Instant,
     pub node: String,
     pub has_session: bool,
+    /// When the node accepted a subscription on this connection; [`Sent::NEVER`]: it did not.
+    pub subscribed: Instant,
+    /// When the client closed it or found it closed; [`Sent::NEVER`]: it lasted until the end.
+    pub ended: Instant,
+}
+
+/// Machines that publish a retained status, and have a will that replaces it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Presence {
+    pub machines: Vec<Machine>,
+    /// What a new subscriber got at each node in the end: by machine, whether it is online. `None`: it could not
+    /// subscribe.
+    pub seen: BTreeMap<String, Option<BTreeMap<usize, bool>>>,
+    /// When these subscribers began.
+    pub looked: Instant,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Machine {
+    pub logins: Vec<Login>,
+    /// When nodes acknowledged that it is online.
+    pub announced: Vec<Instant>,
 }
 
 /// A command that was sent to a node for a device.
@@ -128,6 +161,8 @@ pub struct Command {
     pub device: String,
     pub node: String,
     pub is_accepted: bool,
+    /// When it was first accepted by a node of its site.
+    pub accepted_at: Instant,
     /// The cloud through which it was sent, and whether that has accepted the set point after it.
     pub cloud: Option<String>,
     pub is_set: bool,
@@ -239,11 +274,25 @@ impl Witness {
 
     /// The number of a stored reading: its own, or else that of the device's reading with this time.
     pub fn number(&self, device: u32, seq: Option<u64>, time: Timestamp) -> Option<u64> {
+        // A source numbers what it polls. The marks that it stores for a lost device are no readings.
+        if self.polled.values().any(|polled| *polled == device) {
+            return seq;
+        }
         seq.or_else(|| {
             let readings = &self.devices.get(device as usize)?.readings;
             let at = readings.binary_search_by_key(&time.as_millis(), |sent| sent.stamp.as_millis()).ok()?;
             Some(at as u64 + 1)
         })
+    }
+
+    /// Whether polled readings go into the panes of this window and key.
+    pub fn feeds_by_polls(&self, spec: &WindowSpec, key: &str) -> bool {
+        self.polled.values().any(|device| spec.by != GroupBy::Device || self.devices[*device as usize].name == key)
+    }
+
+    /// Whether a device can have had a reading with this number. The nodes number those of a shared source.
+    pub fn may_have_sent(&self, (device, seq): (u32, u64)) -> bool {
+        self.polls.contains_key(&device) || seq as usize <= self.devices[device as usize].readings.len()
     }
 
     /// The node that a device has connected to last.

@@ -22,6 +22,7 @@ mod task;
 pub mod trace;
 
 use std::{
+    cell::Cell,
     net::IpAddr,
     sync::{Arc, atomic::AtomicU64},
 };
@@ -31,13 +32,22 @@ use millpond_env::Env;
 
 use self::{
     clock::{Drifting, HostClock},
-    core::{Act, Core, HostId, Instant, Place},
+    core::{Act, Core, Due, HostId, Instant, Place},
     disk::{Disk, DiskSpec},
     mishap::InjectedPanics,
     net::Network,
     runtime::HostRuntime,
     task::{HostBlocking, HostTrace, RuntimeSpawner, SeededEntropy},
 };
+
+thread_local! {
+    static RUNNING: Cell<Option<(HostId, Instant)>> = const { Cell::new(None) };
+}
+
+/// The host whose code this thread is running, and the true time. It tells whose a line of the log is.
+pub fn running() -> Option<(HostId, Instant)> {
+    RUNNING.get()
+}
 
 /// The specification of a host.
 #[derive(Clone, Debug)]
@@ -70,6 +80,8 @@ struct Host {
 struct Up {
     place: Place,
     runtime: HostRuntime,
+    /// While it is paused: the events that wait for it.
+    held: Option<Vec<Due>>,
 }
 
 impl World {
@@ -108,6 +120,11 @@ impl World {
 
     pub fn name(&self, host: HostId) -> &str {
         &self.hosts[host.0 as usize].name
+    }
+
+    /// In the order of their ids.
+    pub fn names(&self) -> Vec<String> {
+        self.hosts.iter().map(|host| host.name.clone()).collect()
     }
 
     pub fn is_up(&self, host: HostId) -> bool {
@@ -156,15 +173,50 @@ impl World {
             state_files: Default::default(),
             proxies: Default::default(),
         };
-        host.up = Some(Up { place, runtime });
+        host.up = Some(Up { place, runtime, held: None });
         env
     }
 
     /// Runs `f` on a host that is on, and then its tasks.
     pub fn enter(&self, host: HostId, f: impl FnOnce()) {
         if let Some(up) = &self.hosts[host.0 as usize].up {
-            up.runtime.drive(f);
+            self.drive(up, f);
         }
+    }
+
+    /// Nothing runs on the host until it resumes. Its clocks go on.
+    pub fn pause(&mut self, host: HostId) {
+        if let Some(up) = &mut self.hosts[host.0 as usize].up {
+            up.held.get_or_insert_default();
+        }
+    }
+
+    /// Gives a paused host the events that have waited for it, in their order.
+    pub fn resume(&mut self, host: HostId) {
+        let held = self.hosts[host.0 as usize].up.as_mut().and_then(|up| up.held.take());
+        let Some(up) = &self.hosts[host.0 as usize].up else { return };
+        for due in held.into_iter().flatten() {
+            self.deliver(up, due);
+        }
+    }
+
+    fn drive(&self, up: &Up, first: impl FnOnce()) {
+        RUNNING.set(Some((up.place.host, self.now())));
+        up.runtime.drive(first);
+        RUNNING.set(None);
+    }
+
+    /// Returns `false` for a timer that was canceled.
+    fn deliver(&self, up: &Up, due: Due) -> bool {
+        if matches!(&due.act, Act::Ring(alarm) if alarm.is_over()) {
+            return false;
+        }
+        self.core.note(up.place.host, due.kind, &[]);
+        match due.act {
+            Act::Ring(alarm) => self.drive(up, || alarm.ring()),
+            Act::Run(act) => self.drive(up, act),
+        }
+        true
     }
 
     /// Cuts the power: tasks end immediately, streams break, and unsynced writes may or may not survive.
@@ -211,20 +263,13 @@ impl World {
                 }
                 return Some(None);
             };
-            let host = &self.hosts[place.host.0 as usize];
-            let Some(up) = host.up.as_ref().filter(|up| up.place == place) else { continue };
-            match due.act {
-                Act::Ring(alarm) if alarm.is_over() => continue,
-                Act::Ring(alarm) => {
-                    self.core.note(place.host, due.kind, &[]);
-                    up.runtime.drive(|| alarm.ring());
-                }
-                Act::Run(act) => {
-                    self.core.note(place.host, due.kind, &[]);
-                    up.runtime.drive(act);
-                }
+            let host = place.host.0 as usize;
+            let Some(up) = self.hosts[host].up.as_mut().filter(|up| up.place == place) else { continue };
+            if let Some(held) = &mut up.held {
+                held.push(due);
+            } else if self.hosts[host].up.as_ref().is_some_and(|up| self.deliver(up, due)) {
+                return Some(Some(place.host));
             }
-            return Some(Some(place.host));
         }
     }
 }

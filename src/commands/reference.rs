@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use millpond_env::catalog::Catalog;
 use millpond_http::route_tables;
-use millpond_sim::promise::Promise;
+use millpond_sim::{excuse::Excuse, promise::Promise};
 
 use crate::{commands::out, config, exit};
 
@@ -37,7 +37,9 @@ impl Page {
             Page::Configuration => config::reference_page(),
             Page::Routes => with_tables(include_str!("../../docs/reference/http.md"), &route_tables()),
             Page::Metrics => with_tables(include_str!("../../docs/reference/metrics.md"), &metric_tables()?),
-            Page::Promises => with_tables(include_str!("../../docs/reference/sim.md"), &[Promise::table()]),
+            Page::Promises => {
+                with_tables(include_str!("../../docs/reference/sim.md"), &[Promise::table(), Excuse::table()])
+            }
         })
     }
 }

@@ -1,6 +1,7 @@
 //! `millpond sim`: a site and its devices in simulated time, under faults, and whether the promises hold.
 
 mod html;
+mod inspect;
 mod list;
 mod prompt;
 mod rehearse;
@@ -29,6 +30,8 @@ pub use self::rehearse::on_thread;
   millpond sim list crash_storm > my.toml   save a scenario to change it
   millpond sim run my.toml --seed 7
   millpond sim search --seeds 1..100        run many seeds until one breaks a promise
+  millpond sim search swarm                 try plants and faults that are drawn from the seeds
+  millpond sim replay TRACE --follow        show what happened to the event or message that went wrong
   millpond sim replay TRACE --step          replay a failure step by step
   millpond sim shrink TRACE                 find the fewest faults that still cause it")]
 pub struct Args {

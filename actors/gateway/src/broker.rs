@@ -90,7 +90,17 @@ pub struct Message {
     pub stamp: Option<Stamp>,
 }
 
+/// Identifies a message in the log without showing its content.
+pub fn fingerprint(topic: &str, payload: &[u8]) -> String {
+    let hash = blake3::Hasher::new().update(topic.as_bytes()).update(&[0]).update(payload).finalize();
+    hex::encode(&hash.as_bytes()[..4])
+}
+
 impl Message {
+    fn fingerprint(&self) -> String {
+        fingerprint(&self.topic, &self.payload)
+    }
+
     fn new(topic: &str, payload: Bytes, qos: u8, retain: bool) -> Message {
         let (topic, properties) = (topic.into(), Properties::default());
         Message { topic, payload, qos, retain, properties, expires: None, retainer: None, stamp: None }

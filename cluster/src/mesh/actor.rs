@@ -1,12 +1,9 @@
 //! The actor of the mesh. It passes what happens to [`MeshCore`], which decides, and carries out the effects.
 
-use std::{
-    collections::BTreeMap,
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc};
 
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use millpond_actors::{DataPlaneHandle, journal::replica::Replica};
 use millpond_api::{Publisher, broker::SiteBroker, peers::Question};
 use millpond_core::{
@@ -446,12 +443,12 @@ impl Actor for MeshActor {
 
     async fn handle(&self, _: ActorRef<MeshMsg>, msg: MeshMsg, mesh: &mut Mesh) -> Result<(), ActorProcessingErr> {
         let env = mesh.context.env.clone();
-        env.schedule_point().await;
-        let handle = || {
+        let handle = async {
+            env.schedule_point().await;
             env.trace.panic_point("mesh");
             mesh.handle(msg);
         };
-        if catch_unwind(AssertUnwindSafe(handle)).is_err() {
+        if AssertUnwindSafe(handle).catch_unwind().await.is_err() {
             mesh.fail();
         }
         Ok(())

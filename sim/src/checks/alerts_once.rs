@@ -1,7 +1,7 @@
 //! Alerts go from pending to firing to resolved, never back. Each is notified once; each broken machine raises one.
 //!
-//! Delivery is at least once, so an identical notification may be repeated. The check is lenient where the node's disk
-//! was lost, and where a receiver was unreachable shortly before the end.
+//! Delivery is at least once, so an identical notification may be repeated. A notification may still wait if its
+//! receiver was unreachable shortly before the end.
 //!
 //! The nodes of a site share their alerts, and each journals only the changes that it makes. So an alert can fire in one
 //! journal and end in another, and any node may notify.
@@ -21,11 +21,13 @@ use millpond_core::{
 use self::peers::Peers;
 pub use self::peers::were_apart;
 use super::{
+    faults,
     journal::Journal,
     tally::{Findings, Tally, at, stamp, true_time},
 };
 use crate::{
     evidence::{Evidence, NodeEvidence},
+    excuse::Excuse,
     scenario::{Break, Fault},
     witness::{Device, Notified},
     world::core::Instant,
@@ -39,6 +41,7 @@ const AROUND: Span = Span::from_secs(60);
 /// Returns how many notifications came more than once.
 pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &mut Findings) -> u64 {
     let peers = Peers::of(node, evidence);
+    said.compared(journal.alerts.len() as u64);
     life_cycles(journal, peers.as_ref(), said);
     table(journal, peers.as_ref(), said);
     let repeated = deliveries(node, journal, evidence, said);
@@ -111,16 +114,18 @@ fn deliveries(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said:
     let told = own_notifications(node, journal, evidence);
     let mates = evidence.mates(node);
     let (mut changed, mut repeated) = (Tally::default(), 0);
-    let is_lost = |fault: &Fault| matches!(fault, Fault::Wipe { .. } | Fault::LyingDisk { .. });
-    let wiped = mates.iter().any(|mate| is_hit(mate, evidence, is_lost));
     // The first node of a site compares them for all.
     for ((receiver, key), all) in told.iter().filter(|_| mates[0].name == node.name) {
         repeated += all.len() as u64 - 1;
-        // Nodes that cannot reach each other may each make the notification.
-        let differs =
-            |other: &&&Notified| other.body != all[0].body && !were_apart(node, evidence, (all[0].at, other.at));
-        if let Some(other) = all.iter().find(differs).filter(|_| !wiped) {
-            changed.add(|| format!("{key} to {receiver} at {} and, otherwise, at {}", at(all[0].at), at(other.at)));
+        for other in all.iter().filter(|other| other.body != all[0].body) {
+            let between = (all[0].at, other.at);
+            let is_wipe =
+                |fault: &Fault| matches!(fault, Fault::Wipe { .. }) && faults::is_in_site(evidence, &node.name, fault);
+            let wipe = faults::during(evidence, between, is_wipe).map(|wipe| wipe.fault.name());
+            let excused = were_apart(node, evidence, between).or(wipe).map(|fault| Excuse::NotifiedAgain.by(fault));
+            changed.add_unless(excused, || {
+                format!("{key} to {receiver} at {} and, otherwise, at {}", at(all[0].at), at(other.at))
+            });
         }
     }
     said.tell(&changed, "notifications came again with another content");
@@ -211,10 +216,6 @@ fn reaches(node: &NodeEvidence, receiver: &str, evidence: &Evidence) -> bool {
     up && !evidence.injections.iter().any(|one| concerns(&one.fault) && until(one.at_ns, &one.fault) >= since)
 }
 
-fn is_hit(node: &NodeEvidence, evidence: &Evidence, is: impl Fn(&Fault) -> bool) -> bool {
-    evidence.injections.iter().any(|one| one.fault.node() == Some(&*node.name) && is(&one.fault))
-}
-
 /// A machine that breaks, and a rule that detects it.
 struct Watched<'a> {
     device: u32,
@@ -288,9 +289,7 @@ fn vibration_above(condition: &Condition) -> Option<f64> {
 }
 
 fn breaks(node: &NodeEvidence, journal: &Journal, has_peers: bool, evidence: &Evidence, said: &mut Findings) {
-    let excused =
-        |fault: &Fault| matches!(fault, Fault::Wipe { .. } | Fault::LyingDisk { .. } | Fault::FlipBits { .. });
-    if journal.gave_up(Class::Alert) || journal.gave_up(Class::Raw) || is_hit(node, evidence, excused) {
+    if journal.gave_up(Class::Alert) {
         return;
     }
     let (mut missing, mut many) = (Tally::default(), Tally::default());
@@ -298,6 +297,12 @@ fn breaks(node: &NodeEvidence, journal: &Journal, has_peers: bool, evidence: &Ev
         let Some(series) = journal.series.get(&(watched.device, watched.metric.clone())) else { continue };
         let device = &evidence.witness.devices[watched.device as usize].name;
         let around = watched.begin.saturating_sub(AROUND)..=watched.end.saturating_add(AROUND);
+        // Retention or a lost disk may have taken the readings that explain an alert.
+        let is_shortened = journal.gave_up(Class::Raw) || !faults::disk_losses(evidence, &node.name).is_empty();
+        if is_shortened && series.first().is_none_or(|(first, _)| *first > watched.begin) {
+            continue;
+        }
+        said.compared(1);
         let within: Vec<_> = series.iter().filter(|(time, _)| around.contains(time)).copied().collect();
         let overlaps = |alert: &&Alert| {
             let end = alert.cleared.or(alert.resolved).unwrap_or(Timestamp::MAX);

@@ -1,6 +1,6 @@
 //! Periods without faults, in which a node must work normally.
 
-use super::stays_bounded::metric;
+use super::{faults, stays_bounded::metric};
 use crate::{
     evidence::{Evidence, NodeEvidence},
     scenario::Fault,
@@ -21,18 +21,15 @@ impl FaultPeriods {
         let restart = restart.map_or(0, |spec| spec.restart.0.max(0) as u64);
         // A fault of one node affects its whole site: peers wait for its replicas and take over its devices.
         let mates = evidence.mates(node);
-        let is_mate = |name: &str| mates.iter().any(|mate| mate.name == name);
+        let is_mate = |name: &str| evidence.are_mates(name, &node.name);
         let fleets =
             |name: &str| evidence.scenario.fleets.iter().any(|fleet| fleet.name == name && is_mate(&fleet.node));
         let concerns = |fault: &Fault| fault.node().is_some_and(is_mate) || fault.fleet().is_some_and(fleets);
-        let of_fault = |(at, fault): (u64, &Fault)| {
-            let lasts = fault.clone().lasts_mut().map_or(0, |lasts| lasts.1.0.max(0) as u64);
-            // A sync that begins just before the fault ends is still slow.
-            let sync = if let Fault::SlowDisk { sync, .. } = fault { sync.1.0.max(0) as u64 } else { 0 };
-            (at, at + lasts + sync + restart + RECOVERY_NS)
-        };
-        let faults = evidence.injections.iter().map(|injection| (injection.at_ns, &injection.fault));
-        let mut all: Vec<(u64, u64)> = faults.filter(|(_, fault)| concerns(fault)).map(of_fault).collect();
+        let injections = evidence.injections.iter().filter(|injection| concerns(&injection.fault));
+        let periods = injections.map(faults::period);
+        let mut all: Vec<(u64, u64)> = periods.map(|(from, to)| (from.0, to.0 + restart + RECOVERY_NS)).collect();
+        // That is for `recovers` to report.
+        all.extend(faults::lacks_peers_since(evidence, &node.name).map(|since| (since.0, u64::MAX)));
         let starts = mates.iter().flat_map(|mate| &mate.up);
         all.extend(starts.map(|(begin, _)| (begin.0.saturating_sub(restart), begin.0 + RECOVERY_NS)));
         if refusals {

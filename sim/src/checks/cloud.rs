@@ -33,8 +33,9 @@ use super::{
 };
 use crate::{
     evidence::{Evidence, JournalId, NodeEvidence},
-    promise::{Broken, Promise},
+    promise::Promise,
     scenario::TrustSpec,
+    verdict::Verdicts,
     world::core::Instant,
 };
 
@@ -57,12 +58,11 @@ struct Delivered<'a> {
 }
 
 /// Checks the promises of cloud nodes about the sites that deliver to them.
-pub fn check(evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
-    let mut broken = Vec::new();
+pub fn check(evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verdicts) {
     let clouds =
         BTreeSet::from_iter(evidence.scenario.nodes.iter().filter(|spec| spec.cloud).flat_map(|spec| &spec.site));
     for cloud in clouds.into_iter().filter(|_| evidence.scenario.checks(Promise::InstructionsArrive)) {
-        broken.extend(instructions::check(cloud, evidence));
+        instructions::check(cloud, evidence).finish(verdicts);
     }
     for spec in evidence.scenario.nodes.iter().filter(|spec| spec.cloud) {
         let (Some(cloud), Some(own)) = (evidence.node(&spec.name), &spec.site) else { continue };
@@ -70,21 +70,21 @@ pub fn check(evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
             if *promise == Promise::CausalOrder {
                 let mut said = Findings::new(*promise, &spec.name);
                 found.given += order::check(cloud, &mut said);
-                broken.extend(said.finish());
+                said.finish(verdicts);
             }
         }
         if evidence.scenario.checks(Promise::CanaryFirst) {
-            broken.extend(canary::check(cloud, evidence));
+            canary::check(cloud, evidence).finish(verdicts);
         }
         if evidence.scenario.checks(Promise::BudgetIsTrue) {
-            broken.extend(budget::check(own, evidence));
+            budget::check(own, evidence, verdicts);
         }
         let lake = match Archived::read(cloud, evidence) {
             Ok(lake) => lake.map(Rc::new),
             Err(why) => {
                 let mut said = Findings::new(Promise::OnceInTheLake, &spec.name);
                 said.say(why);
-                broken.extend(said.finish());
+                said.finish(verdicts);
                 continue;
             }
         };
@@ -94,21 +94,20 @@ pub fn check(evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
             let mut said = Findings::new(Promise::LedgerCloses, &spec.name);
             match Delivered::read((cloud, &lake), own, site, evidence) {
                 Ok(Some(delivered)) => {
-                    broken.extend(delivered.check(found));
+                    delivered.check(found, verdicts);
                     all.push(delivered);
                 }
                 Ok(None) => {}
                 Err(why) => said.say(why),
             }
-            broken.extend(said.finish());
+            said.finish(verdicts);
         }
         if evidence.scenario.checks(Promise::EdgeAndCloudAgree) {
             let mut said = Findings::new(Promise::EdgeAndCloudAgree, &spec.name);
             found.agreed += whole::check(cloud, &all, evidence, &mut said);
-            broken.extend(said.finish());
+            said.finish(verdicts);
         }
     }
-    broken
 }
 
 /// The sites with a node that delivers to this cloud and shares everything.
@@ -148,8 +147,7 @@ impl<'a> Delivered<'a> {
         Ok(Some(Delivered { cloud, name, site, copies, lake: lake.clone(), delivers, until }))
     }
 
-    fn check(&self, found: &mut JournalCounts) -> Vec<Broken> {
-        let mut broken = Vec::new();
+    fn check(&self, found: &mut JournalCounts, verdicts: &mut Verdicts) {
         for promise in &self.site.evidence.scenario.promises {
             let mut said = Findings::new(*promise, &self.cloud.name);
             match promise {
@@ -167,9 +165,8 @@ impl<'a> Delivered<'a> {
                 }
                 _ => {}
             }
-            broken.extend(said.finish());
+            said.finish(verdicts);
         }
-        broken
     }
 
     /// Whether a record of events is archived and deleted from the replica.

@@ -2,12 +2,16 @@
 
 use super::{
     calm::{FaultPeriods, RECOVERY_NS},
-    journal::{Journal, is_excused},
+    faults,
+    journal::Journal,
     site::Reading,
-    tally::{Findings, Tally, at},
+    stays_bounded::metric,
+    tally::{Example, Findings, Tally, at},
 };
 use crate::{
     evidence::{Evidence, NodeEvidence},
+    excuse::Excuse,
+    follow::Subject,
     scenario::Fault,
     world::core::Instant,
 };
@@ -35,9 +39,13 @@ pub fn polls_continue(node: &NodeEvidence, journal: &Journal, evidence: &Evidenc
         for from in (0..evidence.stopped().0.saturating_sub(4 * half)).step_by(half as usize).map(Instant) {
             let to = from.after(3 * half);
             let next = stored.get(stored.partition_point(|(_, sent)| sent.measured < from));
-            let is_due = troubled.is_calm(from, to) && !is_failing(to) && !is_excused(node, evidence, to);
-            if is_due && next.is_none_or(|(_, sent)| sent.measured > to) {
-                gaps.add(|| format!("{} from {} to {}", source.name, at(from), at(to)));
+            if !troubled.is_calm(from, to) || is_failing(to) {
+                continue;
+            }
+            said.compared(1);
+            if next.is_none_or(|(_, sent)| sent.measured > to) {
+                let excused = faults::lost_with_disk(evidence, &node.name, to);
+                gaps.add_unless(excused, || format!("{} from {} to {}", source.name, at(from), at(to)));
             }
         }
     }
@@ -55,40 +63,62 @@ pub fn sinks_get_all(node: &NodeEvidence, journal: &Journal, evidence: &Evidence
         let letters = &journal.devices[number as usize].letters;
         (1..).zip(&device.readings).map(move |(seq, sent)| ((number, seq), sent.is_acked() && !letters.contains(seq)))
     });
-    arrive(node, readings, 0, journal.dropped_events() > 0, evidence, said);
+    arrive(node, readings, journal.dropped_events() > 0, evidence, said);
 }
 
-/// Each reading has at most one key at each sink of the node, and has one if it is owed (`true`). As many as
-/// `reported_twice` may have more. A reading is not owed if it was refused and is kept, or if it is counted
-/// as lost by a node that `may_lose` readings to retention.
+/// Each reading has at most one key at each sink of the node, and has one if it is owed (`true`). A reading is not owed
+/// if it was refused and is kept, or if it is counted as lost by a node that `may_lose` readings to retention.
 pub fn arrive(
     node: &NodeEvidence,
     readings: impl Iterator<Item = (Reading, bool)>,
-    reported_twice: u64,
     may_lose: bool,
     evidence: &Evidence,
     said: &mut Findings,
 ) {
     let (mut missing, mut renamed) = (Tally::default(), Tally::default());
+    let witness = &evidence.witness;
     let mates = evidence.mates(node);
     let undelivered = |sink| mates.iter().filter_map(move |mate| mate.undelivered.get::<String>(sink));
     let mut lost =
         Vec::from_iter(node.config.sinks.iter().map(|sink| undelivered(&sink.name).map(|of| of.lost).sum::<u64>()));
-    for ((device, seq), is_owed) in readings {
-        let name = &evidence.witness.devices[device as usize].name;
+    let mut reported = mates.iter().map(|mate| forwarded_twice(mate)).sum::<u64>() * node.config.sinks.len() as u64;
+    for ((number, seq), is_owed) in readings {
+        let device = &witness.devices[number as usize];
+        let example = |text: String| Example::about(Subject::event(&device.name, seq), text);
+        let acked = device.readings.get((seq as usize).wrapping_sub(1)).map(|sent| sent.acked);
+        let lost_with_disk = || faults::lost_with_disk(evidence, witness.node_at(device, acked?), acked?);
         for (sink, lost) in node.config.sinks.iter().zip(&mut lost) {
             let is_kept = |key| undelivered(&sink.name).any(|of| of.refused.contains::<String>(key));
-            match evidence.witness.forwarded.get(&sink.target).and_then(|keys| keys.get(&(device, seq))) {
-                None if evidence.witness.unwanted.get(&(device, seq)).is_some_and(is_kept) => {}
+            let keys = witness.forwarded.get(&sink.target).and_then(|keys| keys.get(&(number, seq)));
+            said.compared(u64::from(is_owed || keys.is_some()));
+            match keys {
+                None if witness.unwanted.get(&(number, seq)).is_some_and(is_kept) => {}
                 None if is_owed && *lost > 0 && may_lose => *lost -= 1,
-                None if is_owed => missing.add(|| format!("{name} seq {seq} at {}", sink.name)),
-                Some(keys) if keys.len() > 1 => renamed.add(|| format!("{name} seq {seq} as {keys:?}")),
+                None if is_owed => {
+                    missing.add_unless(lost_with_disk(), || {
+                        example(format!("{} seq {seq} at {}", device.name, sink.name))
+                    });
+                }
+                Some(keys) if keys.len() > 1 => {
+                    let fault = faults::last_of_site(evidence, &node.name, acked.unwrap_or(evidence.ended.0));
+                    let excused = (reported > 0).then_some(Excuse::ForwardedByTwo.by(fault));
+                    reported = reported.saturating_sub(1);
+                    renamed.add_unless(excused, || example(format!("{} seq {seq} as {keys:?}", device.name)));
+                }
                 _ => {}
             }
         }
     }
     said.tell(&missing, "acknowledged readings did not arrive");
-    if renamed.count > reported_twice * node.config.sinks.len() as u64 {
-        said.tell(&renamed, "readings arrived under several keys");
-    }
+    said.tell(&renamed, "readings arrived under several keys");
+}
+
+/// The events that a node has forwarded before it learned that another node had done the same. Each start of the node
+/// counts from zero.
+fn forwarded_twice(node: &NodeEvidence) -> u64 {
+    let of_boot = |(from, to): &(Instant, Instant)| {
+        let samples = node.samples.iter().filter(|sample| (*from..=*to).contains(&sample.at));
+        samples.map(|sample| metric(sample, "millpond_site_forwarded_twice_events_total") as u64).max()
+    };
+    node.up.iter().filter_map(of_boot).sum()
 }

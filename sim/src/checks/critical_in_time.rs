@@ -7,11 +7,13 @@ use millpond_store::{Reader, RecordRef};
 
 use super::{
     calm::RECOVERY_NS,
+    faults,
     nothing_lost::describe,
     tally::{Findings, Tally, at},
 };
 use crate::{
     evidence::{Evidence, NodeEvidence},
+    excuse::{Excuse, Excused},
     scenario::Fault,
     world::{clock::EPOCH, core::Instant},
 };
@@ -29,8 +31,10 @@ pub fn check(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
         for (seq, sent) in (1..).zip(&device.readings) {
             let due = sent.measured.after(ACKNOWLEDGED_NS);
             // The devices use the node's own link.
-            if sent.acked > due && !is_excused(evidence, due, |slowed| slowed == node.name) {
-                waited.add(|| describe(device, seq, sent));
+            said.compared(u64::from(due <= evidence.stopped()));
+            if sent.acked > due && due <= evidence.stopped() {
+                let excused = excuse(evidence, due, |slowed| slowed == node.name);
+                waited.add_unless(excused, || describe(device, seq, sent));
             }
         }
     }
@@ -43,9 +47,12 @@ pub fn check(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
         let arrived = alerts(&replica.reader(), other, |row| row.written_ms);
         for (seq, stored) in &stored {
             let (due, arrived) = (stored.after(REPLICATED_NS), arrived.get(seq));
-            if arrived.is_none_or(|arrived| *arrived > due) && !is_excused(evidence, due, |_| false) {
+            said.compared(u64::from(due <= evidence.stopped()));
+            if arrived.is_none_or(|arrived| *arrived > due) && due <= evidence.stopped() {
                 let arrived = arrived.map_or("never".to_owned(), |arrived| at(*arrived));
-                late.add(|| format!("record {} of {}, at {}: {arrived}", seq.0, at(*stored), other.name));
+                late.add_unless(excuse(evidence, due, |_| false), || {
+                    format!("record {} of {}, at {}: {arrived}", seq.0, at(*stored), other.name)
+                });
             }
         }
     }
@@ -65,18 +72,17 @@ fn alerts(reader: &Reader, node: &NodeEvidence, time_ms: fn(&RecordRef<'_>) -> i
     times
 }
 
-/// Whether a node has started or a fault has happened shortly before. `link_counts` gets the node of a poor link.
-fn is_excused(evidence: &Evidence, due: Instant, link_counts: impl Fn(&str) -> bool) -> bool {
-    let is_recent = |from: u64, lasts: u64| (from..from + lasts + RECOVERY_NS).contains(&due.0);
-    let mut starts = evidence.nodes.iter().flat_map(|node| &node.up);
-    let mut faults = evidence.injections.iter().filter(|injection| match &injection.fault {
+/// A fault or the start of a node shortly before. `link_counts` gets the node of a poor link.
+fn excuse(evidence: &Evidence, due: Instant, link_counts: impl Fn(&str) -> bool) -> Option<Excused> {
+    let counts = |fault: &Fault| match fault {
         Fault::Link { node, .. } => link_counts(node),
         _ => true,
-    });
-    due > evidence.stopped()
-        || starts.any(|(begin, _)| begin.0 > due.0 && begin.0 < RECOVERY_NS || is_recent(begin.0, 0))
-        || faults.any(|injection| {
-            let lasts = injection.fault.clone().lasts_mut().map_or(0, |lasts| lasts.1.0.max(0) as u64);
-            is_recent(injection.at_ns, lasts)
-        })
+    };
+    if let Some(injection) = faults::during(evidence, faults::widened((due, due), RECOVERY_NS), counts) {
+        return Some(Excuse::Delayed.by(injection.fault.name()));
+    }
+    let mut starts = evidence.nodes.iter().flat_map(|node| &node.up).map(|(begin, _)| begin.0);
+    let has_started =
+        starts.any(|begin| begin > due.0 && begin < RECOVERY_NS || (begin..begin + RECOVERY_NS).contains(&due.0));
+    has_started.then_some(Excuse::Delayed.by("start"))
 }

@@ -36,7 +36,7 @@ pub fn check(evidence: &Evidence, found: &JournalCounts) -> Vec<Broken> {
         ("epochs of a document", u64::from(expect.epoch), u64::from(found.epoch)),
     ];
     let short = least.into_iter().filter(|(_, wanted, got)| got < wanted);
-    let broken = |node: &str, detail: String| Broken { promise: None, node: node.to_owned(), detail };
+    let broken = Broken::of_run;
     let short = short.map(|(what, wanted, got)| {
         broken("", format!("the run shows less than it claims: {got} {what}, at least {wanted} were expected"))
     });

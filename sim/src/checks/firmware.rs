@@ -10,6 +10,7 @@ pub fn check(node: &str, evidence: &Evidence, said: &mut Findings) {
             true => (1..=(spec.devices * FirmwareSpec::FIRST_WAVE).div_ceil(100), FirmwareSpec::OLD),
             false => (spec.devices..=spec.devices, FirmwareSpec::NEW),
         };
+        said.compared(spec.devices as u64);
         if !wanted.contains(&installed.len()) {
             said.say(format!("{} devices installed firmware {number}, instead of {wanted:?}", installed.len()));
         }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     evidence::{Evidence, NodeEvidence, Sample},
-    scenario::{Fault, FleetSpec},
+    scenario::FleetSpec,
     witness::{Answer, Device, Probe, Sent},
     world::core::Instant,
 };
@@ -30,6 +30,7 @@ fn answers(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
     {
         let refusing = refusing_around(node, probe.at);
         let calm = troubled.at(probe.at).is_none();
+        said.compared(u64::from(calm || refusing.is_some_and(either_refuses)));
         match &probe.answer {
             Answer::Silent if calm => silent.add(|| at(probe.at)),
             Answer::Said { status: 200, .. } => {
@@ -77,8 +78,7 @@ fn takes_nothing(evidence: &Evidence, node: &NodeEvidence, from: Instant, to: In
 fn acknowledgements(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
     let troubled = FaultPeriods::of(node, evidence, true);
     let mut slow = Tally::default();
-    for fleet in evidence.scenario.fleets.iter().filter(|fleet| fleet.node == node.name && is_punctual(fleet, evidence))
-    {
+    for fleet in evidence.scenario.fleets.iter().filter(|fleet| fleet.node == node.name && is_punctual(fleet)) {
         let devices: Vec<&Device> = devices_of(fleet, evidence).collect();
         let free = free_after(&devices, &troubled);
         for device in &devices {
@@ -109,12 +109,8 @@ fn acknowledgements(node: &NodeEvidence, evidence: &Evidence, said: &mut Finding
 }
 
 /// Whether the fleet's devices send each reading immediately.
-fn is_punctual(fleet: &FleetSpec, evidence: &Evidence) -> bool {
-    let silenced = evidence.injections.iter().any(|injection| match &injection.fault {
-        Fault::Silence { fleet: name, .. } => *name == fleet.name,
-        _ => false,
-    });
-    fleet.mischief.silence == 0.0 && fleet.mischief.delay.0 + fleet.gather.0 < (RECOVERY_NS / 2) as i64 && !silenced
+fn is_punctual(fleet: &FleetSpec) -> bool {
+    fleet.mischief.silence == 0.0 && fleet.mischief.delay.0 + fleet.gather.0 < (RECOVERY_NS / 2) as i64
 }
 
 fn devices_of<'a>(fleet: &FleetSpec, evidence: &'a Evidence) -> impl Iterator<Item = &'a Device> {

@@ -23,11 +23,11 @@ use super::{
     bits::Bits,
     history::{Counts, Searched},
     letters,
-    tally::{Tally, stamp, true_time},
+    tally::{Example, Tally, stamp, true_time},
 };
 use crate::{
     evidence::{Evidence, NodeEvidence},
-    scenario::Fault,
+    follow::Subject,
     witness::{Sent, Witness, digest},
     world::core::Instant,
 };
@@ -189,7 +189,8 @@ impl Journal {
                     continue;
                 };
                 if !self.devices[number as usize].stored.insert(seq) {
-                    self.twice.add(|| format!("{name} seq {seq} at {}, again in record {}", stamp(time), record.seq.0));
+                    let text = || format!("{name} seq {seq} at {}, again in record {}", stamp(time), record.seq.0);
+                    self.twice.add(|| Example::about(Subject::event(name, seq), text()));
                 }
                 if !is_as_sent(batch, row, sent, node) {
                     self.altered.add(|| {
@@ -313,16 +314,6 @@ fn is_as_sent(batch: &Batch, row: usize, sent: &Sent, node: &NodeEvidence) -> bo
     }
     // A future timestamp may have been replaced by an earlier one, if the configuration requests that.
     node.config.ingest.on_future == OnFuture::Clamp && sent.stamp > time && digest(sent.stamp, metrics()) == sent.digest
-}
-
-/// Whether the disk was lost after a reading was acknowledged, and its contents with it. A disk that ignores syncs is
-/// no excuse: it breaks the promise, and the user must see that.
-pub fn is_excused(node: &NodeEvidence, evidence: &Evidence, acked: Instant) -> bool {
-    let of_node = evidence.injections.iter().filter(|injection| injection.fault.node() == Some(&*node.name));
-    of_node.into_iter().any(|injection| match &injection.fault {
-        Fault::Wipe { down, .. } => acked.0 <= injection.at_ns + down.0.0.max(0) as u64,
-        _ => false,
-    })
 }
 
 fn said(error: millpond_store::ReadError) -> String {

@@ -33,8 +33,9 @@ use super::{
 };
 use crate::{
     evidence::{Evidence, JournalId, NodeEvidence},
-    promise::{Broken, Promise},
+    promise::Promise,
     scenario::TrustSpec,
+    verdict::Verdicts,
     world::clock::EPOCH,
 };
 
@@ -44,9 +45,9 @@ const ARRIVES_MS: i64 = 60_000;
 /// Counts by record and digest.
 type Parts = BTreeMap<(u64, u64), u64>;
 
-/// Checks each node's records of other sites, part by part. Also returns how many parts were compared.
-pub fn check(evidence: &Evidence) -> (Vec<Broken>, u64) {
-    let (mut broken, mut compared) = (Vec::new(), 0);
+/// Checks each node's records of other sites, part by part. Returns how many parts were compared.
+pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) -> u64 {
+    let mut compared = 0;
     let (mut findings, mut missing) = (Vec::new(), BTreeMap::new());
     for node in &evidence.nodes {
         let mut said = Findings::new(Promise::KeepsToTerms, &node.name);
@@ -60,9 +61,9 @@ pub fn check(evidence: &Evidence) -> (Vec<Broken>, u64) {
                 said.tell(parts, "parts of records that the box may have are not there");
             }
         }
-        broken.extend(said.finish());
+        said.finish(verdicts);
     }
-    (broken, compared)
+    compared
 }
 
 /// `missing` gets the parts that the node lacks, by the sites that it may fetch from.
@@ -123,6 +124,7 @@ fn of_node(
             });
         }
     }
+    said.compared(compared);
     said.tell(&unreadable, "copies of another site's records cannot be read");
     said.tell(&unasked, "copies are of a site of which nothing is fetched");
     said.tell(&more, "parts of records are there that the box may not have, or are there twice");

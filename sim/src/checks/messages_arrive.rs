@@ -3,51 +3,72 @@
 //! Messages arrive first in the order in which they were published, and with QoS 2 once. A subscriber finds its session
 //! at each login. In a site a node may lack the latest state of a session during these [`Gap`]s:
 //!
-//! | gap | a lost disk may take |
-//! |---|---|
-//! | a partition between two of its nodes | nothing |
-//! | with `ack = "local"`: a node is down | what was acknowledged in the last 2 s |
-//! | more nodes are down than `site.replicas`, or one is down during a partition | what was published until then |
+//! - a partition between two of its nodes;
+//! - with `ack = "local"`, while a node is down;
+//! - while more nodes are down than `site.replicas`, or one is down during a partition.
 //!
 //! A client that changes its node during a gap may find no session. Messages that are on their way from or to that
-//! client during the gap may come twice or out of order. They must still come.
+//! client during the gap may come twice or out of order. They must still come, unless their disks were lost.
 //!
 //! A publisher that changes its node while any node is down may overtake the messages that it has left behind.
 
 use std::collections::BTreeSet;
 
-use millpond_actors::settings::Ack;
-
-use super::tally::{Findings, Tally, at};
+use super::{
+    faults::{self, LINKS_NS},
+    tally::{Example, Findings, Tally, at},
+};
 use crate::{
     evidence::Evidence,
-    scenario::Fault,
-    witness::{Chat, Login, Sent},
+    excuse::{Excuse, Excused},
+    floor::client_id,
+    follow::Subject,
+    scenario::{Fault, Injection, SubscriberSpec, Subscription},
+    witness::{Chat, Command, Login, Message, Sent, Subscriber},
     world::core::Instant,
 };
 
-/// How long after a fault the nodes may need to be linked again, and to copy their sessions.
-const RECOVERY_NS: u64 = 15_000_000_000;
 /// How far the copy of a session may be behind with `ack = "local"`.
 const LAST_MOMENTS_NS: u64 = 2_000_000_000;
+/// A connected client has a message within this time, when nothing is wrong.
+const DELIVERED_NS: u64 = 2_000_000_000;
 
 /// A period in which the nodes of a site may disagree about a session.
 #[derive(Clone, Copy)]
 struct Gap {
     from: Instant,
     to: Instant,
-    /// Messages that were acknowledged after this time may be lost.
-    loses_from: Option<Instant>,
+    excused: Excused,
 }
 
-#[derive(Default)]
-struct Troubles {
+/// One `[[subscriber]]` of the scenario.
+struct Group<'a> {
+    number: usize,
+    spec: &'a SubscriberSpec,
+    chat: &'a Chat,
+    evidence: &'a Evidence,
     gaps: Vec<Gap>,
     /// All periods in which a node is down, also those that are no gaps.
     outages: Vec<Gap>,
 }
 
+#[derive(Default)]
+struct Tallies {
+    missing: Tally,
+    missed: Tally,
+    unshared: Tally,
+    twice: Tally,
+    overtaken: Tally,
+    forgotten: Tally,
+    compared: u64,
+}
+
 impl Gap {
+    fn of(injection: &Injection, excuse: Excuse) -> Gap {
+        let (from, to) = faults::period(injection);
+        Gap { from, to: to.after(LINKS_NS), excused: excuse.by(injection.fault.name()) }
+    }
+
     fn overlaps(&self, from: Instant, to: Instant) -> bool {
         self.from <= to && from <= self.to
     }
@@ -63,98 +84,238 @@ fn moves(logins: &[Login]) -> impl Iterator<Item = &Login> {
 }
 
 pub fn commands(node: &str, evidence: &Evidence, said: &mut Findings) {
+    let mut lost = Tally::default();
     for (id, command) in evidence.witness.commands.iter().enumerate() {
-        if command.node == node && command.is_accepted && command.arrivals.is_empty() {
-            said.say(format!("command {id} did not reach {}", command.device));
+        if command.node == node && command.is_accepted && has_node(evidence, command) {
+            said.compared(1);
+            if command.arrivals.is_empty() {
+                let excused = faults::lost_with_disk(evidence, node, command.accepted_at);
+                lost.add_unless(excused, || format!("command {id} for {}", command.device));
+            }
         }
     }
+    said.tell(&lost, "accepted commands did not reach their devices");
+}
+
+/// Whether the device of a command can connect to a surviving node.
+pub fn has_node(evidence: &Evidence, command: &Command) -> bool {
+    let witness = &evidence.witness;
+    let device = witness.by_name.get(&command.device).map(|number| &witness.devices[*number as usize]);
+    let fleets = evidence.scenario.fleets.iter().filter(|fleet| device.is_some_and(|of| of.fleet == fleet.name));
+    let mut nodes = fleets.flat_map(|fleet| fleet.others.iter().chain([&fleet.node]));
+    nodes.any(|node| evidence.node(node).is_some())
 }
 
 /// Checks the subscribers that the scenario has at a node, which may have been destroyed.
 pub fn messages(node: &str, evidence: &Evidence, said: &mut Findings) {
     let groups = evidence.scenario.subscribers.iter().zip(&evidence.witness.chats).enumerate();
-    for (group, (spec, chat)) in groups.filter(|(_, (spec, _))| spec.node == node) {
-        check_group(group, spec.qos, chat, &troubles(node, evidence), said);
+    let mut found = Tallies::default();
+    for (number, (spec, chat)) in groups.filter(|(_, (spec, _))| spec.node == node) {
+        let group = Group::new(number, spec, chat, evidence);
+        for (at, subscriber) in chat.subscribers.iter().enumerate() {
+            group.order(at, subscriber, &mut found);
+            match spec.subscription {
+                Subscription::Persistent => group.all_arrive(at, subscriber, &mut found),
+                Subscription::Clean => group.arrive_while_connected(at, subscriber, &mut found),
+                Subscription::Shared => {}
+            }
+            if spec.subscription != Subscription::Clean {
+                group.sessions(at, subscriber, &mut found);
+            }
+        }
+        if spec.subscription == Subscription::Shared {
+            group.each_reaches_a_member(&mut found);
+        }
     }
+    said.compared(found.compared);
+    said.tell(&found.missing, "acknowledged messages did not arrive");
+    said.tell(&found.missed, "messages did not reach a connected client with a clean session");
+    said.tell(&found.unshared, "messages reached no member of a shared subscription");
+    said.tell(&found.twice, "messages of QoS 2 arrived twice");
+    said.tell(&found.overtaken, "messages arrived after later ones");
+    said.tell(&found.forgotten, "logins found no session");
 }
 
-fn check_group(group: usize, qos: u8, chat: &Chat, Troubles { gaps, outages }: &Troubles, said: &mut Findings) {
-    let may_overtake = |earlier: usize, later: usize| {
-        let between = chat.messages[earlier].sent..=chat.messages[later].acked;
-        let mut moves = moves(&chat.logins).filter(|login| between.contains(&login.at));
-        moves.any(|login| outages.iter().any(|outage| outage.overlaps(login.began, login.at)))
-    };
-    let [mut missing, mut twice, mut overtaken, mut forgotten] = <[Tally; 4]>::default();
-    for (number, subscriber) in chat.subscribers.iter().enumerate() {
-        let name = format!("subscriber {number} of group {group}");
-        let moved = Vec::from_iter(gaps.iter().filter(|gap| gap.has_move(&subscriber.logins)));
-        let mixed = Vec::from_iter(gaps.iter().filter(|gap| gap.has_move(&chat.logins)).chain(moved.iter().copied()));
+impl<'a> Group<'a> {
+    fn new(number: usize, spec: &'a SubscriberSpec, chat: &'a Chat, evidence: &'a Evidence) -> Group<'a> {
+        let mut group = Group { number, spec, chat, evidence, gaps: Vec::new(), outages: Vec::new() };
+        let is_member = |name: &str| evidence.are_mates(name, &spec.node);
+        if evidence.scenario.nodes.iter().filter(|node| is_member(&node.name)).count() == 1 {
+            return group;
+        }
+        let mut down = Vec::new();
+        for injection in evidence.injections.iter().filter(|injection| injection.fault.node().is_some_and(is_member)) {
+            match &injection.fault {
+                Fault::Partition { whom, .. } if whom.as_deref().is_none_or(is_member) => {
+                    group.gaps.push(Gap::of(injection, Excuse::SessionOnBothSides));
+                }
+                Fault::PowerLoss { node, .. }
+                | Fault::Kill { node, .. }
+                | Fault::Restart { node, .. }
+                | Fault::Pause { node, .. }
+                | Fault::Damage { node, .. }
+                | Fault::Wipe { node, .. }
+                | Fault::Destroy { node, .. } => down.push((node, injection)),
+                _ => {}
+            }
+        }
+        let partitions = group.gaps.clone();
+        for (_, injection) in &down {
+            let outage = Gap::of(injection, Excuse::PublisherMoved);
+            let meets = |other: &Gap| other.overlaps(outage.from, outage.to);
+            let others = down.iter().filter(|(_, other)| meets(&Gap::of(other, Excuse::PublisherMoved)));
+            let nodes: BTreeSet<_> = others.map(|(node, _)| node).collect();
+            if nodes.len() > faults::replicas(evidence, &spec.node) || partitions.iter().any(meets) {
+                group.gaps.push(Gap::of(injection, Excuse::SessionOutOfReach));
+            } else if faults::acknowledges_alone(evidence, &spec.node) {
+                group.gaps.push(Gap::of(injection, Excuse::LastMoments));
+            }
+            group.outages.push(outage);
+        }
+        group
+    }
+
+    fn example(&self, message: usize, text: String) -> Example {
+        Example::about(Subject::Message { group: self.number, number: message }, text)
+    }
+
+    fn name(&self, subscriber: usize) -> String {
+        format!("subscriber {subscriber} of group {}", self.number)
+    }
+
+    /// The acknowledged messages that were sent after a time, with their numbers.
+    fn owed(&self, since: Instant) -> impl Iterator<Item = (usize, &'a Message)> {
+        let all = self.chat.messages.iter().enumerate();
+        all.filter(move |(_, message)| message.acked != Sent::NEVER && message.sent > since)
+    }
+
+    /// Messages arrive in order, and with QoS 2 once. A shared subscription deals messages again, so it has no order.
+    fn order(&self, number: usize, subscriber: &Subscriber, found: &mut Tallies) {
+        let chat = self.chat;
+        let mixed = self.gaps.iter().filter(|gap| gap.has_move(&chat.logins) || gap.has_move(&subscriber.logins));
+        let mixed = Vec::from_iter(mixed);
+        let publisher_moved = |earlier: usize, later: usize| {
+            let between = chat.messages[earlier].sent..=chat.messages[later].acked;
+            let mut moves = moves(&chat.logins).filter(|login| between.contains(&login.at));
+            moves.find_map(|login| self.outages.iter().find(|outage| outage.overlaps(login.began, login.at)))
+        };
         let mut arrived = BTreeSet::new();
         for (time, message) in &subscriber.received {
-            let is_excused = || mixed.iter().any(|gap| gap.overlaps(chat.messages[*message].sent, *time));
-            let example = || format!("{message} at {name} at {}", at(*time));
+            let in_gap =
+                || mixed.iter().find(|gap| gap.overlaps(chat.messages[*message].sent, *time)).map(|gap| gap.excused);
+            let example = || self.example(*message, format!("{message} at {} at {}", self.name(number), at(*time)));
             if !arrived.insert(*message) {
-                (qos == 2 && !is_excused()).then(|| twice.add(example));
-            } else if arrived.range(message + 1..).any(|later| !may_overtake(*message, *later)) && !is_excused() {
-                overtaken.add(example);
-            }
-        }
-        for (id, message) in chat.messages.iter().enumerate().filter(|(id, _)| !arrived.contains(id)) {
-            let is_owed = message.acked != Sent::NEVER && message.sent > subscriber.since;
-            let may_lose =
-                |gap: &Gap| gap.loses_from.is_some_and(|from| from <= message.acked && message.sent <= gap.to);
-            if is_owed && !gaps.iter().any(may_lose) {
-                missing.add(|| format!("{id}, acknowledged at {}, for {name}", at(message.acked)));
-            }
-        }
-        for login in subscriber.logins.iter().filter(|login| login.began > subscriber.since && !login.has_session) {
-            let lost = gaps.iter().filter(|gap| gap.loses_from == Some(Instant(0)) && gap.from <= login.at);
-            if lost.count() == 0 && !moved.iter().any(|gap| gap.overlaps(login.began, login.at)) {
-                forgotten.add(|| format!("{name} at {} at {}", login.node, at(login.at)));
+                if self.spec.qos == 2 {
+                    found.twice.add_unless(in_gap(), example);
+                }
+            } else if arrived.last() != Some(message) && self.spec.subscription != Subscription::Shared {
+                let moved: Option<Vec<&Gap>> =
+                    arrived.range(message + 1..).map(|later| publisher_moved(*message, *later)).collect();
+                found.overtaken.add_unless(moved.map(|outages| outages[0].excused).or_else(in_gap), example);
             }
         }
     }
-    said.tell(&missing, "acknowledged messages did not arrive");
-    said.tell(&twice, "messages of QoS 2 arrived twice");
-    said.tell(&overtaken, "messages arrived after later ones");
-    said.tell(&forgotten, "logins found no session");
-}
 
-/// Those of a node's site. A node by itself has none.
-fn troubles(node: &str, evidence: &Evidence) -> Troubles {
-    let site_of = |name: &str| evidence.scenario.nodes.iter().find(|spec| spec.name == name)?.site.as_deref();
-    let is_member = |name: &str| site_of(name).is_some() && site_of(name) == site_of(node);
-    let Some(member) = evidence.nodes.iter().find(|member| is_member(&member.name)) else { return Troubles::default() };
-    let (mut gaps, mut outages) = (Vec::new(), Vec::new());
-    for injection in &evidence.injections {
-        let from = Instant(injection.at_ns);
-        let gap = |ns: i64, loses_disk: bool| Gap {
-            from,
-            to: from.after(ns.max(0) as u64).after(RECOVERY_NS),
-            loses_from: loses_disk.then_some(Instant(from.0.saturating_sub(LAST_MOMENTS_NS))),
+    fn all_arrive(&self, number: usize, subscriber: &Subscriber, found: &mut Tallies) {
+        let arrived: BTreeSet<usize> = subscriber.received.iter().map(|(_, message)| *message).collect();
+        for (id, message) in self.owed(subscriber.since) {
+            found.compared += 1;
+            if !arrived.contains(&id) {
+                let text = || format!("{id}, acknowledged at {}, for {}", at(message.acked), self.name(number));
+                found.missing.add_unless(self.lost_with_disk(message, subscriber), || self.example(id, text()));
+            }
+        }
+    }
+
+    /// A message may wait for a node that is slow or away, and the client may leave meanwhile.
+    fn arrive_while_connected(&self, number: usize, subscriber: &Subscriber, found: &mut Tallies) {
+        let arrived: BTreeSet<usize> = subscriber.received.iter().map(|(_, message)| *message).collect();
+        let is_of_site = |fault: &Fault| faults::is_in_site(self.evidence, &self.spec.node, fault);
+        for login in &subscriber.logins {
+            let ended = login.ended.min(self.evidence.stopped());
+            for (id, message) in
+                self.owed(login.subscribed).filter(|(_, message)| message.acked.after(DELIVERED_NS) < ended)
+            {
+                found.compared += 1;
+                if arrived.contains(&id) {
+                    continue;
+                }
+                // It is excused only if a fault has lasted until the end of the connection, or has ended it.
+                let last_moment = faults::widened((ended, ended), LINKS_NS);
+                let fault = faults::during(self.evidence, last_moment, is_of_site).or_else(|| {
+                    let is_down = |fault: &Fault| {
+                        fault.node() == Some(&*login.node) && !faults::slows(fault) && !fault.is_state()
+                    };
+                    faults::during(self.evidence, (login.at, ended), is_down)
+                });
+                let excused = fault.map(|injection| Excuse::Delayed.by(injection.fault.name()));
+                let text = || format!("{id}, acknowledged at {}, for {}", at(message.acked), self.name(number));
+                found.missed.add_unless(excused.or_else(|| self.lost_with_disk(message, subscriber)), || {
+                    self.example(id, text())
+                });
+            }
+        }
+    }
+
+    fn each_reaches_a_member(&self, found: &mut Tallies) {
+        let members = &self.chat.subscribers;
+        let arrived: BTreeSet<usize> = members.iter().flat_map(|member| &member.received).map(|(_, id)| *id).collect();
+        let Some(first) = members.iter().min_by_key(|member| member.since) else { return };
+        for (id, message) in self.owed(first.since) {
+            found.compared += 1;
+            if !arrived.contains(&id) {
+                let text = || format!("{id} of group {}, acknowledged at {}", self.number, at(message.acked));
+                found.unshared.add_unless(self.lost_with_disk(message, first), || self.example(id, text()));
+            }
+        }
+    }
+
+    fn sessions(&self, number: usize, subscriber: &Subscriber, found: &mut Tallies) {
+        for (before, login) in subscriber.logins.iter().zip(subscriber.logins.iter().skip(1)) {
+            if login.began <= subscriber.since {
+                continue;
+            }
+            found.compared += 1;
+            if login.has_session {
+                continue;
+            }
+            let gaps = self.gaps.iter().filter(|gap| gap.has_move(&subscriber.logins));
+            let in_gap = gaps.into_iter().find(|gap| gap.overlaps(login.began, login.at)).map(|gap| gap.excused);
+            let lost = || faults::lost_with_disk(self.evidence, &before.node, before.at);
+            found.forgotten.add_unless(in_gap.or_else(lost), || {
+                let text = format!("{} at {} at {}", self.name(number), login.node, at(login.at));
+                Example::about(Subject::Session(client_id(self.number, Some(number))), text)
+            });
+        }
+    }
+
+    /// A message waits at the node of its publisher and at that of the session, so it can be lost with either disk.
+    /// Those that follow are lost until the subscriber has noticed that it has no session.
+    fn lost_with_disk(&self, message: &Message, subscriber: &Subscriber) -> Option<Excused> {
+        let evidence = self.evidence;
+        let node = &self.spec.node;
+        let renewed = subscriber.logins.iter().filter(|login| login.subscribed <= message.sent);
+        let subscribed = renewed.map(|login| login.subscribed).max().unwrap_or(subscriber.since);
+        let too_many = faults::too_many_disks_lost(evidence, node, message.acked);
+        let session_lost = || {
+            faults::too_many_disks_lost(evidence, node, subscribed).filter(|_| {
+                faults::disk_losses(evidence, node)
+                    .iter()
+                    .any(|loss| (subscribed.0..=message.acked.0).contains(&loss.at_ns))
+            })
         };
-        match &injection.fault {
-            Fault::Partition { node, whom, lasts, .. } if is_member(node) && whom.as_deref().is_none_or(is_member) => {
-                gaps.push(gap(lasts.1.0, false));
-            }
-            Fault::PowerLoss { node, down, .. } | Fault::Kill { node, down } | Fault::Restart { node, down } => {
-                outages.push((node, gap(down.1.0, false)));
-            }
-            Fault::Wipe { node, down, .. } => outages.push((node, gap(down.1.0, true))),
-            Fault::Destroy { node } => outages.push((node, gap(0, true))),
-            _ => {}
-        }
+        let is_last_moment = |loss: &&Injection| {
+            let (lost_at, back_at) = faults::period(loss);
+            let copied = faults::copied_by(evidence, node, message.acked, loss);
+            // Without other faults, a copy takes far less time than `copied_by` allows.
+            let is_undisturbed = copied <= message.acked.after(LINKS_NS);
+            let copied = if is_undisturbed { message.acked.after(LAST_MOMENTS_NS) } else { copied };
+            lost_at <= copied && message.sent <= back_at.after(LINKS_NS)
+        };
+        let last_moments = || {
+            let loss = faults::disk_losses(evidence, node).into_iter().find(is_last_moment)?;
+            faults::acknowledges_alone(evidence, node).then(|| Excuse::LastMoments.by(loss.fault.name()))
+        };
+        too_many.or_else(session_lost).or_else(last_moments)
     }
-    outages.retain(|(node, _)| is_member(node));
-    let (partitions, settings) = (gaps.clone(), &member.config.site);
-    for (_, outage) in &outages {
-        let meets = |other: &Gap| other.overlaps(outage.from, outage.to);
-        let down: BTreeSet<_> = outages.iter().filter(|(_, other)| meets(other)).map(|(node, _)| node).collect();
-        if down.len() > settings.replicas as usize || partitions.iter().any(meets) {
-            gaps.push(Gap { loses_from: outage.loses_from.map(|_| Instant(0)), ..*outage });
-        } else if settings.ack == Ack::Local {
-            gaps.push(*outage);
-        }
-    }
-    Troubles { gaps, outages: outages.into_iter().map(|(_, outage)| outage).collect() }
 }

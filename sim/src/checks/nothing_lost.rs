@@ -7,11 +7,13 @@ use millpond_core::{
 };
 
 use super::{
-    journal::{Journal, is_excused},
-    tally::{Findings, Tally, at, stamp, true_time},
+    faults,
+    journal::Journal,
+    tally::{Example, Findings, Tally, at, stamp, true_time},
 };
 use crate::{
     evidence::{Evidence, NodeEvidence},
+    follow::Subject,
     scenario::Fault,
     witness::{Device, Sent},
 };
@@ -38,13 +40,23 @@ fn readings(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &
         for (index, sent) in device.readings.iter().enumerate().filter(|(_, sent)| sent.is_acked()) {
             acked += 1;
             let seq = index as u64 + 1;
-            if kept.has(seq) || is_excused(node, evidence, sent.acked) {
+            let is_kept = kept.has(seq);
+            if !is_kept
+                && journal.usage.dead_letters.dropped > 0
+                && may_be_a_dropped_letter(node, evidence, device, sent)
+            {
                 continue;
             }
-            if journal.usage.dead_letters.dropped > 0 && may_be_a_dropped_letter(node, evidence, device, sent) {
+            said.compared(1);
+            if is_kept {
                 continue;
             }
-            missing.add(|| describe(device, seq, sent));
+            // A disk that ignores syncs is no excuse: it breaks the promise, and the user must see that.
+            let excused = faults::lost_with_disk(evidence, &node.name, sent.acked);
+            missing.add_unless(excused, || describe(device, seq, sent));
+            if excused.is_some() {
+                continue;
+            }
             if !is_old(node, evidence, sent) {
                 young.add(|| describe(device, seq, sent));
             }
@@ -59,8 +71,10 @@ fn readings(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &
             "of {acked} acknowledged readings are nowhere, and receipts cover {dropped}; {} events are stored",
             journal.events
         );
-        said.tell(&missing, &what);
-    } else if !journal.was_damaged() {
+        return said.tell(&missing, &what);
+    }
+    said.count_excuses(&missing);
+    if !journal.was_damaged() {
         said.tell(&too_young, "acknowledged readings are not there, though older events are, and the oldest go first");
         if only_for_age(&journal.receipts) {
             said.tell(&young, YOUNG);
@@ -138,12 +152,13 @@ pub fn numbers(journal: &Journal, said: &mut Findings) {
     }
 }
 
-pub(super) fn describe(device: &Device, seq: u64, sent: &Sent) -> String {
-    format!(
+pub(super) fn describe(device: &Device, seq: u64, sent: &Sent) -> Example {
+    let text = format!(
         "{} seq {seq}, stamped {}, measured at {}, acknowledged at {}",
         device.name,
         stamp(sent.stamp),
         at(sent.measured),
         at(sent.acked)
-    )
+    );
+    Example::about(Subject::event(&device.name, seq), text)
 }

@@ -125,6 +125,7 @@ pub fn check(node: &NodeEvidence, journal: &Journal, panes: &Panes, evidence: &E
             checker.horizon.map_or_else(|| "never".to_owned(), stamp)
         ));
     }
+    said.compared(checker.compared);
     checker.compared
 }
 

@@ -3,6 +3,7 @@
 use millpond_core::{
     batch::{Batch, DeviceRef},
     expr::Expr,
+    quality::Qualities,
     schema::Pattern,
     value::ValueType,
     window::{GroupBy, WindowSpec},
@@ -22,6 +23,7 @@ pub struct Types {
 pub struct Plan {
     pub rules: Rules,
     filter: Option<Expr>,
+    qualities: Qualities,
     metrics: Vec<String>,
     admitted: Vec<bool>,
     untyped: bool,
@@ -67,9 +69,11 @@ impl Types {
 impl Plan {
     pub fn of(spec: &WindowSpec, types: &Types) -> Plan {
         let admits = |name: &String| spec.device_types.is_empty() || spec.device_types.contains(name);
+        let filter = spec.filter.as_ref().and_then(|source| Expr::compile(source).ok());
         Plan {
             rules: Rules::of(spec),
-            filter: spec.filter.as_ref().and_then(|source| Expr::compile(source).ok()),
+            qualities: Qualities::of(spec.quality.as_deref(), filter.as_ref()),
+            filter,
             metrics: spec.metrics.clone(),
             admitted: types.names.iter().map(admits).collect(),
             untyped: spec.device_types.is_empty() && spec.by != GroupBy::Type,
@@ -111,7 +115,8 @@ impl Plan {
             };
             let key = names.enter(name);
             for row in run.rows() {
-                let counts = !columns.is_empty() && mask.get(row) != Some(&false);
+                let is_selected = mask.get(row) != Some(&false) && self.qualities.has(batch.quality_of(row));
+                let counts = !columns.is_empty() && is_selected;
                 values.clear();
                 if counts {
                     let value = |(at, name): &(usize, u32)| Some((*name, batch.columns[*at].value(row)?.as_f64()?));

@@ -8,6 +8,7 @@
 mod answers;
 pub(super) mod book;
 mod converges;
+mod doubts;
 mod ledger;
 mod like_one_node;
 mod lost;
@@ -29,13 +30,14 @@ use millpond_store::{Held, Reader, ReplicaStore};
 pub(super) use self::{
     book::{JournalIndex, Reading, Row, sequence_of},
     converges::is_settled,
-    panes::{Name, describe, told_by, uncertain},
-    twice::cut_off,
+    doubts::Doubts,
+    panes::{Name, describe, told_by},
 };
 use super::{JournalCounts, tally::Findings};
 use crate::{
     evidence::{Destroyed, Evidence, JournalId, NodeEvidence},
-    promise::{Broken, Promise},
+    promise::Promise,
+    verdict::Verdicts,
 };
 
 /// The contents of the disks of a site's nodes.
@@ -64,18 +66,17 @@ pub(super) struct Replica {
 }
 
 /// Checks the joint promises of a site's nodes. Skips a site with an unreadable journal, which is already reported.
-pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts) -> Vec<Broken> {
+pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verdicts) {
     let nodes: Vec<&NodeEvidence> = evidence.nodes.iter().filter(|node| evidence.site_of(node) == Some(name)).collect();
     let site = match Site::read(nodes, evidence) {
         Ok(Some(site)) => site,
-        Ok(None) => return Vec::new(),
+        Ok(None) => return,
         Err(why) => {
             let mut said = Findings::new(Promise::LedgerCloses, name);
             said.say(why);
-            return said.finish();
+            return said.finish(verdicts);
         }
     };
-    let mut broken = Vec::new();
     for promise in &evidence.scenario.promises {
         let mut said = Findings::new(*promise, name);
         match promise {
@@ -105,11 +106,12 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts) -> Vec<
             | Promise::PollsContinue
             | Promise::SinksGetAll
             | Promise::FirmwareInWaves
+            | Promise::StatusIsTrue
+            | Promise::Recovers
             | Promise::ThinnedNotLost => {}
         }
-        broken.extend(said.finish());
+        said.finish(verdicts);
     }
-    broken
 }
 
 impl<'a> Site<'a> {
@@ -161,6 +163,11 @@ impl<'a> Site<'a> {
     /// Of all nodes, including the destroyed ones.
     fn names(&self) -> impl Iterator<Item = &str> {
         self.members.iter().map(|member| &*member.node.name).chain(self.destroyed.iter().map(|node| node.name))
+    }
+
+    /// The name of any node, which stands for the site.
+    pub fn any_node(&self) -> &str {
+        self.names().next().unwrap_or_default()
     }
 
     /// Each journal once.

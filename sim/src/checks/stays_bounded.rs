@@ -39,6 +39,7 @@ pub fn check(node: &NodeEvidence, journal: Option<&Journal>, evidence: &Evidence
             metric(sample, "millpond_mqtt_connections")
         }),
     ];
+    said.compared(node.samples.len() as u64);
     for (what, limit, value) in limits {
         let mut over = Tally::default();
         for sample in node.samples.iter().filter(|sample| value(sample) > limit as f64) {
@@ -58,11 +59,14 @@ fn limit(node: &NodeEvidence, class: Class) -> u64 {
     node.config.retention.of(class).max_bytes
 }
 
-/// The connections that the node's own fleets need, and the fleets that fail over to it.
+/// The connections that the node's own clients need, and those that fail over to it.
 fn connections(node: &NodeEvidence, evidence: &Evidence) -> u64 {
     let fleets =
         evidence.scenario.fleets.iter().filter(|fleet| fleet.node == node.name || fleet.others.contains(&node.name));
-    fleets.map(|fleet| u64::from(if fleet.connections > 0 { fleet.connections } else { fleet.devices })).sum()
+    let devices = fleets.map(|fleet| if fleet.connections > 0 { fleet.connections } else { fleet.devices });
+    let chats = evidence.scenario.subscribers.iter().filter(|spec| spec.nodes().any(|name| *name == node.name));
+    let machines = evidence.scenario.presences.iter().filter(|spec| spec.nodes.contains(&node.name));
+    devices.chain(chats.map(|spec| spec.count + 1)).chain(machines.map(|spec| spec.count)).map(u64::from).sum()
 }
 
 pub fn metric(sample: &Sample, name: &str) -> f64 {

@@ -3,66 +3,110 @@
 use millpond_core::time::Timestamp;
 
 use crate::{
+    excuse::Excused,
+    follow::Subject,
     promise::{Broken, Promise},
+    verdict::{Trial, Verdicts},
     world::{clock::EPOCH, core::Instant},
 };
 
-/// The maximum number of sentences per promise and node.
-const SAID_MAX: usize = 5;
+/// The maximum number of sentences of one kind, per promise and node.
+const ALIKE_MAX: usize = 3;
 /// Examples in a sentence.
 const EXAMPLES_MAX: usize = 3;
 
-/// The violations of one promise on one node.
+/// What a checker found out about one promise on one node.
 #[derive(Debug)]
 pub struct Findings {
     promise: Promise,
     node: String,
-    said: Vec<String>,
+    broken: Vec<Broken>,
+    trial: Trial,
 }
 
 impl Findings {
     pub fn new(promise: Promise, node: &str) -> Findings {
-        Findings { promise, node: node.to_owned(), said: Vec::new() }
+        Findings { promise, node: node.to_owned(), broken: Vec::new(), trial: Trial::default() }
     }
 
+    /// Counts things that were compared, whatever the result.
+    pub fn compared(&mut self, count: u64) {
+        self.trial.compared += count;
+    }
+
+    /// What comes before the first `: ` is the [kind](Broken::kind) of the violation.
     pub fn say(&mut self, detail: String) {
-        self.said.push(detail);
+        self.push(detail, None);
     }
 
-    /// Reports the count of a tally, unless it is zero.
+    /// Reports the violations of a tally, if it has any, and counts its excuses.
     pub fn tell(&mut self, tally: &Tally, what: &str) {
+        self.count_excuses(tally);
         if tally.count > 0 {
-            self.say(format!("{} {what}: {}", tally.count, tally.examples.join("; ")));
+            self.push(format!("{} {what}: {}", tally.count, tally.examples.join("; ")), tally.subject.clone());
         }
     }
 
-    pub fn finish(self) -> Vec<Broken> {
-        let more = self.said.len().saturating_sub(SAID_MAX);
-        let mut broken: Vec<Broken> = self
-            .said
-            .into_iter()
-            .take(SAID_MAX)
-            .map(|detail| Broken { promise: Some(self.promise), node: self.node.clone(), detail })
-            .collect();
-        if let Some(last) = broken.last_mut().filter(|_| more > 0) {
-            last.detail.push_str(&format!(" (and {more} more kinds of trouble)"));
+    /// For a tally whose violations are explained otherwise.
+    pub fn count_excuses(&mut self, tally: &Tally) {
+        self.trial.add(&tally.excuses);
+    }
+
+    pub fn finish(self, verdicts: &mut Verdicts) {
+        verdicts.broken.extend(self.broken);
+        verdicts.trials.entry(self.promise).or_default().add(&self.trial);
+    }
+
+    fn push(&mut self, detail: String, subject: Option<Subject>) {
+        let broken = Broken { promise: Some(self.promise), node: self.node.clone(), detail, subject };
+        if self.broken.iter().filter(|other| other.is_like(&broken)).count() < ALIKE_MAX {
+            self.broken.push(broken);
         }
-        broken
     }
 }
 
-/// Violations of one kind: their number and the first examples.
+/// Violations of one kind: their number, the first examples, and those that were excused.
 #[derive(Debug, Default)]
 pub struct Tally {
     pub count: u64,
     examples: Vec<String>,
+    subject: Option<Subject>,
+    excuses: Trial,
+}
+
+/// One violation.
+pub struct Example {
+    text: String,
+    subject: Option<Subject>,
+}
+
+impl From<String> for Example {
+    fn from(text: String) -> Example {
+        Example { text, subject: None }
+    }
+}
+
+impl Example {
+    pub fn about(subject: Subject, text: String) -> Example {
+        Example { text, subject: Some(subject) }
+    }
 }
 
 impl Tally {
-    pub fn add(&mut self, example: impl FnOnce() -> String) {
+    pub fn add<E: Into<Example>>(&mut self, example: impl FnOnce() -> E) {
         self.count += 1;
         if self.examples.len() < EXAMPLES_MAX {
-            self.examples.push(example());
+            let Example { text, subject } = example().into();
+            self.examples.push(text);
+            self.subject = self.subject.take().or(subject);
+        }
+    }
+
+    /// Counts the excuse if there is one, and otherwise the violation.
+    pub fn add_unless<E: Into<Example>>(&mut self, excused: Option<Excused>, example: impl FnOnce() -> E) {
+        match excused {
+            Some(excused) => self.excuses.excuse(excused),
+            None => self.add(example),
         }
     }
 }

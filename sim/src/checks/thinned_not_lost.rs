@@ -13,7 +13,8 @@ use millpond_core::{
 use millpond_store::Reader;
 
 use super::{
-    journal::{Journal, is_excused},
+    faults,
+    journal::Journal,
     nothing_lost::describe,
     tally::{Findings, Tally, stamp},
 };
@@ -45,9 +46,12 @@ pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: 
         for (seq, sent) in (1..).zip(&device.readings).filter(|(seq, _)| !kept.has(*seq)) {
             let minute =
                 (device.name.clone(), Timestamp(sent.stamp.0 - sent.stamp.0.rem_euclid(Layer::Totals.step().0)));
-            let is_expected = !(is_at_limit && sent.stamp <= oldest || is_excused(node, evidence, sent.acked));
-            if sent.is_acked() && is_expected && !minutes.contains(&minute) {
-                lost.add(|| describe(device, seq, sent));
+            if sent.is_acked() && !(is_at_limit && sent.stamp <= oldest) {
+                said.compared(1);
+                if !minutes.contains(&minute) {
+                    let excused = faults::lost_with_disk(evidence, &node.name, sent.acked);
+                    lost.add_unless(excused, || describe(device, seq, sent));
+                }
             }
             *deleted.entry(minute).or_default() += 1;
         }

@@ -8,7 +8,7 @@ use millpond_core::time::Span;
 use millpond_env::Env;
 
 use super::{Floor, NodeAddresses, true_time};
-use crate::{witness::Counted, world::core::Instant};
+use crate::witness::Counted;
 
 /// Timestamps of devices lie within this many days of the run.
 const AROUND: Span = Span::from_secs(3 * 86_400);
@@ -22,13 +22,12 @@ pub(super) async fn count(
     env: Env,
     floor: Floor,
     (node, addresses): (String, NodeAddresses),
-    at: Instant,
     tenant_of: impl Fn(&str, &str) -> Option<String> + Send,
 ) {
     let url = format!("http://{}:{}", addresses.host, addresses.http);
     let Ok(client) = HttpClient::new(env.clone(), &url, Some(&addresses.token)) else { return };
     let start = env.wall().saturating_sub(AROUND).as_millis();
-    env.sleep(Span(at.0.saturating_sub(true_time(&env).0) as i64)).await;
+    floor.until_last_look(&env).await;
     let devices = floor.with_witness(|witness| {
         let devices = (0..).zip(&witness.devices);
         devices

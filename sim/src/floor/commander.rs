@@ -12,7 +12,6 @@ use super::{Floor, NodeAddresses, Queue, rollout::client, true_time};
 use crate::{
     scenario::{FleetSpec, Range},
     witness::{Command, Sent},
-    world::core::Instant,
 };
 
 /// A request without a response in this time is given up.
@@ -46,7 +45,16 @@ pub(super) async fn command(
         let path = floor.with_witness(|witness| format!("/v1/devices/{}/commands", witness.commands[id].device));
         let body = json!({ "id": id.to_string(), "name": "stop", "deadline_s": 30 * 86_400 }).to_string();
         let response = env.timeout(TIMEOUT, client.ask("POST", &path, Some(Bytes::from(body)))).await;
-        floor.with_witness(|witness| witness.commands[id].is_accepted |= matches!(response, Ok(Ok(_))));
+        if matches!(response, Ok(Ok(_))) {
+            floor.with_witness(|witness| {
+                let command = &mut witness.commands[id];
+                if !command.is_accepted {
+                    command.is_accepted = true;
+                    command.accepted_at = true_time(&env);
+                    command.node.clone_from(&to.host);
+                }
+            });
+        }
     }
 }
 
@@ -57,6 +65,7 @@ pub(super) fn note(floor: &Floor, device: String, node: &str) -> usize {
             device,
             node: node.to_owned(),
             is_accepted: false,
+            accepted_at: Sent::NEVER,
             cloud: None,
             is_set: false,
             arrivals: Vec::new(),
@@ -68,9 +77,9 @@ pub(super) fn note(floor: &Floor, device: String, node: &str) -> usize {
 }
 
 /// Queries a node once, shortly before the end, for the status of each command that the fleet has answered.
-pub(super) async fn look(env: Env, floor: Floor, fleet: String, addresses: NodeAddresses, at: Instant) {
+pub(super) async fn look(env: Env, floor: Floor, fleet: String, addresses: NodeAddresses) {
     let Some(client) = client(&env, &addresses) else { return };
-    env.sleep(Span(at.0.saturating_sub(true_time(&env).0) as i64)).await;
+    let at = floor.until_last_look(&env).await;
     let paths: Vec<(usize, String)> = floor.with_witness(|witness| {
         let is_own = |name| witness.by_name.get(name).is_some_and(|at| witness.devices[*at as usize].fleet == fleet);
         let answered = witness

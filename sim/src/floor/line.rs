@@ -19,6 +19,8 @@ use super::{Floor, Item, NodeAddresses, Queue, true_time};
 use crate::scenario::{FleetSpec, Via};
 
 const RETRY: Backoff = Backoff { first: Span::from_millis(500), max: Span::from_secs(10) };
+/// Failed attempts after which a device that was never connected tries its other nodes.
+const FIRST_TRIES: u32 = 3;
 /// The tag of an answer is this plus the id of its command.
 const ANSWER_TAG: u64 = 1 << 63;
 /// Readings of one publish or request.
@@ -57,12 +59,20 @@ impl DeviceConnection {
             ..Default::default()
         };
         let mut failures = 0;
+        // Its own node may need a moment to start.
+        let turn = |failures: u32| failures.saturating_sub(FIRST_TRIES) as usize % self.addresses.len();
         let mut connection = loop {
-            match Connection::open(&self.env, options.clone()).await {
+            let to = &self.addresses[turn(failures)];
+            match Connection::open(&self.env, Options { host: to.host.clone(), port: to.mqtt, ..options.clone() }).await
+            {
                 Ok(connection) => break connection,
                 Err(_) => self.back_off(&mut failures, &mut rng).await,
             }
         };
+        let mut at = turn(failures);
+        if at > 0 {
+            self.note_move(&self.addresses[at].host);
+        }
         if let Some(profile) =
             self.queue.profile.get().filter(|_| self.spec.commands_every.or(self.spec.instructions_every).is_some())
         {
@@ -71,7 +81,8 @@ impl DeviceConnection {
             );
         }
         let mut flying: BTreeMap<u64, Content> = BTreeMap::new();
-        let (mut tag, mut at, mut unanswered) = (0, 0, VecDeque::new());
+        let mut tag = 0;
+        let mut unanswered = VecDeque::new();
         loop {
             let node = &self.addresses[at].host;
             let error = self.publish(&mut connection, node, (&mut flying, &mut tag), &mut unanswered).await;

@@ -7,7 +7,7 @@ use millpond_env::{Env, StdRng};
 use rand::RngExt;
 use serde_json::json;
 
-use super::{Floor, NodeAddresses, true_time};
+use super::{Floor, NodeAddresses, rollout, true_time};
 use crate::{
     scenario::{OperatorSpec, What},
     witness::{Change, Sent},
@@ -15,6 +15,8 @@ use crate::{
 
 /// After this timeout, the operator continues with the next change.
 const TIMEOUT: Span = Span::from_secs(5);
+/// The pause between two attempts to remove a node.
+const AGAIN: Span = Span::from_secs(2);
 
 pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, addresses: Vec<NodeAddresses>) {
     let mut rng = env.rng(&format!("operator/{}", spec.name));
@@ -27,7 +29,7 @@ pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, addresse
     while !clients.is_empty() {
         env.sleep(spec.every.draw(&mut rng)).await;
         if floor.is_quiet() {
-            return;
+            break;
         }
         let (node, client) = &clients[rng.random_range(0..clients.len())];
         let change = draw(&spec, node, &env, &mut rng);
@@ -38,6 +40,39 @@ pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, addresse
         if matches!(said, Ok(Ok(_))) {
             floor.with_witness(|witness| witness.changes[value].acked = true_time(&env));
         }
+    }
+    for what in spec.changes.iter().filter(|what| matches!(what, What::Users | What::Places)) {
+        for (node, client) in &clients {
+            env.spawn(look(env.clone(), floor.clone(), *what, node.clone(), client.clone()));
+        }
+    }
+}
+
+/// Asks a node for its users or places, shortly before the end.
+async fn look(env: Env, floor: Floor, what: What, node: String, client: HttpClient) {
+    floor.until_last_look(&env).await;
+    let Ok(Ok(body)) = env.timeout(TIMEOUT, client.get(&format!("/v1/site/config/{}", what.name()))).await else {
+        return;
+    };
+    for entry in body["entries"].as_array().into_iter().flatten() {
+        let text = entry["value"]["label"].as_str().or(entry["value"]["subscribe"][0].as_str());
+        if let Some((name, value)) = entry["name"].as_str().zip(text.and_then(|text| text.parse().ok())) {
+            floor.with_witness(|witness| witness.entries.insert((node.clone(), what, name.to_owned()), value));
+        }
+    }
+}
+
+/// Asks the peers in turn to remove a node, until one does.
+pub(super) async fn remove(env: Env, floor: Floor, node: String, after: Span, peers: Vec<NodeAddresses>) {
+    env.sleep(after).await;
+    for peer in peers.iter().cycle() {
+        let Some(client) = rollout::client(&env, peer).filter(|_| !floor.is_closed()) else { return };
+        let response = env.timeout(TIMEOUT, client.ask("DELETE", &format!("/v1/site/members/{node}"), None)).await;
+        if matches!(response, Ok(Ok(_))) {
+            floor.with_witness(|witness| witness.removed.insert(node, true_time(&env)));
+            return;
+        }
+        env.sleep(AGAIN).await;
     }
 }
 
@@ -56,6 +91,14 @@ fn question(what: What, name: &str, key: &str, value: usize) -> (&'static str, S
         What::Reported => ("PATCH", format!("/v1/devices/{name}/twin/reported"), json!({ key: value }).to_string()),
         What::Registry => ("PUT", format!("/v1/devices/{name}"), json!({ "place": value }).to_string()),
         What::Rules => ("PUT", format!("/v1/site/texts/rules/{name}"), rule(value)),
+        What::Users => {
+            let token_hash = blake3::hash(name.as_bytes()).to_hex();
+            let user = json!({ "role": "viewer", "token_hash": token_hash.as_str(), "subscribe": [value.to_string()] });
+            ("PUT", format!("/v1/site/config/users/{name}"), user.to_string())
+        }
+        What::Places => {
+            ("PUT", format!("/v1/site/config/places/{name}"), json!({ "label": value.to_string() }).to_string())
+        }
     }
 }
 

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use millpond_client::{http::escape, node::HttpClient};
+use millpond_core::time::Timestamp;
 use millpond_env::Env;
 use millpond_query::warnings::Warnings;
 use rand::RngExt;
+use serde_json::Value;
 
 use super::{Floor, NodeAddresses, true_time};
 use crate::{scenario::Range, witness::Queried};
@@ -42,7 +44,13 @@ pub(super) async fn read(
         let mut query = Queried { node, device, asked, answered, readings: None, repeated: 0, warnings: Vec::new() };
         if let Ok(response) = response {
             let events = response["points"].as_array().into_iter().flatten();
-            let seqs: Vec<u64> = events.filter_map(|point| point[1]["seq"].as_u64()).collect();
+            let seqs: Vec<u64> = floor.with_witness(|witness| {
+                let number = |point: &Value| {
+                    let time = Timestamp::from_millis(point[0].as_f64()? as i64);
+                    witness.number(device, point[1]["seq"].as_u64(), time)
+                };
+                events.filter_map(number).collect()
+            });
             query.repeated = seqs.len() - BTreeSet::from_iter(&seqs).len();
             query.readings = Some(seqs.into_iter().map(|seq| (seq, seq)).collect());
             query.warnings = Warnings::in_json(&response).into_iter().map(|warning| warning.message).collect();

@@ -2,7 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use millpond_core::{time::Span, value::Value};
+use millpond_core::{
+    time::{Span, Timestamp},
+    value::Value,
+};
 use millpond_env::{Env, Stream};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -94,7 +97,10 @@ fn take_load(witness: &mut Witness, url: String, body: &[u8]) -> &'static str {
     let (is_picky, mut items) = (url.ends_with(PICKY.0), Vec::new());
     for line in serde_json::Deserializer::from_slice(body).into_iter::<serde_json::Value>().flatten() {
         let device = line["item"]["device"].as_str().and_then(|name| witness.by_name.get(name));
-        items.extend(device.copied().zip(line["item"]["seq"].as_u64()).zip(line["key"].as_str().map(str::to_owned)));
+        let time = line["item"]["ts"].as_f64().map_or(Timestamp::MIN, |ms| Timestamp::from_millis(ms as i64));
+        let reading =
+            device.and_then(|device| Some((*device, witness.number(*device, line["item"]["seq"].as_u64(), time)?)));
+        items.extend(reading.zip(line["key"].as_str().map(str::to_owned)));
     }
     if is_picky && body.len() > PICKY.1 {
         return "413 Content Too Large";

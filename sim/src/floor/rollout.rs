@@ -6,8 +6,8 @@ use millpond_core::time::Span;
 use millpond_env::Env;
 use serde_json::{Value as Json, json};
 
-use super::{Floor, NodeAddresses, true_time};
-use crate::{scenario::RolloutSpec, world::core::Instant};
+use super::{Floor, NodeAddresses};
+use crate::scenario::RolloutSpec;
 
 const TIMEOUT: Span = Span::from_secs(20);
 /// The pause before a retry, because the cloud may be unreachable.
@@ -46,15 +46,9 @@ pub(super) async fn roll_out(env: Env, floor: Floor, number: usize, spec: Rollou
 }
 
 /// Queries a node once, shortly before the end: a cloud node for its rollouts, any other for its rules.
-pub(super) async fn look(
-    env: Env,
-    floor: Floor,
-    (node, addresses): (String, NodeAddresses),
-    is_cloud: bool,
-    at: Instant,
-) {
+pub(super) async fn look(env: Env, floor: Floor, (node, addresses): (String, NodeAddresses), is_cloud: bool) {
     let Some(client) = client(&env, &addresses) else { return };
-    env.sleep(Span(at.0.saturating_sub(true_time(&env).0) as i64)).await;
+    floor.until_last_look(&env).await;
     let path = if is_cloud { "/v1/cloud/rollouts" } else { "/v1/site/texts/rules" };
     let answer = match env.timeout(TIMEOUT, client.get(path)).await {
         Ok(Ok(body)) => body,

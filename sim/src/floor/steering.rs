@@ -8,8 +8,8 @@ use millpond_env::Env;
 use rand::RngExt;
 use serde_json::json;
 
-use super::{Floor, NodeAddresses, Queue, commander, rollout::client, true_time};
-use crate::{scenario::Range, world::core::Instant};
+use super::{Floor, NodeAddresses, Queue, commander, rollout::client};
+use crate::scenario::Range;
 
 const TIMEOUT: Span = Span::from_secs(10);
 
@@ -21,8 +21,6 @@ pub(super) struct Steering {
     pub line: Arc<Queue>,
     pub of_cloud: Vec<NodeAddresses>,
     pub of_site: Vec<NodeAddresses>,
-    /// When the nodes are asked for the results.
-    pub end: Instant,
 }
 
 impl Steering {
@@ -52,7 +50,7 @@ impl Steering {
             });
             sent.extend(is_accepted.then_some((id, device)));
         }
-        env.sleep(Span(self.end.0.saturating_sub(true_time(&env).0) as i64)).await;
+        floor.until_last_look(&env).await;
         for (node, is_cloud) in
             self.of_cloud.iter().map(|node| (node, true)).chain(self.of_site.iter().map(|node| (node, false)))
         {

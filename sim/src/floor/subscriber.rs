@@ -1,18 +1,19 @@
 //! Clients that exchange numbered messages by MQTT. They reconnect, sometimes without a DISCONNECT, and may change
 //! their node when they do.
 
-mod client;
-
 use std::collections::BTreeMap;
 
 use millpond_core::time::Span;
 use millpond_env::Env;
 use rand::RngExt;
 
-use self::client::{Client, Heard};
-use super::{Floor, NodeAddresses, true_time};
+use super::{
+    Floor, NodeAddresses,
+    mqtt_client::{Client, Heard},
+    true_time,
+};
 use crate::{
-    scenario::SubscriberSpec,
+    scenario::{SubscriberSpec, Subscription},
     witness::{Chat, Login, Message, Sent, Subscriber},
 };
 
@@ -32,6 +33,18 @@ struct Chatting {
     nodes: Vec<(String, NodeAddresses)>,
 }
 
+/// The MQTT client identifier of a group's publisher (`None`) or of one of its subscribers.
+pub fn client_id(group: usize, subscriber: Option<usize>) -> String {
+    match subscriber {
+        Some(number) => format!("subscriber-{number}-of-{group}"),
+        None => format!("publisher-of-{group}"),
+    }
+}
+
+pub fn chat_topic(group: usize) -> String {
+    format!("chat/{group}")
+}
+
 pub(super) fn start(env: &Env, floor: &Floor, spec: &SubscriberSpec, addresses: &BTreeMap<String, NodeAddresses>) {
     let subscriber = Subscriber { since: Sent::NEVER, logins: Vec::new(), received: Vec::new() };
     let subscribers = vec![subscriber; spec.count as usize];
@@ -46,12 +59,25 @@ pub(super) fn start(env: &Env, floor: &Floor, spec: &SubscriberSpec, addresses: 
 }
 
 impl Chatting {
-    fn client(&self, name: &str, keeps_session: bool) -> Client {
-        Client::new(format!("{name}-of-{}", self.number), format!("chat/{}", self.number), self.spec.qos, keeps_session)
+    fn subscriber(&self, at: usize) -> Client {
+        let filter = match self.spec.subscription {
+            Subscription::Shared => format!("$share/group/{}", chat_topic(self.number)),
+            Subscription::Persistent | Subscription::Clean => chat_topic(self.number),
+        };
+        Client::new(
+            client_id(self.number, Some(at)),
+            filter,
+            self.spec.qos,
+            self.spec.subscription != Subscription::Clean,
+        )
     }
 
     fn note<T>(&self, change: impl FnOnce(&mut Chat) -> T) -> T {
         self.floor.with_witness(|witness| change(&mut witness.chats[self.number]))
+    }
+
+    fn note_login(&self, subscriber: usize, change: impl FnOnce(&mut Login)) {
+        self.note(|chat| chat.subscribers[subscriber].logins.last_mut().map(change));
     }
 
     /// Tries the nodes from `turn` on until one accepts the client, and sets `turn` for the next time. `None` at the end
@@ -65,7 +91,14 @@ impl Chatting {
             }
             if let Ok(Some(has_session)) = self.env.timeout(PATIENCE, client.open(&self.env, addresses)).await {
                 *turn = if self.spec.roams { at + 1 } else { *turn };
-                return Some(Login { began, at: true_time(&self.env), node: node.clone(), has_session });
+                return Some(Login {
+                    began,
+                    at: true_time(&self.env),
+                    node: node.clone(),
+                    has_session,
+                    subscribed: Sent::NEVER,
+                    ended: Sent::NEVER,
+                });
             }
             self.env.sleep(PAUSE).await;
         }
@@ -75,7 +108,9 @@ impl Chatting {
     async fn publish(self) {
         let mut rng = self.env.rng(&format!("publisher/{}", self.number));
         // QoS 2 holds only within a session.
-        let (mut client, mut turn) = (self.client("publisher", self.spec.qos == 2), 0);
+        let mut client =
+            Client::new(client_id(self.number, None), chat_topic(self.number), self.spec.qos, self.spec.qos == 2);
+        let mut turn = 0;
         while let Some(login) = self.log_in(&mut client, &mut turn).await {
             self.note(|chat| chat.logins.push(login));
             let mut heard = self.env.now();
@@ -108,7 +143,11 @@ impl Chatting {
 
     async fn subscribe(self, at: usize) {
         let mut rng = self.env.rng(&format!("subscriber/{}/{at}", self.number));
-        let (mut client, mut turn) = (self.client(&format!("subscriber-{at}"), true), at + 1);
+        if let Some(begins) = self.spec.begins {
+            self.env.sleep(begins.draw(&mut rng)).await;
+        }
+        let mut client = self.subscriber(at);
+        let mut turn = at + 1;
         let mut is_subscribed = false;
         while let Some(login) = self.log_in(&mut client, &mut turn).await {
             // It relies on the subscription in its session.
@@ -125,10 +164,12 @@ impl Chatting {
                     } else {
                         is_subscribed = true;
                         self.note(|chat| chat.subscribers[at].since = chat.subscribers[at].since.min(now));
+                        self.note_login(at, |login| login.subscribed = now);
                     }
                 }
             };
             let is_lost = self.env.timeout(self.spec.connected.draw(&mut rng), messages).await.is_ok();
+            self.note_login(at, |login| login.ended = true_time(&self.env));
             if !is_lost && rng.random_bool(0.5) {
                 let _ = self.env.timeout(PAUSE, client.say_goodbye()).await;
             }

@@ -17,6 +17,8 @@ pub(super) enum Todo {
     Sample,
     /// Devices stop measuring, and all faults end.
     Heal,
+    /// Checks whether everything works again.
+    Recover,
     /// Nodes begin a clean shutdown.
     Stop,
     /// Nodes that have not stopped are killed.

@@ -3,7 +3,7 @@
 use millpond_actors::journal::repair::{self, Repair};
 use millpond_core::time::Span;
 
-use super::{Rehearsal, Todo, calm, damage};
+use super::{Rehearsal, TOKEN, Todo, calm, damage};
 use crate::{
     scenario::{Fault, Way},
     site::Phase,
@@ -53,16 +53,23 @@ impl Rehearsal {
                     backup.into_iter().for_each(|backup| disk.restore(backup));
                 }
             }
-            Fault::Destroy { .. } => {
+            Fault::Destroy { removed, .. } => {
                 let Some(at) = at else { return };
                 self.nodes[at].is_destroyed = true;
                 self.power_off(at);
+                if let Some(after) = removed {
+                    self.remove(at, after.0);
+                }
             }
+            Fault::Join { .. } => at.into_iter().for_each(|at| self.start(at)),
+            Fault::Pause { .. } => self.world.pause(host),
+            // The timeline has replaced it by power losses.
+            Fault::Blackout { .. } => {}
             Fault::Damage { share, down, .. } => {
                 if let Some(at) = at.filter(|at| self.nodes[*at].phase() == Phase::Up) {
                     self.downtime.insert(at, down.0);
                     self.damage.insert(at, share);
-                    self.nodes[at].stop(&self.world);
+                    self.nodes[at].stop(&mut self.world);
                 }
             }
             Fault::Kill { down, .. } => {
@@ -73,7 +80,7 @@ impl Rehearsal {
             Fault::Restart { down, .. } => {
                 if let Some(at) = at.filter(|at| self.nodes[*at].phase() == Phase::Up) {
                     self.downtime.insert(at, down.0);
-                    self.nodes[at].stop(&self.world);
+                    self.nodes[at].stop(&mut self.world);
                 }
             }
             Fault::Partition { whom, only, .. } => {
@@ -185,6 +192,7 @@ impl Rehearsal {
                 self.world.clock(host).drift(self.world.now(), ppm);
                 self.note_clock(host);
             }
+            Fault::Pause { .. } => self.resume(host),
             Fault::SlowDisk { .. } => self.reset_disk_speed(host),
             Fault::FullDisk { .. } => self.with_disk(host, |disk| disk.set_fill(0)),
             Fault::LyingDisk { .. } => self.with_disk(host, |disk| disk.set_lies(false)),
@@ -199,6 +207,22 @@ impl Rehearsal {
             }
             Fault::FailingReceiver { receiver, .. } => self.floor.fail_receiver(&receiver, false),
             _ => {}
+        }
+    }
+
+    fn resume(&mut self, host: HostId) {
+        self.world.resume(host);
+        self.look_at(host);
+    }
+
+    /// An operator removes a destroyed node from its site.
+    fn remove(&self, at: usize, after: Span) {
+        let specs = &self.plan.scenario.nodes;
+        let peers =
+            self.nodes.iter().zip(specs).filter(|(node, spec)| !node.is_destroyed && spec.site == specs[at].site);
+        let peers = peers.map(|(node, _)| node.addresses(TOKEN)).collect();
+        if let Some(env) = &self.floor_env {
+            self.world.enter(self.floor_host, || self.floor.remove(env, &specs[at].name, after, peers));
         }
     }
 
@@ -248,6 +272,9 @@ impl Rehearsal {
             });
             self.reset_disk_speed(host);
             self.world.mishaps(host).panic_in(0, None);
+        }
+        for at in 0..self.nodes.len() {
+            self.world.resume(self.nodes[at].host);
         }
         self.stores().for_each(|store| store.set(StoreSpec::CALM));
         self.under_way.clear();

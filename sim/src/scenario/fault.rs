@@ -62,7 +62,22 @@ pub enum Fault {
         before: Option<Range>,
     },
     /// The node and its disk are lost permanently. It does not return when the other faults end.
-    Destroy { node: String },
+    Destroy {
+        node: String,
+        /// How much later an operator removes it from its site. Default: never.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        removed: Option<Range>,
+    },
+    /// The node is not part of its site before this time, and starts then for the first time.
+    Join { node: String },
+    /// The node's machine stands still, like a virtual one that is being moved. Its clocks go on.
+    Pause { node: String, lasts: Range },
+    /// The power fails at all nodes of a site at once. Each returns after a time of its own.
+    Blackout {
+        site: String,
+        #[serde(default = "some_seconds")]
+        down: Range,
+    },
     /// The process shuts down cleanly. Before its next start, one bit flips in this fraction of the values stored in
     /// its journal and its replicas.
     Damage {
@@ -180,7 +195,9 @@ impl Fault {
             | Fault::Kill { node, .. }
             | Fault::Restart { node, .. }
             | Fault::Wipe { node, .. }
-            | Fault::Destroy { node }
+            | Fault::Destroy { node, .. }
+            | Fault::Join { node }
+            | Fault::Pause { node, .. }
             | Fault::Damage { node, .. }
             | Fault::Partition { node, .. }
             | Fault::Link { node, .. }
@@ -196,7 +213,10 @@ impl Fault {
             | Fault::Repair { node }
             | Fault::Panic { node, .. }
             | Fault::Poison { node, .. } => Some(node),
-            Fault::Silence { .. } | Fault::ReconnectStorm { .. } | Fault::FailingReceiver { .. } => None,
+            Fault::Blackout { .. }
+            | Fault::Silence { .. }
+            | Fault::ReconnectStorm { .. }
+            | Fault::FailingReceiver { .. } => None,
         }
     }
 
@@ -233,6 +253,7 @@ impl Fault {
             | Fault::Damage { down, .. }
             | Fault::Wipe { down, .. } => Some(down),
             Fault::Partition { lasts, .. }
+            | Fault::Pause { lasts, .. }
             | Fault::Link { lasts, .. }
             | Fault::ClockDrift { lasts, .. }
             | Fault::SlowDisk { lasts, .. }

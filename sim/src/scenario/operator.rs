@@ -18,8 +18,8 @@ pub struct OperatorSpec {
     /// Pause before each change. Default: 0.5s to 2s.
     #[serde(default = "default_every")]
     pub every: Range,
-    /// What is changed. Default: everything.
-    #[serde(default = "What::all")]
+    /// What is changed. Default: everything but users and places.
+    #[serde(default = "default_changes")]
     pub changes: Vec<What>,
     /// The number of devices (and rules) that are changed. Default: 4.
     #[serde(default = "default_devices")]
@@ -42,18 +42,20 @@ pub enum What {
     Registry,
     /// A rule; it has one key.
     Rules,
+    /// A user of the site; it has one key.
+    Users,
+    /// A line of the plant, which stands for the site's other entries; it has one key.
+    Places,
 }
 
 impl What {
-    pub const ALL: [What; 4] = [What::Desired, What::Reported, What::Registry, What::Rules];
-
-    pub fn all() -> Vec<What> {
-        What::ALL.to_vec()
-    }
-
     pub fn name(self) -> &'static str {
         self.into()
     }
+}
+
+fn default_changes() -> Vec<What> {
+    vec![What::Desired, What::Reported, What::Registry, What::Rules]
 }
 
 fn default_name() -> String {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::range::Range;
 
-/// One client that publishes, and some that subscribe with sessions that outlive their connections.
+/// One client that publishes, and some that subscribe.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SubscriberSpec {
@@ -32,6 +32,25 @@ pub struct SubscriberSpec {
     /// How long it stays disconnected after that. Default: 1s to 1m.
     #[serde(default = "default_away")]
     pub away: Range,
+    /// Default: persistent.
+    #[serde(default)]
+    pub subscription: Subscription,
+    /// When each subscriber connects for the first time. Default: at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub begins: Option<Range>,
+}
+
+/// How the subscribers of a group subscribe.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Subscription {
+    /// With a session that outlives its connection.
+    #[default]
+    Persistent,
+    /// Again on each connection, with a clean session.
+    Clean,
+    /// Together, so that each message goes to one of them. Their sessions outlive their connections.
+    Shared,
 }
 
 impl SubscriberSpec {

@@ -28,19 +28,27 @@ pub fn timeline(scenario: &Scenario, rng: &mut StdRng) -> Vec<Injection> {
         let until = when.until.map_or(end, |until| until.0.max(0) as u64).min(end);
         let mut at = when.from.map_or(0, |from| from.0.max(0) as u64);
         if let Some(once) = when.at {
-            all.push(injection(once.draw(rng).0.max(0) as u64, &scheduled.fault, rng));
+            all.extend(injections(once.draw(rng).0.max(0) as u64, &scheduled.fault, scenario, rng));
         }
         while let Some(every) = when.every {
             at += every.draw(rng).0.max(1) as u64;
             if at >= until {
                 break;
             }
-            all.push(injection(at, &scheduled.fault, rng));
+            all.extend(injections(at, &scheduled.fault, scenario, rng));
         }
     }
     all.retain(|injection| injection.at_ns < end);
     all.sort_by_key(|injection| injection.at_ns);
     all
+}
+
+/// A blackout is a power loss at each node, so checkers and `shrink` treat these one by one.
+fn injections(at_ns: u64, fault: &Fault, scenario: &Scenario, rng: &mut StdRng) -> Vec<Injection> {
+    let Fault::Blackout { site, down } = fault else { return vec![injection(at_ns, fault, rng)] };
+    let nodes = scenario.nodes.iter().filter(|node| node.site.as_ref() == Some(site));
+    let losses = nodes.map(|node| Fault::PowerLoss { node: node.name.clone(), mid_commit: false, down: *down });
+    losses.map(|loss| injection(at_ns, &loss, rng)).collect()
 }
 
 fn injection(at_ns: u64, fault: &Fault, rng: &mut StdRng) -> Injection {
@@ -53,8 +61,8 @@ fn injection(at_ns: u64, fault: &Fault, rng: &mut StdRng) -> Injection {
         fix(ahead);
         fix(back);
     }
-    if let Fault::Wipe { before: Some(before), .. } = &mut fault {
-        fix(before);
+    if let Fault::Wipe { before: Some(range), .. } | Fault::Destroy { removed: Some(range), .. } = &mut fault {
+        fix(range);
     }
     let mid_commit = matches!(fault, Fault::PowerLoss { mid_commit: true, .. });
     Injection { at_ns, operations: mid_commit.then(|| rng.random_range(OPERATIONS)), fault }

@@ -19,7 +19,7 @@ fn check(name: &str, promise: Promise, bug: Bug) -> Outcome {
 
 #[track_caller]
 fn assert_found(outcome: &Outcome, expected: &str) {
-    let (broken, _) = checks::check(&outcome.evidence);
+    let broken = checks::check(&outcome.evidence).0.broken;
     assert!(broken.iter().any(|broken| broken.detail.contains(expected)), "{broken:#?}");
 }
 

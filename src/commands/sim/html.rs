@@ -9,7 +9,10 @@ use millpond_sim::{
     report::{NodeReport, Report},
 };
 
-use super::words::{bytes, number, rounded, time};
+use super::{
+    summary,
+    words::{bytes, number, rounded, time},
+};
 use chart::Chart;
 
 const STYLE: &str = include_str!("html/style.css");
@@ -79,14 +82,20 @@ fn section(at: usize, report: &Report) -> String {
 fn promises(report: &Report) -> String {
     let mut text = String::from("<ul class=\"promises\">\n");
     for &promise in Promise::ALL {
-        let (class, mark) = match report.holds(promise) {
-            Some(true) => ("kept", "✓"),
-            Some(false) => ("broken", "✗"),
-            None => ("unchecked", "–"),
+        let class = match report.holds(promise) {
+            Some(true) => "kept",
+            Some(false) => "broken",
+            None => "unchecked",
         };
-        let _ = writeln!(text, "<li class=\"{class}\"><b>{mark}</b> {}</li>", promise.name().replace('_', " "));
+        let (mark, note) = summary::verdict(report, promise);
+        let name = promise.name().replace('_', " ");
+        let _ = writeln!(text, "<li class=\"{class}\"><b>{mark}</b> {name} <small>{note}</small></li>");
     }
     text.push_str("</ul>\n");
+    let excuses = summary::excuses(&report.trials);
+    if !excuses.is_empty() {
+        let _ = writeln!(text, "<pre>{}</pre>", escape(&excuses));
+    }
     for broken in &report.broken {
         let what = broken.promise.map_or("the run failed", Promise::name).replace('_', " ");
         let node = if broken.node.is_empty() { String::new() } else { format!(" · {}", escape(&broken.node)) };

@@ -17,8 +17,8 @@ use millpond_sim::{
 };
 use tokio::sync::oneshot;
 
-use super::words;
-use crate::{exit::UserError, world::os};
+use super::{inspect::Inspect, words};
+use crate::{commands::out, exit::UserError, world::os};
 
 /// Steps between two progress checks.
 const STEPS: u64 = 1024;
@@ -34,12 +34,15 @@ pub struct Ran {
     pub cpu: Span,
     /// The recorded events, if they were requested.
     pub notes: Vec<Note>,
+    /// What [`Tracing::Inspect`] shows, or why it cannot.
+    pub shown: Option<Result<String, String>>,
 }
 
 /// What the tracer does besides hashing.
 #[derive(Clone, Debug)]
 pub enum Tracing {
     Hash,
+    Inspect(Inspect),
     Record,
     Compare(Arc<Vec<Note>>),
 }
@@ -52,9 +55,11 @@ pub fn rehearse(
     mut watch: impl FnMut(&Rehearsal) -> bool,
 ) -> Option<Ran> {
     let begun = os::thread_cpu();
+    let inspect = if let Tracing::Inspect(inspect) = &tracing { inspect.clone() } else { Inspect::default() };
+    let log = inspect.begin();
     let mut rehearsal = Rehearsal::new(plan, options);
     match tracing {
-        Tracing::Hash => {}
+        Tracing::Hash | Tracing::Inspect(_) => {}
         Tracing::Record => rehearsal.world().core().tracer.lock().record(),
         Tracing::Compare(notes) => rehearsal.world().core().tracer.lock().compare(notes),
     }
@@ -66,10 +71,31 @@ pub fn rehearse(
         }
     }
     let notes = rehearsal.world().core().tracer.lock().take_record();
-    let Outcome { report, evidence } = rehearsal.finish();
+    let hosts = rehearsal.world().names();
+    let outcome = rehearsal.finish();
+    let shown = log.map(|log| inspect.show(&log, &hosts, &outcome));
+    let Outcome { report, evidence } = outcome;
     let injections = evidence.injections.clone();
     drop(evidence);
-    Some(Ran { report, injections, cpu: Span(os::thread_cpu().0 - begun.0), notes })
+    Some(Ran { report, injections, cpu: Span(os::thread_cpu().0 - begun.0), notes, shown })
+}
+
+impl Ran {
+    /// Prints what was inspected, if anything.
+    ///
+    /// # Errors
+    /// When the run has nothing to follow.
+    pub fn show(&self) -> anyhow::Result<()> {
+        match &self.shown {
+            Some(Ok(text)) => out(text),
+            Some(Err(why)) => {
+                let hint =
+                    "name something, as in --follow event:press-0001/7, message:0/7 or session:subscriber-0-of-0";
+                Err(UserError::new(why.clone()).hint(hint).into())
+            }
+            None => Ok(()),
+        }
+    }
 }
 
 /// Runs long work on its own thread. Rehearsals must run outside any executor.

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use super::{
+    inspect::Inspect,
     prompt,
     rehearse::{Tracing, on_thread},
     run::once,
@@ -17,14 +18,19 @@ use crate::{commands::out, exit, world::World};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond sim replay millpond-sim-crash_storm-7.toml
-  millpond sim replay millpond-sim-crash_storm-7.toml --step
+  millpond sim replay TRACE --follow                  the way of the first event or message that went wrong
+  millpond sim replay TRACE --follow event:press-0001/17
+  millpond sim replay TRACE --log info,millpond_cluster=debug
+  millpond sim replay TRACE --step
   printf 'to fault\\nshow edge\\nto end\\n' | millpond sim replay TRACE --step")]
 pub struct Args {
     /// The trace file of a run
     trace: PathBuf,
     /// Read commands that run the simulation step by step; `help` lists them
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["log", "follow"])]
     step: bool,
+    #[command(flatten)]
+    inspect: Inspect,
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -38,8 +44,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             None => return Ok(exit::OK),
         }
     } else {
-        let ran = once(&env, &plan, &file.options(), Tracing::Hash).await?;
+        let ran = once(&env, &plan, &file.options(), Tracing::Inspect(args.inspect)).await?;
         out(summary::summary(&ran.report, Some(ran.cpu)))?;
+        ran.show()?;
         ran.report
     };
     if report.hash == before {

@@ -16,6 +16,7 @@ use millpond_sim::{
 use rand::RngExt;
 
 use super::{
+    inspect::Inspect,
     rehearse::{Progress, Ran, Tracing, on_thread, rehearse},
     stage, summary,
 };
@@ -35,7 +36,9 @@ use crate::{
   millpond sim run crash_storm --seed 7 --report crash.json
   millpond sim run crash_storm --config edge=my-edge.toml       with your own configuration
   millpond sim run offline_24h --set duration=2h --set settle=5m --set expect.events_stored=0
-  millpond sim run my.toml --seed 7 --check                     run twice and compare")]
+  millpond sim run my.toml --seed 7 --check                     run twice and compare
+  millpond sim run my.toml --seed 7 --follow                    the way of the first event or message that went wrong
+  millpond sim run swarm --seed 7                               a plant that is drawn from the seed")]
 pub struct Args {
     /// Name of an included scenario, or a TOML file
     scenario: String,
@@ -55,20 +58,22 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Run the scenario twice and show the first event that differs
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["log", "follow"])]
     check: bool,
+    #[command(flatten)]
+    inspect: Inspect,
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let env = World::client();
-    let plan = stage::plan(&args.scenario, &args.config, &args.set)?;
     let seed = args.seed.unwrap_or_else(|| u64::from(env.rng("seed of a rehearsal").random::<u32>()));
+    let plan = stage::plan(&args.scenario, &args.config, &args.set, seed)?;
     eprintln!("{} with seed {seed}", plan.scenario.name);
     let options = Options { seed, injections: None };
     let ran = if args.check {
         twice(&env, &plan, &options).await?
     } else {
-        once(&env, &plan, &options, Tracing::Hash).await?
+        once(&env, &plan, &options, Tracing::Inspect(args.inspect)).await?
     };
     out(summary::summary(&ran.report, Some(ran.cpu)))?;
     if let Some(path) = &args.report {
@@ -78,6 +83,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     if !ran.report.kept() || args.trace.is_some() {
         write_trace(&plan, &ran, args.trace.as_deref())?;
     }
+    ran.show()?;
     out(format!("{}\n", ran.report.line()))?;
     Ok(if ran.report.kept() { exit::OK } else { exit::FAILED })
 }
@@ -102,7 +108,7 @@ async fn twice(env: &Env, plan: &Plan, options: &Options) -> anyhow::Result<Ran>
         // The second run ended before the first, without a differing event.
         let detail =
             format!("the second run differs: it ends after {} of {} events", second.report.noted, first.report.noted);
-        second.report.broken.push(Broken { promise: None, node: String::new(), detail });
+        second.report.broken.push(Broken::of_run("", detail));
     }
     Ok(second)
 }

@@ -1,22 +1,24 @@
 //! `millpond sim search`: many seeds over scenarios.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     process::ExitCode,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_sim::{
+    known::KnownFindings,
+    promise::Promise,
     rehearsal::{Options, Plan},
-    scenario::SHIPPED,
+    swarm,
+    verdict::Trial,
 };
-use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -36,10 +38,13 @@ use crate::{
 
 /// Run scenarios with many seeds until one breaks a promise
 ///
-/// Stops at the first run that breaks a promise, writes its trace, and exits with 1. The output ends with a table and the number of runs.
+/// Stops at the first run that breaks a promise, writes its trace, and exits with 1. The output ends with how often each promise was
+/// tried, a table, and the number of runs. The swarm passes over the known defects of this version, and counts them.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond sim search --seeds 1..100                     all included scenarios
+  millpond sim search swarm --seeds 1..1000              plants and faults that are drawn from the seeds
+  millpond sim search swarm --config my-edge.toml        the same with your configuration
   millpond sim search crash_storm --seeds 1..1000 --jobs 4
   millpond sim search crash_storm my.toml --seeds 7 --set duration=5m --keep-going")]
 pub struct Args {
@@ -61,12 +66,18 @@ pub struct Args {
     /// Continue after a broken promise
     #[arg(long)]
     keep_going: bool,
+    /// Configuration of nodes, as in `sim run`
+    #[arg(long, value_name = "[NODE=]FILE")]
+    config: Vec<String>,
     /// Override a key of each scenario, as in `sim run`
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Directory for traces
     #[arg(long, value_name = "DIR", default_value = ".")]
     traces: PathBuf,
+    /// Treat the known defects like any other
+    #[arg(long)]
+    known: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,14 +98,27 @@ fn seeds(text: &str) -> Result<Seeds, String> {
 /// The state that all jobs share.
 #[derive(Debug)]
 struct Work {
-    plans: Vec<Plan>,
-    left: Mutex<VecDeque<(usize, u64)>>,
+    args: Args,
+    names: Vec<String>,
+    /// The number of the next run. The scenarios take turns.
+    next: AtomicU64,
     enough: AtomicBool,
-    keep_going: bool,
+    known: KnownFindings,
 }
 
-/// A finished run: its scenario, its seed and its result.
-type Done = (usize, u64, anyhow::Result<Option<Ran>>);
+/// A finished run: its scenario, its seed, and its plan and result unless it was abandoned.
+type Done = (usize, u64, anyhow::Result<Option<(Plan, Ran)>>);
+
+/// All runs of the search.
+#[derive(Debug, Default)]
+struct Totals {
+    sums: Vec<Sum>,
+    trials: BTreeMap<Promise, Trial>,
+    /// The runs in which each promise was kept.
+    kept: BTreeMap<Promise, u64>,
+    /// The runs in which each known defect showed.
+    known: BTreeMap<String, u64>,
+}
 
 /// All runs of one scenario.
 #[derive(Clone, Copy, Debug, Default)]
@@ -111,89 +135,152 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let env = World::client();
     let mut names = args.scenarios.clone();
     if names.is_empty() {
-        names = SHIPPED.iter().map(|scenario| scenario.name.to_owned()).collect();
+        names = stage::names().map(str::to_owned).collect();
     }
-    let plan = |name: &String| -> anyhow::Result<Plan> {
-        let plan = stage::plan(name, &[], &args.set)?;
-        Ok(if args.whole { plan } else { Plan { scenario: plan.scenario.brief(), ..plan } })
-    };
-    let plans: Vec<Plan> = names.iter().map(plan).collect::<Result<_, _>>()?;
-    let left: VecDeque<(usize, u64)> =
-        (args.seeds.0..=args.seeds.1).flat_map(|seed| (0..names.len()).map(move |at| (at, seed))).collect();
-    let total = left.len() as u64;
-    let mut sums = vec![Sum::default(); plans.len()];
-    let work =
-        Arc::new(Work { plans, left: Mutex::new(left), enough: AtomicBool::new(false), keep_going: args.keep_going });
-    let failed = look_for(&env, &args, &work, total, &mut sums).await?;
-    out(table_of(&work.plans, &sums))?;
-    let runs: u64 = sums.iter().map(|sum| sum.runs).sum();
-    out(format!("runs={runs} broken={failed}\n"))?;
-    Ok(if failed == 0 { exit::OK } else { exit::FAILED })
+    let known = if args.known { KnownFindings::default() } else { KnownFindings::of_this_version() };
+    let work = Arc::new(Work { args, names, next: AtomicU64::new(0), enough: AtomicBool::new(false), known });
+    // Mistakes in a scenario show before the first run.
+    let plans: Vec<Plan> =
+        (0..work.names.len()).map(|at| work.plan(at, work.args.seeds.0)).collect::<Result<_, _>>()?;
+    let totals = look_for(&env, &work).await?;
+    out(totals.promises())?;
+    out(table_of(&plans, &totals.sums))?;
+    out(format!("runs={} broken={}\n", totals.runs(), totals.broken()))?;
+    Ok(if totals.broken() == 0 { exit::OK } else { exit::FAILED })
 }
 
-/// Runs until no work is left or the search can stop early. Returns how many runs broke a promise.
-async fn look_for(env: &Env, args: &Args, work: &Arc<Work>, total: u64, sums: &mut [Sum]) -> anyhow::Result<u64> {
+/// Runs until no work is left or the search can stop early.
+async fn look_for(env: &Env, work: &Arc<Work>) -> anyhow::Result<Totals> {
     let mut progress = Progress::new(env, "search");
     let (done, mut results) = mpsc::unbounded_channel::<Done>();
     let mut workers = Vec::new();
-    for _ in 0..args.jobs {
+    for _ in 0..work.args.jobs {
         let worker = env.blocking.worker("rehearsal");
         let (work, done) = (work.clone(), done.clone());
-        worker.run(Box::new(move || take_turns(&work, &done)));
+        worker.run(Box::new(move || work.take_turns(&done)));
         workers.push(worker);
     }
     drop(done);
-    let mut failed = 0;
+    let mut totals = Totals { sums: vec![Sum::default(); work.names.len()], ..Totals::default() };
     while let Some((at, seed, ran)) = results.recv().await {
-        let plan = &work.plans[at];
-        let ran = match ran {
+        let (plan, ran) = match ran {
             Ok(Some(ran)) => ran,
             Ok(None) => continue,
             Err(error) => {
                 work.enough.store(true, Ordering::Relaxed);
-                let name = &plan.scenario.name;
+                let name = &work.names[at];
                 return Err(error.context(UserError::new(format!("scenario {name} with seed {seed} did not finish"))));
             }
         };
-        sums[at].add(&ran);
-        if !ran.report.kept() {
-            failed += 1;
+        let is_broken = work.is_broken(at, &ran);
+        totals.add(at, &ran, is_broken, &work.known);
+        if is_broken {
             let file = format!("millpond-sim-{}-{seed}.toml", stage::file_name(&ran.report.scenario));
             eprintln!("\n{}\n{}", ran.report.line(), summary::broken(&ran.report));
-            write_trace(plan, &ran, Some(&args.traces.join(file)))?;
+            write_trace(&plan, &ran, Some(&work.args.traces.join(file)))?;
         }
-        let runs: u64 = sums.iter().map(|sum| sum.runs).sum();
-        let text = format!("{runs} of {}, {failed} broken", words::plural(total, "run"));
-        progress.say(1000 * runs / total.max(1), &text);
+        let text = format!("{} of {}, {} broken", totals.runs(), words::plural(work.total(), "run"), totals.broken());
+        progress.say(1000 * totals.runs() / work.total(), &text);
     }
-    Ok(failed)
+    Ok(totals)
 }
 
-/// One job. Each rehearsal stays on one thread from start to end.
-fn take_turns(work: &Work, done: &mpsc::UnboundedSender<Done>) {
-    while !work.enough.load(Ordering::Relaxed) {
-        let next = work.left.lock().pop_front();
-        let Some((at, seed)) = next else { return };
-        let (plan, options) = (work.plans[at].clone(), Options { seed, injections: None });
-        let go_on = |_: &_| !work.enough.load(Ordering::Relaxed);
-        let ran = caught(|| rehearse(plan, options, Tracing::Hash, go_on));
-        if !work.keep_going && matches!(&ran, Ok(Some(ran)) if !ran.report.kept()) {
-            work.enough.store(true, Ordering::Relaxed);
+impl Work {
+    fn total(&self) -> u64 {
+        let Seeds(first, last) = self.args.seeds;
+        (last - first + 1).saturating_mul(self.names.len() as u64)
+    }
+
+    fn plan(&self, at: usize, seed: u64) -> anyhow::Result<Plan> {
+        let plan = stage::plan(&self.names[at], &self.args.config, &self.args.set, seed)?;
+        Ok(if self.args.whole { plan } else { Plan { scenario: plan.scenario.brief(), ..plan } })
+    }
+
+    /// Only the swarm passes over known defects. Other scenarios are written to keep their promises.
+    fn is_broken(&self, at: usize, ran: &Ran) -> bool {
+        match self.names[at].as_str() {
+            swarm::NAME => !self.known.unexplained(&ran.report).is_empty(),
+            _ => !ran.report.kept(),
         }
-        if done.send((at, seed, ran)).is_err() {
-            return;
+    }
+
+    /// One job. Each rehearsal stays on one thread from start to end.
+    fn take_turns(&self, done: &mpsc::UnboundedSender<Done>) {
+        while !self.enough.load(Ordering::Relaxed) {
+            let number = self.next.fetch_add(1, Ordering::Relaxed);
+            if number >= self.total() {
+                return;
+            }
+            let at = (number % self.names.len() as u64) as usize;
+            let seed = self.args.seeds.0 + number / self.names.len() as u64;
+            let ran = self.run_once(at, seed);
+            if !self.args.keep_going && matches!(&ran, Ok(Some((_, ran))) if self.is_broken(at, ran)) {
+                self.enough.store(true, Ordering::Relaxed);
+            }
+            if done.send((at, seed, ran)).is_err() {
+                return;
+            }
         }
+    }
+
+    fn run_once(&self, at: usize, seed: u64) -> anyhow::Result<Option<(Plan, Ran)>> {
+        let plan = self.plan(at, seed)?;
+        let go_on = |_: &_| !self.enough.load(Ordering::Relaxed);
+        let ran = caught(|| rehearse(plan.clone(), Options { seed, injections: None }, Tracing::Hash, go_on))?;
+        Ok(ran.map(|ran| (plan, ran)))
     }
 }
 
-impl Sum {
-    fn add(&mut self, ran: &Ran) {
-        self.runs += 1;
-        self.broken += u64::from(!ran.report.kept());
-        self.simulated_ns += ran.report.simulated_ns;
-        self.cpu_ns += ran.cpu.0.max(0) as u64;
-        self.faults += ran.injections.len() as u64;
-        self.power_losses += ran.report.nodes.iter().map(|node| node.disk.power_losses).sum::<u64>();
+impl Totals {
+    fn add(&mut self, at: usize, ran: &Ran, is_broken: bool, known: &KnownFindings) {
+        let report = &ran.report;
+        let sum = &mut self.sums[at];
+        sum.runs += 1;
+        sum.broken += u64::from(is_broken);
+        sum.simulated_ns += report.simulated_ns;
+        sum.cpu_ns += ran.cpu.0.max(0) as u64;
+        sum.faults += ran.injections.len() as u64;
+        sum.power_losses += report.nodes.iter().map(|node| node.disk.power_losses).sum::<u64>();
+        for (promise, trial) in &report.trials {
+            self.trials.entry(*promise).or_default().add(trial);
+            *self.kept.entry(*promise).or_default() += u64::from(report.holds(*promise) == Some(true));
+        }
+        let findings = report.broken.iter().filter_map(|broken| known.find(broken, report));
+        for name in findings.map(|finding| &finding.name).collect::<BTreeSet<_>>() {
+            *self.known.entry(name.clone()).or_default() += 1;
+        }
+    }
+
+    fn runs(&self) -> u64 {
+        self.sums.iter().map(|sum| sum.runs).sum()
+    }
+
+    fn broken(&self) -> u64 {
+        self.sums.iter().map(|sum| sum.broken).sum()
+    }
+
+    /// How often each promise was tried, each excuse was used, and each known defect showed.
+    fn promises(&self) -> String {
+        let row = |promise: &Promise| {
+            let trial = self.trials.get(promise).cloned().unwrap_or_default();
+            let kept = self.kept.get(promise).copied().unwrap_or_default();
+            json!({ "name": promise.name(), "kept": kept, "compared": trial.compared, "excused": trial.excused_count() })
+        };
+        let rows: Vec<serde_json::Value> = Promise::ALL.iter().map(row).collect();
+        let columns = [
+            Column("PROMISE", "name"),
+            Column("KEPT IN RUNS", "kept"),
+            Column("COMPARED", "compared"),
+            Column("EXCUSED", "excused"),
+        ];
+        let mut text = table::render(&columns, &rows) + &summary::excuses(&self.trials);
+        if !self.known.is_empty() {
+            text.push_str("\n  known defects of this version:\n");
+        }
+        for (name, runs) in &self.known {
+            text.push_str(&format!("  {name:<36}{}\n", words::plural(*runs, "run")));
+        }
+        text + "\n"
     }
 }
 

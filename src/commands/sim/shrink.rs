@@ -7,10 +7,11 @@ use std::{
 
 use millpond_core::time::Span;
 use millpond_sim::{
-    promise::{Broken, Promise},
+    known::KnownFindings,
+    promise::Broken,
     rehearsal::{Options, Plan},
     report::Report,
-    scenario::{Expect, Injection},
+    scenario::{Expect, Injection, Scenario},
     shrink::{minimise, shorten},
 };
 
@@ -25,9 +26,9 @@ use crate::{
     world::World,
 };
 
-/// Find the fewest faults and the shortest time that still break the same promise
+/// Find the fewest faults and clients, and the shortest time, that still break a promise in the same way
 ///
-/// Repeats the run with fewer faults, then with a shorter duration, and writes the smallest run that still fails as a new trace.
+/// Repeats the run with fewer faults, then with fewer clients and a shorter duration, and writes the smallest run that still fails as a new trace.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond sim shrink millpond-sim-crash_storm-7.toml
@@ -38,6 +39,9 @@ pub struct Args {
     /// File for the new trace. Default: next to the old trace, with `-small` in its name
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Keep the violation whose text has these words. Default: the first one that is no known defect
+    #[arg(long, value_name = "WORDS")]
+    keep: Option<String>,
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -46,10 +50,13 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let (faults, duration) = (file.injections.len(), file.scenario.duration);
     let progress = Progress::new(&env, "shrink");
     let options = file.options();
-    let small = on_thread(&env, move || Shrinking::new(plan, options.seed, progress).go(options.injections)).await?;
+    let small = on_thread(&env, move || {
+        Shrinking::new(plan, options.seed, progress).go(options.injections, args.keep.as_deref())
+    })
+    .await?;
     let Some((plan, ran, tries)) = small else {
         let told = UserError::new(format!(
-            "the run in {} breaks no promise with this version of millpond",
+            "the run in {} has no such violation with this version of millpond",
             args.trace.display()
         ));
         return Err(told.hint("the fault may have been fixed").failure(Failure::BadInput).into());
@@ -72,32 +79,27 @@ fn beside(trace: &Path) -> PathBuf {
     trace.with_file_name(format!("{stem}-small.toml"))
 }
 
-/// What must stay broken for a smaller run to be the same failure.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Failing {
-    Promise(Promise),
-    /// A failure of the run itself, with its message without numbers.
-    Run(String),
+/// The violation that a smaller run must have too. A broken promise comes before unmet expectations.
+fn failing(report: &Report, words: Option<&str>) -> Option<Broken> {
+    let known = KnownFindings::of_this_version();
+    let wanted = report.broken.iter().filter(|broken| words.is_none_or(|words| broken.detail.contains(words)));
+    wanted.min_by_key(|broken| (broken.promise.is_none(), known.find(broken, report).is_some())).cloned()
 }
 
-impl Failing {
-    /// Prefers a broken promise. Unmet expectations do not matter then.
-    fn of(report: &Report) -> Option<Failing> {
-        let promise = report.broken.iter().find_map(|broken| broken.promise).map(Failing::Promise);
-        promise.or_else(|| report.broken.first().map(|broken| Failing::Run(words_of(broken))))
+/// The scenario without one of its clients, for each of them, the last first.
+fn without_each_client(scenario: &Scenario) -> Vec<Box<dyn Fn(&mut Scenario)>> {
+    fn each<T: 'static>(count: usize, list: fn(&mut Scenario) -> &mut Vec<T>) -> Vec<Box<dyn Fn(&mut Scenario)>> {
+        let without = |at| Box::new(move |scenario: &mut Scenario| drop(list(scenario).remove(at))) as _;
+        (0..count).rev().map(without).collect()
     }
-
-    fn is_in(&self, report: &Report) -> bool {
-        report.broken.iter().any(|broken| match self {
-            Failing::Promise(promise) => broken.promise == Some(*promise),
-            Failing::Run(words) => broken.promise.is_none() && words_of(broken) == *words,
-        })
-    }
-}
-
-fn words_of(broken: &Broken) -> String {
-    let line = broken.detail.lines().next().unwrap_or_default();
-    line.chars().filter(|c| !c.is_ascii_digit()).collect()
+    let all = [
+        each(scenario.readers.len(), |scenario| &mut scenario.readers),
+        each(scenario.operators.len(), |scenario| &mut scenario.operators),
+        each(scenario.presences.len(), |scenario| &mut scenario.presences),
+        each(scenario.subscribers.len(), |scenario| &mut scenario.subscribers),
+        each(scenario.fleets.len(), |scenario| &mut scenario.fleets),
+    ];
+    all.into_iter().flatten().collect()
 }
 
 struct Shrinking {
@@ -114,15 +116,24 @@ impl Shrinking {
         Shrinking { plan, seed, progress, tries: 0, best: None }
     }
 
-    fn go(mut self, injections: Option<Vec<Injection>>) -> Option<(Plan, Ran, u64)> {
+    fn go(mut self, injections: Option<Vec<Injection>>, words: Option<&str>) -> Option<(Plan, Ran, u64)> {
         let all = injections.unwrap_or_default();
+        // The trace has each fault as it was drawn.
+        self.plan.scenario.faults.clear();
         let first = self.play(&all)?;
-        let failing = Failing::of(&first.report)?;
+        let failing = failing(&first.report, words)?;
         self.best = Some((self.plan.clone(), first));
-        if matches!(failing, Failing::Promise(_)) {
+        if failing.promise.is_some() {
             self.plan.scenario.expect = Expect::default();
         }
         let least = minimise(&all, |some| self.fails(some, &failing));
+        for remove in without_each_client(&self.plan.scenario) {
+            let before = self.plan.scenario.clone();
+            remove(&mut self.plan.scenario);
+            if !self.fails(&least, &failing) {
+                self.plan.scenario = before;
+            }
+        }
         let last = least.last().map_or(0, |injection| injection.at_ns);
         let whole = self.plan.scenario.duration;
         // A fault at the very end of the duration would not be injected.
@@ -136,11 +147,12 @@ impl Shrinking {
         self.best.map(|(plan, ran)| (plan, ran, tries))
     }
 
-    fn fails(&mut self, injections: &[Injection], failing: &Failing) -> bool {
+    fn fails(&mut self, injections: &[Injection], failing: &Broken) -> bool {
         let left = self.best.as_ref().map_or(0, |(_, ran)| ran.injections.len());
         let text = format!("run {}, {} left", self.tries + 1, words::plural(left as u64, "fault"));
         self.progress.say(0, &text);
-        let Some(ran) = self.play(injections).filter(|ran| failing.is_in(&ran.report)) else { return false };
+        let is_alike = |ran: &Ran| ran.report.broken.iter().any(|broken| broken.is_like(failing));
+        let Some(ran) = self.play(injections).filter(is_alike) else { return false };
         self.best = Some((self.plan.clone(), ran));
         true
     }
@@ -149,18 +161,5 @@ impl Shrinking {
         self.tries += 1;
         let options = Options { seed: self.seed, injections: Some(injections.to_vec()) };
         rehearse(self.plan.clone(), options, Tracing::Hash, |_| true)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_same_failure_is_known_by_its_promise_or_by_its_words() {
-        let broken = |promise, detail: &str| Broken { promise, node: String::new(), detail: detail.to_owned() };
-        let few = |n| broken(None, &format!("only {n} of 40 power losses\nmore"));
-        assert_eq!(words_of(&few(3)), words_of(&few(0)));
-        assert_ne!(words_of(&few(3)), words_of(&broken(None, "a panic")));
     }
 }

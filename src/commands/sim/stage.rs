@@ -8,6 +8,7 @@ use millpond_payload::tables;
 use millpond_sim::{
     rehearsal::Plan,
     scenario::{BadScenario, SHIPPED, Scenario, Shipped},
+    swarm,
     trace_file::{BadTrace, TraceFile},
 };
 
@@ -32,20 +33,25 @@ struct Text {
 /// When no scenario has that name. The error lists the names.
 pub fn shipped(name: &str) -> anyhow::Result<&'static Shipped> {
     millpond_sim::scenario::shipped(name).ok_or_else(|| {
-        let meant = did_you_mean(name, SHIPPED.iter().map(|scenario| scenario.name));
+        let meant = did_you_mean(name, names());
         let told = UserError::new(format!("there is no scenario `{name}`")).failure(Failure::NoInput);
-        let names: Vec<&str> = SHIPPED.iter().map(|scenario| scenario.name).collect();
+        let names: Vec<&str> = names().collect();
         let told = meant.into_iter().fold(told, UserError::hint);
         told.hint(format!("the scenarios are {}; for a file, use a path that ends in .toml", names.join(", "))).into()
     })
 }
 
-/// Reads a scenario by its name or from its file.
+/// Reads a scenario by its name or from its file, or draws that of the swarm for `seed`.
 ///
 /// # Errors
 /// The problems of the scenario, its configurations or its overrides.
-pub fn plan(scenario: &str, configs: &[String], sets: &[String]) -> anyhow::Result<Plan> {
-    let mut text = text_of(scenario)?;
+pub fn plan(scenario: &str, configs: &[String], sets: &[String], seed: u64) -> anyhow::Result<Plan> {
+    let (mut text, configs) = match scenario {
+        swarm::NAME => {
+            (Text { name: scenario.to_owned(), text: drawn(seed, configs)?, folder: PathBuf::new() }, &[][..])
+        }
+        _ => (text_of(scenario)?, configs),
+    };
     let mut read = parse(&text)?;
     if !sets.is_empty() {
         text = with_sets(text, sets)?;
@@ -62,6 +68,28 @@ pub fn plan(scenario: &str, configs: &[String], sets: &[String]) -> anyhow::Resu
         }
     };
     configure(read, layers)
+}
+
+/// The swarm's scenario for a seed, with the user's configuration at all nodes of its site.
+///
+/// # Errors
+/// The problems of that configuration.
+pub fn drawn(seed: u64, configs: &[String]) -> anyhow::Result<String> {
+    let file = match configs {
+        [] => return Ok(swarm::draw(seed, None)),
+        [file] => file,
+        _ => return Err(UserError::new("the swarm takes one --config, for all nodes of its site").into()),
+    };
+    let (loaded, _) = config::load_layers(vec![file_layer(Path::new(file))?]).map_err(|problems| {
+        eprintln!("{}\n", problems.render(styled()));
+        UserError::new(format!("{file} has errors")).failure(Failure::BadConfig)
+    })?;
+    Ok(swarm::draw(seed, Some(swarm::Given { file, config: &loaded.config })))
+}
+
+/// The names of all scenarios that come with the program.
+pub fn names() -> impl Iterator<Item = &'static str> + Clone {
+    SHIPPED.iter().map(|scenario| scenario.name).chain([swarm::NAME])
 }
 
 /// Reads a trace file and makes the plan of its run.

@@ -1,11 +1,13 @@
 //! A readable summary of a run.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use millpond_core::time::Span;
 use millpond_sim::{
+    known::KnownFindings,
     promise::Promise,
     report::{NodeReport, Report},
+    verdict::{Trial, Verdict},
 };
 
 use super::words::{bytes, number, plural, rounded, time};
@@ -59,15 +61,34 @@ pub fn summary(report: &Report, cpu: Option<Span>) -> String {
     }
     let _ = writeln!(text);
     for &promise in Promise::ALL {
-        let (mark, note) = match report.holds(promise) {
-            Some(true) => ("✓", ""),
-            Some(false) => ("✗", ""),
-            None => ("–", " (not checked)"),
-        };
-        let _ = writeln!(text, "  {mark} {}{note}", promise.name());
+        let (mark, note) = verdict(report, promise);
+        let _ = writeln!(text, "{}", format!("  {mark} {:<22}{note}", promise.name()).trim_end());
     }
+    text.push_str(&excuses(&report.trials));
     text.push_str(&broken(report));
     text
+}
+
+/// The mark of a promise, and how much it is worth.
+pub fn verdict(report: &Report, promise: Promise) -> (&'static str, String) {
+    match report.verdict(promise) {
+        Verdict::Kept(compared) => ("✓", format!("{} compared", number(compared))),
+        Verdict::Broken => ("✗", String::new()),
+        Verdict::NotTried if report.promises.contains(&promise) => ("–", "not tried".to_owned()),
+        Verdict::NotTried => ("–", "(not checked)".to_owned()),
+    }
+}
+
+/// How often each excuse was used, and for which faults; nothing when none was.
+pub fn excuses(trials: &BTreeMap<Promise, Trial>) -> String {
+    let mut all = Trial::default();
+    trials.values().for_each(|trial| all.add(trial));
+    let mut text = String::new();
+    for (excuse, faults) in &all.excused {
+        let faults: Vec<String> = faults.iter().map(|(fault, count)| format!("{fault} {}", number(*count))).collect();
+        let _ = writeln!(text, "  {:<24}{} (docs/{})", excuse.name(), faults.join(", "), excuse.limit().page);
+    }
+    if text.is_empty() { text } else { format!("\n  excused by limits in the manual:\n{text}") }
 }
 
 fn length(report: &Report, cpu: Option<Span>) -> String {
@@ -106,12 +127,19 @@ fn of_node(node: &NodeReport) -> String {
 /// Each broken promise with its detail; nothing when all were kept.
 pub fn broken(report: &Report) -> String {
     let mut text = String::new();
+    let known = KnownFindings::of_this_version();
     for broken in &report.broken {
         let what = broken.promise.map_or("the run failed", Promise::name);
         let node = if broken.node.is_empty() { String::new() } else { format!(" ({})", broken.node) };
         let _ = writeln!(text, "\n  ✗ {what}{node}");
         for line in broken.detail.lines() {
             let _ = writeln!(text, "    {line}");
+        }
+        if let Some(subject) = &broken.subject {
+            let _ = writeln!(text, "    to see its way: --follow {subject}");
+        }
+        if let Some(finding) = known.find(broken, report) {
+            let _ = writeln!(text, "    this may be the known defect {}: {}", finding.name, finding.about);
         }
     }
     text

@@ -203,6 +203,13 @@ impl Broker {
             self.queue_held(session, &mut outbox, batch);
         }
         let queued = outbox.queue.add(&outgoing, is_connected, survives && !is_held, storage.map(|(_, max)| *max));
+        tracing::trace!(
+            fingerprint = %outgoing.message.fingerprint(),
+            client = %session.client_id,
+            for_peer = outbox.carrier.is_some(),
+            ?queued,
+            "message queued"
+        );
         if let (Some(carrier), Some(id)) = (&mut outbox.carrier, outgoing.id.filter(|_| queued != Queued::Dropped)) {
             batch.passing.add(session.key, carrier, id);
             if is_held {

@@ -6,14 +6,20 @@ use millpond_core::{
     alert::{Alert, AlertState},
     ids::Seq,
     record::{self, Class, RecordKind},
+    time::Timestamp,
 };
 use millpond_store::Reader;
 
 use crate::{
-    checks::{calm::RECOVERY_NS, journal::Journal, site::cut_off},
+    checks::{
+        calm::RECOVERY_NS,
+        faults::{self, Period},
+        journal::Journal,
+        outages::Outages,
+        tally::true_time,
+    },
     evidence::{Evidence, NodeEvidence},
     scenario::Fault,
-    world::core::Instant,
 };
 
 /// The changes of alerts in the journals of a node's peers.
@@ -21,8 +27,8 @@ use crate::{
 pub struct Peers {
     /// Ids and states.
     changes: BTreeSet<(String, AlertState)>,
-    /// The site may have lost records whose changes had reached other nodes.
-    has_gaps: bool,
+    /// Until this time, the site may have lost records whose changes had reached other nodes.
+    gaps_until: Option<Timestamp>,
 }
 
 impl Peers {
@@ -33,16 +39,23 @@ impl Peers {
             return None;
         }
         let loses = |fault: &Fault| {
-            matches!(
+            let is_loss = matches!(
                 fault,
-                Fault::Wipe { .. } | Fault::LyingDisk { .. } | Fault::FlipBits { .. } | Fault::Damage { .. }
-            ) && mates.iter().any(|mate| fault.node() == Some(&*mate.name))
+                Fault::Wipe { .. }
+                    | Fault::Destroy { .. }
+                    | Fault::LyingDisk { .. }
+                    | Fault::FlipBits { .. }
+                    | Fault::Damage { .. }
+            );
+            is_loss && faults::is_in_site(evidence, &node.name, fault)
         };
-        let has_gaps = !destroyed.is_empty() || evidence.injections.iter().any(|injection| loses(&injection.fault));
-        let mut peers = Peers { has_gaps, ..Peers::default() };
+        let losses = evidence.injections.iter().filter(|injection| loses(&injection.fault));
+        let gaps_until = losses.map(|loss| true_time(faults::period(loss).1.after(faults::LINKS_NS))).max();
+        let mut peers = Peers { gaps_until, ..Peers::default() };
         for mate in mates.iter().filter(|mate| mate.name != node.name) {
-            let is_whole = mate.reader().is_ok_and(|reader| peers.read(&reader));
-            peers.has_gaps |= !is_whole;
+            if !mate.reader().is_ok_and(|reader| peers.read(&reader)) {
+                peers.gaps_until = Some(Timestamp::MAX);
+            }
         }
         let is_lost = |journal_id| mates.iter().all(|mate| mate.journal_id != journal_id);
         for copy in mates.iter().flat_map(|mate| &mate.copies).filter(|copy| is_lost(copy.journal_id)) {
@@ -55,7 +68,8 @@ impl Peers {
 
     /// Whether a row of a node's table can have come from a peer.
     pub fn may_have_journaled(&self, alert: &Alert) -> bool {
-        self.has_gaps || self.changes.contains(&(alert.id.clone(), alert.state))
+        self.gaps_until.is_some_and(|until| alert.changed <= until)
+            || self.changes.contains(&(alert.id.clone(), alert.state))
     }
 
     /// Whether a peer has ended an alert, or the node has dropped it for a peer's alert of the same rule and key.
@@ -80,11 +94,16 @@ impl Peers {
     }
 }
 
-/// Whether a node of the site was down or cut off from its peers at some time in the period.
-pub fn were_apart(node: &NodeEvidence, evidence: &Evidence, (from, to): (Instant, Instant)) -> bool {
+/// The fault by which a node of the site was down or cut off from its peers at some time in the period.
+pub fn were_apart(node: &NodeEvidence, evidence: &Evidence, period: Period) -> Option<&'static str> {
     let destroyed = evidence.site_of(node).map(|site| evidence.destroyed(site)).unwrap_or_default();
     let mates = evidence.mates(node);
-    let lost = destroyed.iter().map(|node| (node.at.0, node.at.0 + RECOVERY_NS));
-    let mut periods = mates.iter().flat_map(|mate| cut_off(mate, evidence)).chain(lost);
-    mates.len() + destroyed.len() > 1 && periods.any(|(begin, end)| begin <= to.0 && from.0 <= end)
+    if mates.len() + destroyed.len() == 1 {
+        return None;
+    }
+    // What a destroyed node did before its loss is not in the evidence.
+    let is_of_destroyed = |fault: &Fault| destroyed.iter().any(|lost| fault.node() == Some(lost.name));
+    let of_destroyed = faults::during(evidence, faults::widened(period, RECOVERY_NS), is_of_destroyed);
+    let of_mate = mates.iter().find_map(|mate| Outages::of(mate, evidence).during(period));
+    of_mate.or(of_destroyed.map(|injection| injection.fault.name()))
 }

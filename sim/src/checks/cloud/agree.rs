@@ -1,6 +1,6 @@
 //! A site's nodes and its cloud compute the same panes from their disks.
 //!
-//! Windows around the loss of a disk are not checked: the cloud may know more about them than the site. A node that has
+//! The cloud may have a revision of a pane that a node had not passed to its peers when it lost its disk. A node that has
 //! lost its disk is not used, because it does not fetch its earlier records.
 
 use millpond_actors::panes::site_windows;
@@ -8,7 +8,7 @@ use millpond_actors::panes::site_windows;
 use super::Delivered;
 use crate::{
     checks::{
-        site::{Member, Name, Site, describe, is_settled, told_by, uncertain},
+        site::{Doubts, Member, Name, Site, describe, is_settled, told_by},
         tally::{Findings, Tally},
     },
     scenario::Fault,
@@ -20,8 +20,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
     let Some(member) = asked(delivered) else { return 0 };
     let journals: Vec<_> = delivered.copies.iter().map(|(journal_id, copy)| (&copy.reader, *journal_id)).collect();
     let (mut different, mut unknown, mut compared) = (Tally::default(), Tally::default(), 0);
-    let uncertain = uncertain(site);
-    let is_known = |(_, start, end): &Name| !uncertain.iter().any(|(from, to)| *start <= to.0 && from.0 <= *end);
+    let doubts = Doubts::of(site);
     for spec in &member.node.config.windows {
         let at_edge = told_by(member, spec);
         let in_cloud = match site_windows::of_site(spec, &journals) {
@@ -33,21 +32,30 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
         };
         let in_cloud: std::collections::BTreeMap<Name, _> =
             in_cloud.into_iter().map(|pane| ((pane.key.clone(), pane.start.0, pane.end.0), pane)).collect();
-        for (name, pane) in at_edge.iter().filter(|(name, _)| is_known(name)) {
+        // Sources are polled until the end, so their last panes may be in flight.
+        let is_due = |name: &Name| {
+            name.2 / 1_000_000 < delivered.until - spec.idle_after.as_millis()
+                || !site.evidence.witness.feeds_by_polls(spec, &name.0)
+        };
+        for (name, pane) in at_edge.iter().filter(|(name, _)| is_due(name)) {
+            let excused = doubts.about_revisions(spec, name);
             compared += 1;
             match in_cloud.get(name) {
                 Some(known) if known == pane => {}
-                Some(known) => different.add(|| {
+                Some(known) => different.add_unless(excused, || {
                     let (edge, cloud) = (pane.revision, known.revision);
                     format!("{}: revision {edge} at {}, {cloud} in the cloud", describe(spec, name), member.node.name)
                 }),
-                None => unknown.add(|| format!("{} is not known in the cloud", describe(spec, name))),
+                None => unknown.add_unless(excused, || format!("{} is not known in the cloud", describe(spec, name))),
             }
         }
-        for name in in_cloud.keys().filter(|name| is_known(name) && !at_edge.contains_key(*name)) {
-            unknown.add(|| format!("{} is not known to {}", describe(spec, name), member.node.name));
+        for name in in_cloud.keys().filter(|name| is_due(name) && !at_edge.contains_key(*name)) {
+            unknown.add_unless(doubts.about_revisions(spec, name), || {
+                format!("{} is not known to {}", describe(spec, name), member.node.name)
+            });
         }
     }
+    said.compared(compared);
     said.tell(&different, &format!("panes of {} are told differently by the cloud", delivered.name));
     said.tell(&unknown, &format!("panes of {} are told by one of both only", delivered.name));
     compared

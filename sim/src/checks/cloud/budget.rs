@@ -15,8 +15,9 @@ use super::{Delivered, live::ns, uplink_of};
 use crate::{
     checks::tally::{Findings, Tally, at},
     evidence::{Evidence, NodeEvidence, Sample},
-    promise::{Broken, Promise},
+    promise::Promise,
     scenario::Fault,
+    verdict::Verdicts,
     world::{clock::EPOCH, core::Instant},
 };
 
@@ -32,18 +33,17 @@ const WARM_NS: u64 = 900_000_000_000;
 const SHARE: f64 = 0.25;
 
 /// Checks the traffic on the uplinks to a cloud.
-pub fn check(cloud: &str, evidence: &Evidence) -> Vec<Broken> {
-    let mut broken = Vec::new();
+pub fn check(cloud: &str, evidence: &Evidence, verdicts: &mut Verdicts) {
     for node in &evidence.nodes {
         let Some(trust) = uplink_of(evidence, &node.name, cloud) else { continue };
         let mut said = Findings::new(Promise::BudgetIsTrue, &node.name);
         if let Some(budget) = &trust.budget {
+            said.compared(node.samples.len() as u64);
             rate(node, cloud, budget, &mut said);
             day(node, cloud, budget, &mut said);
         }
-        broken.extend(said.finish());
+        said.finish(verdicts);
     }
-    broken
 }
 
 /// By sample: seconds and bytes.
@@ -129,6 +129,7 @@ pub fn endurance(delivered: &Delivered<'_>, cloud: &str, said: &mut Findings) ->
                 let began = node.up.iter().rev().map(|(began, _)| began.0).find(|began| *began <= sample.at.0);
                 let is_warm = began.is_some_and(|began| sample.at.0 - began >= WARM_NS);
                 let really = (given_up - sample.at.0) as f64 / 3.6e12;
+                said.compared(u64::from(is_warm));
                 if is_warm && hours * (1.0 - SHARE) > really + watch {
                     too_long.add(|| format!("at {} it said {hours:.2} hours, and it was {really:.2}", at(sample.at)));
                 }

@@ -18,11 +18,11 @@ use serde_json::Value as Json;
 use crate::{
     checks::tally::{Findings, Tally},
     evidence::{Evidence, NodeEvidence},
-    promise::{Broken, Promise},
+    promise::Promise,
     scenario::{Ends, Range},
 };
 
-pub fn check(cloud: &NodeEvidence, evidence: &Evidence) -> Vec<Broken> {
+pub fn check(cloud: &NodeEvidence, evidence: &Evidence) -> Findings {
     let mut said = Findings::new(Promise::CanaryFirst, &cloud.name);
     let scenario = &evidence.scenario;
     // A shorter run may be over before some begin.
@@ -30,17 +30,18 @@ pub fn check(cloud: &NodeEvidence, evidence: &Evidence) -> Vec<Broken> {
     let rollouts =
         || scenario.rollouts.iter().enumerate().filter(|(_, spec)| spec.node == cloud.name && begins(spec.at));
     if rollouts().next().is_none() {
-        return Vec::new();
+        return said;
     }
     let nothing = Json::Null;
     let known = evidence.witness.asked_in_the_end.get(&cloud.name).unwrap_or(&nothing);
     let Some(known) = known["rollouts"].as_array() else {
         said.say(format!("it did not say what became of the rollouts: {known}"));
-        return said.finish();
+        return said;
     };
     let mut wanted: Option<BTreeSet<&str>> = None;
     let mut bad: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (number, spec) in rollouts() {
+        said.compared(1);
         let given = match evidence.witness.rollouts.get(&number) {
             Some(Ok(given)) => *given,
             Some(Err(why)) => {
@@ -93,7 +94,7 @@ pub fn check(cloud: &NodeEvidence, evidence: &Evidence) -> Vec<Broken> {
     }
     said.tell(&elsewhere, "rules that came back were at other sites than the first");
     said.tell(&differing, "nodes have other rules than those of the last set that was good");
-    said.finish()
+    said
 }
 
 /// How often a rule has changed an alert at a node.

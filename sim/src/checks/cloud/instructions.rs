@@ -1,20 +1,28 @@
 //! What a node of a cloud has accepted for a device arrives once and in order, and the remaining nodes know the result.
 
 use crate::{
-    checks::tally::{Findings, Tally},
+    checks::{
+        messages_arrive::has_node,
+        tally::{Findings, Tally},
+    },
     evidence::Evidence,
-    promise::{Broken, Promise},
+    promise::Promise,
 };
 
 /// A command may be on its way again while its answer is acknowledged.
 const CROSSING_NS: u64 = 1_000_000_000;
 
-pub fn check(cloud: &str, evidence: &Evidence) -> Vec<Broken> {
+pub fn check(cloud: &str, evidence: &Evidence) -> Findings {
+    let mut said = Findings::new(Promise::InstructionsArrive, cloud);
     let (witness, [mut lost, mut repeated, mut unknown, mut unset]) = (&evidence.witness, <[Tally; 4]>::default());
     for (id, command) in
         witness.commands.iter().enumerate().filter(|(_, of)| of.is_accepted && of.cloud.as_deref() == Some(cloud))
     {
         let name = || format!("{id} for {}, accepted by {}", command.device, command.node);
+        if !has_node(evidence, command) {
+            continue;
+        }
+        said.compared(1);
         match command.arrivals.last() {
             None => lost.add(name),
             Some((at, _)) if at.0 > command.answered.0.saturating_add(CROSSING_NS) => repeated.add(name),
@@ -24,20 +32,19 @@ pub fn check(cloud: &str, evidence: &Evidence) -> Vec<Broken> {
         let site =
             evidence.scenario.nodes.iter().find(|node| Some(&node.name) == home).and_then(|node| node.site.as_deref());
         for node in &evidence.nodes {
-            let said = command.statuses.get(&node.name).unwrap_or_default();
+            let status = command.statuses.get(&node.name).unwrap_or_default();
             let is_set =
-                || said["desired"][id.to_string()] == true && said["desired"]["last"].as_u64() >= Some(id as u64);
-            if evidence.site_of(node) == Some(cloud) && said["answer"]["command"] != id {
-                unknown.add(|| format!("{}: {} says {said}", name(), node.name));
+                || status["desired"][id.to_string()] == true && status["desired"]["last"].as_u64() >= Some(id as u64);
+            if evidence.site_of(node) == Some(cloud) && status["answer"]["command"] != id {
+                unknown.add(|| format!("{}: {} says {status}", name(), node.name));
             } else if evidence.site_of(node) == site && command.is_set && !is_set() {
-                unset.add(|| format!("{}: {} has {}", name(), node.name, said["desired"]));
+                unset.add(|| format!("{}: {} has {}", name(), node.name, status["desired"]));
             }
         }
     }
-    let mut said = Findings::new(Promise::InstructionsArrive, cloud);
     said.tell(&lost, "commands did not reach their device");
     said.tell(&repeated, "commands arrived again after their answer");
     said.tell(&unknown, "answers are not known in the cloud");
     said.tell(&unset, "set points are missing, or were overtaken by an earlier one");
-    said.finish().into_iter().collect()
+    said
 }

@@ -45,7 +45,8 @@ impl Archived {
         let (filter, mut counted) = (Filter::default(), 0);
         let scanned = at_once(lake.scan(&manifest, &filter, &mut |row| {
             counted += 1;
-            let Some((device, seq)) = by_name.get(row.device).zip(row.seq) else { return };
+            let Some(device) = by_name.get(row.device) else { return };
+            let Some(seq) = evidence.witness.number(*device, row.seq, row.time) else { return };
             let source = (row.source.site.to_string(), (row.source.origin, row.source.incarnation));
             *rows.entry(source).or_default().entry((row.record, (*device, seq))).or_default() += 1;
         }));
@@ -115,6 +116,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
         is_moved(delivered, journal_id, &ledger, &mut tallies);
     }
     let of = delivered.name;
+    said.compared(lake.rows_of_site(of).count() as u64);
     said.tell(&tallies.twice, &format!("readings of {of} are in the lake more than once"));
     said.tell(&tallies.uncovered, &format!("readings of {of} are in the lake, and its ledger has not their records"));
     said.tell(&tallies.missing, &format!("readings of {of} are not in the lake, whose ledger has their records"));
@@ -133,7 +135,7 @@ fn journal_ids(delivered: &Delivered<'_>, lake: &Archived) -> BTreeSet<JournalId
 
 /// Each row occurs once, belongs to a record in the ledger, and was measured.
 fn rows(delivered: &Delivered<'_>, lake: &Archived, journal_id: JournalId, ledger: &RangeSet, tallies: &mut Tallies) {
-    let devices = &delivered.site.evidence.witness.devices;
+    let witness = &delivered.site.evidence.witness;
     let journal = delivered.site.journals.get(&journal_id).map(|(_, journal)| journal);
     for (record, reading, count) in lake.rows_of(delivered.name, journal_id) {
         let words = || words(delivered, journal_id, record, reading);
@@ -146,7 +148,7 @@ fn rows(delivered: &Delivered<'_>, lake: &Archived, journal_id: JournalId, ledge
         let is_strange = journal.is_some_and(|journal| {
             !journal.gave_up(Class::Raw, record) && journal.readings.get(&reading) != Some(&record)
         });
-        if is_strange || devices[reading.0 as usize].readings.len() < reading.1 as usize {
+        if is_strange || !witness.may_have_sent(reading) {
             tallies.made_up.add(words);
         }
     }
@@ -210,9 +212,7 @@ fn counted(delivered: &Delivered<'_>, said: &mut Findings) {
     }
     let changed = changed_at(delivered);
     let asked = evidence.witness.counted.iter().filter(|asked| asked.node == delivered.cloud.name);
-    for asked in asked
-        .filter(|asked| delivered.site.members.iter().any(|member| is_of(evidence, asked.device, &member.node.name)))
-    {
+    for asked in asked.filter(|asked| delivered.site.has(&evidence.witness.devices[asked.device as usize].node)) {
         let name = &evidence.witness.devices[asked.device as usize].name;
         let wanted = held.get(&asked.device).copied().unwrap_or_default();
         match &asked.answer {
@@ -226,10 +226,6 @@ fn counted(delivered: &Delivered<'_>, said: &mut Findings) {
     let of = delivered.name;
     said.tell(&wrong, &format!("questions for readings of {of} were answered with other numbers than there are"));
     said.tell(&silent, &format!("questions for readings of {of} were not answered"));
-}
-
-fn is_of(evidence: &Evidence, device: u32, node: &str) -> bool {
-    evidence.witness.devices[device as usize].node == node
 }
 
 /// The arrival time of the last record that changes how often readings count.

@@ -38,6 +38,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
         account(delivered, *journal_id, copy, &mut tallies);
     }
     let of = delivered.name;
+    said.compared(compared);
     said.tell(&tallies.missing, &format!("records of {of} are on a disk there and not in the cloud"));
     said.tell(&tallies.other, &format!("records of {of} are not what their origins wrote"));
     said.tell(&tallies.made_up, &format!("records of {of} were written by nobody"));
@@ -90,10 +91,12 @@ fn nothing_made_up(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Repl
             }
         }
     }
-    let devices = &delivered.site.evidence.witness.devices;
+    let witness = &delivered.site.evidence.witness;
     for (device, seq) in copy.book.readings.keys() {
-        if devices[*device as usize].readings.len() < *seq as usize {
-            tallies.made_up.add(|| format!("{} seq {seq} in {}", devices[*device as usize].name, short(journal_id)));
+        if !witness.may_have_sent((*device, *seq)) {
+            tallies
+                .made_up
+                .add(|| format!("{} seq {seq} in {}", witness.devices[*device as usize].name, short(journal_id)));
         }
     }
 }

@@ -6,9 +6,12 @@
 use super::Delivered;
 use crate::{
     checks::{
-        site::cut_off,
-        tally::{Findings, Tally, at},
+        faults,
+        outages::Outages,
+        tally::{Example, Findings, Tally, at},
     },
+    excuse::Excuse,
+    follow::Subject,
     scenario::Fault,
     world::{clock::EPOCH, core::Instant},
 };
@@ -22,19 +25,13 @@ const CALLS_NS: u64 = 60_000_000_000;
 pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
     let evidence = delivered.site.evidence;
     // The site may deliver to any node of the cloud.
-    let clouds = evidence.nodes.iter().filter(|node| evidence.site_of(node) == evidence.site_of(delivered.cloud));
-    let mut above = Vec::from_iter(clouds.flat_map(|node| cut_off(node, evidence)));
-    for (from, to) in above.iter_mut().filter(|(_, to)| *to == u64::MAX) {
-        *to = *from;
-    }
-    above.extend(cut_off(delivered.cloud, evidence));
-    let destroyed = evidence.injections.iter().filter(|injection| matches!(injection.fault, Fault::Destroy { .. }));
-    above.extend(destroyed.map(|injection| (injection.at_ns, injection.at_ns)));
+    let clouds = evidence.nodes.iter().filter(|node| evidence.are_mates(&node.name, &delivered.cloud.name));
+    let above = Vec::from_iter(clouds.map(|node| Outages::of(node, evidence)));
+    let is_of_destroyed = |fault: &Fault| fault.node().is_some_and(|node| evidence.node(node).is_none());
     let (mut late, mut beside) = (Tally::default(), 0);
     for (number, member) in delivered.site.members.iter().enumerate().filter(|(at, _)| delivered.delivers[*at]) {
         let Some(copy) = delivered.copies.get(&member.node.journal_id) else { continue };
-        let mut cut = cut_off(member.node, evidence);
-        cut.extend(&above);
+        let own = Outages::of(member.node, evidence);
         let arrived =
             |record: u64| copy.book.records.get(&record).map(|row| ns(delivered.cloud.true_ms(row.written_ms)));
         // For each sequence number, when the last of the records up to it arrived.
@@ -52,22 +49,26 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
                 continue;
             };
             let due = sent.acked.0.saturating_add(BOUND_NS);
-            let quiet = (sent.acked.0.saturating_sub(CALLS_NS), due);
+            let quiet = faults::widened((sent.acked, Instant(due)), CALLS_NS);
             // Its arrival time is no longer known.
             if delivered.has_moved(member.node.journal_id, *record) {
                 continue;
             }
-            let is_cut = cut.iter().any(|(from, to)| *from <= quiet.1 && quiet.0 <= *to);
             // A record that is older than the acknowledgement waited for the site, or for its device.
-            let waited = ns(member.node.true_ms(journal.records[record].said_ms)) < quiet.0;
-            if is_cut || waited || due > evidence.stopped().0 {
+            let waited = ns(member.node.true_ms(journal.records[record].said_ms)) < quiet.0.0;
+            if waited || due > evidence.stopped().0 {
                 continue;
             }
             let came = arrived(*record);
+            said.compared(1);
             if came.is_none_or(|came| came > due) {
-                late.add(|| {
+                let outage = above.iter().chain([&own]).find_map(|outages| outages.during(quiet));
+                let of_destroyed =
+                    || faults::during(evidence, quiet, is_of_destroyed).map(|injection| injection.fault.name());
+                late.add_unless(outage.or_else(of_destroyed).map(|fault| Excuse::Delayed.by(fault)), || {
                     let came = at(Instant(came.unwrap_or(u64::MAX)));
-                    format!("{} seq {}, acknowledged at {}: {came}", device.name, reading.1, at(sent.acked))
+                    let text = format!("{} seq {}, acknowledged at {}: {came}", device.name, reading.1, at(sent.acked));
+                    Example::about(Subject::event(&device.name, reading.1), text)
                 });
                 continue;
             }

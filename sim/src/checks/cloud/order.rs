@@ -74,6 +74,7 @@ pub fn check(cloud: &NodeEvidence, said: &mut Findings) -> u64 {
             tallies.untold.add(|| format!("{untold} of {} of {}, told up to {told}", short(name.1), name.0));
         }
     }
+    said.compared(first_told);
     said.tell(&tallies.again, "results were told twice or out of order by one program");
     said.tell(&tallies.left_out, "results were passed over");
     said.tell(&tallies.early, "results were told before what they were computed from");

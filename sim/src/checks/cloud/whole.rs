@@ -1,7 +1,7 @@
 //! A pane over all sites equals the merge of the sites' panes, each as a node of its site computes it.
 //!
-//! Counts are compared, and sums within the error of adding in another order. Not checked: windows around the loss of a
-//! disk, records that may be in flight, and sites of several tenants.
+//! Counts are compared, and sums within the error of adding in another order. Not compared: records that may be in flight,
+//! and sites of several tenants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,11 @@ use super::{Delivered, agree};
 use crate::{
     checks::{
         panes::{Panes, Row},
-        site::{Name, describe, told_by, uncertain},
+        site::{Doubts, Name, describe, told_by},
         tally::{Findings, Tally},
     },
     evidence::{Evidence, NodeEvidence},
+    excuse::Excused,
 };
 
 /// By metric: how many values, and their sum.
@@ -29,6 +30,7 @@ struct Expected {
     panes: BTreeMap<Name, Sums>,
     /// Panes that are not checked.
     open: BTreeSet<Name>,
+    excused: BTreeMap<Name, Excused>,
 }
 
 /// Returns how many panes were compared.
@@ -55,18 +57,20 @@ pub fn check(cloud: &NodeEvidence, sites: &[Delivered<'_>], evidence: &Evidence,
             .map(|((_, key, start, end), row)| ((panes.names.name(*key).to_owned(), *start, *end), row))
             .collect();
         for (name, wanted) in expected.panes.iter().filter(|(name, _)| !expected.open.contains(*name)) {
+            let excused = expected.excused.get(name).copied();
             compared += 1;
             match told.get(name).map(|row| sums_of(row, &panes)) {
                 Some(sums) if is_same(&sums, wanted) => {}
-                Some(sums) => different.add(|| {
+                Some(sums) => different.add_unless(excused, || {
                     let counts = |sums: &Sums| sums.values().map(|(count, _)| count).sum::<u64>();
                     format!("{}: {} values, {} at the sites", describe(spec, name), counts(&sums), counts(wanted))
                 }),
                 None if wanted.values().all(|(count, _)| *count == 0) => {}
-                None => missing.add(|| describe(spec, name)),
+                None => missing.add_unless(excused, || describe(spec, name)),
             }
         }
     }
+    said.compared(compared);
     said.tell(&different, "panes over all sites are not what those of the sites come to");
     said.tell(&missing, "panes over all sites were not said");
     compared
@@ -79,11 +83,13 @@ fn expected(spec: &WindowSpec, sites: &[Delivered<'_>]) -> Option<Expected> {
         let member = agree::asked(delivered)?;
         // A site computes a window by its own definition of it.
         let Some(own) = member.node.config.windows.iter().find(|own| own.name == spec.name) else { continue };
-        let uncertain = uncertain(&delivered.site);
+        let doubts = Doubts::of(&delivered.site);
         for (name, pane) in told_by(member, own) {
-            let is_uncertain = uncertain.iter().any(|(from, to)| name.1 <= to.0 && from.0 <= name.2);
+            if let Some(excused) = doubts.about_revisions(own, &name) {
+                all.excused.insert(name.clone(), excused);
+            }
             let is_late = name.2 / 1_000_000 >= delivered.until;
-            if pane.open || is_uncertain || is_late {
+            if pane.open || is_late {
                 all.open.insert(name.clone());
             }
             add(all.panes.entry(name).or_default(), &pane);

@@ -6,9 +6,12 @@
 use millpond_actors::settings::Ack;
 
 use super::Site;
-use crate::checks::{
-    calm::FaultPeriods,
-    tally::{Findings, Tally},
+use crate::{
+    checks::{
+        calm::FaultPeriods,
+        tally::{Example, Findings, Tally},
+    },
+    follow::Subject,
 };
 
 pub fn check(site: &Site<'_>, said: &mut Findings) {
@@ -23,16 +26,19 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             let Some(readings) = query.readings.as_ref().filter(|_| query.claims_all()) else {
                 let is_true = may_have_lost && query.warnings.iter().any(|text| text.contains("can read all its"));
                 if troubled.is_calm(query.asked, query.answered) && !is_true {
+                    said.compared(1);
                     needless.add(|| format!("at {node} after {at:.3} s: {:?}", query.warnings));
                 }
                 continue;
             };
+            said.compared(1);
             let is_stored = |seq: &u64| site.books().any(|(_, book)| book.readings.contains_key(&(query.device, *seq)));
             let owed = (1..).zip(&device.readings).filter(|(_, sent)| sent.acked < query.asked).map(|(seq, _)| seq);
             let lacking: Vec<u64> = owed.filter(|seq| !readings.contains(*seq)).filter(is_stored).collect();
             if let Some(first) = lacking.first() {
                 let (name, count) = (&device.name, lacking.len());
-                silent.add(|| format!("at {node} after {at:.3} s, {count} of {name} from number {first} on"));
+                let text = || format!("at {node} after {at:.3} s, {count} of {name} from number {first} on");
+                silent.add(|| Example::about(Subject::event(name, *first), text()));
             }
         }
     }

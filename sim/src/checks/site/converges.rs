@@ -21,7 +21,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
     let settled: Vec<&Member<'_>> = site.members.iter().filter(is_settled).collect();
     if settled.len() < site.members.len() {
         let names: Vec<&str> = site.members.iter().map(|member| &*member.node.name).collect();
-        said.say(format!("of {names:?} only {} were up for the last minute", settled.len()));
+        said.say(format!("only {} were up for the last minute: the site has {names:?}", settled.len()));
     }
     records(site, &settled, said);
     homes(site, &settled, said);
@@ -43,6 +43,7 @@ fn records(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
         let others: Vec<&&Member<'_>> = settled.iter().filter(|member| member.node.journal_id != journal_id).collect();
         let own = site.journals.get(&journal_id).map(|(number, _)| &site.members[*number]);
         for (seq, row) in book.records.iter().filter(|(_, row)| row.said_ms < until) {
+            said.compared(u64::from(!others.is_empty()));
             let has = |member: &&&Member<'_>| {
                 member.copies.get(&journal_id).is_some_and(|copy| copy.accounts_for(row.class, *seq))
             };
@@ -111,10 +112,9 @@ fn panes_alike(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
     // Sources are polled until the end, so their last panes may be in flight.
     let recent = true_time(Instant(site.evidence.stopped().0.saturating_sub(ON_ITS_WAY_NS)));
     let witness = &site.evidence.witness;
-    let is_polled = |key: &str| witness.polled.values().any(|device| witness.devices[*device as usize].name == key);
     let told_by = |member, spec| {
         let mut all = panes::told_by(member, spec);
-        all.retain(|(key, _, end), _| *end < recent.0 || !is_polled(key));
+        all.retain(|(key, _, end), _| *end < recent.0 || !witness.feeds_by_polls(spec, key));
         all
     };
     for spec in &first.node.config.windows {

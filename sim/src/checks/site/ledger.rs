@@ -17,6 +17,7 @@ pub fn closes(site: &Site<'_>, said: &mut Findings) {
         }
         for (journal_id, copy) in &member.copies {
             let Some((_, journal)) = site.journals.get(journal_id) else { continue };
+            said.compared(copy.book.records.len() as u64);
             for track in Track::ALL {
                 let last = copy.held.track(track).last();
                 if last >= journal.next_seq.max(1) {
@@ -53,6 +54,7 @@ pub fn nobody_impersonates(site: &Site<'_>, said: &mut Findings) {
                 continue;
             }
             let Some((_, journal)) = site.journals.get(journal_id) else { continue };
+            said.compared(copy.book.records.len() as u64);
             for (seq, row) in &copy.book.records {
                 match journal.records.get(seq) {
                     Some(own) if (own.class, own.digest) == (row.class, row.digest) => {}

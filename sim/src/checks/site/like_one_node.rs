@@ -1,13 +1,9 @@
 //! A site's queries, panes, sources, sinks, alerts, commands and messages are those of one node that never failed.
 //!
-//! Queries, panes, sinks and messages have their own checkers, which this one calls. It adds the sources that several
-//! nodes have. Their gaps are checked only if all faults are nodes that go down, links and connections that break, and
-//! receivers that fail.
+//! Queries, panes, sinks and messages have their own checkers, which this one calls. It adds alerts, notifications,
+//! commands, and the sources that several nodes have.
 //!
 //! Nodes find duplicates only when they meet again. Until then a query may return the readings of both pollers.
-//!
-//! Alerts, notifications and commands are checked if all faults are nodes that go down, links that break, devices that
-//! reconnect or pause, and receivers that fail. With `ack = "local"`, no node may be destroyed.
 
 mod alerts;
 mod commands;
@@ -17,23 +13,25 @@ mod silence;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_actors::settings::Ack;
 use millpond_cluster::rehearsal::Dialect;
 use millpond_core::time::{Span, Timestamp};
 use millpond_core::value::Quality;
 
 use super::{
-    Member, Reading, Site, answers, cut_off, panes,
+    Member, Reading, Site, answers, panes,
     survivors::{is_cut, is_up},
-    twice::LINKS_NS,
 };
 use crate::{
     checks::{
+        alerts_once::were_apart,
         calm::RECOVERY_NS,
-        connectors, messages_arrive,
+        connectors,
+        faults::{self, LINKS_NS},
+        messages_arrive,
         tally::{Findings, Tally, at, stamp, true_time},
     },
-    scenario::{ClockSettings, DiskSettings, Fault},
+    excuse::Excuse,
+    scenario::Fault,
     world::{clock::EPOCH, core::Instant},
 };
 
@@ -69,48 +67,33 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         }
         Err(error) => said.say(format!("the site's events cannot be read: {error}")),
     }
-    if site.names().count() > 1 && has_plain_faults(site) {
+    if site.names().count() > 1 && is_connected(site) {
         alerts::check(site, said);
         commands::check(site, said);
     }
 }
 
-fn has_plain_faults(site: &Site<'_>) -> bool {
+/// Nodes with another version or an expired certificate may never meet.
+fn is_connected(site: &Site<'_>) -> bool {
     let mut nodes = site.evidence.scenario.nodes.iter().filter(|spec| site.has(&spec.name));
-    let mut faults = site.evidence.injections.iter().map(|injection| &injection.fault);
-    nodes.all(|spec| {
-        spec.certificate_life.is_none()
-            && spec.wire == Dialect::Own
-            && spec.disk == DiskSettings::default()
-            && spec.clock == ClockSettings::default()
-    }) && faults.all(|fault| match fault {
-        Fault::Destroy { .. } => site.members.iter().all(|member| member.node.config.site.ack != Ack::Local),
-        Fault::PowerLoss { .. }
-        | Fault::Kill { .. }
-        | Fault::Restart { .. }
-        | Fault::Partition { .. }
-        | Fault::ReconnectStorm { .. }
-        | Fault::Silence { .. }
-        | Fault::FailingReceiver { .. } => true,
-        _ => false,
-    })
+    nodes.all(|spec| spec.certificate_life.is_none() && spec.wire == Dialect::Own)
 }
 
-/// Whether a node reached fewer than half of the site, or may not have been linked again since.
-fn is_minority(site: &Site<'_>, node: &str, time: Instant) -> bool {
-    let before = (Instant(time.0.saturating_sub(LINKS_NS)), time);
+/// The fault by which a node reached fewer than half of the site, or may not have been linked again since.
+fn minority(site: &Site<'_>, node: &str, time: Instant) -> Option<&'static str> {
+    let before = faults::widened((time, time), LINKS_NS);
     let is_up = |peer: &str| match site.members.iter().find(|member| member.node.name == peer) {
         Some(member) => is_up(member, (time, time)),
         None => site.destroyed.iter().any(|lost| lost.name == peer && time < lost.at),
     };
     let reached = site.names().filter(|peer| *peer == node || is_up(peer) && !is_cut(site, node, peer, before));
-    2 * reached.count() < site.names().count()
+    (2 * reached.count() < site.names().count()).then(|| faults::last_of_site(site.evidence, node, time))
 }
 
-/// When a device has moved to such a node.
-fn moves_to_minority<'a>(site: &'a Site<'_>, device: &str) -> impl Iterator<Item = Instant> + 'a {
+/// When a device has moved to such a node, and the fault.
+fn moves_to_minority<'a>(site: &'a Site<'_>, device: &str) -> impl Iterator<Item = (Instant, &'static str)> + 'a {
     let moves = site.evidence.witness.moves.get(device).into_iter().flatten();
-    moves.filter(|(time, node)| is_minority(site, node, *time)).map(|(time, _)| *time)
+    moves.filter_map(|(time, node)| Some((*time, minority(site, node, *time)?)))
 }
 
 fn read(site: &Site<'_>) -> Result<Sources, String> {
@@ -150,14 +133,14 @@ fn pollers<'a>(site: &'a Site<'_>, device: u32) -> impl Iterator<Item = (&'a Mem
 fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let witness = &site.evidence.witness;
     let (mut twice, mut invented, mut repeated) = (Tally::default(), Tally::default(), Tally::default());
-    let apart: Vec<(u64, u64)> = site.members.iter().flat_map(|member| cut_off(member.node, site.evidence)).collect();
-    let have_met = |time: Instant| !apart.iter().any(|(from, to)| (*from..=*to).contains(&time.0));
+    let first = site.members[0].node;
     for (device, readings) in sources {
         let Some((_, _, every)) = pollers(site, *device).next() else { continue };
         let (name, slot) = (&witness.devices[*device as usize].name, every.min(SLOT_MAX).0);
         for pair in readings.windows(2).filter(|pair| pair[0].time.0 / slot == pair[1].time.0 / slot) {
             twice.add(|| format!("{name} at {}", stamp(pair[0].time)));
         }
+        said.compared(readings.len() as u64);
         for reading in readings {
             let poll = reading.response.and_then(|number| witness.polls[device].get((number as usize).checked_sub(1)?));
             if poll.is_none_or(|poll| true_time(*poll).since(reading.time).0.abs() > OFFSET_MAX.0) {
@@ -165,8 +148,11 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
             }
         }
         let queries = witness.queries.iter().filter(|query| query.device == *device && query.repeated > 0);
-        for query in queries.filter(|query| have_met(query.asked) && have_met(query.answered)) {
-            repeated.add(|| format!("{name} at {} after {}", query.node, at(query.asked)));
+        for query in queries {
+            let apart = were_apart(first, site.evidence, (query.asked, query.answered));
+            repeated.add_unless(apart.map(|fault| Excuse::PolledByTwo.by(fault)), || {
+                format!("{name} at {} after {}", query.node, at(query.asked))
+            });
         }
     }
     said.tell(&twice, "time slots of a source count twice");
@@ -176,18 +162,6 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
 
 fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let (evidence, mut gaps) = (site.evidence, Tally::default());
-    let is_plain = evidence.injections.iter().all(|injection| {
-        matches!(
-            injection.fault,
-            Fault::PowerLoss { .. }
-                | Fault::Kill { .. }
-                | Fault::Restart { .. }
-                | Fault::Destroy { .. }
-                | Fault::Partition { .. }
-                | Fault::ReconnectStorm { .. }
-                | Fault::FailingReceiver { .. }
-        )
-    });
     // A source pauses between attempts, so it gets time to recover.
     let is_failing = |host: &str, (from, to): (Instant, Instant)| {
         evidence.injections.iter().any(|injection| match &injection.fault {
@@ -197,7 +171,7 @@ fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
             _ => false,
         })
     };
-    for (device, readings) in sources.iter().filter(|_| is_plain) {
+    for (device, readings) in sources {
         let times = readings.iter().map(|reading| Instant(reading.time.since(EPOCH).0.max(0) as u64));
         let times: Vec<Instant> = [Instant(0)].into_iter().chain(times).chain([evidence.stopped()]).collect();
         for pair in times.windows(2) {
@@ -210,36 +184,26 @@ fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
             };
             if pollers(site, *device).any(could_poll) {
                 let name = &evidence.witness.devices[*device as usize].name;
-                gaps.add(|| format!("{name} from {} to {}", at(pair[0]), at(pair[1])));
+                let delayed = faults::delayed(evidence, site.any_node(), faults::widened((pair[0], pair[1]), LINKS_NS));
+                let lost =
+                    || site.names().find_map(|node| faults::lost_with_disk(evidence, node, pair[0].after(GAP_MAX_NS)));
+                gaps.add_unless(delayed.or_else(lost), || format!("{name} from {} to {}", at(pair[0]), at(pair[1])));
             }
         }
     }
     said.tell(&gaps, "gaps in the readings of a source while a node could poll it");
 }
 
-/// With `ack = "local"`, what a lost disk alone had is not owed.
 fn sinks(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let Some(first) = site.members.first().filter(|member| !member.node.config.sinks.is_empty()) else { return };
     let letters: BTreeSet<&Reading> = site.books().flat_map(|(_, book)| &book.letters).collect();
-    let is_owed = |reading: Reading| {
-        let is_stored = || site.books().any(|(_, book)| book.readings.contains_key(&reading));
-        !letters.contains(&reading) && (first.node.config.site.ack != Ack::Local || is_stored())
-    };
     let devices = (0..).zip(&site.evidence.witness.devices).filter(|(_, device)| site.has(&device.node));
     let sent =
         devices.flat_map(|(number, device)| (1..).zip(&device.readings).map(move |(seq, sent)| ((number, seq), sent)));
-    let sent = sent.map(|(reading, sent)| (reading, sent.is_acked() && is_owed(reading)));
+    let sent = sent.map(|(reading, sent)| (reading, sent.is_acked() && !letters.contains(&reading)));
     let due = true_time(site.evidence.stopped()).saturating_sub(FORWARDED_WITHIN);
     let polled = sources.iter().flat_map(|(device, readings)| {
         readings.iter().filter_map(move |reading| Some(((*device, reading.seq?), reading.time < due)))
     });
-    let reported_twice = site.members.iter().map(forwarded_twice).sum();
-    connectors::arrive(first.node, sent.chain(polled), reported_twice, false, site.evidence, said);
-}
-
-/// The events that a node has forwarded before it learned that another node had done the same.
-fn forwarded_twice(member: &Member<'_>) -> u64 {
-    let counts = member.node.samples.iter().flat_map(|sample| &sample.metrics);
-    let counts = counts.filter(|(name, _)| name.starts_with("millpond_site_forwarded_twice_events_total"));
-    counts.map(|(_, count)| *count as u64).max().unwrap_or_default()
+    connectors::arrive(first.node, sent.chain(polled), false, site.evidence, said);
 }

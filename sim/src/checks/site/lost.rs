@@ -4,21 +4,15 @@
 use millpond_actors::settings::Ack;
 use millpond_core::record::Class;
 
-use super::{Member, Site, book::Reading};
+use super::{Site, book::Reading};
 use crate::{
     checks::{
+        faults,
         nothing_lost::{YOUNG, describe, is_old, only_for_age},
         tally::{Findings, Tally},
     },
     evidence::JournalId,
-    scenario::Fault,
-    witness::Sent,
-    world::core::Instant,
 };
-
-/// How long an acknowledgement is in flight, and a record on the way to its replica.
-const ACK_NS: u64 = 1_000_000_000;
-const REPLICATED_NS: u64 = 15_000_000_000;
 
 pub fn check(site: &Site<'_>, said: &mut Findings) {
     let witness = &site.evidence.witness;
@@ -30,9 +24,10 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         for (seq, sent) in (1..).zip(&device.readings).filter(|(_, sent)| sent.is_acked()) {
             acked += 1;
             let at = places(site, (number, seq));
-            if at.is_empty() && !is_rejected(site, (number, seq)) && !is_excused(site, sent) {
-                missing.add(|| describe(device, seq, sent));
-                if !site.members.iter().any(|member| is_old(member.node, site.evidence, sent)) {
+            if at.is_empty() && !is_rejected(site, (number, seq)) {
+                let excused = faults::lost_with_disk(site.evidence, witness.node_at(device, sent.acked), sent.acked);
+                missing.add_unless(excused, || describe(device, seq, sent));
+                if excused.is_none() && !site.members.iter().any(|member| is_old(member.node, site.evidence, sent)) {
                     young.add(|| describe(device, seq, sent));
                 }
             }
@@ -52,7 +47,10 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             &missing,
             &format!("of {acked} readings that the site acknowledged are nowhere in it, and receipts cover {dropped}"),
         );
+    } else {
+        said.count_excuses(&missing);
     }
+    said.compared(acked);
     if only_for_age(site.books().flat_map(|(_, book)| &book.receipts)) {
         said.tell(&young, YOUNG);
     }
@@ -65,23 +63,6 @@ fn places(site: &Site<'_>, reading: Reading) -> Vec<(JournalId, u64)> {
 
 fn is_rejected(site: &Site<'_>, reading: Reading) -> bool {
     site.books().any(|(_, book)| book.letters.contains(&reading))
-}
-
-/// A node that acknowledges from its own disk alone loses those readings with the disk.
-fn is_excused(site: &Site<'_>, sent: &Sent) -> bool {
-    let lost = |member: &Member<'_>| {
-        site.evidence.injections.iter().any(|injection| match &injection.fault {
-            Fault::Wipe { node, down, .. } => {
-                *node == member.node.name && sent.acked.0 <= injection.at_ns + down.0.0.max(0) as u64
-            }
-            _ => false,
-        })
-    };
-    let is_local = |member: &Member<'_>| member.node.config.site.ack == Ack::Local;
-    // The configuration of a destroyed node is not part of the evidence. That of its peers is used instead.
-    let is_recent = |at: Instant| sent.acked <= at.after(ACK_NS) && at <= sent.acked.after(REPLICATED_NS);
-    let with_node = site.destroyed.iter().any(|node| is_recent(node.at));
-    site.members.iter().any(|member| is_local(member) && (with_node || lost(member)))
 }
 
 /// A record of a lost journal was found in a replica. A node that acknowledges locally needs no replicas.

@@ -3,8 +3,8 @@
 //! pane, as a node computes it from its journal and replicas.
 //!
 //! All nodes but one exclude a reading that is stored twice (see [`super::twice`]). A pane may stay open forever if the
-//! device moved to another node, but it must be correct once the device has passed its end. Windows around the loss of
-//! a disk are not checked: their partial panes may include events that reached no replica.
+//! device moved to another node, but it must be correct once the device has passed its end. A partial pane may include
+//! events that were lost with their disk ([`Doubts`]).
 
 use std::collections::BTreeMap;
 
@@ -14,22 +14,17 @@ use millpond_core::{
     window::{GroupBy, Pane, WindowSpec},
 };
 
-use super::{Member, Site};
-use crate::{
-    checks::{
-        model,
-        panes::{Names, PaneAggregates, told},
-        panes_agree::differs,
-        plan::{Plan, Seen, Types},
-        tally::{Findings, Tally, stamp, true_time},
-    },
-    scenario::Fault,
-    world::core::Instant,
+use super::{Doubts, Member, Site};
+use crate::checks::{
+    model,
+    panes::{Names, PaneAggregates, told},
+    panes_agree::differs,
+    plan::{Plan, Seen, Types},
+    tally::{Findings, Tally, stamp},
 };
 
 /// A window is compared once its device is this far past its close, or it is closed and the run was quiet this long.
 const MARGIN: Span = Span::from_secs(60);
-const AROUND_LOSS: Span = Span::from_secs(60);
 
 /// Key, start, end.
 pub type Name = (String, i64, i64);
@@ -62,7 +57,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     let (mut different, mut missing, mut unexplained) = (Tally::default(), Tally::default(), Tally::default());
     let mut compared = 0;
     let types = Types::of(&first.node.config);
-    let uncertain = uncertain(site);
+    let doubts = Doubts::of(site);
     for spec in &first.node.config.windows {
         let plan = Plan::of(spec, &types);
         // Windows by node are compared with that node's journal. Sessions on several nodes are not joined.
@@ -80,19 +75,18 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
         let told = told_by(first, spec);
         // By then each node has published the last panes of its idle devices.
         let is_over = site.evidence.scenario.settle.0 >= spec.idle_after.0.saturating_add(MARGIN.0);
-        let is_known = |start: i64, end: i64| !uncertain.iter().any(|(from, to)| start <= to.0 && from.0 <= end);
         for ((key, start), window) in &modelled.windows {
             let highs = modelled.highs.range((*key, 0)..=(*key, u32::MAX)).map(|(_, high)| *high);
             let high = if spec.by == GroupBy::Device { highs.max() } else { highs.min() };
             let past = plan.rules.is_closed(window.end, high.unwrap_or(i64::MIN).saturating_sub(MARGIN.0));
             let name: Name = (names.name(*key).to_owned(), *start, window.end);
             let is_closed = is_over && told.get(&name).is_some_and(|pane| !pane.open);
-            if !(past || is_closed) || !is_known(*start, window.end) {
+            if !(past || is_closed) {
                 continue;
             }
             let Some(pane) = told.get(&name).filter(|pane| !pane.metrics.is_empty()) else {
                 if window.metrics.iter().any(|(_, acc)| acc.count + acc.skipped > window.less) {
-                    missing.add(|| describe(spec, &name));
+                    missing.add_unless(doubts.about_readings(spec, &name), || describe(spec, &name));
                 }
                 continue;
             };
@@ -101,7 +95,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
                 pane.metrics.iter().map(|metric| self::told(names.enter(&metric.name), metric)).collect();
             if let Some((metric, what)) = differs(window, &metrics, false) {
                 let open = if pane.open { ", open" } else { "" };
-                different.add(|| {
+                different.add_unless(doubts.about_readings(spec, &name), || {
                     format!(
                         "{}, revision {}{open}: of {}, {what}",
                         describe(spec, &name),
@@ -111,14 +105,15 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
                 });
             }
         }
-        for (name, pane) in told.iter().filter(|(_, pane)| !pane.metrics.is_empty()) {
+        for (name, _) in told.iter().filter(|(_, pane)| !pane.metrics.is_empty()) {
             let key = names.enter(&name.0);
             let is_explained = modelled.windows.get(&(key, name.1)).is_some_and(|window| window.end == name.2);
-            if !is_explained && is_known(pane.start.0, pane.end.0) {
-                unexplained.add(|| describe(spec, name));
+            if !is_explained {
+                unexplained.add_unless(doubts.about_readings(spec, name), || describe(spec, name));
             }
         }
     }
+    said.compared(compared);
     said.tell(&different, "panes of the site differ from the events that are stored in it");
     said.tell(&missing, "windows of the site have no pane though their time is past");
     said.tell(&unexplained, "panes of the site have no stored events");
@@ -159,16 +154,4 @@ fn model(
 
 fn window(modelled: &mut Modelled, key: u32, start: i64, end: i64) -> &mut model::Window {
     modelled.windows.entry((key, start)).or_insert_with(|| model::Window { end, ..model::Window::default() })
-}
-
-/// Ranges of event time for which lost journals may have held more than their replicas.
-pub fn uncertain(site: &Site<'_>) -> Vec<(Timestamp, Timestamp)> {
-    let lost = site.evidence.injections.iter().filter_map(|injection| match &injection.fault {
-        Fault::Wipe { node, .. } | Fault::Destroy { node } if site.has(node) => {
-            let at = true_time(Instant(injection.at_ns));
-            Some((at.saturating_sub(AROUND_LOSS), at.saturating_add(AROUND_LOSS)))
-        }
-        _ => None,
-    });
-    lost.collect()
 }

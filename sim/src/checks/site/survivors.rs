@@ -1,7 +1,7 @@
 //! The surviving nodes acknowledge, forward and report, whatever has happened to their peers.
 //!
-//! It checks sites whose only faults are nodes that go down and links that break. Slow disks and poor links have no
-//! limit in time.
+//! A slow disk or a poor link excuses what is late while it lasts. Sites whose nodes have slow disks throughout, short
+//! certificates or other versions are not tried.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,9 +20,13 @@ use super::{Member, Site};
 use crate::{
     checks::{
         calm::RECOVERY_NS,
+        faults::{self, Period},
+        nothing_lost::describe,
+        outages::Outages,
         stays_bounded::metric,
         tally::{Findings, Tally, at},
     },
+    excuse::Excuse,
     scenario::{DiskSettings, Fault, FleetSpec, MischiefSettings},
     world::core::Instant,
 };
@@ -42,19 +46,8 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
 
 fn is_plain(site: &Site<'_>) -> bool {
     let mut nodes = site.evidence.scenario.nodes.iter().filter(|spec| site.has(&spec.name));
-    let mut faults = site.evidence.injections.iter().map(|injection| &injection.fault);
     nodes.all(|spec| {
         spec.certificate_life.is_none() && spec.wire == Dialect::Own && spec.disk == DiskSettings::default()
-    }) && faults.all(|fault| {
-        matches!(
-            fault,
-            Fault::PowerLoss { .. }
-                | Fault::Kill { .. }
-                | Fault::Restart { .. }
-                | Fault::Wipe { before: None, .. }
-                | Fault::Destroy { .. }
-                | Fault::Partition { .. }
-        )
     })
 }
 
@@ -70,12 +63,19 @@ fn acknowledgements(site: &Site<'_>, said: &mut Findings) {
             for (seq, sent) in (1..).zip(&device.readings) {
                 let due = sent.measured.after(ACKNOWLEDGED_WITHIN_NS);
                 let since = |ns| (Instant(sent.measured.0.saturating_sub(ns)), due);
-                if sent.acked > due
+                let is_held_back = faults::during(
+                    evidence,
+                    since(RECOVERY_NS),
+                    |fault| matches!(fault, Fault::Silence { fleet: silent, .. } if *silent == fleet.name),
+                );
+                let is_owed = is_held_back.is_none()
                     && is_up(member, since(RECOVERY_NS))
                     && !is_cut(site, &member.node.name, "floor", since(RECOVERY_NS))
-                    && peers(site, member, since(LINKED_NS)) >= member.node.config.site.replicas as usize
-                {
-                    late.add(|| format!("{} seq {seq} of {} at {}", device.name, at(sent.measured), at(sent.acked)));
+                    && peers(site, member, since(LINKED_NS)) >= member.node.config.site.replicas as usize;
+                said.compared(u64::from(is_owed));
+                if is_owed && sent.acked > due {
+                    let excused = faults::delayed(evidence, &member.node.name, since(RECOVERY_NS));
+                    late.add_unless(excused, || describe(device, seq, sent));
                 }
             }
         }
@@ -89,15 +89,19 @@ fn finality(site: &Site<'_>, said: &mut Findings) {
         for sample in &member.node.samples {
             let seconds = metric(sample, "millpond_site_held_back_seconds");
             let before = (Instant(sample.at.0.saturating_sub(LINKED_NS)), sample.at);
-            if seconds > FINAL_WITHIN_S && is_up(member, before) && 2 * (peers(site, member, before) + 1) > nodes {
-                held_back.add(|| format!("{seconds} s at {}, after {}", member.node.name, at(sample.at)));
+            let is_owed = is_up(member, before) && 2 * (peers(site, member, before) + 1) > nodes;
+            said.compared(u64::from(is_owed));
+            if is_owed && seconds > FINAL_WITHIN_S {
+                let excused = faults::delayed(site.evidence, &member.node.name, before);
+                held_back
+                    .add_unless(excused, || format!("{seconds} s at {}, after {}", member.node.name, at(sample.at)));
             }
         }
     }
     said.tell(&held_back, "times a node with a majority held events back from sinks for more than 15 s");
 }
 
-/// In the end the site has an alert for each destroyed node, and no other one about itself.
+/// In the end the site has an alert for each destroyed node that it has not removed, and no other one about itself.
 fn alerts(site: &Site<'_>, said: &mut Findings) {
     let stopped = site.evidence.stopped();
     let last_minute = (Instant(stopped.0.saturating_sub(RECOVERY_NS)), stopped);
@@ -118,20 +122,23 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
             ControlFlow::Continue(())
         });
     }
-    for node in &site.destroyed {
+    let mut several = Tally::default();
+    for node in site.destroyed.iter().filter(|node| !site.evidence.witness.removed.contains_key(node.name)) {
         let count = firing.remove(&("millpond-node-down".to_owned(), node.name.to_owned())).map_or(0, |ids| ids.len());
-        // Both sides of a partition raise it, and so does a node whose peer stays down.
-        let was_apart = |member: &Member<'_>| {
-            let is_long = |pair: &[(Instant, Instant)]| pair[0].1.after(LINKED_NS / 2) < pair[1].0;
-            let is_parted = |other: &Member<'_>| is_cut(site, &member.node.name, &other.node.name, (node.at, stopped));
-            member.node.up.windows(2).any(is_long) || site.members.iter().any(is_parted)
-        };
-        if count == 0 || count > 1 && !site.members.iter().any(was_apart) {
-            said.say(format!("{count} alerts fire because {} is down, instead of one", node.name));
+        said.compared(1);
+        if count == 0 {
+            said.say(format!("no alert fires for a node that is down: {}", node.name));
+        } else if count > 1 {
+            // Both sides of a partition raise it, and so does a node whose peer stays down.
+            let mut outages = site.members.iter().map(|member| Outages::of(member.node, site.evidence));
+            let apart = outages.find_map(|outages| outages.during((node.at, stopped)));
+            let excused = apart.map(|fault| Excuse::RaisedOnBothSides.by(fault));
+            several.add_unless(excused, || format!("{count} for {}", node.name));
         }
     }
+    said.tell(&several, "nodes that are down have several alerts");
     for (rule, key) in firing.into_keys() {
-        said.say(format!("the alert {rule} of {key} still fires"));
+        said.say(format!("the alert {rule} still fires: it is that of {key}"));
     }
 }
 
@@ -140,13 +147,8 @@ pub(super) fn is_up(member: &Member<'_>, (from, to): (Instant, Instant)) -> bool
 }
 
 /// Whether traffic between two hosts was blocked at some time.
-pub(super) fn is_cut(site: &Site<'_>, one: &str, other: &str, (from, to): (Instant, Instant)) -> bool {
-    site.evidence.injections.iter().any(|injection| {
-        let Fault::Partition { node, whom, lasts, .. } = &injection.fault else { return false };
-        let parts = |one: &str, other: &str| node == one && whom.as_deref().is_none_or(|whom| whom == other);
-        let begin = Instant(injection.at_ns);
-        (parts(one, other) || parts(other, one)) && begin <= to && from <= begin.after(lasts.1.0.max(0) as u64)
-    })
+pub(super) fn is_cut(site: &Site<'_>, one: &str, other: &str, period: Period) -> bool {
+    faults::during(site.evidence, period, |fault| faults::parts(fault, one, other)).is_some()
 }
 
 /// The number of peers that a node could reach all the time.

@@ -18,36 +18,40 @@ use std::collections::BTreeMap;
 
 use super::{Site, book::Reading, short};
 use crate::{
-    checks::tally::{Findings, Tally, at, true_time},
-    evidence::{Evidence, JournalId, NodeEvidence},
+    checks::{
+        faults,
+        outages::Outages,
+        tally::{Example, Findings, Tally, at, true_time},
+    },
+    evidence::JournalId,
+    excuse::Excuse,
+    follow::Subject,
     scenario::Fault,
-    world::{clock::EPOCH, core::Instant},
+    world::core::Instant,
 };
 
 /// The time for which a node queries its peers about a device, plus a margin.
 const ASKS_NS: u64 = 7_000_000_000;
-/// How long after a fault nodes may need to be linked again.
-pub const LINKS_NS: u64 = 15_000_000_000;
 const CLOCKS_NS: u64 = 1_000_000_000;
-/// A link with less loss is poor, but not cut.
-const CUT_LOSS: f64 = 0.5;
 
 /// Returns the number of excused duplicates.
 pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     let mut first: BTreeMap<Reading, (JournalId, u64)> = BTreeMap::new();
     let (mut excused, mut twice, mut counted, mut nowhere) = (0, Tally::default(), Tally::default(), Tally::default());
     let mut doubles: BTreeMap<Reading, [u32; 2]> = BTreeMap::new();
-    let cut: BTreeMap<&str, Vec<(u64, u64)>> =
-        site.members.iter().map(|member| (&*member.node.name, cut_off(member.node, site.evidence))).collect();
+    let outages: BTreeMap<&str, Outages> =
+        site.members.iter().map(|member| (&*member.node.name, Outages::of(member.node, site.evidence))).collect();
     for (journal_id, book) in site.books() {
         for (reading, record) in &book.readings {
             let Some(other) = first.insert(*reading, (journal_id, *record)) else { continue };
             doubles.entry(*reading).or_default();
-            if is_excused(site, &cut, *reading, other, (journal_id, *record)) {
+            if site.evidence.witness.polls.contains_key(&reading.0) {
                 excused += 1;
                 continue;
             }
-            twice.add(|| {
+            let apart = were_apart(site, &outages, *reading, other, (journal_id, *record));
+            excused += u64::from(apart.is_some());
+            twice.add_unless(apart.map(|fault| Excuse::ResentWhileApart.by(fault)), || {
                 let device = &site.evidence.witness.devices[reading.0 as usize];
                 let place = |(journal_id, record): (JournalId, u64)| {
                     let name = site.member_of(journal_id).map_or("nobody", |member| &member.node.name);
@@ -58,14 +62,15 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
                     )
                 };
                 let acked = device.readings.get(reading.1 as usize - 1).map_or(Instant(u64::MAX), |sent| sent.acked);
-                format!(
+                let text = format!(
                     "{} seq {}, acknowledged at {}, in {} and in {}",
                     device.name,
                     reading.1,
                     at(acked),
                     place(other),
                     place((journal_id, *record))
-                )
+                );
+                Example::about(Subject::event(&device.name, reading.1), text)
             });
         }
     }
@@ -78,81 +83,69 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
         }
     }
     for ((device, seq), counts) in doubles {
-        let name = || format!("{} seq {seq}", site.evidence.witness.devices[device as usize].name);
+        let name = &site.evidence.witness.devices[device as usize].name;
+        let example = || Example::about(Subject::event(name, seq), format!("{name} seq {seq}"));
         match counts {
-            [0, 0] => nowhere.add(name),
-            [0 | 1, _] => {}
-            _ => counted.add(name),
+            [0, 0] => nowhere.add(example),
+            [0, 1] | [1, 0] => {}
+            [0 | 1, _] => {
+                let loss = faults::disk_losses(site.evidence, site.any_node()).pop();
+                counted.add_unless(loss.map(|loss| Excuse::LostBeforeComparison.by(loss.fault.name())), example);
+            }
+            _ => counted.add(example),
         }
     }
+    said.compared(first.len() as u64);
     said.tell(&twice, "readings are stored by two nodes, and the second one could have known");
     said.tell(&counted, "readings are stored by two nodes and count at both");
     said.tell(&nowhere, "readings are stored by two nodes and count at none");
     excused
 }
 
-fn is_excused(
+/// The fault that kept the node of the later record from learning of the earlier one.
+fn were_apart(
     site: &Site<'_>,
-    cut: &BTreeMap<&str, Vec<(u64, u64)>>,
+    outages: &BTreeMap<&str, Outages>,
     (device, seq): Reading,
     one: (JournalId, u64),
     other: (JournalId, u64),
-) -> bool {
-    if site.evidence.witness.polls.contains_key(&device) {
-        return true;
-    }
+) -> Option<&'static str> {
     let (first, second) = if written(site, one) <= written(site, other) { (one, other) } else { (other, one) };
     let again = written(site, second);
-    let troubled = |name: &str| {
-        let asked = (again.saturating_sub(ASKS_NS), again.saturating_add(CLOCKS_NS));
-        cut.get(name).is_some_and(|cut| cut.iter().any(|(from, to)| *from <= asked.1 && asked.0 <= *to))
+    let asked = (Instant(again.saturating_sub(ASKS_NS)), Instant(again).after(CLOCKS_NS));
+    let troubled = |name: &str| outages.get(name)?.during(asked);
+    let of_writer = |journal_id: JournalId| match site.member_of(journal_id) {
+        Some(member) => troubled(&member.node.name),
+        None => {
+            let lost = site.destroyed.iter().find(|lost| lost.origin == journal_id.0)?;
+            let period = if lost.at <= asked.1 { (lost.at, lost.at) } else { faults::widened(asked, faults::LINKS_NS) };
+            let cuts =
+                |fault: &Fault| fault.node() == Some(lost.name) || faults::parts(fault, lost.name, site.any_node());
+            faults::during(site.evidence, period, cuts).map(|injection| injection.fault.name())
+        }
     };
-    let asks = site.member_of(second.0).is_some_and(|member| troubled(&member.node.name));
+    let asks = of_writer(second.0);
     let witness = &site.evidence.witness;
     let sent = witness.devices[device as usize].readings.get(seq as usize - 1);
     if sent.is_none_or(|sent| sent.acked.0.saturating_add(CLOCKS_NS) < again) {
-        let stranded = witness.stranded.get(&(device, seq));
-        return asks
-            && stranded.zip(site.member_of(second.0)).is_some_and(|(at, member)| at.contains(&member.node.name));
+        let stranded = witness.stranded.get(&(device, seq))?;
+        return asks.filter(|_| site.member_of(second.0).is_none_or(|member| stranded.contains(&member.node.name)));
     }
-    let wrote = site.member_of(first.0).is_none_or(|member| troubled(&member.node.name));
-    let held = site.members.iter().filter(|member| {
+    let mut holders = site.members.iter().filter(|member| {
         let row = member.copies.get(&first.0).and_then(|copy| copy.book.records.get(&first.1));
-        row.is_some_and(|row| ns(row.written_ms) < again)
+        row.is_some_and(|row| ns(member.node.true_ms(row.written_ms)) < again)
     });
-    asks || wrote && held.into_iter().all(|member| troubled(&member.node.name))
+    let are_holders_away = holders.all(|member| troubled(&member.node.name).is_some());
+    asks.or(of_writer(first.0).filter(|_| are_holders_away))
 }
 
 /// When a node wrote a record, in ns of the run.
 fn written(site: &Site<'_>, (journal_id, record): (JournalId, u64)) -> u64 {
     let book = site.journals.get(&journal_id).map(|(_, book)| book).or_else(|| site.lost.get(&journal_id));
-    book.and_then(|book| book.records.get(&record)).map_or(0, |row| ns(row.said_ms))
+    let true_ms = |ms: i64| site.member_of(journal_id).map_or(ms, |member| member.node.true_ms(ms));
+    book.and_then(|book| book.records.get(&record)).map_or(0, |row| ns(true_ms(row.said_ms)))
 }
 
 fn ns(ms: i64) -> u64 {
     u64::try_from(i128::from(ms) * 1_000_000 - i128::from(true_time(Instant(0)).0)).unwrap_or(0)
-}
-
-/// The periods in which the node was unreachable, including the time to reconnect.
-pub fn cut_off(node: &NodeEvidence, evidence: &Evidence) -> Vec<(u64, u64)> {
-    debug_assert_eq!(true_time(Instant(0)), EPOCH);
-    let mut all: Vec<(u64, u64)> = Vec::new();
-    let mut down = 0;
-    for (begin, end) in &node.up {
-        all.push((down, begin.0.saturating_add(LINKS_NS)));
-        down = end.0;
-    }
-    all.push((down, u64::MAX));
-    for injection in &evidence.injections {
-        let cuts = match &injection.fault {
-            Fault::Partition { node: of, whom, .. } => *of == node.name || whom.as_ref() == Some(&node.name),
-            Fault::Link { node: of, loss, .. } => *of == node.name && *loss >= CUT_LOSS,
-            _ => false,
-        };
-        if cuts {
-            let lasts = injection.fault.clone().lasts_mut().map_or(0, |lasts| lasts.1.0.max(0) as u64);
-            all.push((injection.at_ns, injection.at_ns.saturating_add(lasts).saturating_add(LINKS_NS)));
-        }
-    }
-    all
 }

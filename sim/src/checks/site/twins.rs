@@ -3,7 +3,7 @@
 //! Each change has a unique value, so the stored value identifies it. An unacknowledged change may or may not take
 //! effect. The stored value is wrong if an acknowledged change was certainly later: it was requested after the other
 //! completed, either at the same node or later by more than the difference between the nodes' clocks. A node that loses
-//! its disk may lose the changes that it acknowledged shortly before, or while it was cut off.
+//! its disk may lose the changes that it had not passed on yet.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -17,10 +17,13 @@ use serde_json::Value as Json;
 
 use super::{Member, Site, converges};
 use crate::{
-    checks::tally::{Findings, Tally, at},
+    checks::{
+        faults,
+        tally::{Findings, Tally, at},
+    },
     floor::read_rule,
     scenario::{Fault, What},
-    witness::{Change, Sent},
+    witness::{Change, Sent, Witness},
 };
 
 /// The error of a timestamp beyond that of the clock: the time that a node needs to read the clock.
@@ -32,7 +35,7 @@ type Key<'a> = (What, &'a str, &'a str);
 pub fn check(site: &Site<'_>, said: &mut Findings) -> u32 {
     let changes = &site.evidence.witness.changes;
     let mut keys: BTreeMap<Key<'_>, Vec<usize>> = BTreeMap::new();
-    for (value, change) in changes.iter().enumerate().filter(|(_, change)| is_of(site, change)) {
+    for (value, change) in changes.iter().enumerate().filter(|(_, change)| site.has(&change.node)) {
         keys.entry((change.what, &change.name, &change.key)).or_default().push(value);
     }
     let apart = clocks_apart(site);
@@ -40,7 +43,8 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u32 {
     let tables: Vec<Tables<'_>> = settled.map(Tables::read).collect();
     let (mut lost, mut alien, mut differing) = (Tally::default(), Tally::default(), Tally::default());
     for (key, values) in &keys {
-        let found: Vec<Option<usize>> = tables.iter().map(|tables| tables.value(*key)).collect();
+        let found: Vec<Option<usize>> =
+            tables.iter().map(|tables| tables.value(*key, &site.evidence.witness)).collect();
         for (tables, found) in tables.iter().zip(&found) {
             let holds = found.and_then(|value| changes.get(value));
             if found.is_some_and(|found| !values.contains(&found)) {
@@ -48,9 +52,14 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u32 {
                 continue;
             }
             let later = values.iter().filter(|value| Some(**value) != *found).map(|value| (value, &changes[*value]));
-            let mut later = later.filter(|(_, change)| is_later(change, holds, apart) && !is_excused(site, change));
-            if let Some((value, change)) = later.next_back() {
-                lost.add(|| {
+            let later = later.filter(|(_, change)| is_later(change, holds, apart));
+            let later = later.map(|(value, change)| {
+                (faults::lost_with_disk(site.evidence, &change.node, change.acked), value, change)
+            });
+            said.compared(1);
+            // One without an excuse comes first.
+            if let Some((excused, value, change)) = later.rev().min_by_key(|(excused, ..)| excused.is_some()) {
+                lost.add_unless(excused, || {
                     let (name, done) = (&tables.member.node.name, at(change.acked));
                     let instead = found.map_or("nothing".to_owned(), |found| found.to_string());
                     format!("{} = {value}, by {} at {done}: {name} has {instead}", words(*key), change.node)
@@ -68,10 +77,6 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u32 {
     said.tell(&alien, "things are what nobody said");
     said.tell(&differing, "things are told differently by two nodes");
     tables.iter().map(|tables| tables.documents.size().epoch).max().unwrap_or_default()
-}
-
-fn is_of(site: &Site<'_>, change: &Change) -> bool {
-    site.members.iter().any(|member| member.node.name == change.node)
 }
 
 /// Whether an acknowledged change is later than the stored one, despite any clock error.
@@ -94,14 +99,6 @@ fn clocks_apart(site: &Site<'_>) -> u64 {
     });
     let ppm = always.chain(sometimes).fold(0.0, f64::max);
     jumps + (2.0 * ppm * evidence.ended.1.0 as f64 / 1e6) as u64 + LOOKS_NS
-}
-
-/// Whether a change may have been only on its node's disk when that was lost.
-fn is_excused(site: &Site<'_>, change: &Change) -> bool {
-    site.evidence.injections.iter().any(|injection| match &injection.fault {
-        Fault::Wipe { node, .. } => *node == change.node && change.asked.0 <= injection.at_ns,
-        _ => false,
-    })
 }
 
 fn words((what, name, key): Key<'_>) -> String {
@@ -133,13 +130,17 @@ impl<'a> Tables<'a> {
         Tables { member, documents, reported: reported.collect() }
     }
 
-    fn value(&self, (what, name, key): Key<'_>) -> Option<usize> {
+    fn value(&self, (what, name, key): Key<'_>, witness: &Witness) -> Option<usize> {
         let number = |json: &Json| json.as_u64().and_then(|number| usize::try_from(number).ok());
         match what {
             What::Desired => number(&self.documents.desired(name)[key]),
             What::Reported => number(&self.reported.get(name)?[key]),
             What::Registry => number(&self.documents.device(name)?["place"]),
             What::Rules => read_rule(&self.documents.text(Kind::Rules, name)?),
+            // Entries are encrypted on disk.
+            What::Users | What::Places => {
+                witness.entries.get(&(self.member.node.name.clone(), what, name.to_owned())).copied()
+            }
         }
     }
 }

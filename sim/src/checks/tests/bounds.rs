@@ -106,9 +106,9 @@ fn a_run_that_shows_less_than_it_claims_fails() {
     let mut stage = Stage::honest();
     stage.evidence.scenario.promises = Vec::new();
     stage.evidence.scenario.expect.events_stored = 400;
-    assert_eq!(checks::check(&stage.evidence).0, []);
+    assert_eq!(checks::check(&stage.evidence).0.broken, []);
     stage.evidence.scenario.expect.events_stored = 401;
-    let (broken, _) = checks::check(&stage.evidence);
+    let broken = checks::check(&stage.evidence).0.broken;
     assert!(broken.len() == 1 && broken[0].promise.is_none(), "{broken:?}");
     assert!(broken[0].detail.ends_with("400 events stored, at least 401 were expected"), "{broken:?}");
 }

@@ -106,7 +106,7 @@ fn accounted(mut replica: ReplicaStore, account: &Account) -> ReplicaStore {
 #[track_caller]
 fn said(stage: &mut Stage, promise: Promise) -> Vec<String> {
     stage.evidence.scenario.promises = vec![promise];
-    let (broken, _) = checks::check(&stage.evidence);
+    let broken = checks::check(&stage.evidence).0.broken;
     let of_cloud = broken.into_iter().map(|broken| {
         assert_eq!((broken.promise, &*broken.node), (Some(promise), "above"), "{}", broken.detail);
         broken.detail

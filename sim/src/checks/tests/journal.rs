@@ -14,6 +14,7 @@ use crate::{
     checks,
     promise::Promise::{NothingLost, NothingTwice},
     scenario::{Fault, Injection, Range},
+    verdict::Verdicts,
     witness::Sent,
 };
 
@@ -158,7 +159,9 @@ fn numbers_without_record_and_receipt_are_gaps() {
         DropRange { class: Class::Raw, first: 3, last: 3, records: 1, events: 10, reason: DropReason::Damaged };
     journal.receipts.push(receipt);
     checks::nothing_lost::numbers(&journal, &mut said);
-    let said = said.finish();
+    let mut verdicts = Verdicts::default();
+    said.finish(&mut verdicts);
+    let said = verdicts.broken;
     assert!(said.len() == 1 && said[0].detail.ends_with("no receipt: 5 to 6"), "{said:?}");
 }
 

@@ -17,6 +17,7 @@ use super::stage::{Memory, Stage, batch, pane, second};
 use crate::{
     checks,
     evidence::{JournalId, ReplicaEvidence},
+    excuse::Excuse,
     promise::Promise,
     scenario::{Fault, Injection, Range, Scenario},
     witness::Sent,
@@ -153,7 +154,7 @@ pub fn replica_at(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq,
 #[track_caller]
 pub fn said(stage: &mut Stage, promise: Promise) -> Vec<String> {
     stage.evidence.scenario.promises = vec![promise];
-    let (broken, _) = checks::check(&stage.evidence);
+    let broken = checks::check(&stage.evidence).0.broken;
     let of_site = broken.into_iter().map(|broken| {
         assert_eq!((broken.promise, &*broken.node), (Some(promise), "mill"), "{}", broken.detail);
         broken.detail
@@ -211,7 +212,12 @@ fn a_journal_that_is_gone_stands_in_its_copies() {
     stage.evidence.nodes[WEST].copies.clear();
     check(&said(&mut stage, Promise::NothingLost), "99 of 400 readings");
     stage.evidence.nodes[EDGE].config.site.ack = Ack::Local;
-    assert_eq!(said(&mut stage, Promise::NothingLost), [""; 0], "it went with the disk");
+    check(&said(&mut stage, Promise::NothingLost), "99 of 400 readings");
+    // The last 14 readings were acknowledged too late for a copy.
+    stage.evidence.injections[0].at_ns = second(102).0;
+    check(&said(&mut stage, Promise::NothingLost), "85 of 400 readings");
+    let trials = checks::check(&stage.evidence).0.trials;
+    assert_eq!(trials[&Promise::NothingLost].excused[&Excuse::NotCopiedYet]["wipe"], 14);
 }
 
 fn wiped(node: &str) -> Fault {
@@ -305,7 +311,7 @@ fn the_panes_of_the_site_are_those_of_all_its_readings() {
     pair.edge.panes(&[wrong]);
     let mut stage = pair.stage();
     stage.evidence.scenario.promises = vec![Promise::PanesAgree];
-    let (broken, _) = checks::check(&stage.evidence);
+    let broken = checks::check(&stage.evidence).0.broken;
     let of_site: Vec<_> = broken.iter().filter(|broken| broken.node == "mill").collect();
     assert!(of_site.len() == 1 && of_site[0].detail.contains("it counts 9 (+0), not 10 (+0)"), "{broken:?}");
 }

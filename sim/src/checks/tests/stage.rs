@@ -191,7 +191,7 @@ pub fn second(n: i64) -> Instant {
 #[track_caller]
 pub fn said(stage: &mut Stage, promise: Promise) -> Vec<String> {
     stage.evidence.scenario.promises = vec![promise];
-    let (broken, _) = checks::check(&stage.evidence);
+    let broken = checks::check(&stage.evidence).0.broken;
     let detail = |broken: Broken| {
         assert_eq!((broken.promise, &*broken.node), (Some(promise), "edge"), "{}", broken.detail);
         broken.detail
@@ -254,6 +254,7 @@ impl Stage {
                 net: Default::default(),
                 ended: (second(200), second(300)),
                 divergence: None,
+                recovery: None,
             },
         }
     }

@@ -302,12 +302,18 @@ impl Broker {
                     continue;
                 }
                 answers.push(Taken::Yes);
+                let dropped = |item: &Item, why: &str| {
+                    let fingerprint = || messages.get(item.0).map(|message| message.fingerprint()).unwrap_or_default();
+                    tracing::trace!(fingerprint = %fingerprint(), client = %key.0, why, "message from a peer dropped");
+                };
                 if connected < outbox.tenure.cleaned {
+                    items.iter().for_each(|item| dropped(item, "the session began later"));
                     continue;
                 }
                 before.push((session.clone(), outbox.seen.clone()));
-                let new: Vec<_> =
-                    items.into_iter().filter(|item| item.5.is_none_or(|id| outbox.seen.add(id))).collect();
+                let (new, seen): (Vec<_>, Vec<_>) =
+                    items.into_iter().partition(|item| item.5.is_none_or(|id| outbox.seen.add(id)));
+                seen.iter().for_each(|item| dropped(item, "the session counts it as seen"));
                 if outbox.survives() && new.iter().any(|item| item.5.is_some()) {
                     batch.rows.push(put(session.key, Part::Seen, record::encode(&outbox.seen).into()));
                 }

@@ -222,6 +222,7 @@ impl Broker {
         head.tenure.copy = copy.filter(|_| at.is_none()).unwrap_or(0);
         let session = Self::revive(storage, head, session);
         let mut outbox = session.outbox.lock();
+        tracing::debug!(client = %session.client_id, messages = queued.len(), from_copy = copy.is_some(), "session arrived");
         queued.into_iter().for_each(|id| _ = outbox.seen.add(id));
 
         // A node that gives up a session has waited for the client's messages.

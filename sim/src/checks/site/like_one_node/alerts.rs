@@ -63,6 +63,7 @@ fn agree(site: &Site<'_>, members: &[&Member<'_>], tables: &[BTreeMap<String, Al
     let course = |alert: &Alert| (alert.state, alert.fired, alert.resolved);
     let all: BTreeMap<&String, &Alert> = tables.iter().flatten().collect();
     let mut different = Tally::default();
+    said.compared(all.len() as u64);
     for (id, alert) in all {
         let rows = || tables.iter().map(|table| table.get(id));
         let changed = rows().flatten().map(|row| row.changed).max().unwrap_or(Timestamp::MIN);

@@ -3,13 +3,16 @@
 //!
 //! A node that reaches fewer than half of the site may be unable to learn of an answer.
 
-use super::is_minority;
+use super::minority;
 use crate::{
     checks::{
+        faults,
+        messages_arrive::has_node,
         site::{Site, is_settled},
         tally::{Findings, Tally, at},
     },
-    witness::{Command, Sent},
+    excuse::Excuse,
+    witness::Sent,
 };
 
 pub fn check(site: &Site<'_>, said: &mut Findings) {
@@ -19,12 +22,16 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         witness.commands.iter().enumerate().filter(|(_, command)| site.has(&command.node) && command.cloud.is_none())
     {
         let name = format!("command {id} for {}", command.device);
-        if command.is_accepted && command.arrivals.is_empty() && has_node(site, command) {
-            lost.add(|| format!("{name}, accepted by {}", command.node));
+        said.compared(u64::from(command.is_accepted));
+        if command.is_accepted && command.arrivals.is_empty() && has_node(site.evidence, command) {
+            let excused = faults::lost_with_disk(site.evidence, &command.node, command.accepted_at);
+            lost.add_unless(excused, || format!("{name}, accepted by {}", command.node));
         }
-        let mut later = command.arrivals.iter().filter(|(time, _)| *time > command.answered);
-        if let Some((time, node)) = later.find(|(time, node)| !is_minority(site, node, *time)) {
-            again.add(|| format!("{name}, answered at {}, from {node} at {}", at(command.answered), at(*time)));
+        for (time, node) in command.arrivals.iter().filter(|(time, _)| *time > command.answered) {
+            let excused = minority(site, node, *time).map(|fault| Excuse::CommandAgain.by(fault));
+            again.add_unless(excused, || {
+                format!("{name}, answered at {}, from {node} at {}", at(command.answered), at(*time))
+            });
         }
         for member in site.members.iter().filter(|member| is_settled(site, member)) {
             let Some(status) = command.statuses.get(&member.node.name) else { continue };
@@ -38,13 +45,4 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
     said.tell(&lost, "accepted commands did not reach their devices");
     said.tell(&again, "commands came again after their answers were acknowledged");
     said.tell(&unknown, "times a node did not know the outcome of a command");
-}
-
-/// Whether the device can connect to a surviving node.
-fn has_node(site: &Site<'_>, command: &Command) -> bool {
-    let witness = &site.evidence.witness;
-    let device = witness.by_name.get(&command.device).map(|number| &witness.devices[*number as usize]);
-    let fleets = site.evidence.scenario.fleets.iter().filter(|fleet| device.is_some_and(|of| of.fleet == fleet.name));
-    let mut nodes = fleets.flat_map(|fleet| fleet.others.iter().chain([&fleet.node]));
-    nodes.any(|node| site.evidence.node(node).is_some())
 }

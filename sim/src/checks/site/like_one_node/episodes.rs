@@ -16,7 +16,9 @@ use crate::{
         site::Site,
         tally::{Findings, Tally, stamp, true_time},
     },
+    excuse::Excuse,
     witness::Sent,
+    world::core::Instant,
 };
 
 /// The condition holds without a break. All times are those of readings.
@@ -38,22 +40,24 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
         let series = device.readings[..=last].iter().zip(values).filter_map(|(sent, own)| Some((sent.stamp, (*own)?)));
         let holds = |own: f64, is_active: bool| op.holds(own, clear.filter(|_| is_active).unwrap_or(*value));
         let episodes = episodes(series, holds, rule.hold);
-        let (split, whole): (Vec<&Episode>, _) = episodes.iter().partition(|episode| is_split(site, subject, episode));
-        for episode in whole.iter().filter(|episode| episode.fired.is_some()) {
+        let excuse = |episode: &Episode| split_by(site, subject, episode).map(|fault| Excuse::SplitEpisode.by(fault));
+        for episode in episodes.iter().filter(|episode| episode.fired.is_some()) {
             let describe = || format!("{} of {} {}", rule.name, device.name, episode.describe());
+            said.compared(1);
             match alerts.iter().map(|alert| Episode::of(alert, known_until)).find(|of| of.since == episode.since) {
-                None => missing.add(describe),
-                Some(alert) if alert != **episode => {
-                    mistimed.add(|| format!("{}, not {}", describe(), alert.describe()));
+                None => missing.add_unless(excuse(episode), describe),
+                Some(alert) if alert != *episode => {
+                    mistimed.add_unless(excuse(episode), || format!("{}, not {}", describe(), alert.describe()));
                 }
                 Some(_) => {}
             }
         }
         for alert in alerts {
             let own = Episode::of(alert, known_until);
-            let is_it = |episode: &&Episode| episode.fired.is_some() && episode.since == own.since;
-            if own.fired.is_some() && !whole.iter().any(is_it) && !split.iter().any(|episode| episode.covers(&own)) {
-                invented.add(|| format!("{} of {} {}", rule.name, device.name, own.describe()));
+            let is_it = |episode: &Episode| episode.fired.is_some() && episode.since == own.since;
+            if own.fired.is_some() && !episodes.iter().any(is_it) {
+                let excused = episodes.iter().filter(|episode| episode.covers(&own)).find_map(excuse);
+                invented.add_unless(excused, || format!("{} of {} {}", rule.name, device.name, own.describe()));
             }
         }
     }
@@ -82,12 +86,13 @@ fn episodes(
 }
 
 /// The new node judges the readings from the first unacknowledged one on.
-fn is_split(site: &Site<'_>, subject: &Subject<'_>, episode: &Episode) -> bool {
-    moves_to_minority(site, &subject.device.name).any(|moved| {
+fn split_by(site: &Site<'_>, subject: &Subject<'_>, episode: &Episode) -> Option<&'static str> {
+    let splits = |moved: Instant| {
         let resent = subject.device.readings.iter().find(|sent| sent.acked > moved);
         episode.since <= true_time(moved)
             && resent.is_some_and(|sent| episode.ended.is_none_or(|end| sent.stamp <= end))
-    })
+    };
+    moves_to_minority(site, &subject.device.name).find(|(moved, _)| splits(*moved)).map(|(_, fault)| fault)
 }
 
 impl Episode {

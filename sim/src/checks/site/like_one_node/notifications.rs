@@ -19,6 +19,7 @@ use crate::{
         site::Site,
         tally::{Findings, Tally, at, true_time},
     },
+    excuse::Excuse,
     witness::Notified,
 };
 
@@ -45,6 +46,7 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
             };
             let mut by_id: BTreeMap<&str, Vec<&Notified>> = BTreeMap::new();
             all.clone().filter(is_own).for_each(|told| by_id.entry(&told.key).or_default().push(told));
+            said.compared(by_id.len() as u64);
             compare(site, subject, receiver, by_id, &mut found);
         }
     }
@@ -63,9 +65,10 @@ fn compare(
 ) {
     let (evidence, node) = (site.evidence, site.members[0].node);
     for pair in by_id.values().flat_map(|all| all.windows(2)) {
-        if !were_apart(node, evidence, (pair[0].at, pair[1].at)) {
-            found.repeated.add(|| format!("{} at {} and {}", describe(pair[0]), at(pair[0].at), at(pair[1].at)));
-        }
+        let excused = were_apart(node, evidence, (pair[0].at, pair[1].at)).map(|fault| Excuse::NotifiedAgain.by(fault));
+        found
+            .repeated
+            .add_unless(excused, || format!("{} at {} and {}", describe(pair[0]), at(pair[0].at), at(pair[1].at)));
     }
     let due = true_time(evidence.stopped()).saturating_sub(TOLD_WITHIN);
     for (number, alert) in subject.alerts.iter().enumerate() {
@@ -85,8 +88,10 @@ fn compare(
     }
     // Such a node may have raised an alert of its own, which the site has joined with another since.
     let first_split = moves_to_minority(site, &subject.device.name).next();
-    for told in by_id.values().map(|all| all[0]).filter(|told| first_split.is_none_or(|moved| told.at < moved)) {
-        found.invented.add(|| format!("{} at {}", describe(told), at(told.at)));
+    for told in by_id.values().map(|all| all[0]) {
+        let excused =
+            first_split.filter(|(moved, _)| *moved <= told.at).map(|(_, fault)| Excuse::SplitEpisode.by(fault));
+        found.invented.add_unless(excused, || format!("{} at {}", describe(told), at(told.at)));
     }
 }
 

@@ -11,9 +11,11 @@ use super::alerts::Subject;
 use crate::{
     checks::{
         alerts_once::name,
-        site::{Site, survivors::is_cut},
+        faults,
+        site::Site,
         tally::{Findings, Tally, at},
     },
+    excuse::Excuse,
     witness::Sent,
     world::{clock::EPOCH, core::Instant},
 };
@@ -39,13 +41,12 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
             {
                 endless.add(|| name(alert));
             }
-            if was_cut_off(site, subject, (from, since)) {
-                continue;
-            }
+            said.compared(1);
+            let excused = cut_off(site, subject, (from, since)).map(|fault| Excuse::SilentBehindPartition.by(fault));
             if let Some((_, acked)) = heard.iter().find(|(sent, acked)| from < *sent && acked.after(SLACK_NS) < since) {
-                needless.add(|| format!("{}, though it was heard at {}", name(alert), at(*acked)));
+                needless.add_unless(excused, || format!("{}, though it was heard at {}", name(alert), at(*acked)));
             } else if !silences.insert(heard.iter().filter(|(_, acked)| *acked < from).count()) {
-                twice.add(|| name(alert));
+                twice.add_unless(excused, || name(alert));
             }
         }
         // A polled device is never acknowledged, so the model does not know when it was heard last.
@@ -69,10 +70,13 @@ fn heard(site: &Site<'_>, subject: &Subject<'_>) -> Vec<(Instant, Instant)> {
     acked.map(|sent| (sent.measured, sent.acked)).chain(polls.map(|poll| (*poll, *poll))).collect()
 }
 
-/// Whether the device's node was cut off from a peer at both ends of the period.
-fn was_cut_off(site: &Site<'_>, subject: &Subject<'_>, (from, to): (Instant, Instant)) -> bool {
+/// The fault by which the device's node was cut off from a peer at both ends of the period.
+fn cut_off(site: &Site<'_>, subject: &Subject<'_>, (from, to): (Instant, Instant)) -> Option<&'static str> {
     let node = site.evidence.witness.node_at(subject.device, from);
-    site.names().any(|peer| peer != node && [from, to].iter().all(|time| is_cut(site, node, peer, (*time, *time))))
+    let cut_at =
+        |peer: &str, time| faults::during(site.evidence, (time, time), |fault| faults::parts(fault, node, peer));
+    let cut = site.names().filter(|peer| *peer != node).find_map(|peer| cut_at(peer, from).and(cut_at(peer, to)))?;
+    Some(cut.fault.name())
 }
 
 fn instant(time: Timestamp) -> Instant {

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::{Buf, BytesMut};
 use millpond_client::mqtt::codec::{
-    self, Ack, Connect, Packet, Properties, Publish, Split, Subscribe, SubscribeOptions, Version,
+    self, Ack, Connect, Packet, Properties, Publish, Split, Subscribe, SubscribeOptions, Version, Will,
 };
 use millpond_env::{Env, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,11 +13,14 @@ use crate::{floor::NodeAddresses, site::USER};
 
 const VERSION: Version = Version::V311;
 const IN_FLIGHT_MAX: usize = 64;
+/// Of a client with a will, in seconds.
+pub(super) const KEEP_ALIVE_S: u16 = 10;
 
 /// What a packet means for the caller. Messages are known by their numbers.
 pub(super) enum Heard {
     Connected { has_session: bool },
     Subscribed,
+    Pong,
     Acknowledged(usize),
     Received(usize),
 }
@@ -28,6 +31,8 @@ pub(super) struct Client {
     topic: String,
     qos: u8,
     keeps_session: bool,
+    /// The number that is its will. With one, its messages are retained.
+    will: Option<usize>,
     stream: Option<Box<dyn Stream>>,
     incoming: BytesMut,
     outgoing: BytesMut,
@@ -50,16 +55,28 @@ impl Client {
         Client { id, topic, qos, keeps_session, ..Client::default() }
     }
 
+    /// A client with a clean session and a will, whose messages are retained.
+    pub fn with_will(id: String, topic: String, will: usize) -> Client {
+        Client { will: Some(will), ..Client::new(id, topic, 1, false) }
+    }
+
     /// Connects and logs in. Returns whether the node had its session.
     pub async fn open(&mut self, env: &Env, to: &NodeAddresses) -> Option<bool> {
         self.stream = Some(env.net.connect(&to.host, to.mqtt).await.ok()?);
+        let will = self.will.map(|number| Will {
+            topic: self.topic.as_str().into(),
+            payload: number.to_string().into(),
+            qos: self.qos,
+            retain: true,
+            properties: Properties::default(),
+        });
         self.send(&Packet::Connect(Box::new(Connect {
             version: VERSION,
             is_bridge: false,
             clean_start: !self.keeps_session,
-            keep_alive: 0,
+            keep_alive: if will.is_some() { KEEP_ALIVE_S } else { 0 },
             client_id: self.id.as_str().into(),
-            will: None,
+            will,
             username: Some(USER.into()),
             password: Some(to.token.clone().into()),
             properties: Properties::default(),
@@ -91,6 +108,10 @@ impl Client {
     pub fn subscribe(&mut self) {
         let filters = vec![(self.topic.as_str().into(), SubscribeOptions { qos: self.qos, ..Default::default() })];
         self.send(&Packet::Subscribe(Subscribe { id: 1, properties: Properties::default(), filters }));
+    }
+
+    pub fn ping(&mut self) {
+        self.send(&Packet::PingReq);
     }
 
     pub fn has_room(&self) -> bool {
@@ -146,6 +167,7 @@ impl Client {
                 let at = self.in_flight.iter().position(|sent| packet_id(sent.0) == id)?;
                 self.in_flight.remove(at).map(|(number, _)| Heard::Acknowledged(number))
             }
+            Packet::PingResp => Some(Heard::Pong),
             _ => None,
         }
     }
@@ -154,7 +176,7 @@ impl Client {
         self.send(&Packet::Publish(Publish {
             dup,
             qos: self.qos,
-            retain: false,
+            retain: self.will.is_some(),
             topic: self.topic.as_str().into(),
             id: Some(packet_id(number)),
             properties: Properties::default(),

@@ -1,0 +1,178 @@
+//! Finds the fault that touched an item, so that a checker can excuse that item and no other.
+
+use millpond_actors::settings::Ack;
+
+use crate::{
+    evidence::Evidence,
+    excuse::{Excuse, Excused},
+    scenario::{Fault, Injection},
+    world::core::Instant,
+};
+
+/// From the first instant to the last.
+pub type Period = (Instant, Instant);
+
+/// How long after a fault nodes may need to be linked again.
+pub const LINKS_NS: u64 = 15_000_000_000;
+/// How long a record may be on the way to its replica when nothing is wrong.
+const COPIED_WITHIN_NS: u64 = 15_000_000_000;
+/// How long an acknowledgement may be in flight.
+const ACK_NS: u64 = 1_000_000_000;
+/// A link with less loss is poor, but not cut.
+const CUT_LOSS: f64 = 0.5;
+
+/// When a fault is in effect. That of a destroyed node is the moment of its loss.
+pub fn period(injection: &Injection) -> Period {
+    let at = Instant(injection.at_ns);
+    let mut fault = injection.fault.clone();
+    let lasts = fault.lasts_mut().map_or(0, |lasts| lasts.1.0.max(0) as u64);
+    match fault {
+        Fault::Join { .. } => (Instant(0), at),
+        // A sync that begins just before the fault ends is still slow.
+        Fault::SlowDisk { sync, .. } => (at, at.after(lasts).after(sync.1.0.max(0) as u64)),
+        _ => (at, at.after(lasts)),
+    }
+}
+
+/// The period that begins `ns` earlier.
+pub fn widened((from, to): Period, ns: u64) -> Period {
+    (Instant(from.0.saturating_sub(ns)), to)
+}
+
+/// The last fault of a kind that was in effect at some time in the period.
+pub fn during(evidence: &Evidence, (from, to): Period, is: impl Fn(&Fault) -> bool) -> Option<&Injection> {
+    let overlaps = |injection: &Injection| {
+        let (begin, end) = period(injection);
+        begin <= to && from <= end
+    };
+    evidence.injections.iter().rev().find(|injection| is(&injection.fault) && overlaps(injection))
+}
+
+/// Whether a fault hits this node or one of its site.
+pub fn is_in_site(evidence: &Evidence, node: &str, fault: &Fault) -> bool {
+    fault.node().is_some_and(|hit| evidence.are_mates(hit, node))
+}
+
+/// Whether a fault blocks the traffic between two hosts.
+pub fn parts(fault: &Fault, one: &str, other: &str) -> bool {
+    let blocks = |one: &str, other: &str| match fault {
+        Fault::Partition { node, whom, .. } => node == one && whom.as_deref().is_none_or(|whom| whom == other),
+        Fault::Link { node, loss, .. } => node == one && *loss >= CUT_LOSS,
+        Fault::Pause { node, .. } => node == one,
+        _ => false,
+    };
+    blocks(one, other) || blocks(other, one)
+}
+
+/// Whether a fault makes a node slow, or interrupts its work while its process runs.
+pub fn slows(fault: &Fault) -> bool {
+    matches!(
+        fault,
+        Fault::Link { .. }
+            | Fault::Pause { .. }
+            | Fault::SlowDisk { .. }
+            | Fault::FullDisk { .. }
+            | Fault::FailingSyncs { .. }
+            | Fault::Panic { .. }
+            | Fault::Poison { .. }
+            | Fault::Damage { .. }
+            | Fault::Repair { .. }
+            | Fault::Wipe { before: Some(_), .. }
+    )
+}
+
+/// The excuse for something that came late while a node of the site was slow.
+pub fn delayed(evidence: &Evidence, node: &str, period: Period) -> Option<Excused> {
+    let slow = during(evidence, period, |fault| slows(fault) && is_in_site(evidence, node, fault))?;
+    Some(Excuse::Delayed.by(slow.fault.name()))
+}
+
+/// The kind of the last fault of a node's site until a time, or `start`.
+pub fn last_of_site(evidence: &Evidence, node: &str, until: Instant) -> &'static str {
+    let last = during(evidence, (Instant(0), until), |fault| is_in_site(evidence, node, fault));
+    last.map_or("start", |injection| injection.fault.name())
+}
+
+/// The losses of disks in a node's site, in the order of time.
+pub fn disk_losses<'a>(evidence: &'a Evidence, node: &str) -> Vec<&'a Injection> {
+    let is_loss = |fault: &Fault| matches!(fault, Fault::Wipe { .. } | Fault::Destroy { .. });
+    let all = evidence.injections.iter();
+    all.filter(|injection| is_loss(&injection.fault) && is_in_site(evidence, node, &injection.fault)).collect()
+}
+
+/// The number of peers that must have a node's records.
+pub fn replicas(evidence: &Evidence, node: &str) -> usize {
+    let peers = evidence.scenario.nodes.iter().filter(|spec| spec.name != node && evidence.are_mates(&spec.name, node));
+    let mate = evidence.nodes.iter().find(|mate| evidence.are_mates(&mate.name, node));
+    mate.map_or(0, |mate| mate.config.site.replicas as usize).min(peers.count())
+}
+
+pub fn acknowledges_alone(evidence: &Evidence, node: &str) -> bool {
+    let mate = evidence.nodes.iter().find(|mate| evidence.are_mates(&mate.name, node));
+    mate.is_none_or(|mate| mate.config.site.ack == Ack::Local)
+}
+
+/// Since when a node has too few peers left to acknowledge anything.
+pub fn lacks_peers_since(evidence: &Evidence, node: &str) -> Option<Instant> {
+    let peers = evidence.nodes.iter().filter(|peer| peer.name != node && evidence.are_mates(&peer.name, node));
+    if acknowledges_alone(evidence, node) || peers.count() >= replicas(evidence, node) {
+        return None;
+    }
+    let losses = disk_losses(evidence, node);
+    losses.iter().find(|loss| matches!(loss.fault, Fault::Destroy { .. })).map(|loss| Instant(loss.at_ns))
+}
+
+/// When what a node has written at some time is at its peers: after the first stretch without a fault of the site.
+/// The fault `except` does not count.
+pub fn copied_by(evidence: &Evidence, node: &str, written: Instant, except: &Injection) -> Instant {
+    let mut calm_from = written;
+    let disturbs = |fault: &Fault| {
+        let is_of_clock =
+            matches!(fault, Fault::ClockStep { .. } | Fault::ClockSetRight { .. } | Fault::ClockDrift { .. });
+        !is_of_clock && is_in_site(evidence, node, fault)
+    };
+    for injection in evidence.injections.iter().filter(|other| *other != except && disturbs(&other.fault)) {
+        let (begin, end) = period(injection);
+        if begin <= calm_from.after(COPIED_WITHIN_NS) {
+            calm_from = calm_from.max(end.after(LINKS_NS));
+        }
+    }
+    calm_from.after(COPIED_WITHIN_NS)
+}
+
+/// The excuse for the loss of what a node has acknowledged at some time.
+pub fn lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> Option<Excused> {
+    let mut losses = disk_losses(evidence, node);
+    losses.retain(|loss| takes(loss, acked));
+    let own = losses.iter().find(|loss| loss.fault.node() == Some(node))?;
+    let is_uncopied = Instant(own.at_ns) <= copied_by(evidence, node, acked, own);
+    if is_uncopied && acknowledges_alone(evidence, node) {
+        return Some(Excuse::NotCopiedYet.by(own.fault.name()));
+    }
+    too_many_disks_lost(evidence, node, acked)
+}
+
+/// The excuse for something that was on `replicas` + 1 disks at some time. It takes as many losses, each before the
+/// copies of the one before were made again.
+pub fn too_many_disks_lost(evidence: &Evidence, node: &str, written: Instant) -> Option<Excused> {
+    let mut losses = disk_losses(evidence, node);
+    losses.retain(|loss| takes(loss, written));
+    let follows = |pair: &[&Injection]| {
+        let copied = copied_by(evidence, node, Instant(pair[0].at_ns), pair[1]);
+        // A site in which too few nodes are left cannot make the copies again.
+        let left = evidence.nodes.iter().filter(|mate| evidence.are_mates(&mate.name, node)).count();
+        Instant(pair[1].at_ns) <= copied
+            || left <= replicas(evidence, node) && matches!(pair[0].fault, Fault::Destroy { .. })
+    };
+    let fatal = losses.windows(replicas(evidence, node) + 1).find(|run| run.windows(2).all(follows))?;
+    Some(Excuse::TooManyDisksLost.by(fatal.last()?.fault.name()))
+}
+
+/// Whether the loss of a disk takes what was acknowledged at some time. A backup has what is older than itself.
+pub fn takes(loss: &Injection, acked: Instant) -> bool {
+    let backed_up = match &loss.fault {
+        Fault::Wipe { before: Some(before), .. } => loss.at_ns.saturating_sub(before.1.0.max(0) as u64),
+        _ => 0,
+    };
+    (backed_up..loss.at_ns + ACK_NS).contains(&acked.0)
+}

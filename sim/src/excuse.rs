@@ -1,0 +1,126 @@
+//! The limits of the product that a checker may accept in place of a promise.
+//!
+//! An excuse covers one item, such as a reading or a pane. It names the fault that touched the item, and a sentence of
+//! the manual. The report counts each use.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Excuse {
+    NotCopiedYet,
+    TooManyDisksLost,
+    LostBeforeComparison,
+    ResentWhileApart,
+    ForwardedByTwo,
+    PolledByTwo,
+    RaisedOnBothSides,
+    NotifiedAgain,
+    SplitEpisode,
+    SilentBehindPartition,
+    CommandAgain,
+    Delayed,
+    SessionOutOfReach,
+    SessionOnBothSides,
+    LastMoments,
+    PublisherMoved,
+}
+
+/// Where the manual states a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limit {
+    /// Below `docs/`.
+    pub page: &'static str,
+    pub words: &'static str,
+}
+
+/// One use of an excuse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Excused {
+    pub excuse: Excuse,
+    /// The kind of the fault, or `start` for the first start of a node.
+    pub fault: &'static str,
+}
+
+impl Excuse {
+    pub const ALL: &[Excuse] = <Excuse as strum::VariantArray>::VARIANTS;
+
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+
+    pub fn by(self, fault: &'static str) -> Excused {
+        Excused { excuse: self, fault }
+    }
+
+    pub fn limit(self) -> Limit {
+        let site = |words| Limit { page: "guides/site.md", words };
+        let failover = |words| Limit { page: "guides/failover.md", words };
+        let mqtt = |words| Limit { page: "reference/mqtt.md", words };
+        match self {
+            Excuse::NotCopiedYet => failover("the node's own disk is enough, and it replicates the event afterwards"),
+            Excuse::TooManyDisksLost => site("more than `replicas` disks are lost before the copies are made again"),
+            Excuse::LostBeforeComparison => {
+                site("the node that stored an event first is lost before the two have compared it")
+            }
+            Excuse::ResentWhileApart => failover("If it cannot reach that node, it stores them again"),
+            Excuse::ForwardedByTwo => site("both forward them before they have compared them"),
+            Excuse::PolledByTwo => site("a query can return the readings of both pollers"),
+            Excuse::RaisedOnBothSides => site("Each raises its own alerts about the site"),
+            Excuse::NotifiedAgain => site("a peer may send it again, with the same id"),
+            Excuse::SplitEpisode => site("one episode may raise two alerts"),
+            Excuse::SilentBehindPartition => site("the majority may report them as silent"),
+            Excuse::CommandAgain => site("the command can arrive again, with the same id"),
+            Excuse::Delayed => site("work that needs it waits"),
+            Excuse::SessionOutOfReach => {
+                mqtt("A client whose session and its copies are all out of reach gets a new one")
+            }
+            Excuse::SessionOnBothSides => mqtt("a client's latest connection has the session"),
+            Excuse::LastMoments => mqtt("the last moments before the loss of a node can be missing, or come twice"),
+            Excuse::PublisherMoved => mqtt("A publisher that changes its node meanwhile can overtake them"),
+        }
+    }
+
+    /// The table of excuses in `docs/reference/sim.md`.
+    pub fn table() -> String {
+        let mut table = String::from("| excuse | limit | page |\n|---|---|---|\n");
+        for excuse in Excuse::ALL {
+            let Limit { page, words } = excuse.limit();
+            table.push_str(&format!("| `{}` | {words} | [{page}](../{page}) |\n", excuse.name()));
+        }
+        table
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_excuse_quotes_the_manual() {
+        for excuse in Excuse::ALL {
+            let Limit { page, words } = excuse.limit();
+            let text = match page {
+                "guides/site.md" => include_str!("../../docs/guides/site.md"),
+                "guides/failover.md" => include_str!("../../docs/guides/failover.md"),
+                "reference/mqtt.md" => include_str!("../../docs/reference/mqtt.md"),
+                other => panic!("{other} is not included here"),
+            };
+            let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(text.contains(words), "{page} does not say: {words}");
+        }
+    }
+}

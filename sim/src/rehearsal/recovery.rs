@@ -1,0 +1,102 @@
+//! Watches the nodes after the faults have ended, and ends the run when everything works again.
+
+use millpond_core::time::Span;
+
+use super::{Rehearsal, Todo};
+use crate::{
+    evidence::Recovery,
+    scenario::{NodeSpec, Via},
+    site::{Node, Phase},
+    witness::{Answer, Witness},
+};
+
+/// How long the run goes on after the recovery. The checkers expect that of a node that has caught up.
+pub(super) const OBSERVED: Span = Span::from_secs(65);
+const CHECK_EVERY_NS: u64 = 1_000_000_000;
+
+impl Rehearsal {
+    pub(super) fn check_recovery(&mut self) {
+        let now = self.world.now();
+        let mut recovery = Recovery { at: now, ..Recovery::default() };
+        self.floor.with_witness(|witness| {
+            for (node, spec) in self.nodes.iter().zip(&self.plan.scenario.nodes).filter(|(node, _)| !node.is_destroyed)
+            {
+                self.check_node(node, spec, witness, &mut recovery);
+            }
+            self.check_devices(witness, &mut recovery);
+        });
+        let within = self.plan.scenario.recovers_within.unwrap_or_default();
+        if !recovery.pending.is_empty() && now < self.measured_until.after(within.0.max(0) as u64) {
+            return self.agenda.add(now.after(CHECK_EVERY_NS), Todo::Recover);
+        }
+        let end = now.after(OBSERVED.0 as u64);
+        self.plan.scenario.settle = Span((end.0 - self.measured_until.0) as i64);
+        self.floor.end_at(end, self.plan.scenario.settle);
+        self.agenda.add(end, Todo::Stop);
+        self.recovery = Some(recovery);
+    }
+
+    fn check_node(&self, node: &Node, spec: &NodeSpec, witness: &Witness, recovery: &mut Recovery) {
+        let name = &node.name;
+        if !recovery.expect(node.phase() == Phase::Up, || format!("a node is not up: {name} is {:?}", node.phase())) {
+            return;
+        }
+        let up_since = node.up.last().map_or(self.measured_until, |(begin, _)| self.measured_until.max(*begin));
+        let probe = witness.probes.iter().rfind(|probe| probe.node == *name && probe.at > up_since);
+        let answer = probe.map(|probe| &probe.answer);
+        let is_ready = matches!(answer, Some(Answer::Said { status: 200, .. }));
+        recovery.expect(is_ready, || format!("a node is not ready: {name} answers {answer:?}"));
+
+        let all = self.nodes.iter().zip(&self.plan.scenario.nodes);
+        let peers = all.filter(|(peer, of)| peer.name != *name && spec.site.is_some() && of.site == spec.site);
+        let (dead, alive): (Vec<&Node>, Vec<&Node>) = peers.map(|(peer, _)| peer).partition(|peer| peer.is_destroyed);
+        let metrics = node.metrics();
+        let links = metrics.get("millpond_site_links").copied().unwrap_or_default();
+        recovery.expect(links == alive.len() as f64, || {
+            format!("a node is not linked with its peers: {name} has {links} links")
+        });
+        let stays_dead = dead.iter().any(|peer| !witness.removed.contains_key(&peer.name));
+        let has_too_few = alive.len() < (node.config.site.replicas as usize).min(alive.len() + dead.len());
+        for (metric, value) in &metrics {
+            if let Some(labels) = metric.strip_prefix("millpond_site_troubles") {
+                let is_true = stays_dead && (labels.contains("node_down") || has_too_few);
+                recovery.expect(*value == 0.0 || is_true, || format!("a node reports the trouble {labels}: {name}"));
+            } else if let Some(labels) = metric.strip_prefix("millpond_sink_up") {
+                recovery.expect(*value == 1.0, || format!("a sink does not deliver: {labels} at {name}"));
+            }
+        }
+        for trust in self.plan.scenario.trusts_of(name).into_iter().filter(|trust| trust.uplink) {
+            let is_left =
+                |cloud: &NodeSpec| self.nodes.iter().any(|node| node.name == cloud.name && !node.is_destroyed);
+            if self.plan.scenario.cloud_of(&trust.site).any(is_left) {
+                let connected = metrics.get(&format!("millpond_uplink_connected{{cloud=\"{}\"}}", trust.site));
+                recovery.expect(connected == Some(&1.0), || format!("a node is not connected to its cloud: {name}"));
+            }
+        }
+    }
+
+    fn check_devices(&self, witness: &Witness, recovery: &mut Recovery) {
+        let is_left = |name: &String| self.nodes.iter().any(|node| node.name == *name && !node.is_destroyed);
+        for fleet in &self.plan.scenario.fleets {
+            if !(is_left(&fleet.node) || fleet.via == Via::Mqtt && fleet.others.iter().any(is_left)) {
+                continue;
+            }
+            for device in witness.devices.iter().filter(|device| device.fleet == fleet.name) {
+                let waiting = device.readings.iter().filter(|sent| !sent.is_acked()).count();
+                recovery
+                    .expect(waiting == 0, || format!("a device lacks acknowledgements: {waiting} of {}", device.name));
+            }
+        }
+    }
+}
+
+impl Recovery {
+    /// Returns `holds`.
+    fn expect(&mut self, holds: bool, otherwise: impl FnOnce() -> String) -> bool {
+        self.compared += 1;
+        if !holds {
+            self.pending.push(otherwise());
+        }
+        holds
+    }
+}

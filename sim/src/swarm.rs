@@ -1,0 +1,194 @@
+//! The scenario `swarm`, which draws a whole plant from its seed: nodes, settings, workloads and faults.
+//!
+//! Each seed takes only some of the workloads and faults, each with a rate of its own. That finds more than runs in
+//! which everything happens a little (Groce et al., *Swarm Testing*, 2012).
+
+mod faults;
+mod workloads;
+
+use millpond_core::time::Span;
+use millpond_node::config::Config;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use toml::{Table, Value, toml};
+
+use crate::world::core::seed_of;
+
+pub const NAME: &str = "swarm";
+pub const ABOUT: &str = "A plant, its workloads and its faults, all drawn from the seed.";
+/// The promise `recovers` gives the nodes this long.
+pub const RECOVERS_WITHIN: Span = Span::from_secs(120);
+
+const SITE: &str = "mill";
+const CLOUD: &str = "cloud";
+const NODES: [&str; 5] = ["north", "south", "west", "east", "center"];
+const CLOUD_NODES: [&str; 2] = ["first", "second"];
+
+/// A configuration that all nodes of the site get in place of a drawn one.
+#[derive(Clone, Copy, Debug)]
+pub struct Given<'a> {
+    pub file: &'a str,
+    pub config: &'a Config,
+}
+
+/// What was drawn so far.
+struct Plant<'a> {
+    rng: StdRng,
+    given: Option<Given<'a>>,
+    duration_s: i64,
+    nodes: Vec<&'static str>,
+    clouds: Vec<&'static str>,
+    /// The configuration of the site's nodes.
+    config: Table,
+    receivers: Vec<&'static str>,
+    fleets: Vec<String>,
+    /// The lists of the scenario, such as `fleet` and `fault`.
+    lists: Table,
+}
+
+/// The scenario of a seed, as a file.
+pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
+    let mut rng = StdRng::from_seed(seed_of(seed, NAME));
+    let nodes = [1, 2, 2, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..10)];
+    let clouds = [0, 0, 0, 1, 2][rng.random_range(0..5)];
+    let mut plant = Plant {
+        duration_s: rng.random_range(40..=100),
+        rng,
+        given,
+        nodes: NODES[..nodes].to_vec(),
+        clouds: CLOUD_NODES[..clouds].to_vec(),
+        config: Table::new(),
+        receivers: Vec::new(),
+        fleets: Vec::new(),
+        lists: Table::new(),
+    };
+    if given.is_none() {
+        plant.draw_settings();
+        plant.draw_definitions();
+        plant.draw_connectors();
+    }
+    plant.draw_nodes();
+    plant.draw_clients();
+    plant.draw_faults();
+    plant.text()
+}
+
+impl Plant<'_> {
+    fn chance(&mut self, probability: f64) -> bool {
+        self.rng.random_bool(probability)
+    }
+
+    fn pick<T: Clone>(&mut self, all: &[T]) -> T {
+        all[self.rng.random_range(0..all.len())].clone()
+    }
+
+    /// A moment at which devices measure.
+    fn moment(&mut self) -> String {
+        format!("{}s", self.rng.random_range(3..self.duration_s))
+    }
+
+    fn add(&mut self, list: &str, entry: Table) {
+        if let Value::Array(entries) = self.lists.entry(list).or_insert(Value::Array(Vec::new())) {
+            entries.push(entry.into());
+        }
+    }
+
+    /// Limits are small, so that a short run reaches them.
+    fn draw_settings(&mut self) {
+        let peers = self.nodes.len() - 1;
+        let replicas = self.pick(&[1, 1, 1, 2]).min(peers.max(1)) as i64;
+        let ack = if peers > 0 && self.chance(0.5) { "site" } else { "local" };
+        let forward_alone_after = self.pick(&["20s", "1m"]);
+        let checkpoint = self.pick(&["2s", "10s", "1m"]);
+        let shards = self.pick(&[1, 1, 2]);
+        self.config = toml! {
+            site = { replicas = replicas, ack = ack, forward_alone_after = forward_alone_after }
+            checkpoint = { every = checkpoint }
+            node = { shards = shards }
+        };
+    }
+
+    fn draw_nodes(&mut self) {
+        let mut config = self.config.clone();
+        if self.given.is_some() {
+            // The addresses of the real plant mean nothing here.
+            config = toml! { site = { seeds = [], paths = [], listen = "0.0.0.0:7800" } };
+        }
+        let operations = self.pick(&[20, 10_000]);
+        for (at, name) in self.nodes.clone().into_iter().enumerate() {
+            let mut node = toml! {
+                name = name
+                site = SITE
+                founder = (at == 0)
+                document_operations = operations
+                config = (config.clone())
+            };
+            if let Some(given) = self.given {
+                node.insert("config_file".into(), given.file.into());
+            }
+            if !self.clouds.is_empty() {
+                node.extend(
+                    toml! { trusts = [{ site = CLOUD, classes = ["alert", "state", "pane", "raw"], uplink = true }] },
+                );
+            }
+            self.add("node", node);
+        }
+        let archive_every = self.pick(&["3s", "1m"]);
+        let hot = self.pick(&["10s", "7d"]);
+        for name in self.clouds.clone() {
+            let node = toml! {
+                name = name
+                site = CLOUD
+                cloud = true
+                trusts = [{ site = SITE, classes = [] }]
+                config = { cloud = { archive_every = archive_every, hot = hot } }
+            };
+            self.add("node", node);
+        }
+    }
+
+    fn text(mut self) -> String {
+        let yields = self.pick(&[0.0, 0.05, 0.3]);
+        let head = toml! {
+            name = NAME
+            about = ABOUT
+            duration = (format!("{}s", self.duration_s))
+            recovers_within = (RECOVERS_WITHIN.to_string())
+            watch = "5s"
+            yields = yields
+            receivers = (self.receivers.clone())
+        };
+        let mut text = head.to_string();
+        for (list, entries) in &self.lists {
+            for entry in entries.as_array().into_iter().flatten().filter_map(Value::as_table) {
+                text.push_str(&format!("\n[[{list}]]\n"));
+                entry.iter().for_each(|(key, value)| text.push_str(&format!("{key} = {value}\n")));
+            }
+        }
+        text
+    }
+}
+
+/// A range of a scenario, from and to milliseconds.
+fn range(from_ms: i64, to_ms: i64) -> Vec<String> {
+    vec![Span::from_millis(from_ms).to_string(), Span::from_millis(to_ms).to_string()]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::tests::plan;
+
+    #[test]
+    fn every_seed_draws_a_valid_scenario_and_together_they_have_all_sizes() {
+        let mut sizes = BTreeSet::new();
+        for seed in 0..300 {
+            assert_eq!(draw(seed, None), draw(seed, None));
+            let nodes = plan(&draw(seed, None)).scenario.nodes;
+            let clouds = nodes.iter().filter(|node| node.cloud).count();
+            sizes.insert((nodes.len() - clouds, clouds));
+        }
+        assert_eq!(sizes.len(), NODES.len() * (CLOUD_NODES.len() + 1), "{sizes:?}");
+    }
+}
