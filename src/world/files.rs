@@ -10,7 +10,6 @@ use std::{
 };
 
 use millpond_env::{BlockDevice, Disk, DiskSpace, Medium};
-use parking_lot::Mutex;
 
 use super::{
     allocation,
@@ -22,13 +21,11 @@ use super::{
 #[derive(Debug)]
 pub struct Directory {
     root: PathBuf,
-    /// Writers of the same file are serialized, because they share its temporary file. The path's hash picks the lock.
-    turns: [Mutex<()>; 16],
 }
 
 impl Directory {
     pub fn new(root: &Path) -> Directory {
-        Directory { root: root.to_owned(), turns: Default::default() }
+        Directory { root: root.to_owned() }
     }
 
     fn path(&self, path: &str) -> io::Result<PathBuf> {
@@ -59,6 +56,26 @@ fn create(options: &mut OpenOptions, path: &Path, owner: Option<Owner>) -> io::R
         fchown(&file, Some(user), Some(group))?;
     }
     Ok(file)
+}
+
+/// Opens the temporary file of a write, empty and locked.
+///
+/// All writers of a file share it, such as a running node and a command. Its name is fixed, so that power cuts leave one at most.
+fn lock_draft(path: &Path, owner: Option<Owner>) -> io::Result<File> {
+    loop {
+        let file = create(OpenOptions::new().truncate(false), path, owner)?;
+        file.lock()?;
+        // The writer that held the lock has renamed the file, unless it failed.
+        let is_still_draft = match fs::metadata(path) {
+            Ok(named) => named.ino() == file.metadata()?.ino(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+            Err(error) => return Err(error),
+        };
+        if is_still_draft {
+            file.set_len(0)?;
+            return Ok(file);
+        }
+    }
 }
 
 fn found(read: io::Result<Vec<u8>>) -> io::Result<Option<Vec<u8>>> {
@@ -106,13 +123,11 @@ impl Disk for Directory {
     }
 
     fn write(&self, path: &str, content: &[u8]) -> io::Result<()> {
-        let turn = &self.turns[path.bytes().map(usize::from).sum::<usize>() % self.turns.len()];
-        let _turn = turn.lock();
         let path = self.path(path)?;
         let owner = self.make_place(&path)?;
         let mut draft = path.clone().into_os_string();
         draft.push(".new");
-        let mut file = create(OpenOptions::new().truncate(true), Path::new(&draft), owner)?;
+        let mut file = lock_draft(Path::new(&draft), owner)?;
         file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&draft, &path)?;
@@ -229,13 +244,14 @@ mod tests {
     #[test]
     fn concurrent_writers_of_a_file_leave_the_content_of_one() {
         let dir = tempfile::tempdir().unwrap();
-        let disk = &Directory::new(dir.path());
         std::thread::scope(|scope| {
             for length in 1..=8 {
+                // Each has a directory of its own, as another process has.
+                let disk = Directory::new(dir.path());
                 scope.spawn(move || (0..10).for_each(|_| disk.write("a", &vec![length; length.into()]).unwrap()));
             }
         });
-        let content = disk.read("a").unwrap().unwrap();
+        let content = Directory::new(dir.path()).read("a").unwrap().unwrap();
         assert_eq!(content, vec![content[0]; content[0].into()]);
     }
 
