@@ -31,7 +31,17 @@ pub(super) struct Due {
     pub applied: BTreeMap<JournalId, Seq>,
 }
 
-pub(super) async fn apply(cloud: Arc<Inner>, site: String, actor: ActorRef<SiteMsg>, wake: Arc<Notify>) {
+/// The last result of each journal that the consumers have got. It outlives the site's actor, whose account is as old
+/// as its last commit after a restart.
+pub(super) type Published = Arc<tokio::sync::Mutex<BTreeMap<JournalId, Seq>>>;
+
+pub(super) async fn apply(
+    cloud: Arc<Inner>,
+    site: String,
+    actor: ActorRef<SiteMsg>,
+    wake: Arc<Notify>,
+    published: Published,
+) {
     loop {
         let (reply, answer) = oneshot::channel();
         if actor.cast(SiteMsg::ToApply(reply)).is_err() {
@@ -42,7 +52,7 @@ pub(super) async fn apply(cloud: Arc<Inner>, site: String, actor: ActorRef<SiteM
         for (journal_id, reader, first, through) in journals {
             let known = applied.clone();
             let read = cloud.unblock(move || read(&reader, first, through, &known)).await;
-            let (records, done) = match read {
+            let (mut records, done) = match read {
                 Some(Ok(read)) => read,
                 Some(Err(error)) => {
                     tracing::warn!(site, origin = %journal_id.origin, %error, "results could not be read");
@@ -53,9 +63,14 @@ pub(super) async fn apply(cloud: Arc<Inner>, site: String, actor: ActorRef<SiteM
             if done.through < first {
                 continue;
             }
+            let mut published = published.lock().await;
+            let last = published.entry(journal_id).or_insert(Seq(0));
+            records.retain(|record| record.seq > *last);
+            *last = done.through.max(*last);
             for consumer in &cloud.consumers {
                 consumer.apply(&site, journal_id, &records).await;
             }
+            drop(published);
             progress = true;
             applied.insert(journal_id, done.through);
             if actor.cast(SiteMsg::Applied(journal_id, done)).is_err() {

@@ -105,7 +105,11 @@ pub(super) async fn answer(
                 Some(reader) => lineage::stamps(&reader, &at).ok(),
                 None => Some(vec![None; at.len().min(PROBES_MAX)]),
             });
-            let answer = found.await.flatten().map_or(Answer::Busy { retry_ms: 1000 }, Answer::Stamps);
+            let found = found.await.flatten();
+            if found.is_none() {
+                let _ = actor.cast(SiteMsg::Reopen(JournalId { origin, incarnation }));
+            }
+            let answer = found.map_or(Answer::Busy { retry_ms: 1000 }, Answer::Stamps);
             if replies.send(wire::encode(&answer)).await.is_ok() {
                 replies.finish();
             }

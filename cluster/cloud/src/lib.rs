@@ -237,7 +237,8 @@ impl Cloud {
         parts: Parts,
     ) -> Boxed<'_, Result<Cloud, CloudError>> {
         Box::pin(async move {
-            let (env, registry) = (running.env.clone(), &running.registry);
+            let env = running.env.clone();
+            let registry = &running.registry;
             settings.sites.sort_by(|a, b| a.site.cmp(&b.site));
             let metrics = Metrics::new(registry)?;
             let Parts { store, mut consumers } = parts;

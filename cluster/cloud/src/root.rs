@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     Inner,
+    causal_order::Published,
     site::{Site, SiteMsg},
 };
 
@@ -21,6 +22,7 @@ pub(super) struct Root;
 pub(super) struct State {
     cloud: Arc<Inner>,
     sites: BTreeMap<String, ActorRef<SiteMsg>>,
+    published: BTreeMap<String, Published>,
 }
 
 #[async_trait]
@@ -30,7 +32,7 @@ impl Actor for Root {
     type Arguments = Arc<Inner>;
 
     async fn pre_start(&self, _: ActorRef<RootMsg>, cloud: Arc<Inner>) -> Result<State, ActorProcessingErr> {
-        Ok(State { cloud, sites: BTreeMap::new() })
+        Ok(State { cloud, sites: BTreeMap::new(), published: BTreeMap::new() })
     }
 
     async fn handle(&self, me: ActorRef<RootMsg>, msg: RootMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
@@ -40,7 +42,8 @@ impl Actor for Root {
             return Ok(());
         }
         state.cloud.metrics.begin_at_zero(&site);
-        let arguments = (state.cloud.clone(), site.clone());
+        let published = state.published.entry(site.clone()).or_default().clone();
+        let arguments = (state.cloud.clone(), site.clone(), published);
         let actor = match Actor::spawn_linked(None, Site, arguments, me.get_cell()).await {
             Ok((actor, _)) => Some(actor),
             Err(error) => {

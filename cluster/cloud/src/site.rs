@@ -24,15 +24,21 @@ use millpond_proto::{
     },
 };
 
-use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, Retention, Table, Usage};
+use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, ReplicaStore, Retention, Table, Usage};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
-use crate::{Inner, JournalBalance, archive::Archivable, causal_order, summaries};
+use crate::{
+    Inner, JournalBalance,
+    archive::Archivable,
+    causal_order::{self, Published},
+    summaries,
+};
 
 /// The row of the account in the replica's [`Table::Meta`].
 pub const ACCOUNT: &[u8] = b"cloud/account";
 const MEASURE_EVERY: Span = Span::from_secs(1);
+const REOPEN_AFTER: Span = Span::from_secs(1);
 
 /// How long the lanes that send on one beat may be apart.
 const GATHERING: Span = Span::from_millis(10);
@@ -45,7 +51,9 @@ pub(super) enum SiteMsg {
     /// A stream has closed.
     End(u64),
     Opened(JournalId, Box<Result<Opened, String>>),
-    Committed(JournalId, Box<Result<(ReplicaCommitted, Usage), String>>),
+    Committed(JournalId, Box<Result<Committed, String>>),
+    /// The replica may be closed after a failure of the disk. Only a commit opens it again.
+    Reopen(JournalId),
     /// The journals with results that can be applied.
     ToApply(oneshot::Sender<causal_order::Due>),
     Applied(JournalId, Applied),
@@ -91,6 +99,14 @@ pub(super) struct Sender {
 pub(super) struct Opened {
     open: replicas::Open,
     account: Account,
+    covered: [RangeSet; 2],
+    usage: Usage,
+}
+
+/// A commit, and the state of the replica after it. That includes an earlier commit whose outcome was unknown.
+pub(super) struct Committed {
+    commit: ReplicaCommitted,
+    covered: [RangeSet; 2],
     usage: Usage,
 }
 
@@ -113,6 +129,7 @@ pub(super) struct State {
 
 struct Entry {
     is_gathering: bool,
+    awaits_reopening: bool,
     /// What a peer has, until it is copied.
     theirs: Option<Holding>,
     open: Option<replicas::Open>,
@@ -124,16 +141,16 @@ struct Entry {
 impl Actor for Site {
     type Msg = SiteMsg;
     type State = State;
-    type Arguments = (Arc<Inner>, String);
+    type Arguments = (Arc<Inner>, String, Published);
 
     async fn pre_start(
         &self,
         me: ActorRef<SiteMsg>,
-        (cloud, site): (Arc<Inner>, String),
+        (cloud, site, published): (Arc<Inner>, String, Published),
     ) -> Result<State, ActorProcessingErr> {
         let known = cloud.replicas.journals_of(&site);
         let apply = Arc::new(Notify::new());
-        cloud.env.spawn(causal_order::apply(cloud.clone(), site.clone(), me.clone(), apply.clone()));
+        cloud.env.spawn(causal_order::apply(cloud.clone(), site.clone(), me.clone(), apply.clone(), published));
         let (journals, streams) = (BTreeMap::new(), BTreeMap::new());
         let (kept_out, measured_at) = (cloud.settings.kept_out(&site), cloud.env.now());
         let mut state = State { cloud, site, me, journals, streams, next_stream: 1, apply, kept_out, measured_at };
@@ -156,6 +173,7 @@ impl Actor for Site {
             SiteMsg::End(stream) => state.end(stream),
             SiteMsg::Opened(journal_id, opened) => state.opened(journal_id, *opened),
             SiteMsg::Committed(journal_id, result) => state.committed(journal_id, *result),
+            SiteMsg::Reopen(journal_id) => state.reopen(journal_id),
             SiteMsg::ToApply(reply) => drop(reply.send(state.due())),
             SiteMsg::Applied(journal_id, done) => state.applied(journal_id, done),
             SiteMsg::Lines(reply) => drop(reply.send(state.lines())),
@@ -195,10 +213,8 @@ impl State {
 
     fn opened(&mut self, journal_id: JournalId, opened: Result<Opened, String>) {
         match opened {
-            Ok(Opened { open, account, usage }) => {
+            Ok(Opened { open, account, covered, usage }) => {
                 let Some(entry) = self.journals.get_mut(&journal_id) else { return };
-                let mut covered: [RangeSet; 2] = Default::default();
-                open.copied.iter().for_each(|copied| covered[copied.track as usize] = copied.covered.clone());
                 entry.intake.opened(account, covered);
                 (entry.usage, entry.open) = (usage, Some(open));
                 self.post(journal_id);
@@ -341,17 +357,19 @@ impl State {
                 .puts
                 .extend(expired_ms.and_then(|ms| summaries::expired(&replica.reader(), ms).ok()).unwrap_or_default());
             let result = replica.commit(&commit).map_err(|error| error.to_string());
-            let result = result.map(|committed| (committed, replica.usage()));
+            let result = result.map(|commit| Committed { commit, covered: covered(&replica), usage: replica.usage() });
             drop(replica);
             let _ = me.cast(SiteMsg::Committed(journal_id, Box::new(result)));
         });
     }
 
-    fn committed(&mut self, journal_id: JournalId, result: Result<(ReplicaCommitted, Usage), String>) {
+    fn committed(&mut self, journal_id: JournalId, result: Result<Committed, String>) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
         match result {
-            Ok((committed, usage)) => {
-                let waiting = entry.intake.committed(&committed.covered);
+            Ok(Committed { commit: committed, covered, usage }) => {
+                let results = Track::Results as usize;
+                let has_more_results = covered[results] != *entry.intake.covered()[results];
+                let waiting = entry.intake.committed(covered);
                 let events = |usage: &Usage| usage.class(Class::Raw).events;
                 let site = [&*self.site];
                 self.cloud.metrics.records.with_label_values(&site).inc_by(committed.records);
@@ -363,7 +381,7 @@ impl State {
                 entry.usage = usage;
                 self.post(journal_id);
                 acknowledge(waiting);
-                if committed.covered.iter().any(|(track, ..)| *track == Track::Results) {
+                if has_more_results {
                     self.apply.notify_one();
                 }
                 self.work(journal_id);
@@ -371,12 +389,27 @@ impl State {
             Err(why) => {
                 tracing::error!(site = self.site, origin = %journal_id.origin, why, "deliveries could not be stored");
                 entry.intake.failed().iter().for_each(|(_, sender)| sender.refuse(&why));
+                let env = self.cloud.env.clone();
+                let me = self.me.clone();
+                if !std::mem::replace(&mut entry.awaits_reopening, true) {
+                    self.cloud.env.spawn(async move {
+                        env.sleep(REOPEN_AFTER).await;
+                        let _ = me.cast(SiteMsg::Reopen(journal_id));
+                    });
+                }
             }
         }
         // There may be thousands of commits per second.
         if self.cloud.env.now().since(self.measured_at) >= MEASURE_EVERY {
             self.measure();
         }
+    }
+
+    fn reopen(&mut self, journal_id: JournalId) {
+        let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+        entry.awaits_reopening = false;
+        entry.intake.save();
+        self.work(journal_id);
     }
 
     fn to_archive(&self) -> Vec<Archivable> {
@@ -475,6 +508,7 @@ impl Entry {
     fn new(journal_id: JournalId, now: Mono) -> Entry {
         Entry {
             is_gathering: false,
+            awaits_reopening: false,
             theirs: None,
             open: None,
             usage: Usage::default(),
@@ -498,10 +532,19 @@ fn stored(usage: &Usage) -> u64 {
         .sum()
 }
 
+/// The replica stays open when the actor restarts, so this reads what it has now.
 fn read_account(open: replicas::Open) -> Result<Opened, String> {
+    let replica = open.replica.lock();
     let account = account_of(&open.reader)?;
     let usage = open.reader.stats().map_err(|error| error.to_string())?;
-    Ok(Opened { open, account, usage })
+    let covered = covered(&replica);
+    drop(replica);
+    Ok(Opened { open, account, covered, usage })
+}
+
+/// By track.
+fn covered(replica: &ReplicaStore) -> [RangeSet; 2] {
+    Track::ALL.map(|track| replica.held().track(track).clone())
 }
 
 /// The account in a replica. It is empty before the first commit.

@@ -12,7 +12,8 @@ use millpond_core::{
 
 #[test]
 fn a_site_is_silent_later_when_its_node_of_the_cloud_has_failed() {
-    let (at, peer) = (|s| Mono(0).after(Span::from_secs(s)), Origin([1; 16]));
+    let at = |s| Mono(0).after(Span::from_secs(s));
+    let peer = Origin([1; 16]);
     let [mut here, mut there] = [(); 2].map(|()| Presence::new(Reports::new(), at(0)));
     there.hear("mill", Origin([2; 16]), at(10));
     here.merge(peer, there.share(0, at(11)), at(11));

@@ -274,12 +274,15 @@ impl<S> Intake<S> {
         Next::Commit { runs, summaries, retains }
     }
 
-    /// The commit is on disk, and has newly covered these ranges. Returns the deliveries to acknowledge.
-    pub fn committed(&mut self, covered: &[(Track, Seq, Seq)]) -> Vec<Waiting<S>> {
-        for (track, first, last) in covered {
-            self.covered[*track as usize].insert(first.0, last.0);
-        }
+    /// The commit is on disk, and the replica now covers these ranges. Returns the deliveries to acknowledge.
+    pub fn committed(&mut self, covered: [RangeSet; 2]) -> Vec<Waiting<S>> {
+        self.covered = covered;
         self.committing.take().map(|commit| commit.waiting).unwrap_or_default()
+    }
+
+    /// Causes a commit, even if nothing is delivered.
+    pub fn save(&mut self) {
+        self.unsaved = true;
     }
 
     /// The commit has failed. Returns the deliveries to refuse. The next delivery causes another commit.

@@ -39,8 +39,9 @@ fn senders(waiting: Vec<Waiting<char>>) -> String {
 
 fn commit(intake: &mut Intake<char>) -> String {
     let Next::Commit { runs, .. } = intake.next(START, 0) else { panic!("no commit") };
-    let covered: Vec<_> = runs.iter().map(|run| (run.track, run.first, run.last)).collect();
-    senders(intake.committed(&covered))
+    let mut covered = intake.covered().map(RangeSet::clone);
+    runs.iter().for_each(|run| covered[run.track as usize].insert(run.first.0, run.last.0));
+    senders(intake.committed(covered))
 }
 
 #[test]
@@ -52,7 +53,9 @@ fn deliveries_wait_for_the_running_commit_and_share_the_next() {
     intake.push(events(5, 6, &[]), &[], 'c');
     assert_eq!(intake.next(START, 0), Next::Wait);
     assert!(intake.brought(START).held(Track::Raw).is_empty());
-    assert_eq!(senders(intake.committed(&[(Track::Raw, Seq(1), Seq(2))])), "a");
+    let mut covered = <[RangeSet; 2]>::default();
+    covered[Track::Raw as usize].insert(1, 2);
+    assert_eq!(senders(intake.committed(covered)), "a");
     assert_eq!(commit(&mut intake), "bc");
     assert!(intake.brought(START).held(Track::Raw).covers(1, 6));
 }
