@@ -54,6 +54,8 @@ pub struct Forwarding {
     unverified: BTreeMap<(Origin, String), [Seq; 2]>,
     unsent: BTreeSet<(String, JournalId)>,
     is_unsaved: bool,
+    /// One of the unsaved cursors is the first of its sink and journal.
+    has_unsaved_first: bool,
     /// The ends of each backlog, and since when it has had them. `None` after [`REST`].
     backlogs: BTreeMap<(String, JournalId), ([Seq; 2], Option<Mono>)>,
 }
@@ -68,6 +70,7 @@ impl Forwarding {
             unverified: BTreeMap::new(),
             unsent: BTreeSet::new(),
             is_unsaved: false,
+            has_unsaved_first: false,
             backlogs: BTreeMap::new(),
         }
     }
@@ -113,6 +116,7 @@ impl Forwarding {
         if is_new {
             self.cursors.insert(key, raised);
             self.is_unsaved |= journal_id != self.me;
+            self.has_unsaved_first |= journal_id != self.me && known.is_none();
         }
         is_new
     }
@@ -136,8 +140,14 @@ impl Forwarding {
             .collect()
     }
 
+    /// Whether saving cannot wait. A cursor is the only sign that its node had the sink. An outdated one only repeats records.
+    pub fn must_be_saved(&self) -> bool {
+        self.has_unsaved_first
+    }
+
     /// The cursors of other journals, if one has changed. A sink saves that of the own journal itself.
     pub fn take_unsaved(&mut self) -> Option<Vec<Cursor>> {
+        self.has_unsaved_first = false;
         std::mem::take(&mut self.is_unsaved)
             .then(|| self.all().into_iter().filter(|cursor| cursor.journal_id != self.me).collect())
     }
@@ -220,6 +230,16 @@ mod tests {
     fn a_sink_in_a_file_gets_nothing_of_a_node_that_did_not_have_it() {
         check(false, None, true, None);
         check(true, None, true, Some((10, 20)));
+    }
+
+    #[test]
+    fn the_first_cursor_of_a_peer_is_saved_at_once() {
+        let mut forwarding = Forwarding::new(ME, Seq(0), Vec::new());
+        forwarding.heard(LOST.origin, cursor(LOST, 0));
+        assert!(forwarding.must_be_saved());
+        assert_eq!(forwarding.take_unsaved(), Some(cursor(LOST, 0)));
+        forwarding.heard(LOST.origin, cursor(LOST, 5));
+        assert!(!forwarding.must_be_saved());
     }
 
     #[test]

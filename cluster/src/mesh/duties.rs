@@ -37,9 +37,8 @@ impl Mesh {
         if !self.context.node.progress.is_alone() {
             board.assign(self.core.duties().held());
         }
-        if time.now.since(self.cursors_saved) >= SAVE_EVERY
-            && let Some(cursors) = self.core.forwarding().take_unsaved()
-        {
+        let is_due = time.now.since(self.cursors_saved) >= SAVE_EVERY || self.core.forwarding().must_be_saved();
+        if is_due && let Some(cursors) = self.core.forwarding().take_unsaved() {
             self.cursors_saved = time.now;
             let value = Some(record::encode(&cursors).into());
             self.journal.attempt(Job::put(Put { table: Table::Meta, key: CURSORS_ROW.to_vec(), value }));

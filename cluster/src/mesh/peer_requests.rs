@@ -135,14 +135,15 @@ impl Mesh {
                 let known = self.context.node.known(devices);
                 let (DataPlaneHandle { progress, acks, .. }, ack) =
                     (self.context.node.clone(), self.context.config.ack);
+                let first_new = self.context.node.opened.next_seq;
                 self.context.env.spawn(async move {
                     let Ok(known) = known.await else { return respond(replies, Reply::Busy { retry_ms: 100 }).await };
                     if ack == Ack::Site {
                         // The other node will acknowledge events that this response lists as known, so they must be
-                        // replicated first.
+                        // replicated first. Peers confirm only the records since the start.
                         let head = progress.head();
                         let begun = env.now();
-                        while acks.confirmed() < head && env.now().since(begun) < SETTLE {
+                        while head >= first_new && acks.confirmed() < head && env.now().since(begun) < SETTLE {
                             env.sleep(POLL).await;
                         }
                     }
