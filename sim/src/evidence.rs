@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use millpond_cluster::rehearsal::Dialect;
-use millpond_core::ids::{Incarnation, Origin};
+use millpond_core::{
+    ids::{Incarnation, Origin},
+    time::{Span, Timestamp},
+};
 use millpond_lake::{Lake, Source};
 use millpond_node::config::Config;
 use millpond_proto::RangeSet;
@@ -52,7 +55,9 @@ pub struct NodeEvidence {
     pub config: Config,
     /// Its journal; `Err`: why it could not be opened at the end.
     pub journal: Result<Store, String>,
-    /// The identity of that journal.
+    /// Its journal as it was when the time leapt. Ended alerts do not outlast a leap.
+    pub before_leap: Option<Store>,
+    /// The identity of its journal.
     pub journal_id: JournalId,
     /// Its replicas of other nodes' journals.
     pub copies: Vec<ReplicaEvidence>,
@@ -203,6 +208,12 @@ impl Evidence {
     /// When the shutdown of the nodes began.
     pub fn stopped(&self) -> Instant {
         self.ended.0.after(self.scenario.settle.0.max(0) as u64)
+    }
+
+    /// The node may have deleted events up to this time for their age.
+    pub fn aged_until(&self, node: &NodeEvidence) -> Timestamp {
+        let end = EPOCH.saturating_add(Span(self.ended.1.0 as i64));
+        end.saturating_sub(node.config.retention.raw_max_age())
     }
 
     pub fn node(&self, name: &str) -> Option<&NodeEvidence> {

@@ -14,7 +14,7 @@ pub struct KnownFinding {
     pub about: String,
     /// The [kinds](Broken::kind) of violations that it causes.
     pub kinds: Vec<String>,
-    /// It takes one of these faults, or `too_few_peers`.
+    /// It takes one of these: a kind of fault, `site_fault` for any at a node with peers, or `too_few_peers`.
     pub needs: Vec<String>,
 }
 
@@ -27,7 +27,11 @@ pub struct KnownFindings {
 
 impl KnownFinding {
     pub fn explains(&self, broken: &Broken, report: &Report) -> bool {
-        let has = |need: &String| report.faults.contains_key(need) || need == "too_few_peers" && report.lacks_peers;
+        let has = |need: &String| match need.as_str() {
+            "too_few_peers" => report.lacks_peers,
+            "site_fault" => report.has_site_fault,
+            fault => report.faults.contains_key(fault),
+        };
         self.kinds.contains(&broken.kind()) && self.needs.iter().any(has)
     }
 }

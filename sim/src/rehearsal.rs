@@ -96,6 +96,10 @@ pub struct Rehearsal {
     damage: BTreeMap<usize, f64>,
     measured_until: Instant,
     recovery: Option<Recovery>,
+    /// When the time began to leap, and where it arrived.
+    leap: Option<(Instant, Instant)>,
+    /// The journals at that time, by node.
+    before_leap: BTreeMap<String, Store>,
     done: bool,
     panics: mishap::Watch,
 }
@@ -104,7 +108,8 @@ impl Rehearsal {
     pub fn new(mut plan: Plan, options: Options) -> Rehearsal {
         // The longest quiet time, until the actual one is known.
         if let Some(within) = plan.scenario.recovers_within {
-            plan.scenario.settle = within + recovery::OBSERVED;
+            let once = within + recovery::OBSERVED;
+            plan.scenario.settle = plan.scenario.leap.map_or(once, |leap| once + leap + once);
         }
         let panics = mishap::Watch::begin();
         let scenario = &plan.scenario;
@@ -184,6 +189,8 @@ impl Rehearsal {
             damage: BTreeMap::new(),
             measured_until: Instant(scenario.duration.0.max(0) as u64),
             recovery: None,
+            leap: None,
+            before_leap: BTreeMap::new(),
             done: false,
             panics,
             nodes,
@@ -340,6 +347,7 @@ impl Rehearsal {
             }
             Todo::Heal => self.heal(),
             Todo::Recover => self.check_recovery(),
+            Todo::Leap => self.leap(),
             Todo::Stop => {
                 self.sample();
                 self.floor.stop_asking();
@@ -391,6 +399,7 @@ impl Rehearsal {
             self.world.kill(node.host);
             node.gone(now);
         }
+        let injections = [self.injections.clone(), self.pauses_of_leap()].concat();
         let net = self.world.network().stats();
         let panics: Vec<Panic> = self.panics.seen();
         let (hash, noted, divergence) = {
@@ -406,6 +415,7 @@ impl Rehearsal {
             let journal_id = opened.as_ref().map(|(_, journal_id)| *journal_id).unwrap_or_default();
             NodeEvidence {
                 journal_id,
+                before_leap: self.before_leap.remove(&node.name),
                 journal: opened.map(|(store, _)| store),
                 copies: open_replicas(&self.world, node.host, mesh::FOLDER),
                 others: open_others(&self.world, node.host),
@@ -432,7 +442,7 @@ impl Rehearsal {
             scenario: self.plan.scenario.clone(),
             seed: self.seed,
             witness: self.floor.take_witness(),
-            injections: std::mem::take(&mut self.injections),
+            injections,
             net,
             ended: (self.measured_until, now),
             divergence,

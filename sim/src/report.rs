@@ -30,6 +30,9 @@ pub struct Report {
     /// A site that acknowledges with its peers had too few of them left in the end.
     #[serde(default)]
     pub lacks_peers: bool,
+    /// A fault hit a node that has peers.
+    #[serde(default)]
+    pub has_site_fault: bool,
     /// Length of the run in simulated nanoseconds.
     pub simulated_ns: u64,
     /// The number of events in the simulated world, and in the trace.
@@ -179,6 +182,10 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
         broken,
         trials,
         lacks_peers: evidence.nodes.iter().any(|node| checks::lacks_peers_since(evidence, &node.name).is_some()),
+        has_site_fault: evidence.injections.iter().filter_map(|injection| injection.fault.node()).any(|hit| {
+            let mut peers = evidence.scenario.nodes.iter().filter(|peer| !peer.cloud && peer.name != hit);
+            peers.any(|peer| evidence.are_mates(&peer.name, hit))
+        }),
         simulated_ns: evidence.ended.1.0,
         happened: run.happened,
         noted: run.noted,

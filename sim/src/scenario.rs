@@ -52,6 +52,10 @@ pub struct Scenario {
     /// when the nodes have worked for a little more than a minute. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovers_within: Option<Span>,
+    /// When the nodes have recovered and worked for a minute, all machines are paused for this long. Then they must
+    /// recover again. It needs `recovers_within`. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leap: Option<Span>,
     /// The probability that an actor's handler yields to other tasks, from 0 to 1. Default: 0.05.
     #[serde(default = "default_yields")]
     pub yields: f64,
@@ -195,6 +199,9 @@ pub struct FleetSpec {
     /// After each broken connection, devices use the next node even if their own is reachable. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub roams: bool,
+    /// Devices send pings, and end a connection on which the node is silent for half a minute. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_alive: bool,
     pub devices: u32,
     /// Readings have no `seq`. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -378,6 +385,9 @@ impl Scenario {
     /// The first invalid setting.
     pub fn check(&self) -> Result<(), BadScenario> {
         let wrong = |place: String, message: String| Err(BadScenario::Wrong { place, message });
+        if self.leap.is_some() && self.recovers_within.is_none() {
+            return wrong("leap".to_owned(), "it needs `recovers_within`".to_owned());
+        }
         if self.nodes.is_empty() {
             return wrong("node".to_owned(), "there is none: write at least one [[node]]".to_owned());
         }

@@ -105,6 +105,12 @@ impl Plant<'_> {
             checkpoint = { every = checkpoint }
             node = { shards = shards }
         };
+        if self.chance(0.2) {
+            let max_age = self.pick(&["2m", "7d", "7d"]);
+            self.config.extend(toml! {
+                retention = { raw = { max_bytes = 1_048_576, max_age = max_age, floor_bytes = 4096 } }
+            });
+        }
     }
 
     fn draw_nodes(&mut self) {
@@ -148,7 +154,7 @@ impl Plant<'_> {
 
     fn text(mut self) -> String {
         let yields = self.pick(&[0.0, 0.05, 0.3]);
-        let head = toml! {
+        let mut head = toml! {
             name = NAME
             about = ABOUT
             duration = (format!("{}s", self.duration_s))
@@ -157,6 +163,9 @@ impl Plant<'_> {
             yields = yields
             receivers = (self.receivers.clone())
         };
+        if self.chance(if self.config.contains_key("retention") { 0.3 } else { 0.08 }) {
+            head.insert("leap".into(), self.pick(&["14d", "45d", "80d"]).into());
+        }
         let mut text = head.to_string();
         for (list, entries) in &self.lists {
             for entry in entries.as_array().into_iter().flatten().filter_map(Value::as_table) {

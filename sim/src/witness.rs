@@ -46,6 +46,8 @@ pub struct Witness {
     pub removed: BTreeMap<String, Instant>,
     /// The values of users and places that each node returned in the end, by node, kind and name.
     pub entries: BTreeMap<(String, What, String), usize>,
+    /// The users that a node returned without permissions, by node and name. Concurrent edits keep only the common ones.
+    pub merged_users: BTreeSet<(String, String)>,
     /// The id of each is its position.
     pub commands: Vec<Command>,
     /// The changes that operators requested. The value of each is its index.

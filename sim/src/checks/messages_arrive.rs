@@ -272,7 +272,9 @@ impl<'a> Group<'a> {
 
     fn sessions(&self, number: usize, subscriber: &Subscriber, found: &mut Tallies) {
         for (before, login) in subscriber.logins.iter().zip(subscriber.logins.iter().skip(1)) {
-            if login.began <= subscriber.since {
+            let expiry = self.evidence.node(&login.node).map(|node| node.config.mqtt.session_expiry_max.0 as u64);
+            let may_have_expired = expiry.is_some_and(|expiry| before.at.after(expiry) < login.at);
+            if login.began <= subscriber.since || may_have_expired {
                 continue;
             }
             found.compared += 1;

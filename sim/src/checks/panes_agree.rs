@@ -117,14 +117,6 @@ pub fn check(node: &NodeEvidence, journal: &Journal, panes: &Panes, evidence: &E
     said.tell(&trouble.early, "panes were closed before their time");
     said.tell(&trouble.late_without_reason, "events were called late without a reason");
     said.tell(&trouble.late_not_said, "events are in no window and were not called late");
-    let comparable = panes.rows.values().any(|row| !row.metrics.is_empty());
-    if checker.compared == 0 && comparable && checker.windows.iter().any(|window| window.plan.is_modelled()) {
-        said.say(format!(
-            "none of {} panes could be compared: events were given up until {}",
-            panes.rows.len(),
-            checker.horizon.map_or_else(|| "never".to_owned(), stamp)
-        ));
-    }
     said.compared(checker.compared);
     checker.compared
 }
@@ -145,7 +137,7 @@ impl<'a> Checker<'a> {
         Checker {
             node,
             evidence,
-            horizon: journal.horizon(node, &evidence.witness),
+            horizon: journal.horizon(node, &evidence.witness).map(|horizon| horizon.max(evidence.aged_until(node))),
             types,
             windows,
             panes,

@@ -24,6 +24,7 @@ use millpond_core::{
     block,
     ids::{Origin, Seq},
     record::Class,
+    time::Timestamp,
 };
 use millpond_store::{Held, Reader, ReplicaStore};
 
@@ -168,6 +169,12 @@ impl<'a> Site<'a> {
     /// The name of any node, which stands for the site.
     pub fn any_node(&self) -> &str {
         self.names().next().unwrap_or_default()
+    }
+
+    /// The nodes may have deleted the events up to this time for their age.
+    fn deleted_until(&self) -> Timestamp {
+        let aged = self.members.iter().map(|member| self.evidence.aged_until(member.node));
+        aged.max().unwrap_or(Timestamp::MIN)
     }
 
     /// Each journal once.

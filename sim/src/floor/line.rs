@@ -56,6 +56,8 @@ impl DeviceConnection {
             user: Some(crate::site::USER.to_owned()),
             password: Some(self.addresses[0].token.clone()),
             in_flight: self.spec.in_flight,
+            keep_alive: self.spec.keep_alive,
+            is_watchful: self.spec.keep_alive,
             ..Default::default()
         };
         let mut failures = 0;

@@ -58,6 +58,8 @@ async fn look(env: Env, floor: Floor, what: What, node: String, client: HttpClie
         let text = entry["value"]["label"].as_str().or(entry["value"]["subscribe"][0].as_str());
         if let Some((name, value)) = entry["name"].as_str().zip(text.and_then(|text| text.parse().ok())) {
             floor.with_witness(|witness| witness.entries.insert((node.clone(), what, name.to_owned()), value));
+        } else if let Some(name) = entry["name"].as_str().filter(|_| what == What::Users) {
+            floor.with_witness(|witness| witness.merged_users.insert((node.clone(), name.to_owned())));
         }
     }
 }

@@ -19,6 +19,8 @@ pub(super) enum Todo {
     Heal,
     /// Checks whether everything works again.
     Recover,
+    /// The time leaps.
+    Leap,
     /// Nodes begin a clean shutdown.
     Stop,
     /// Nodes that have not stopped are killed.

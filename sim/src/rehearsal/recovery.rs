@@ -2,12 +2,13 @@
 
 use millpond_core::time::Span;
 
-use super::{Rehearsal, Todo};
+use super::{Rehearsal, Todo, open_journal};
 use crate::{
     evidence::Recovery,
-    scenario::{NodeSpec, Via},
+    scenario::{Fault, Injection, NodeSpec, Range, Via},
     site::{Node, Phase},
     witness::{Answer, Witness},
+    world::core::Instant,
 };
 
 /// How long the run goes on after the recovery. The checkers expect that of a node that has caught up.
@@ -26,14 +27,50 @@ impl Rehearsal {
             self.check_devices(witness, &mut recovery);
         });
         let within = self.plan.scenario.recovers_within.unwrap_or_default();
-        if !recovery.pending.is_empty() && now < self.measured_until.after(within.0.max(0) as u64) {
+        if !recovery.pending.is_empty() && now < self.calm_since().after(within.0.max(0) as u64) {
             return self.agenda.add(now.after(CHECK_EVERY_NS), Todo::Recover);
         }
+        recovery.compared += self.recovery.as_ref().map_or(0, |before_leap| before_leap.compared);
         let end = now.after(OBSERVED.0 as u64);
-        self.plan.scenario.settle = Span((end.0 - self.measured_until.0) as i64);
-        self.floor.end_at(end, self.plan.scenario.settle);
-        self.agenda.add(end, Todo::Stop);
+        if recovery.pending.is_empty() && self.plan.scenario.leap.is_some() && self.leap.is_none() {
+            self.agenda.add(end, Todo::Leap);
+        } else {
+            self.plan.scenario.settle = Span((end.0 - self.measured_until.0) as i64);
+            self.floor.end_at(end, self.plan.scenario.settle);
+            self.agenda.add(end, Todo::Stop);
+        }
         self.recovery = Some(recovery);
+    }
+
+    pub(super) fn leap(&mut self) {
+        let from = self.world.now();
+        let to = from.after(self.plan.scenario.leap.unwrap_or_default().0.max(0) as u64);
+        for node in &self.nodes {
+            if let Ok((journal, _)) = open_journal(&self.world, node.host) {
+                self.before_leap.insert(node.name.clone(), journal);
+            }
+        }
+        self.world.core().note(self.floor_host, "leap", &[]);
+        self.world.core().skip_to(to);
+        self.leap = Some((from, to));
+        self.agenda.add(to.after(CHECK_EVERY_NS), Todo::Recover);
+    }
+
+    /// For the checkers, a leap is a pause of each node.
+    pub(super) fn pauses_of_leap(&self) -> Vec<Injection> {
+        let Some((from, to)) = self.leap else { return Vec::new() };
+        let lasts = Span((to.0 - from.0) as i64);
+        let pause = |node: &Node| Injection {
+            at_ns: from.0,
+            operations: None,
+            fault: Fault::Pause { node: node.name.clone(), lasts: Range(lasts, lasts) },
+        };
+        self.nodes.iter().filter(|node| !node.is_destroyed).map(pause).collect()
+    }
+
+    /// The end of the faults, or of the leap.
+    fn calm_since(&self) -> Instant {
+        self.leap.map_or(self.measured_until, |(_, to)| to)
     }
 
     fn check_node(&self, node: &Node, spec: &NodeSpec, witness: &Witness, recovery: &mut Recovery) {
@@ -41,7 +78,7 @@ impl Rehearsal {
         if !recovery.expect(node.phase() == Phase::Up, || format!("a node is not up: {name} is {:?}", node.phase())) {
             return;
         }
-        let up_since = node.up.last().map_or(self.measured_until, |(begin, _)| self.measured_until.max(*begin));
+        let up_since = node.up.last().map_or(Instant(0), |(begin, _)| *begin).max(self.calm_since());
         let probe = witness.probes.iter().rfind(|probe| probe.node == *name && probe.at > up_since);
         let answer = probe.map(|probe| &probe.answer);
         let is_ready = matches!(answer, Some(Answer::Said { status: 200, .. }));

@@ -79,7 +79,7 @@ impl Plant<'_> {
                 reorder = 0.1
             }),
             "slow_disk" => keys.extend(toml! { sync = (range(50, self.pick(&[300, 1500, 4000]))) }),
-            "failing_syncs" => keys.extend(toml! { syncs = (self.pick(&[1, 2])) }),
+            "failing_syncs" => keys.extend(toml! { syncs = (self.pick(&[1, 2, 3, 5])) }),
             "poor_store" => keys.extend(toml! {
                 refused = 0.3
                 lied = 0.1

@@ -89,7 +89,8 @@ impl Plant<'_> {
     fn draw_fleet(&mut self, number: usize) {
         let name = ["a", "b", "c"][number];
         let (node, others) = self.draw_home();
-        let (devices, every) = (self.pick(&[1, 1, 2, 3]), self.pick(&["500ms", "1s", "1s", "2s"]));
+        let devices = self.pick(&[1, 1, 2, 3]);
+        let every = self.pick(&["500ms", "1s", "1s", "2s"]);
         let is_unnumbered = self.chance(0.2);
         let mut fleet = toml! {
             name = name
@@ -128,6 +129,7 @@ impl Plant<'_> {
 
     /// Those of a fleet that uses MQTT.
     fn draw_connections(&mut self, fleet: &mut Table, others: Vec<&str>) {
+        fleet.insert("keep_alive".into(), true.into());
         if self.chance(0.75) {
             fleet.insert("others".into(), others.into());
             fleet.insert("roams".into(), self.chance(0.5).into());

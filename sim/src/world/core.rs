@@ -155,12 +155,12 @@ impl Core {
             return None;
         }
         let Reverse(item) = state.heap.pop()?;
-        state.now = item.at;
+        state.now = state.now.max(item.at);
         state.happened += 1;
         Some(Due { to: item.to, kind: item.kind, act: item.act })
     }
 
-    /// Advances the time to `at`. No event is due before it.
+    /// Advances the time to `at`. Events that were due before it happen then, in their order.
     pub(crate) fn skip_to(&self, at: Instant) {
         let mut state = self.state.lock();
         state.now = state.now.max(at);

@@ -72,10 +72,10 @@ pub fn rehearse(
     }
     let notes = rehearsal.world().core().tracer.lock().take_record();
     let hosts = rehearsal.world().names();
+    let injections = rehearsal.injections().to_vec();
     let outcome = rehearsal.finish();
     let shown = log.map(|log| inspect.show(&log, &hosts, &outcome));
     let Outcome { report, evidence } = outcome;
-    let injections = evidence.injections.clone();
     drop(evidence);
     Some(Ran { report, injections, cpu: Span(os::thread_cpu().0 - begun.0), notes, shown })
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::Delivered;
 use crate::{
     checks::{
-        site::{JournalIndex, Reading},
+        site::{Doubts, JournalIndex, Reading},
         tally::{Findings, Tally},
     },
     evidence::JournalId,
@@ -26,6 +26,7 @@ struct Counts {
 pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
     let at_site = at_site(delivered);
     let in_cloud = delivered.counts();
+    let doubts = Doubts::of(&delivered.site);
     let (mut missing, mut twice) = (Tally::default(), Tally::default());
     let devices = &delivered.site.evidence.witness.devices;
     for (reading, counts) in &at_site {
@@ -37,7 +38,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
             missing.add(words);
         }
         if counts.counts == 1 && !counts.uncertain && there > 1 {
-            twice.add(words);
+            twice.add_unless(doubts.about(*reading), words);
         }
     }
     let of = delivered.name;

@@ -18,13 +18,18 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
     let witness = &site.evidence.witness;
     let (mut silent, mut needless) = (Tally::default(), Tally::default());
     // A lost disk may hold records that were not replicated yet, and responses continue to name them as missing.
-    let may_have_lost = !site.lost.is_empty() && site.members.iter().any(|of| of.node.config.site.ack == Ack::Local);
+    let is_local = site.members.iter().any(|of| of.node.config.site.ack == Ack::Local);
+    let is_true = |warning: &str| {
+        let names_destroyed =
+            site.destroyed.iter().any(|lost| warning.starts_with(&format!("events of {} ", lost.name)));
+        is_local && (names_destroyed || !site.lost.is_empty() && warning.contains("can read all its"))
+    };
     for member in &site.members {
         let (node, troubled) = (&member.node.name, FaultPeriods::of(member.node, site.evidence, true));
         for query in witness.queries.iter().filter(|query| query.node == *node) {
             let (device, at) = (&witness.devices[query.device as usize], query.asked.0 as f64 / 1e9);
             let Some(readings) = query.readings.as_ref().filter(|_| query.claims_all()) else {
-                let is_true = may_have_lost && query.warnings.iter().any(|text| text.contains("can read all its"));
+                let is_true = query.warnings.iter().any(|text| is_true(text));
                 if troubled.is_calm(query.asked, query.answered) && !is_true {
                     said.compared(1);
                     needless.add(|| format!("at {node} after {at:.3} s: {:?}", query.warnings));

@@ -23,6 +23,8 @@ pub struct Doubts(Vec<Doubt>);
 
 struct Doubt {
     device: String,
+    /// `None` for a poll.
+    reading: Option<Reading>,
     from: Timestamp,
     to: Timestamp,
     /// A replica has the record in which the lost disk had it.
@@ -47,6 +49,12 @@ impl Doubts {
     /// The excuse for a pane of which the cloud has another revision than the site.
     pub fn about_revisions(&self, spec: &WindowSpec, pane: &Name) -> Option<Excused> {
         self.find(spec, pane, |_| true)
+    }
+
+    /// The excuse for a reading that the cloud has from a lost disk, and from the node to which it was resent.
+    pub fn about(&self, reading: Reading) -> Option<Excused> {
+        let doubt = self.0.iter().find(|doubt| doubt.reading == Some(reading) && !doubt.is_copied)?;
+        Some(Excuse::LostBeforeComparison.by(doubt.fault))
     }
 
     fn find(&self, spec: &WindowSpec, (key, start, end): &Name, counts: impl Fn(&Doubt) -> bool) -> Option<Excused> {
@@ -74,14 +82,22 @@ fn add(site: &Site<'_>, loss: &Injection, all: &mut Vec<Doubt>) {
             let is_stranded = witness.stranded.get(&(number, seq)).is_some_and(|nodes| nodes.contains(node));
             if (is_stranded || witness.node_at(device, written) == node) && may_be_uncopied(written) {
                 let is_copied = is_copied(site, node, (number, seq), lost_at);
-                all.push(Doubt { device: device.name.clone(), from: sent.stamp, to: sent.stamp, is_copied, fault });
+                let reading = Some((number, seq));
+                all.push(Doubt {
+                    device: device.name.clone(),
+                    reading,
+                    from: sent.stamp,
+                    to: sent.stamp,
+                    is_copied,
+                    fault,
+                });
             }
         }
         // Any node may have polled a shared source.
         for poll in witness.polls.get(&number).into_iter().flatten().filter(|poll| may_be_uncopied(**poll)) {
             let from = true_time(*poll).saturating_sub(POLL_OFFSET);
             let to = true_time(*poll).saturating_add(POLL_OFFSET);
-            all.push(Doubt { device: device.name.clone(), from, to, is_copied: false, fault });
+            all.push(Doubt { device: device.name.clone(), reading: None, from, to, is_copied: false, fault });
         }
     }
 }

@@ -37,6 +37,8 @@ use crate::{
 
 /// How long a reading may be overdue.
 const GAP_MAX_NS: u64 = 10_000_000_000;
+/// A node tells its peers of a change within this time.
+const PASSED_ON_NS: u64 = 500_000_000;
 /// The longest time slot.
 const SLOT_MAX: Span = Span::from_secs(1);
 /// Between the time of a reading and its poll: a slot, and the error of a clock.
@@ -79,15 +81,29 @@ fn is_connected(site: &Site<'_>) -> bool {
     nodes.all(|spec| spec.certificate_life.is_none() && spec.wire == Dialect::Own)
 }
 
-/// The fault by which a node reached fewer than half of the site, or may not have been linked again since.
-fn minority(site: &Site<'_>, node: &str, time: Instant) -> Option<&'static str> {
+/// The nodes that a node has certainly reached at some time, including itself.
+fn reached(site: &Site<'_>, node: &str, time: Instant) -> usize {
     let before = faults::widened((time, time), LINKS_NS);
     let is_up = |peer: &str| match site.members.iter().find(|member| member.node.name == peer) {
         Some(member) => is_up(member, (time, time)),
         None => site.destroyed.iter().any(|lost| lost.name == peer && time < lost.at),
     };
-    let reached = site.names().filter(|peer| *peer == node || is_up(peer) && !is_cut(site, node, peer, before));
-    (2 * reached.count() < site.names().count()).then(|| faults::last_of_site(site.evidence, node, time))
+    site.names().filter(|peer| *peer == node || is_up(peer) && !is_cut(site, node, peer, before)).count()
+}
+
+/// The fault by which a node reached fewer than half of the site, or may not have been linked again since.
+fn minority(site: &Site<'_>, node: &str, time: Instant) -> Option<&'static str> {
+    (2 * reached(site, node, time) < site.names().count()).then(|| faults::last_of_site(site.evidence, node, time))
+}
+
+/// The fault by which a node could tell no peer what happened at some time.
+fn isolated(site: &Site<'_>, node: &str, time: Instant) -> Option<&'static str> {
+    let passed_on = time.after(PASSED_ON_NS);
+    let ends =
+        |fault: &Fault| fault.node() == Some(node) && (!fault.is_state() || matches!(fault, Fault::Destroy { .. }));
+    let ended = faults::during(site.evidence, (time, passed_on), ends).map(|injection| injection.fault.name());
+    let is_alone = [time, passed_on].into_iter().any(|time| reached(site, node, time) == 1);
+    ended.or_else(|| is_alone.then(|| faults::last_of_site(site.evidence, node, passed_on)))
 }
 
 /// When a device has moved to such a node, and the fault.
@@ -162,6 +178,7 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
 
 fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let (evidence, mut gaps) = (site.evidence, Tally::default());
+    let kept_from = Instant(site.deleted_until().since(EPOCH).0.max(0) as u64);
     // A source pauses between attempts, so it gets time to recover.
     let is_failing = |host: &str, (from, to): (Instant, Instant)| {
         evidence.injections.iter().any(|injection| match &injection.fault {
@@ -173,7 +190,8 @@ fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     };
     for (device, readings) in sources {
         let times = readings.iter().map(|reading| Instant(reading.time.since(EPOCH).0.max(0) as u64));
-        let times: Vec<Instant> = [Instant(0)].into_iter().chain(times).chain([evidence.stopped()]).collect();
+        let times = times.filter(|time| *time >= kept_from);
+        let times: Vec<Instant> = [kept_from].into_iter().chain(times).chain([evidence.stopped()]).collect();
         for pair in times.windows(2) {
             let could_poll = |(member, host, every): (&Member<'_>, &str, Span)| {
                 let starts = (pair[0].0..pair[1].0).step_by(SLOT_MAX.0 as usize).map(Instant);

@@ -58,6 +58,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     let mut compared = 0;
     let types = Types::of(&first.node.config);
     let doubts = Doubts::of(site);
+    let deleted_until = site.deleted_until();
     for spec in &first.node.config.windows {
         let plan = Plan::of(spec, &types);
         // Windows by node are compared with that node's journal. Sessions on several nodes are not joined.
@@ -65,14 +66,17 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
             continue;
         }
         let mut names = Names::default();
-        let modelled = match model(site, &plan, &types, spec, &mut names) {
+        let mut modelled = match model(site, &plan, &types, spec, &mut names) {
             Ok(modelled) => modelled,
             Err(error) => {
                 said.say(format!("the site's events cannot be read: {error}"));
                 continue;
             }
         };
-        let told = told_by(first, spec);
+        let mut told = told_by(first, spec);
+        // A pane outlasts its events.
+        told.retain(|(_, start, _), _| *start > deleted_until.0);
+        modelled.windows.retain(|(_, start), _| *start > deleted_until.0);
         // By then each node has published the last panes of its idle devices.
         let is_over = site.evidence.scenario.settle.0 >= spec.idle_after.0.saturating_add(MARGIN.0);
         for ((key, start), window) in &modelled.windows {

@@ -137,7 +137,9 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
         }
     }
     said.tell(&several, "nodes that are down have several alerts");
-    for (rule, key) in firing.into_keys() {
+    // The alert about faulty firmware waits for an operator.
+    let has_faulty_firmware = site.evidence.scenario.firmware.iter().any(|spec| spec.faulty);
+    for (rule, key) in firing.into_keys().filter(|(rule, _)| !(has_faulty_firmware && rule == "millpond-firmware")) {
         said.say(format!("the alert {rule} still fires: it is that of {key}"));
     }
 }

@@ -51,6 +51,12 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u32 {
                 alien.add(|| format!("{} is {found:?} at {}", words(*key), tables.member.node.name));
                 continue;
             }
+            let user = (tables.member.node.name.clone(), key.1.to_owned());
+            let is_merged = key.0 == What::Users && site.evidence.witness.merged_users.contains(&user);
+            if is_merged && may_be_concurrent(site, values) {
+                said.compared(1);
+                continue;
+            }
             let later = values.iter().filter(|value| Some(**value) != *found).map(|value| (value, &changes[*value]));
             let later = later.filter(|(_, change)| is_later(change, holds, apart));
             let later = later.map(|(value, change)| {
@@ -77,6 +83,16 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u32 {
     said.tell(&alien, "things are what nobody said");
     said.tell(&differing, "things are told differently by two nodes");
     tables.iter().map(|tables| tables.documents.size().epoch).max().unwrap_or_default()
+}
+
+/// Whether the changes were made at several nodes, or on several disks of one.
+fn may_be_concurrent(site: &Site<'_>, values: &[usize]) -> bool {
+    let changes = &site.evidence.witness.changes;
+    let first = &changes[values[0]];
+    let last = &changes[values[values.len() - 1]];
+    let is_wipe = |fault: &Fault| matches!(fault, Fault::Wipe { node, .. } if *node == first.node);
+    values.iter().any(|value| changes[*value].node != first.node)
+        || faults::during(site.evidence, (first.asked, last.asked), is_wipe).is_some()
 }
 
 /// Whether an acknowledged change is later than the stored one, despite any clock error.

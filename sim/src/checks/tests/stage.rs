@@ -221,6 +221,7 @@ impl Stage {
         let (store, opened) = Store::open(open, Options::default(), origin).unwrap();
         let samples = (0..10).map(|n| Sample { at: second(n * 30), up: true, ..Sample::default() });
         let node = NodeEvidence {
+            before_leap: None,
             undelivered: Default::default(),
             name: "edge".to_owned(),
             config: toml::from_str(CONFIG).unwrap(),

@@ -9,7 +9,7 @@ use millpond_core::{
     rule::{Condition, RuleSpec},
     time::{Span, Timestamp},
 };
-use millpond_store::Table;
+use millpond_store::{Store, Table};
 
 use super::{episodes, notifications, silence};
 use crate::{
@@ -49,12 +49,15 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
 /// By id.
 fn fired(member: &Member<'_>) -> BTreeMap<String, Alert> {
     let mut all = BTreeMap::new();
-    // What cannot be read was reported elsewhere.
-    let _ = member.reader.range(Table::Alerts, b"", |_, row| {
-        let alert = record::decode::<Alert>(&row).ok().filter(|alert| alert.fired.is_some());
-        all.extend(alert.map(|alert| (alert.id.clone(), alert)));
-        ControlFlow::Continue(())
-    });
+    let before_leap = member.node.before_leap.as_ref().map(Store::reader);
+    for reader in before_leap.iter().chain([&member.reader]) {
+        // What cannot be read was reported elsewhere.
+        let _ = reader.range(Table::Alerts, b"", |_, row| {
+            let alert = record::decode::<Alert>(&row).ok().filter(|alert| alert.fired.is_some());
+            all.extend(alert.map(|alert| (alert.id.clone(), alert)));
+            ControlFlow::Continue(())
+        });
+    }
     all
 }
 

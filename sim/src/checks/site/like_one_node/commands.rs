@@ -1,9 +1,10 @@
 //! Each accepted command reaches its device, and does not come again once the device's answer was acknowledged. All
 //! surviving nodes know that answer.
 //!
-//! A node that reaches fewer than half of the site may be unable to learn of an answer.
+//! A node that reaches fewer than half of the site may be unable to learn of an answer. So may all others, if the node
+//! that got the answer was cut off or failed at that moment.
 
-use super::minority;
+use super::{isolated, minority};
 use crate::{
     checks::{
         faults,
@@ -28,7 +29,10 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             lost.add_unless(excused, || format!("{name}, accepted by {}", command.node));
         }
         for (time, node) in command.arrivals.iter().filter(|(time, _)| *time > command.answered) {
-            let excused = minority(site, node, *time).map(|fault| Excuse::CommandAgain.by(fault));
+            let answered_at = command.arrivals.iter().rfind(|(time, _)| *time <= command.answered);
+            let untold =
+                answered_at.filter(|(_, at)| at != node).and_then(|(_, at)| isolated(site, at, command.answered));
+            let excused = untold.or(minority(site, node, *time)).map(|fault| Excuse::CommandAgain.by(fault));
             again.add_unless(excused, || {
                 format!("{name}, answered at {}, from {node} at {}", at(command.answered), at(*time))
             });
