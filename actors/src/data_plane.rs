@@ -111,7 +111,8 @@ impl OpenJournal {
             }
             let reader = store.reader();
             let problems = note_schemas(&env, &mut store, &mut settings)?;
-            let (settings, metrics) = (Arc::new(settings), Metrics::new(&registry)?);
+            let settings = Arc::new(settings);
+            let metrics = Metrics::new(&registry)?;
             let ages = Arc::new(Ages::resume(env.clone(), &reader, metrics.clock.clone()).map_err(tree)?);
             let health = Arc::new(HealthState::new(env.now()));
             health.set_schema_problems(&problems);
@@ -170,8 +171,10 @@ impl OpenJournal {
     /// When one of its actors cannot start.
     pub fn start(self, publisher: Arc<dyn Publisher>) -> Boxed<'static, Result<DataPlane, StartError>> {
         Box::pin(async move {
-            let (args, writer, registry, opened) =
-                (self.args.clone(), self.writer.clone(), self.registry.clone(), self.opened);
+            let args = self.args.clone();
+            let writer = self.writer.clone();
+            let registry = self.registry.clone();
+            let opened = self.opened;
             let root::Arguments {
                 env,
                 current: settings,
@@ -199,8 +202,8 @@ impl OpenJournal {
             let refs = refs.await.map_err(|_| tree(ROOT_STOPPED))?;
             let sealing = Sealing::start(&env, metrics.sealed.clone());
             sealing.add(&store, reader.clone(), settings.now().retention.of_history(), Store::seal);
-            let (handover, store) =
-                (Arc::new(Handover::new(refs.journal.clone(), site.clone())), Arc::downgrade(&store));
+            let handover = Arc::new(Handover::new(refs.journal.clone(), site.clone()));
+            let store = Arc::downgrade(&store);
             let handle = DataPlaneHandle {
                 sealing,
                 duties,

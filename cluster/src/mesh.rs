@@ -208,7 +208,8 @@ impl MeshHandle {
             let sites = call(&actor, |mesh, reply| drop(reply.send(mesh.context.sites.clone()))).await;
             let sites = sites.ok_or_else(|| MeshError::Actor("it has stopped".into()))?;
             sites.audit().start();
-            let (to, others) = (actor.clone(), sites.clone());
+            let to = actor.clone();
+            let others = sites.clone();
             env.spawn(async move {
                 while let Some(event) = events.recv().await {
                     if let Event::OtherSite { site, from, frame, more, replies } = event {
@@ -220,7 +221,8 @@ impl MeshHandle {
                     }
                 }
             });
-            let (progress, to) = (running.progress.clone(), actor.clone());
+            let progress = running.progress.clone();
+            let to = actor.clone();
             env.spawn(async move {
                 loop {
                     progress.moved().await;
@@ -236,7 +238,8 @@ impl MeshHandle {
                 }
             });
             let me = Peer { origin: running.opened.origin, name: running.settings.now().name.clone() };
-            let (node, of_api) = (running.clone(), sites.clone());
+            let node = running.clone();
+            let of_api = sites.clone();
             let api = Arc::new(MeshApi {
                 env: env.clone(),
                 node,

@@ -80,7 +80,7 @@ use crate::{
     verdict::Verdicts,
 };
 pub use expected::store_failures;
-pub use faults::lacks_peers_since;
+pub use faults::{acknowledges_alone, lacks_peers_since};
 use journal::Journal;
 use panes::Panes;
 pub use places::places_of;

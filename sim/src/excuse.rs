@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 #[strum(serialize_all = "snake_case")]
 pub enum Excuse {
     NotCopiedYet,
+    EditNotShared,
     TooManyDisksLost,
     LostBeforeComparison,
     ResentWhileApart,
@@ -72,6 +73,7 @@ impl Excuse {
         let mqtt = |words| Limit { page: "reference/mqtt.md", words };
         match self {
             Excuse::NotCopiedYet => failover("the node's own disk is enough, and it replicates the event afterwards"),
+            Excuse::EditNotShared => site("edits, acknowledgements of alerts and mutes that no peer had yet"),
             Excuse::TooManyDisksLost => site("more than `replicas` disks are lost before the copies are made again"),
             Excuse::LostBeforeComparison => {
                 site("the node that stored an event first is lost before the two have compared it")

@@ -1,8 +1,20 @@
 //! The defects that the swarm is known to find. `sim/findings/list.toml` has them, and a shrunk trace of each is beside it.
 
-use serde::Deserialize;
+use std::collections::BTreeSet;
 
-use crate::{promise::Broken, report::Report};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    checks,
+    evidence::Evidence,
+    promise::Broken,
+    report::Report,
+    scenario::{Fault, Injection},
+    witness::Device,
+};
+
+/// How many of a device's latest events without `seq` a node recognizes when they come again.
+const RECOGNIZED: usize = 64;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -14,8 +26,24 @@ pub struct KnownFinding {
     pub about: String,
     /// The [kinds](Broken::kind) of violations that it causes.
     pub kinds: Vec<String>,
-    /// It takes one of these: a kind of fault, `site_fault` for any at a node with peers, or `too_few_peers`.
-    pub needs: Vec<String>,
+    /// It shows only under this circumstance.
+    pub needs: Circumstance,
+}
+
+/// What a run has in common with those in which a defect shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Circumstance {
+    /// A fault has hit a node with peers, or the connections of its devices.
+    SiteFault,
+    /// The same in a site with `ack = "site"`.
+    SiteFaultWithSiteAck,
+    /// A site with `ack = "site"` has fewer peers left than `replicas`.
+    TooFewPeers,
+    /// A node with peers has lost its disk.
+    DiskLost,
+    /// A device without `seq` has waited for more than 64 acknowledgements.
+    LongResend,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -25,14 +53,43 @@ pub struct KnownFindings {
     pub all: Vec<KnownFinding>,
 }
 
+impl Circumstance {
+    pub fn of(evidence: &Evidence) -> BTreeSet<Circumstance> {
+        let scenario = &evidence.scenario;
+        let has_peers = |node: &str| {
+            scenario.nodes.iter().any(|peer| !peer.cloud && peer.name != node && evidence.are_mates(&peer.name, node))
+        };
+        let mut all = BTreeSet::new();
+        for Injection { fault, .. } in &evidence.injections {
+            let fleet = scenario.fleets.iter().find(|fleet| fault.fleet() == Some(&fleet.name));
+            let node = fault.node().or(fleet.map(|fleet| &*fleet.node));
+            let Some(node) = node.filter(|node| has_peers(node)) else { continue };
+            all.insert(Circumstance::SiteFault);
+            if !checks::acknowledges_alone(evidence, node) {
+                all.insert(Circumstance::SiteFaultWithSiteAck);
+            }
+            if matches!(fault, Fault::Wipe { .. } | Fault::Destroy { .. }) {
+                all.insert(Circumstance::DiskLost);
+            }
+        }
+        if evidence.nodes.iter().any(|node| checks::lacks_peers_since(evidence, &node.name).is_some()) {
+            all.insert(Circumstance::TooFewPeers);
+        }
+        let is_unnumbered =
+            |device: &&Device| scenario.fleets.iter().any(|fleet| fleet.unnumbered && fleet.name == device.fleet);
+        let has_waited = |device: &Device| {
+            device.readings.windows(RECOGNIZED + 1).any(|run| run[0].acked > run[RECOGNIZED].measured)
+        };
+        if evidence.witness.devices.iter().filter(is_unnumbered).any(has_waited) {
+            all.insert(Circumstance::LongResend);
+        }
+        all
+    }
+}
+
 impl KnownFinding {
     pub fn explains(&self, broken: &Broken, report: &Report) -> bool {
-        let has = |need: &String| match need.as_str() {
-            "too_few_peers" => report.lacks_peers,
-            "site_fault" => report.has_site_fault,
-            fault => report.faults.contains_key(fault),
-        };
-        self.kinds.contains(&broken.kind()) && self.needs.iter().any(has)
+        self.kinds.contains(&broken.kind()) && report.circumstances.contains(&self.needs)
     }
 }
 

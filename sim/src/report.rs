@@ -1,12 +1,13 @@
 //! The report of a run: its faults, the results of the promises, and the use of memory and disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     checks,
     evidence::Evidence,
+    known::Circumstance,
     promise::{Broken, Promise},
     verdict::{Trial, Verdict, Verdicts},
     world::{disk::DiskStats, mishap::Panic},
@@ -27,12 +28,9 @@ pub struct Report {
     pub broken: Vec<Broken>,
     #[serde(default)]
     pub trials: BTreeMap<Promise, Trial>,
-    /// A site that acknowledges with its peers had too few of them left in the end.
+    /// What the faults amounted to.
     #[serde(default)]
-    pub lacks_peers: bool,
-    /// A fault hit a node that has peers.
-    #[serde(default)]
-    pub has_site_fault: bool,
+    pub circumstances: BTreeSet<Circumstance>,
     /// Length of the run in simulated nanoseconds.
     pub simulated_ns: u64,
     /// The number of events in the simulated world, and in the trace.
@@ -181,11 +179,7 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
         promises: evidence.scenario.promises.clone(),
         broken,
         trials,
-        lacks_peers: evidence.nodes.iter().any(|node| checks::lacks_peers_since(evidence, &node.name).is_some()),
-        has_site_fault: evidence.injections.iter().filter_map(|injection| injection.fault.node()).any(|hit| {
-            let mut peers = evidence.scenario.nodes.iter().filter(|peer| !peer.cloud && peer.name != hit);
-            peers.any(|peer| evidence.are_mates(&peer.name, hit))
-        }),
+        circumstances: Circumstance::of(evidence),
         simulated_ns: evidence.ended.1.0,
         happened: run.happened,
         noted: run.noted,

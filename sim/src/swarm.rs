@@ -139,7 +139,8 @@ impl Plant<'_> {
             self.add("node", node);
         }
         let archive_every = self.pick(&["3s", "1m"]);
-        let hot = self.pick(&["10s", "7d"]);
+        // Each node has an archive of its own, so its peer must not delete what it has yet to copy.
+        let hot = self.pick(&[if self.clouds.len() > 1 { "1h" } else { "10s" }, "7d"]);
         for name in self.clouds.clone() {
             let node = toml! {
                 name = name

@@ -7,6 +7,7 @@ mod once;
 mod other_sites;
 mod planted;
 mod queries;
+mod regressions;
 mod site;
 mod supervision;
 mod survivors;
@@ -387,28 +388,6 @@ fn expired_certificate_keeps_its_promises() {
 #[ignore = "slow: a long simulation"]
 fn version_skew_keeps_its_promises() {
     short("version_skew");
-}
-
-/// Each reproduces a fixed bug.
-const REGRESSIONS: [(&str, &str); 7] = [
-    ("two_outages", include_str!("../regressions/two_outages.toml")),
-    ("device_returns", include_str!("../regressions/device_returns.toml")),
-    ("new_home_is_down", include_str!("../regressions/new_home_is_down.toml")),
-    ("poison_among_others", include_str!("../regressions/poison_among_others.toml")),
-    ("little_space", include_str!("../regressions/little_space.toml")),
-    ("device_moves_on", include_str!("../regressions/device_moves_on.toml")),
-    ("sent_and_gone", include_str!("../regressions/sent_and_gone.toml")),
-];
-
-#[test]
-#[ignore = "slow: a long simulation"]
-fn bugs_that_were_found_stay_fixed() {
-    for (name, text) in REGRESSIONS {
-        for seed in 1..=3 {
-            let report = run(text, seed).report;
-            assert!(report.kept(), "{name} with seed {seed}: {:#?}", report.broken);
-        }
-    }
 }
 
 /// A cloud and one node that delivers to it.

@@ -228,8 +228,17 @@ pub struct Queried {
     pub readings: Option<RangeSet>,
     /// How many of its events repeat a sequence number.
     pub repeated: usize,
+    /// The values of one metric in the response, and their number according to an aggregate that was queried next.
+    /// Only after the devices have stopped.
+    pub counts: Option<ValueCounts>,
     /// What the response names as missing.
     pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ValueCounts {
+    pub listed: u64,
+    pub aggregated: u64,
 }
 
 impl Queried {

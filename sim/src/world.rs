@@ -191,13 +191,14 @@ impl World {
         }
     }
 
-    /// Gives a paused host the events that have waited for it, in their order.
-    pub fn resume(&mut self, host: HostId) {
+    /// Gives a paused host the events that have waited for it, in their order. Returns whether it was paused.
+    pub fn resume(&mut self, host: HostId) -> bool {
         let held = self.hosts[host.0 as usize].up.as_mut().and_then(|up| up.held.take());
-        let Some(up) = &self.hosts[host.0 as usize].up else { return };
-        for due in held.into_iter().flatten() {
+        let Some((up, held)) = self.hosts[host.0 as usize].up.as_ref().zip(held) else { return false };
+        for due in held {
             self.deliver(up, due);
         }
+        true
     }
 
     fn drive(&self, up: &Up, first: impl FnOnce()) {

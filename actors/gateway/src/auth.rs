@@ -162,7 +162,8 @@ impl Auth {
     /// After a delay.
     pub fn password<'a>(&'a self, user: &'a str, password: &'a [u8], from: IpAddr) -> Boxed<'a, Result<Login, Reason>> {
         Box::pin(async move {
-            let (began, text) = (self.env.now(), std::str::from_utf8(password).unwrap_or_default());
+            let began = self.env.now();
+            let text = std::str::from_utf8(password).unwrap_or_default();
             let checked = if self.is_jwt(text) {
                 self.issued(text, from).await
             } else {

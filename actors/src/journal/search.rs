@@ -64,7 +64,8 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<PartialResult, Api
 }
 
 fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError> {
-    let (mut collector, mut coarse) = (Collector::new(query)?, Coarse::new());
+    let mut collector = Collector::new(query)?;
+    let mut coarse = Coarse::new();
     let devices = collector.devices().map(<[_]>::to_vec);
     let search = journal.reader.search(devices.as_deref(), &journal.without).map_err(unreadable)?;
     let search = search.backward(query.newest_first && query.aggregate.is_none());

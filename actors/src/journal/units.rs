@@ -31,7 +31,10 @@ pub fn metric_units(reader: &Reader) -> Result<MetricUnits, ApiError> {
 /// # Errors
 /// When the journal cannot be read.
 pub fn unit_of(reader: &Reader, device: &str, metric: &str) -> Result<String, ApiError> {
-    let (mut own, mut of_all, mut read, mut decoder) = (None, BTreeSet::new(), 0, block::Decoder::new());
+    let mut own = None;
+    let mut of_all = BTreeSet::new();
+    let mut read = 0;
+    let mut decoder = block::Decoder::new();
     newest(reader, Class::Raw, |row| {
         if let Ok(batch) = decoder.decode(row.payload)
             && let Some(at) = batch.shape.position(metric)

@@ -3,7 +3,12 @@
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
-use millpond_core::{ids::Seq, record::Class, time::Span};
+use millpond_core::{
+    ids::Seq,
+    planted::{self, Bug},
+    record::Class,
+    time::Span,
+};
 use millpond_proto::{
     replication::JournalId,
     uplink::causal_order::{Applied, select},
@@ -65,7 +70,7 @@ pub(super) async fn apply(
             }
             let mut published = published.lock().await;
             let last = published.entry(journal_id).or_insert(Seq(0));
-            records.retain(|record| record.seq > *last);
+            records.retain(|record| record.seq > *last || planted::is(Bug::PublishAgainAfterRestart));
             *last = done.through.max(*last);
             for consumer in &cloud.consumers {
                 consumer.apply(&site, journal_id, &records).await;

@@ -166,6 +166,7 @@ impl Actor for Site {
 
     async fn handle(&self, _: ActorRef<SiteMsg>, msg: SiteMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
         state.cloud.env.schedule_point().await;
+        state.cloud.env.trace.panic_point("cloud_site");
         match msg {
             SiteMsg::Ledger(reply) => drop(reply.send(state.brought())),
             SiteMsg::Begin(begin) => state.begin(begin),
@@ -366,7 +367,11 @@ impl State {
     fn committed(&mut self, journal_id: JournalId, result: Result<Committed, String>) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
         match result {
-            Ok(Committed { commit: committed, covered, usage }) => {
+            Ok(Committed { commit: committed, mut covered, usage }) => {
+                if planted::is(Bug::CoverageOfFirstOpening) {
+                    covered = entry.intake.covered().map(RangeSet::clone);
+                    committed.covered.iter().for_each(|(track, first, last)| covered[*track as usize].insert(first.0, last.0));
+                }
                 let results = Track::Results as usize;
                 let has_more_results = covered[results] != *entry.intake.covered()[results];
                 let waiting = entry.intake.committed(covered);
@@ -407,6 +412,9 @@ impl State {
 
     fn reopen(&mut self, journal_id: JournalId) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+        if planted::is(Bug::ReplicaStaysClosed) {
+            return;
+        }
         entry.awaits_reopening = false;
         entry.intake.save();
         self.work(journal_id);
@@ -537,7 +545,10 @@ fn read_account(open: replicas::Open) -> Result<Opened, String> {
     let replica = open.replica.lock();
     let account = account_of(&open.reader)?;
     let usage = open.reader.stats().map_err(|error| error.to_string())?;
-    let covered = covered(&replica);
+    let mut covered = covered(&replica);
+    if planted::is(Bug::CoverageOfFirstOpening) {
+        open.copied.iter().for_each(|copied| covered[copied.track as usize] = copied.covered.clone());
+    }
     drop(replica);
     Ok(Opened { open, account, covered, usage })
 }

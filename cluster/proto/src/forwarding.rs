@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
     ids::{Origin, Seq},
+    planted::{self, Bug},
     record::Track,
     time::{Mono, Span},
 };
@@ -48,6 +49,8 @@ pub struct Forwarding {
     me: JournalId,
     /// The last record of this node's journal at its start.
     inherited: Seq,
+    /// The last record of this node's events that a sink has, according to any peer.
+    forwarded_by_peers: Seq,
     pub sinks: BTreeMap<String, Sink>,
     cursors: BTreeMap<(String, JournalId), [Seq; 2]>,
     /// Cursors of this node's journal, by the peer that has reported them.
@@ -65,6 +68,7 @@ impl Forwarding {
         Forwarding {
             me,
             inherited,
+            forwarded_by_peers: Seq(0),
             sinks: BTreeMap::new(),
             cursors: saved.into_iter().map(|cursor| ((cursor.sink, cursor.journal_id), cursor.done)).collect(),
             unverified: BTreeMap::new(),
@@ -87,7 +91,10 @@ impl Forwarding {
         for cursor in cursors {
             if cursor.journal_id != self.me {
                 self.raise(cursor);
-            } else if self.unverified.len() < CURSORS_MAX {
+                continue;
+            }
+            self.forwarded_by_peers = self.forwarded_by_peers.max(cursor.done[Track::Raw as usize]);
+            if self.unverified.len() < CURSORS_MAX {
                 self.unverified.insert((from, cursor.sink), cursor.done.map(|done| done.min(self.inherited)));
             }
         }
@@ -102,6 +109,11 @@ impl Forwarding {
                 self.unverified.insert((peer, sink), done);
             }
         }
+    }
+
+    /// Sinks may have this node's events up to here, final or not: peers forward them while they take it for down.
+    pub fn forwarded_by_peers(&self) -> Seq {
+        self.forwarded_by_peers
     }
 
     pub fn is_verified(&self) -> bool {
@@ -142,7 +154,7 @@ impl Forwarding {
 
     /// Whether saving cannot wait. A cursor is the only sign that its node had the sink. An outdated one only repeats records.
     pub fn must_be_saved(&self) -> bool {
-        self.has_unsaved_first
+        self.has_unsaved_first && !planted::is(Bug::SaveFirstCursorLate)
     }
 
     /// The cursors of other journals, if one has changed. A sink saves that of the own journal itself.
@@ -240,6 +252,13 @@ mod tests {
         assert_eq!(forwarding.take_unsaved(), Some(cursor(LOST, 0)));
         forwarding.heard(LOST.origin, cursor(LOST, 5));
         assert!(!forwarding.must_be_saved());
+    }
+
+    #[test]
+    fn a_node_learns_how_far_peers_have_forwarded_its_events() {
+        let mut forwarding = Forwarding::new(ME, Seq(0), Vec::new());
+        forwarding.heard(LOST.origin, [cursor(ME, 50), cursor(LOST, 70)].concat());
+        assert_eq!(forwarding.forwarded_by_peers(), Seq(50));
     }
 
     #[test]

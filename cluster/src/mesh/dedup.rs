@@ -110,14 +110,14 @@ impl Mesh {
                 if !excluded.is_empty() {
                     tracing::info!(records = excluded.len(), "excluding events that count at other nodes");
                     // Until the mesh knows, it could allow checkpoints again.
-                    call(&task.actor, |mesh, reply| {
+                    let forwarded_by_peers = call(&task.actor, |mesh, reply| {
                         mesh.input(Input::Excluding);
-                        let _ = reply.send(());
-                    })
-                    .await;
+                        let _ = reply.send(mesh.core.forwarding().forwarded_by_peers());
+                    });
+                    let forwarded = before.settled.max(forwarded_by_peers.await.unwrap_or_default());
                     exclude(&node, &excluded).await.then_some(()).ok_or(Outcome::Failed)?;
                     excluded_events.inc_by(excluded.iter().map(LeftOut::events).sum::<usize>() as u64);
-                    twice.inc_by(report_final(&excluded, before.settled));
+                    twice.inc_by(report_forwarded(&excluded, forwarded));
                 }
                 if plan.is_complete {
                     progress.set_compared(head);
@@ -293,10 +293,10 @@ fn settled_put(incarnation: Incarnation, settled: Seq) -> Put {
     Put { table: Table::Meta, key: SETTLED_ROW.to_vec(), value: Some(record::encode(&(incarnation, settled)).into()) }
 }
 
-/// Logs the excluded events that were already final, by device. Returns their number.
-fn report_final(excluded: &[LeftOut], settled: Seq) -> u64 {
+/// Logs the excluded events that sinks may have already, by device. Returns their number.
+fn report_forwarded(excluded: &[LeftOut], forwarded: Seq) -> u64 {
     let mut by_device: BTreeMap<&str, u64> = BTreeMap::new();
-    for left in excluded.iter().filter(|left| left.record <= settled.0) {
+    for left in excluded.iter().filter(|left| left.record <= forwarded.0) {
         *by_device.entry(&left.device).or_default() += left.events() as u64;
     }
     for (device, events) in &by_device {

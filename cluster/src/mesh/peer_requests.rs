@@ -8,7 +8,13 @@ use millpond_api::{
     devices::{DeviceFilter, DeviceQuery},
     peers::Question,
 };
-use millpond_core::{admission::Known, ids::Origin, record, time::Span};
+use millpond_core::{
+    admission::Known,
+    ids::Origin,
+    planted::{self, Bug},
+    record,
+    time::Span,
+};
 use millpond_env::Env;
 use millpond_proto::{
     commands::{Command, CommandId},
@@ -142,8 +148,9 @@ impl Mesh {
                         // The other node will acknowledge events that this response lists as known, so they must be
                         // replicated first. Peers confirm only the records since the start.
                         let head = progress.head();
+                        let is_awaited = head >= first_new || planted::is(Bug::AwaitOldConfirmation);
                         let begun = env.now();
-                        while head >= first_new && acks.confirmed() < head && env.now().since(begun) < SETTLE {
+                        while is_awaited && acks.confirmed() < head && env.now().since(begun) < SETTLE {
                             env.sleep(POLL).await;
                         }
                     }

@@ -76,9 +76,12 @@ impl MeshApi {
     pub fn search_site<'a>(&'a self, query: &'a Query) -> Boxed<'a, Result<(PartialResult, Warnings), ApiError>> {
         Box::pin(async move {
             let mut all = find(&[], query)?;
-            let (mut failed, mut silent) = (BTreeSet::new(), BTreeSet::new());
-            let (mut found, mut own_error) = (BTreeMap::<Read, PartialResult>::new(), None);
-            let (mut first_seen, mut waited) = (BTreeMap::new(), Span::ZERO);
+            let mut failed = BTreeSet::new();
+            let mut silent = BTreeSet::new();
+            let mut found = BTreeMap::<Read, PartialResult>::new();
+            let mut own_error = None;
+            let mut first_seen = BTreeMap::new();
+            let mut waited = Span::ZERO;
             loop {
                 let is_first = first_seen.is_empty();
                 let (mut survey, mut begun) = self.survey(&failed, &mut silent, is_first.then_some(query)).await?;

@@ -214,6 +214,8 @@ impl<'a> Delivered<'a> {
             if first_late > 1 {
                 offer.iter_mut().for_each(|track| track.insert(1, first_late - 1));
             }
+            // The replicas may have got a late record before the cloud has.
+            offer.iter_mut().for_each(|track| track.remove(first_late.max(1), u64::MAX - 1));
         }
         offer
     }

@@ -63,15 +63,17 @@ pub fn sinks_get_all(node: &NodeEvidence, journal: &Journal, evidence: &Evidence
         let letters = &journal.devices[number as usize].letters;
         (1..).zip(&device.readings).map(move |(seq, sent)| ((number, seq), sent.is_acked() && !letters.contains(seq)))
     });
-    arrive(node, readings, journal.dropped_events() > 0, evidence, said);
+    arrive(node, readings, journal.dropped_events() > 0, |_| false, evidence, said);
 }
 
 /// Each reading has at most one key at each sink of the node, and has one if it is owed (`true`). A reading is not owed
-/// if it was refused and is kept, or if it is counted as lost by a node that `may_lose` readings to retention.
+/// if it was refused and is kept, or if it is counted as lost by a node that `may_lose` readings to retention. The loss
+/// of a disk is no excuse if the reading `is_copied`.
 pub fn arrive(
     node: &NodeEvidence,
     readings: impl Iterator<Item = (Reading, bool)>,
     may_lose: bool,
+    is_copied: impl Fn(Reading) -> bool,
     evidence: &Evidence,
     said: &mut Findings,
 ) {
@@ -95,7 +97,7 @@ pub fn arrive(
                 None if witness.unwanted.get(&(number, seq)).is_some_and(is_kept) => {}
                 None if is_owed && *lost > 0 && may_lose => *lost -= 1,
                 None if is_owed => {
-                    missing.add_unless(lost_with_disk(), || {
+                    missing.add_unless(lost_with_disk().filter(|_| !is_copied((number, seq))), || {
                         example(format!("{} seq {seq} at {}", device.name, sink.name))
                     });
                 }

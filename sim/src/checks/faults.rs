@@ -142,14 +142,27 @@ pub fn copied_by(evidence: &Evidence, node: &str, written: Instant, except: &Inj
 
 /// The excuse for the loss of what a node has acknowledged at some time.
 pub fn lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> Option<Excused> {
-    let mut losses = disk_losses(evidence, node);
-    losses.retain(|loss| takes(loss, acked));
-    let own = losses.iter().find(|loss| loss.fault.node() == Some(node))?;
-    let is_uncopied = Instant(own.at_ns) <= copied_by(evidence, node, acked, own);
+    let (loss, is_uncopied) = loss_of(evidence, node, acked)?;
     if is_uncopied && acknowledges_alone(evidence, node) {
-        return Some(Excuse::NotCopiedYet.by(own.fault.name()));
+        return Some(Excuse::NotCopiedYet.by(loss.fault.name()));
     }
     too_many_disks_lost(evidence, node, acked)
+}
+
+/// The same for an edit, which a node acknowledges without its peers.
+pub fn edit_lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> Option<Excused> {
+    let (loss, is_uncopied) = loss_of(evidence, node, acked)?;
+    if is_uncopied {
+        return Some(Excuse::EditNotShared.by(loss.fault.name()));
+    }
+    too_many_disks_lost(evidence, node, acked)
+}
+
+/// The loss of the disk on which a node has written something, and whether its peers may have lacked that then.
+fn loss_of<'a>(evidence: &'a Evidence, node: &str, written: Instant) -> Option<(&'a Injection, bool)> {
+    let mut losses = disk_losses(evidence, node).into_iter();
+    let loss = losses.find(|loss| loss.fault.node() == Some(node) && takes(loss, written))?;
+    Some((loss, Instant(loss.at_ns) <= copied_by(evidence, node, written, loss)))
 }
 
 /// The excuse for something that was on `replicas` + 1 disks at some time. It takes as many losses, each before the

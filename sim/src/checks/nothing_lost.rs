@@ -84,9 +84,10 @@ fn readings(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: &
 
 pub(super) const YOUNG: &str = "acknowledged readings were deleted for their age before they had it";
 
-/// Whether the node may have deleted a reading for its age by the end of its shutdown.
+/// Whether the node may have deleted a reading for its age by the end of its shutdown. It may have stored the reading
+/// long before it acknowledged it.
 pub(super) fn is_old(node: &NodeEvidence, evidence: &Evidence, sent: &Sent) -> bool {
-    let age = evidence.ended.1.0.saturating_sub(sent.acked.0);
+    let age = evidence.ended.1.0.saturating_sub(sent.measured.0);
     age >= node.config.retention.raw_max_age().0.max(0) as u64
 }
 

@@ -15,7 +15,7 @@ const AROUND: Span = Span::from_secs(3 * 86_400);
 
 /// Each simulated machine reports one of these in every reading. They are queried in steps, because a query for single
 /// values would return two values of the same time as one.
-const METRICS: [&str; 2] = ["vibration", "power"];
+pub(super) const METRICS: [&str; 2] = ["vibration", "power"];
 
 /// `tenant_of` maps a node and a fleet to the tenant of their devices, if those are delivered to this cloud.
 pub(super) async fn count(
@@ -59,6 +59,6 @@ pub(super) async fn count(
 }
 
 /// The values of steps, added up.
-fn sum(steps: &[serde_json::Value]) -> u64 {
+pub(super) fn sum(steps: &[serde_json::Value]) -> u64 {
     steps.iter().filter_map(|step| step[1].as_f64()).sum::<f64>() as u64
 }

@@ -9,11 +9,21 @@ use millpond_query::warnings::Warnings;
 use rand::RngExt;
 use serde_json::Value;
 
-use super::{Floor, NodeAddresses, true_time};
-use crate::{scenario::Range, witness::Queried};
+use super::{
+    Floor, NodeAddresses,
+    census::{METRICS, sum},
+    true_time,
+};
+use crate::{
+    scenario::Range,
+    witness::{Queried, ValueCounts},
+};
 
 /// From before the first reading until long after the last one.
 const ALL: &str = "start=2000-01-01T00:00:00Z&end=2200-01-01T00:00:00Z&limit=500000";
+
+/// Around the times of the listed readings.
+const MARGIN_MS: i64 = 1000;
 
 /// `site` has the names of the nodes whose devices are queried.
 pub(super) async fn read(
@@ -41,7 +51,8 @@ pub(super) async fn read(
             return;
         }
         let (node, answered) = (addresses.host.clone(), true_time(&env));
-        let mut query = Queried { node, device, asked, answered, readings: None, repeated: 0, warnings: Vec::new() };
+        let mut query =
+            Queried { node, device, asked, answered, readings: None, repeated: 0, counts: None, warnings: Vec::new() };
         if let Ok(response) = response {
             let events = response["points"].as_array().into_iter().flatten();
             let seqs: Vec<u64> = floor.with_witness(|witness| {
@@ -54,7 +65,26 @@ pub(super) async fn read(
             query.repeated = seqs.len() - BTreeSet::from_iter(&seqs).len();
             query.readings = Some(seqs.into_iter().map(|seq| (seq, seq)).collect());
             query.warnings = Warnings::in_json(&response).into_iter().map(|warning| warning.message).collect();
+            if floor.is_quiet() {
+                query.counts = counts(&client, &device_id, &response).await;
+            }
         }
         floor.with_witness(|witness| witness.queries.push(query));
     }
+}
+
+/// A list shows the values of two journals as one, and an aggregate does not. `None` unless both responses are complete.
+async fn counts(client: &HttpClient, device_id: &str, listed: &Value) -> Option<ValueCounts> {
+    let points = listed["points"].as_array()?;
+    let metric = METRICS.into_iter().find(|metric| points.iter().any(|point| point[1][metric].is_number()))?;
+    let times = points.iter().filter_map(|point| point[0].as_f64());
+    let start = times.clone().reduce(f64::min)? as i64 - MARGIN_MS;
+    let end = times.reduce(f64::max)? as i64 + MARGIN_MS;
+    let path =
+        format!("/v1/query?device_id={device_id}&metric={metric}&start={start}&end={end}&aggregate=count&step=5s");
+    let response = client.get(&path).await.ok().filter(|response| Warnings::in_json(response).is_empty())?;
+    Some(ValueCounts {
+        listed: points.iter().filter(|point| point[1][metric].is_number()).count() as u64,
+        aggregated: sum(response["points"].as_array()?),
+    })
 }

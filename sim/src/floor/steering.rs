@@ -8,7 +8,7 @@ use millpond_env::Env;
 use rand::RngExt;
 use serde_json::json;
 
-use super::{Floor, NodeAddresses, Queue, commander, rollout::client};
+use super::{Floor, NodeAddresses, Queue, commander, rollout::client, true_time};
 use crate::scenario::Range;
 
 const TIMEOUT: Span = Span::from_secs(10);
@@ -46,7 +46,10 @@ impl Steering {
                 ask("POST", "commands", json!({ "id": id.to_string(), "name": "stop", "deadline_s": 86_400 })).await;
             let is_set = is_accepted && ask("PATCH", "twin/desired", json!({ "last": id, id.to_string(): true })).await;
             floor.with_witness(|witness| {
-                (witness.commands[id].is_accepted, witness.commands[id].is_set) = (is_accepted, is_set)
+                let command = &mut witness.commands[id];
+                command.is_accepted = is_accepted;
+                command.is_set = is_set;
+                command.accepted_at = true_time(&env);
             });
             sent.extend(is_accepted.then_some((id, device)));
         }

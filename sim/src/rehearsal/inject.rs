@@ -211,8 +211,9 @@ impl Rehearsal {
     }
 
     fn resume(&mut self, host: HostId) {
-        self.world.resume(host);
-        self.look_at(host);
+        if self.world.resume(host) {
+            self.look_at(host);
+        }
     }
 
     /// An operator removes a destroyed node from its site.
@@ -247,6 +248,10 @@ impl Rehearsal {
             self.world.core().note(host, "damaged values", &flipped.to_le_bytes());
         }
         self.nodes[at].start(&mut self.world);
+        // It may have failed at once.
+        if matches!(self.nodes[at].phase(), Phase::Ended(_)) {
+            self.look_at(host);
+        }
     }
 
     pub(super) fn back_up(&mut self, number: usize) {
@@ -274,7 +279,7 @@ impl Rehearsal {
             self.world.mishaps(host).panic_in(0, None);
         }
         for at in 0..self.nodes.len() {
-            self.world.resume(self.nodes[at].host);
+            self.resume(self.nodes[at].host);
         }
         self.stores().for_each(|store| store.set(StoreSpec::CALM));
         self.under_way.clear();

@@ -162,7 +162,7 @@ pub enum Fault {
     /// An actor of the node panics.
     Panic {
         node: String,
-        /// `mesh`, or a branch of the supervisor, such as `peer`. Default: any actor.
+        /// `mesh`, `cloud_site`, or a branch of the supervisor, such as `peer`. Default: any actor.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         actor: Option<String>,
     },

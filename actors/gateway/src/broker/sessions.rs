@@ -342,7 +342,8 @@ impl Broker {
     pub(super) fn remove(&self, sessions: &mut Sessions, session: &Arc<Session>) {
         let mut tree = self.tree.write();
         let mut outbox = session.outbox.lock();
-        let (client, on_disk) = (&session.client_id, outbox.queue.stored.count);
+        let client = &session.client_id;
+        let on_disk = outbox.queue.stored.count;
         tracing::trace!(%client, for_peer = outbox.carrier.is_some(), on_disk, "session removed with its messages");
         outbox.ended = true;
         (outbox.behind, outbox.carrier) = (None, None);

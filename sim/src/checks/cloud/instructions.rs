@@ -2,6 +2,7 @@
 
 use crate::{
     checks::{
+        faults,
         messages_arrive::has_node,
         tally::{Findings, Tally},
     },
@@ -23,12 +24,18 @@ pub fn check(cloud: &str, evidence: &Evidence) -> Findings {
             continue;
         }
         said.compared(1);
+        let home = witness.by_name.get(&command.device).map(|at| &witness.devices[*at as usize].node);
+        // The cloud does not send again what a node of the site has taken.
+        let taken =
+            command.arrivals.first().map(|(at, node)| (*at, node)).or(home.map(|home| (command.accepted_at, home)));
+        let excused = taken.and_then(|(at, node)| faults::lost_with_disk(evidence, node, at));
         match command.arrivals.last() {
-            None => lost.add(name),
-            Some((at, _)) if at.0 > command.answered.0.saturating_add(CROSSING_NS) => repeated.add(name),
+            None => lost.add_unless(excused, name),
+            Some((at, _)) if at.0 > command.answered.0.saturating_add(CROSSING_NS) => {
+                repeated.add_unless(excused, name)
+            }
             Some(_) => {}
         }
-        let home = witness.by_name.get(&command.device).map(|at| &witness.devices[*at as usize].node);
         let site =
             evidence.scenario.nodes.iter().find(|node| Some(&node.name) == home).and_then(|node| node.site.as_deref());
         for node in &evidence.nodes {
@@ -36,9 +43,9 @@ pub fn check(cloud: &str, evidence: &Evidence) -> Findings {
             let is_set =
                 || status["desired"][id.to_string()] == true && status["desired"]["last"].as_u64() >= Some(id as u64);
             if evidence.site_of(node) == Some(cloud) && status["answer"]["command"] != id {
-                unknown.add(|| format!("{}: {} says {status}", name(), node.name));
+                unknown.add_unless(excused, || format!("{}: {} says {status}", name(), node.name));
             } else if evidence.site_of(node) == site && command.is_set && !is_set() {
-                unset.add(|| format!("{}: {} has {}", name(), node.name, status["desired"]));
+                unset.add_unless(excused, || format!("{}: {} has {}", name(), node.name, status["desired"]));
             }
         }
     }

@@ -21,7 +21,7 @@ use crate::{
         tally::{Findings, Tally, at},
     },
     evidence::{Evidence, JournalId, NodeEvidence},
-    scenario::Fault,
+    scenario::{Fault, Injection},
     world::{bucket::at_once, clock::EPOCH, core::Instant},
 };
 
@@ -186,7 +186,11 @@ fn is_moved(delivered: &Delivered<'_>, journal_id: JournalId, ledger: &RangeSet,
     let Some(copy) = delivered.copies.get(&journal_id) else { return };
     let Ok(account) = account_of(&copy.reader) else { return };
     let moves_ms = MOVES_MS + 2 * delivered.cloud.config.cloud.archive_every.as_millis();
-    let until = delivered.until - moves_ms;
+    let paused_ms = |injection: &Injection| match &injection.fault {
+        Fault::Pause { node, lasts } if *node == delivered.cloud.name => lasts.1.as_millis(),
+        _ => 0,
+    };
+    let until = delivered.until - moves_ms - delivered.site.evidence.injections.iter().map(paused_ms).sum::<i64>();
     let covered = copy.held.track(Track::Raw);
     let records = copy.book.records.iter().filter(|(_, row)| row.class == Class::Raw);
     for (seq, row) in records.filter(|(seq, _)| **seq <= account.settled.0 && covered.contains(**seq)) {

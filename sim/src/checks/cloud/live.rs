@@ -1,7 +1,7 @@
 //! New events reach the cloud at once, however large the backlog is.
 //!
 //! A reading is checked if the node that acknowledged it was connected from some time before until the reading was due,
-//! with no node down or cut off. A slow link is no excuse unless it loses most packets.
+//! with no node down, cut off or waiting for its disk. A slow link is no excuse unless it loses most packets.
 
 use super::Delivered;
 use crate::{
@@ -62,10 +62,17 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
             let came = arrived(*record);
             said.compared(1);
             if came.is_none_or(|came| came > due) {
-                let outage = above.iter().chain([&own]).find_map(|outages| outages.during(quiet));
-                let of_destroyed =
-                    || faults::during(evidence, quiet, is_of_destroyed).map(|injection| injection.fault.name());
-                late.add_unless(outage.or_else(of_destroyed).map(|fault| Excuse::Delayed.by(fault)), || {
+                let mut outages = above.iter().chain([&own]).filter_map(|outages| outages.during(quiet));
+                // The first connection needs no pause between attempts.
+                let outage = outages.find(|fault| *fault != "start" || sent.acked.0 < faults::LINKS_NS);
+                let stalls = |fault: &Fault| {
+                    let is_on_the_way = faults::is_in_site(evidence, &delivered.cloud.name, fault)
+                        || fault.node() == Some(&*member.node.name);
+                    let is_slow = faults::slows(fault) && !matches!(fault, Fault::Link { .. });
+                    is_of_destroyed(fault) || is_on_the_way && is_slow
+                };
+                let stall = || faults::during(evidence, quiet, stalls).map(|injection| injection.fault.name());
+                late.add_unless(outage.or_else(stall).map(|fault| Excuse::Delayed.by(fault)), || {
                     let came = at(Instant(came.unwrap_or(u64::MAX)));
                     let text = format!("{} seq {}, acknowledged at {}: {came}", device.name, reading.1, at(sent.acked));
                     Example::about(Subject::event(&device.name, reading.1), text)

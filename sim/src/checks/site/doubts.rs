@@ -57,6 +57,12 @@ impl Doubts {
         Some(Excuse::LostBeforeComparison.by(doubt.fault))
     }
 
+    /// The excuse for a device that has a reading which a lost disk had too.
+    pub fn about_device(&self, device: u32) -> Option<Excused> {
+        let doubt = self.0.iter().find(|doubt| doubt.reading.is_some_and(|(of, _)| of == device))?;
+        Some(Excuse::LostBeforeComparison.by(doubt.fault))
+    }
+
     fn find(&self, spec: &WindowSpec, (key, start, end): &Name, counts: impl Fn(&Doubt) -> bool) -> Option<Excused> {
         let is_in_pane = |doubt: &Doubt| {
             *start <= doubt.to.0 && doubt.from.0 < *end && (spec.by != GroupBy::Device || doubt.device == *key)

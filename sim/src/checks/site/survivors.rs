@@ -24,7 +24,7 @@ use crate::{
         nothing_lost::describe,
         outages::Outages,
         stays_bounded::metric,
-        tally::{Findings, Tally, at},
+        tally::{Findings, Tally, at, true_time},
     },
     excuse::Excuse,
     scenario::{DiskSettings, Fault, FleetSpec, MischiefSettings},
@@ -137,10 +137,20 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
         }
     }
     said.tell(&several, "nodes that are down have several alerts");
-    // The alert about faulty firmware waits for an operator.
-    let has_faulty_firmware = site.evidence.scenario.firmware.iter().any(|spec| spec.faulty);
-    for (rule, key) in firing.into_keys().filter(|(rule, _)| !(has_faulty_firmware && rule == "millpond-firmware")) {
+    for (rule, key) in firing.into_keys().filter(|(rule, _)| !waits_for_operator(site, rule)) {
         said.say(format!("the alert {rule} still fires: it is that of {key}"));
+    }
+}
+
+/// Whether the run has a cause for an alert that does not end by itself.
+fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
+    match rule {
+        "millpond-firmware" => site.evidence.scenario.firmware.iter().any(|spec| spec.faulty),
+        "millpond-sink-lost" => {
+            let has_aged = site.deleted_until() > true_time(Instant(0));
+            has_aged || !faults::disk_losses(site.evidence, site.any_node()).is_empty()
+        }
+        _ => false,
     }
 }
 

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Site, book::Reading, short};
+use super::{Doubts, Site, book::Reading, short};
 use crate::{
     checks::{
         faults,
@@ -27,12 +27,15 @@ use crate::{
     excuse::Excuse,
     follow::Subject,
     scenario::Fault,
+    witness::Sent,
     world::core::Instant,
 };
 
 /// The time for which a node queries its peers about a device, plus a margin.
 const ASKS_NS: u64 = 7_000_000_000;
 const CLOCKS_NS: u64 = 1_000_000_000;
+/// By this time before the end, the nodes have compared their events.
+const SETTLED_BEFORE_END_NS: u64 = 30_000_000_000;
 
 /// Returns the number of excused duplicates.
 pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
@@ -95,11 +98,39 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
             _ => counted.add(example),
         }
     }
+    aggregates(site, said);
     said.compared(first.len() as u64);
     said.tell(&twice, "readings are stored by two nodes, and the second one could have known");
     said.tell(&counted, "readings are stored by two nodes and count at both");
     said.tell(&nowhere, "readings are stored by two nodes and count at none");
     excused
+}
+
+/// In the end, an aggregate counts as many values as a list has.
+fn aggregates(site: &Site<'_>, said: &mut Findings) {
+    let evidence = site.evidence;
+    let settled = Instant(evidence.stopped().0.saturating_sub(SETTLED_BEFORE_END_NS));
+    let doubts = Doubts::of(site);
+    let mut different = Tally::default();
+    // Retention may delete events between the two queries.
+    let is_kept = site.deleted_until() < true_time(Instant(0));
+    for query in
+        evidence.witness.queries.iter().filter(|query| is_kept && query.asked > settled && site.has(&query.node))
+    {
+        let device = &evidence.witness.devices[query.device as usize];
+        let Some(counts) = query.counts.filter(|_| query.claims_all() && device.readings.iter().all(Sent::is_acked))
+        else {
+            continue;
+        };
+        said.compared(1);
+        if counts.listed != counts.aggregated {
+            different
+                .add_unless(doubts.about_device(query.device).filter(|_| counts.aggregated > counts.listed), || {
+                    format!("{} of {} at {}, which lists {}", counts.aggregated, device.name, query.node, counts.listed)
+                });
+        }
+    }
+    said.tell(&different, "aggregates count other values than a list has");
 }
 
 /// The fault that kept the node of the later record from learning of the earlier one.

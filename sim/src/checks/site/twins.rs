@@ -60,7 +60,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u32 {
             let later = values.iter().filter(|value| Some(**value) != *found).map(|value| (value, &changes[*value]));
             let later = later.filter(|(_, change)| is_later(change, holds, apart));
             let later = later.map(|(value, change)| {
-                (faults::lost_with_disk(site.evidence, &change.node, change.acked), value, change)
+                (faults::edit_lost_with_disk(site.evidence, &change.node, change.acked), value, change)
             });
             said.compared(1);
             // One without an excuse comes first.

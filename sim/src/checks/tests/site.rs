@@ -422,6 +422,7 @@ fn a_response_has_all_acknowledged_readings_or_says_so() {
         let (node, at) = (stage.evidence.nodes[0].name.clone(), crate::world::core::Instant(1 << 50));
         let (readings, warnings) = (readings.iter().copied().collect(), warnings.iter().map(|&text| text.into()));
         stage.evidence.witness.queries.push(crate::witness::Queried {
+            counts: None,
             repeated: 0,
             node,
             device: 0,

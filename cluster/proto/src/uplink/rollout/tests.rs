@@ -399,7 +399,8 @@ fn nodes_that_were_apart_agree_on_numbers_and_rollbacks() {
 
 #[test]
 fn a_node_that_has_missed_a_rollout_stays_behind_when_it_ends_the_one_before() {
-    let (mut current, mut outdated) = (Cloud::new(&PLANTS), Cloud::new(&PLANTS));
+    let mut current = Cloud::new(&PLANTS);
+    let mut outdated = Cloud::new(&PLANTS);
     current.begin(plan("older"));
     outdated.begin(plan("older"));
     current.work(MINUTE);

@@ -13,10 +13,11 @@ use millpond_core::{
 use super::{alerts::Subject, moves_to_minority};
 use crate::{
     checks::{
+        faults,
         site::Site,
         tally::{Findings, Tally, stamp, true_time},
     },
-    excuse::Excuse,
+    excuse::{Excuse, Excused},
     witness::Sent,
     world::core::Instant,
 };
@@ -40,7 +41,10 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
         let series = device.readings[..=last].iter().zip(values).filter_map(|(sent, own)| Some((sent.stamp, (*own)?)));
         let holds = |own: f64, is_active: bool| op.holds(own, clear.filter(|_| is_active).unwrap_or(*value));
         let episodes = episodes(series, holds, rule.hold);
-        let excuse = |episode: &Episode| split_by(site, subject, episode).map(|fault| Excuse::SplitEpisode.by(fault));
+        let excuse = |episode: &Episode| {
+            let split = split_by(site, subject, episode).map(|fault| Excuse::SplitEpisode.by(fault));
+            split.or_else(|| lost_with_disk(site, subject, episode))
+        };
         for episode in episodes.iter().filter(|episode| episode.fired.is_some()) {
             let describe = || format!("{} of {} {}", rule.name, device.name, episode.describe());
             said.compared(1);
@@ -93,6 +97,17 @@ fn split_by(site: &Site<'_>, subject: &Subject<'_>, episode: &Episode) -> Option
             && resent.is_some_and(|sent| episode.ended.is_none_or(|end| sent.stamp <= end))
     };
     moves_to_minority(site, &subject.device.name).find(|(moved, _)| splits(*moved)).map(|(_, fault)| fault)
+}
+
+/// The excuse for an episode that lacks a reading, because that was lost with its disk.
+fn lost_with_disk(site: &Site<'_>, subject: &Subject<'_>, episode: &Episode) -> Option<Excused> {
+    let times = episode.since..=episode.ended.unwrap_or(Timestamp::MAX);
+    let readings =
+        (1..).zip(&subject.device.readings).filter(|(_, sent)| sent.is_acked() && times.contains(&sent.stamp));
+    let is_stored = |seq: u64| site.books().any(|(_, book)| book.readings.contains_key(&(subject.number, seq)));
+    readings.filter(|(seq, _)| !is_stored(*seq)).find_map(|(_, sent)| {
+        faults::lost_with_disk(site.evidence, site.evidence.witness.node_at(subject.device, sent.acked), sent.acked)
+    })
 }
 
 impl Episode {

@@ -1,0 +1,58 @@
+//! Each scenario in `regressions/` reproduces a fixed bug.
+
+use millpond_core::planted::{Bug, plant};
+
+use super::run;
+
+const SEEDS: [u64; 3] = [1, 2, 3];
+
+/// The scenario keeps its promises with every seed, and breaks one with each of the bugs.
+fn check(scenario: &str, bugs: &[Bug]) {
+    for seed in SEEDS {
+        let report = run(scenario, seed).report;
+        assert!(report.kept(), "{} with seed {seed}: {:#?}", report.scenario, report.broken);
+    }
+    for bug in bugs {
+        plant(Some(*bug));
+        let is_found = SEEDS.into_iter().any(|seed| !run(scenario, seed).report.kept());
+        plant(None);
+        assert!(is_found, "{bug:?} was not found");
+    }
+}
+
+#[test]
+fn a_cloud_reopens_a_replica_after_its_disk_has_failed() {
+    check(include_str!("../../regressions/cloud_disk_fails.toml"), &[Bug::ReplicaStaysClosed]);
+}
+
+#[test]
+fn the_actor_of_a_site_continues_where_it_has_failed() {
+    let bugs = [Bug::CoverageOfFirstOpening, Bug::PublishAgainAfterRestart];
+    check(include_str!("../../regressions/site_actor_restarts.toml"), &bugs);
+}
+
+#[test]
+fn rules_follow_a_device_from_a_node_that_has_just_restarted() {
+    check(include_str!("../../regressions/short_kill.toml"), &[Bug::AwaitOldConfirmation]);
+}
+
+#[test]
+fn a_node_remembers_the_sinks_of_a_lost_peer_across_a_restart() {
+    check(include_str!("../../regressions/peer_lost_early.toml"), &[Bug::SaveFirstCursorLate]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn devices_that_move_and_full_disks_keep_their_promises() {
+    for scenario in [
+        include_str!("../../regressions/two_outages.toml"),
+        include_str!("../../regressions/device_returns.toml"),
+        include_str!("../../regressions/new_home_is_down.toml"),
+        include_str!("../../regressions/poison_among_others.toml"),
+        include_str!("../../regressions/little_space.toml"),
+        include_str!("../../regressions/device_moves_on.toml"),
+        include_str!("../../regressions/sent_and_gone.toml"),
+    ] {
+        check(scenario, &[]);
+    }
+}
