@@ -44,6 +44,8 @@ pub enum Circumstance {
     DiskLost,
     /// A device without `seq` has waited for more than 64 acknowledgements.
     LongResend,
+    /// The time has leapt.
+    Leap,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -74,6 +76,9 @@ impl Circumstance {
         }
         if evidence.nodes.iter().any(|node| checks::lacks_peers_since(evidence, &node.name).is_some()) {
             all.insert(Circumstance::TooFewPeers);
+        }
+        if scenario.leap.is_some() {
+            all.insert(Circumstance::Leap);
         }
         let is_unnumbered =
             |device: &&Device| scenario.fleets.iter().any(|fleet| fleet.unnumbered && fleet.name == device.fleet);

@@ -370,7 +370,10 @@ impl State {
             Ok(Committed { commit: committed, mut covered, usage }) => {
                 if planted::is(Bug::CoverageOfFirstOpening) {
                     covered = entry.intake.covered().map(RangeSet::clone);
-                    committed.covered.iter().for_each(|(track, first, last)| covered[*track as usize].insert(first.0, last.0));
+                    committed
+                        .covered
+                        .iter()
+                        .for_each(|(track, first, last)| covered[*track as usize].insert(first.0, last.0));
                 }
                 let results = Track::Results as usize;
                 let has_more_results = covered[results] != *entry.intake.covered()[results];

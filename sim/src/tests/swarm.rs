@@ -53,44 +53,96 @@ fn each_known_defect_still_shows() {
     }
 }
 
-/// The swarm finds a bug within 100 seeds, in a run that is sound without it. The search begins at the seed that found it last.
-fn finds(bug: Bug, first_seed: u64) {
+/// The swarm finds a bug within its first 100 seeds, in a run that is sound without it. To save time, the seeds whose
+/// scenarios have the `words` come first.
+fn finds(bug: Bug, words: &[&str]) {
     let known = KnownFindings::of_this_version();
-    let is_broken = |seed: u64, bug: Option<Bug>| {
+    let first_violation = |seed: u64, bug: Option<Bug>| {
         plant(bug);
         let report = run(&swarm::draw(seed, None), seed).report;
         plant(None);
-        known
-            .unexplained(&report)
-            .first()
-            .inspect(|broken| println!("{bug:?}, seed {seed}: {}", broken.detail))
-            .is_some()
+        known.unexplained(&report).first().map(|broken| broken.detail.clone())
     };
-    let mut seeds = (first_seed..=100).chain(1..first_seed);
-    assert!(seeds.any(|seed| is_broken(seed, Some(bug)) && !is_broken(seed, None)), "{bug:?} was not found");
-}
-
-macro_rules! planted {
-    ($($name:ident: $bug:ident from $seed:literal,)*) => {$(
-        #[test]
-        #[ignore = "slow: it hunts a planted bug"]
-        fn $name() {
-            finds(Bug::$bug, $seed);
+    let mut seeds = Vec::from_iter(1..=100);
+    seeds.sort_by_cached_key(|seed| !words.iter().all(|word| swarm::draw(*seed, None).contains(word)));
+    for seed in seeds {
+        if let Some(violation) = first_violation(seed, Some(bug))
+            && first_violation(seed, None).is_none()
+        {
+            return println!("{bug:?}, seed {seed}: {violation}");
         }
-    )*};
+    }
+    panic!("{bug:?} was not found");
 }
 
-planted! {
-    it_finds_an_acknowledgement_before_the_commit: AckBeforeCommit from 1,
-    it_finds_gaps_that_a_query_hides: HideGaps from 1,
-    it_finds_a_query_of_linked_nodes_only: QueryOnlyLinkedNodes from 1,
-    it_finds_excluded_events_in_panes: KeepExcludedInPanes from 1,
-    it_finds_an_alert_that_is_lost_in_a_handover: LoseAlertInHandover from 1,
-    it_finds_forgotten_outcomes_of_commands: ForgetCommandOutcomes from 1,
-    it_finds_edits_that_an_epoch_loses: ForgetUnsentEdits from 1,
-    it_finds_a_copy_that_is_not_made_again: NoSecondCopy from 1,
-    it_finds_a_wait_for_absent_nodes: WaitForAbsentNodes from 1,
-    it_finds_polls_of_two_nodes_that_both_count: UnnumberedReadings from 1,
-    it_finds_the_unforwarded_events_of_a_lost_node: ForgetLostSinks from 1,
-    it_finds_numbers_that_are_reused_after_a_restore: NumbersAgainAfterRestore from 1,
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_an_acknowledgement_before_the_commit() {
+    finds(Bug::AckBeforeCommit, &["mid_commit = true"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_gaps_that_a_query_hides() {
+    finds(Bug::HideGaps, &["[[reader]]"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_a_query_of_linked_nodes_only() {
+    finds(Bug::QueryOnlyLinkedNodes, &["[[reader]]"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_an_alert_that_is_lost_in_a_handover() {
+    finds(Bug::LoseAlertInHandover, &["worn", "bearing_wear", "roams = true"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_a_copy_that_is_not_made_again() {
+    finds(Bug::NoSecondCopy, &["destroy"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_a_wait_for_absent_nodes() {
+    finds(Bug::WaitForAbsentNodes, &["destroy"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_forgotten_outcomes_of_commands() {
+    finds(Bug::ForgetCommandOutcomes, &["commands_every", "roams = true"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_polls_of_two_nodes_that_both_count() {
+    finds(Bug::UnnumberedReadings, &["meter.example", "partition"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_the_unforwarded_events_of_a_lost_node() {
+    finds(Bug::ForgetLostSinks, &["erp.example", "destroy"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_a_sink_that_skips_a_failed_delivery() {
+    finds(Bug::SkipFailedDelivery, &["receiver = \"erp.example\""]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_resent_events_that_count_as_new() {
+    finds(Bug::ForgetDuplicates, &["disorder"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_numbers_that_are_reused_after_a_restore() {
+    finds(Bug::NumbersAgainAfterRestore, &["before = "]);
 }

@@ -55,6 +55,8 @@ struct Polled {
     seq: Option<u64>,
     /// The number of the device's response.
     response: Option<f64>,
+    /// Its journal is lost, so it cannot be excluded any more.
+    is_of_lost: bool,
 }
 
 /// By the witness's device number, in the order of time.
@@ -132,7 +134,8 @@ fn read(site: &Site<'_>) -> Result<Sources, String> {
                 run.rows().filter(|row| !batch.seq(*row).is_some_and(is_out) && batch.quality_of(*row) != Quality::Bad)
             {
                 let response = batch.shape.position("count").and_then(|at| batch.columns[at].value(row)?.as_f64());
-                readings.push(Polled { time: batch.times[row], seq: batch.seq(row), response });
+                let is_of_lost = site.lost.contains_key(&journal_id);
+                readings.push(Polled { time: batch.times[row], seq: batch.seq(row), response, is_of_lost });
             }
         }
     })?;
@@ -157,7 +160,10 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
         let Some((_, _, every)) = pollers(site, *device).next() else { continue };
         let (name, slot) = (&witness.devices[*device as usize].name, every.min(SLOT_MAX).0);
         for pair in readings.windows(2).filter(|pair| pair[0].time.0 / slot == pair[1].time.0 / slot) {
-            twice.add(|| format!("{name} at {}", stamp(pair[0].time)));
+            let losses = faults::disk_losses(site.evidence, site.any_node());
+            let loss = losses.last().filter(|_| pair.iter().any(|reading| reading.is_of_lost));
+            let excused = loss.map(|loss| Excuse::LostBeforeComparison.by(loss.fault.name()));
+            twice.add_unless(excused, || format!("{name} at {}", stamp(pair[0].time)));
         }
         said.compared(readings.len() as u64);
         for reading in readings {
