@@ -508,8 +508,11 @@ fn with_cause(error: &dyn std::error::Error) -> String {
 }
 
 fn host(name: &str, number: u8, disk: Option<DiskSpec>) -> HostSpec {
-    let address = IpAddr::V4(Ipv4Addr::new(10, 0, 0, number.wrapping_add(1)));
-    HostSpec { name: name.to_owned(), address, clock_offset: Span::ZERO, clock_ppm: 0.0, disk }
+    HostSpec { name: name.to_owned(), address: address(number), clock_offset: Span::ZERO, clock_ppm: 0.0, disk }
+}
+
+fn address(host: u8) -> IpAddr {
+    IpAddr::V4(Ipv4Addr::new(10, 0, 0, host.wrapping_add(1)))
 }
 
 /// A factory network without faults.

@@ -2,7 +2,7 @@
 
 mod listener;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use millpond_cloud::Parts;
 use millpond_cluster::{
@@ -49,6 +49,8 @@ pub struct Node {
     pub listener: Listener,
     /// Other sites with which it exchanges records.
     pub trusts: Vec<Trusted>,
+    /// The node that has admitted it, if it joins during the run.
+    pub admitted_by: Option<SocketAddr>,
     /// Disks that it has lost.
     pub lost_disks: u32,
     /// It never starts again.
@@ -57,6 +59,14 @@ pub struct Node {
     /// The periods in which its process was up.
     pub up: Vec<(Instant, Instant)>,
     pub failed_starts: BTreeMap<String, u64>,
+}
+
+/// What an operator puts on the disk of a node before it starts.
+struct Enrollment {
+    credentials: Arc<Credentials>,
+    lost_disks: u32,
+    admitted_by: Option<SocketAddr>,
+    trusts: Vec<Trusted>,
 }
 
 /// The state of one process, shared with the task that runs it.
@@ -110,6 +120,7 @@ impl Node {
             store: None,
             listener: Listener::default(),
             trusts: Vec::new(),
+            admitted_by: None,
             lost_disks: 0,
             is_destroyed: false,
             life,
@@ -145,9 +156,13 @@ impl Node {
             store: self.store.as_ref().map(|store| store.client(env.clone(), place)),
             consumers: vec![self.listener.of_boot(boot)],
         });
-        let credentials =
-            self.credentials.clone().map(|credentials| (credentials, self.lost_disks, self.trusts.clone()));
-        world.enter(self.host, || env.clone().spawn(live(env, life, config, machine, credentials, parts)));
+        let enrollment = self.credentials.clone().map(|credentials| Enrollment {
+            credentials,
+            lost_disks: self.lost_disks,
+            admitted_by: self.admitted_by,
+            trusts: self.trusts.clone(),
+        });
+        world.enter(self.host, || env.clone().spawn(live(env, life, config, machine, enrollment, parts)));
     }
 
     /// Requests a clean shutdown.
@@ -203,12 +218,12 @@ async fn live(
     life: ProcessState,
     config: Config,
     (cores, options): (usize, RehearsalOptions),
-    credentials: Option<(Arc<Credentials>, u32, Vec<Trusted>)>,
+    enrollment: Option<Enrollment>,
     parts: Option<Parts>,
 ) {
-    if let Some((credentials, lost_disks, trusts)) = credentials {
+    if let Some(Enrollment { credentials, lost_disks, admitted_by, trusts }) = enrollment {
         let disk = env.disk.as_ref();
-        let installed = credentials.install(disk, lost_disks);
+        let installed = credentials.install(disk, lost_disks, admitted_by.as_slice());
         let installed = installed.and_then(|()| trusts.iter().try_for_each(|trusted| save_trusted(disk, trusted)));
         if let Err(error) = installed {
             return life.set(Phase::Ended(chain(&error)));

@@ -134,7 +134,7 @@ impl Name {
         let order = Order { origin, node, public_key: key.public(), now: env.wall() };
         let (certificate, root) = (self.authority.issue(&order), self.authority.certificate().clone());
         let world = World::new(&data.join("data"))?;
-        identity::files::install(world.disk.as_ref(), &key, &certificate, &root, Incarnation(0))?;
+        identity::files::install(world.disk.as_ref(), &key, &certificate, &root, Incarnation(0), &[])?;
         for trusted in trusts {
             identity::save_trusted(world.disk.as_ref(), trusted)?;
         }

@@ -100,7 +100,7 @@ impl Site {
             let order = Order { origin, node: name, public_key: key.public(), now: env.wall() };
             let (certificate, root) = (authority.issue(&order), authority.certificate().clone());
             let world = World::new(&data.join("data"))?;
-            identity::files::install(world.disk.as_ref(), &key, &certificate, &root, Incarnation(0))?;
+            identity::files::install(world.disk.as_ref(), &key, &certificate, &root, Incarnation(0), &[])?;
             launch.temporary = Some(data);
             let node = ChildNode::start(env, launch).await?;
             site.clients.push(node.client(env, None)?);

@@ -225,10 +225,11 @@ pub fn install(
     certificate: &[u8],
     authority: &[u8],
     stores: Incarnation,
+    first_seeds: &[SocketAddr],
 ) -> Result<(), IdentityError> {
     save_node_key(disk, key)?;
     let revoked = &read_revoked(disk)?;
-    save_membership(disk, &Membership { certificate, authority, revoked, incarnation: stores, first_seeds: &[] })
+    save_membership(disk, &Membership { certificate, authority, revoked, incarnation: stores, first_seeds })
 }
 
 /// Loads what is needed to certify other nodes. `None` without the authority's key. Blocks.

@@ -2,8 +2,9 @@
 
 use millpond_actors::journal::repair::{self, Repair};
 use millpond_core::time::Span;
+use std::net::SocketAddr;
 
-use super::{Rehearsal, TOKEN, Todo, calm, damage};
+use super::{Rehearsal, SITE_PORT, TOKEN, Todo, address, calm, damage};
 use crate::{
     scenario::{Fault, Way},
     site::Phase,
@@ -61,7 +62,7 @@ impl Rehearsal {
                     self.remove(at, after.0);
                 }
             }
-            Fault::Join { .. } => at.into_iter().for_each(|at| self.start(at)),
+            Fault::Join { .. } => at.into_iter().for_each(|at| self.join(at)),
             Fault::Pause { .. } => self.world.pause(host),
             // The timeline has replaced it by power losses.
             Fault::Blackout { .. } => {}
@@ -214,6 +215,14 @@ impl Rehearsal {
         if self.world.resume(host) {
             self.look_at(host);
         }
+    }
+
+    /// The first node of the site admits another one.
+    fn join(&mut self, at: usize) {
+        let specs = &self.plan.scenario.nodes;
+        let first = specs.iter().position(|spec| spec.site == specs[at].site && spec.name != specs[at].name);
+        self.nodes[at].admitted_by = first.map(|first| SocketAddr::new(address(first as u8 + 1), SITE_PORT));
+        self.start(at);
     }
 
     /// An operator removes a destroyed node from its site.

@@ -1,6 +1,6 @@
 //! Certificates that are the same in every run of a seed.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use millpond_cluster::{
     identity::{self, IdentityError, Key, Member, NodeIdentity, Order, Trusted},
@@ -117,7 +117,7 @@ impl Credentials {
     ///
     /// # Errors
     /// When a disk operation fails.
-    pub fn install(&self, disk: &dyn Disk, lost_disks: u32) -> Result<(), IdentityError> {
+    pub fn install(&self, disk: &dyn Disk, lost_disks: u32, admitted_by: &[SocketAddr]) -> Result<(), IdentityError> {
         if NodeIdentity::load(disk).is_ok_and(|there| there.is_some()) {
             return Ok(());
         }
@@ -125,6 +125,6 @@ impl Credentials {
         if let Some((key, members)) = &self.founds {
             identity::files::save_authority(disk, key, members)?;
         }
-        identity::files::install(disk, &self.key, certificate, authority, Incarnation(lost_disks))
+        identity::files::install(disk, &self.key, certificate, authority, Incarnation(lost_disks), admitted_by)
     }
 }
