@@ -42,6 +42,8 @@ pub enum Circumstance {
     TooFewPeers,
     /// A node with peers has lost its disk.
     DiskLost,
+    /// A node with peers was restored from a backup.
+    BackupRestored,
     /// A device without `seq` has waited for more than 64 acknowledgements.
     LongResend,
     /// The time has leapt.
@@ -72,6 +74,9 @@ impl Circumstance {
             }
             if matches!(fault, Fault::Wipe { .. } | Fault::Destroy { .. }) {
                 all.insert(Circumstance::DiskLost);
+            }
+            if matches!(fault, Fault::Wipe { before: Some(_), .. }) {
+                all.insert(Circumstance::BackupRestored);
             }
         }
         if evidence.nodes.iter().any(|node| checks::lacks_peers_since(evidence, &node.name).is_some()) {

@@ -105,5 +105,9 @@ pub fn were_apart(node: &NodeEvidence, evidence: &Evidence, period: Period) -> O
     let is_of_destroyed = |fault: &Fault| destroyed.iter().any(|lost| fault.node() == Some(lost.name));
     let of_destroyed = faults::during(evidence, faults::widened(period, RECOVERY_NS), is_of_destroyed);
     let of_mate = mates.iter().find_map(|mate| Outages::of(mate, evidence).during(period));
-    of_mate.or(of_destroyed.map(|injection| injection.fault.name()))
+    // Behind a poor link, nodes take each other for down.
+    let is_poor_link =
+        |fault: &Fault| matches!(fault, Fault::Link { .. }) && faults::is_in_site(evidence, &node.name, fault);
+    let poor_link = faults::during(evidence, faults::widened(period, faults::LINKS_NS), is_poor_link);
+    of_mate.or(of_destroyed.or(poor_link).map(|injection| injection.fault.name()))
 }

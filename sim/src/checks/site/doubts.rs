@@ -23,8 +23,6 @@ pub struct Doubts(Vec<Doubt>);
 
 struct Doubt {
     device: String,
-    /// `None` for a poll.
-    reading: Option<Reading>,
     from: Timestamp,
     to: Timestamp,
     /// A replica has the record in which the lost disk had it.
@@ -51,15 +49,9 @@ impl Doubts {
         self.find(spec, pane, |_| true)
     }
 
-    /// The excuse for a reading that the cloud has from a lost disk, and from the node to which it was resent.
-    pub fn about(&self, reading: Reading) -> Option<Excused> {
-        let doubt = self.0.iter().find(|doubt| doubt.reading == Some(reading) && !doubt.is_copied)?;
-        Some(Excuse::LostBeforeComparison.by(doubt.fault))
-    }
-
     /// The excuse for a device that has a reading which a lost disk had too.
-    pub fn about_device(&self, device: u32) -> Option<Excused> {
-        let doubt = self.0.iter().find(|doubt| doubt.reading.is_some_and(|(of, _)| of == device))?;
+    pub fn about_device(&self, device: &str) -> Option<Excused> {
+        let doubt = self.0.iter().find(|doubt| doubt.device == device)?;
         Some(Excuse::LostBeforeComparison.by(doubt.fault))
     }
 
@@ -88,22 +80,14 @@ fn add(site: &Site<'_>, loss: &Injection, all: &mut Vec<Doubt>) {
             let is_stranded = witness.stranded.get(&(number, seq)).is_some_and(|nodes| nodes.contains(node));
             if (is_stranded || witness.node_at(device, written) == node) && may_be_uncopied(written) {
                 let is_copied = is_copied(site, node, (number, seq), lost_at);
-                let reading = Some((number, seq));
-                all.push(Doubt {
-                    device: device.name.clone(),
-                    reading,
-                    from: sent.stamp,
-                    to: sent.stamp,
-                    is_copied,
-                    fault,
-                });
+                all.push(Doubt { device: device.name.clone(), from: sent.stamp, to: sent.stamp, is_copied, fault });
             }
         }
         // Any node may have polled a shared source.
         for poll in witness.polls.get(&number).into_iter().flatten().filter(|poll| may_be_uncopied(**poll)) {
             let from = true_time(*poll).saturating_sub(POLL_OFFSET);
             let to = true_time(*poll).saturating_add(POLL_OFFSET);
-            all.push(Doubt { device: device.name.clone(), reading: None, from, to, is_copied: false, fault });
+            all.push(Doubt { device: device.name.clone(), from, to, is_copied: false, fault });
         }
     }
 }

@@ -35,6 +35,7 @@ use crate::{
     },
     excuse::Excuse,
     scenario::Fault,
+    witness::Device,
     world::{clock::EPOCH, core::Instant},
 };
 
@@ -111,10 +112,24 @@ fn isolated(site: &Site<'_>, node: &str, time: Instant) -> Option<&'static str> 
     ended.or_else(|| is_alone.then(|| faults::last_of_site(site.evidence, node, passed_on)))
 }
 
-/// When a device has moved to such a node, and the fault.
-fn moves_to_minority<'a>(site: &'a Site<'_>, device: &str) -> impl Iterator<Item = (Instant, &'static str)> + 'a {
-    let moves = site.evidence.witness.moves.get(device).into_iter().flatten();
-    moves.filter_map(|(time, node)| Some((*time, minority(site, node, *time)?)))
+/// When a device has come to a node that could not learn the state of its rules, and the fault. It has moved to a node
+/// in the minority, or its node has returned with another disk while a peer was away.
+fn moves_to_minority(site: &Site<'_>, device: &Device) -> Vec<(Instant, &'static str)> {
+    let witness = &site.evidence.witness;
+    let moves = witness.moves.get(&device.name).into_iter().flatten();
+    let mut all = Vec::from_iter(moves.filter_map(|(time, node)| Some((*time, minority(site, node, *time)?))));
+    for loss in faults::disk_losses(site.evidence, site.any_node()) {
+        let lost_at = Instant(loss.at_ns);
+        let home =
+            site.evidence.node(witness.node_at(device, lost_at)).filter(|home| loss.fault.node() == Some(&*home.name));
+        let Some(home) = home else { continue };
+        let returned = home.up.iter().map(|(begin, _)| *begin).find(|begin| *begin >= lost_at);
+        if returned.is_some_and(|returned| reached(site, &home.name, returned) < site.names().count()) {
+            all.push((lost_at, loss.fault.name()));
+        }
+    }
+    all.sort_unstable();
+    all
 }
 
 fn read(site: &Site<'_>) -> Result<Sources, String> {

@@ -125,7 +125,7 @@ fn aggregates(site: &Site<'_>, said: &mut Findings) {
         said.compared(1);
         if counts.listed != counts.aggregated {
             different
-                .add_unless(doubts.about_device(query.device).filter(|_| counts.aggregated > counts.listed), || {
+                .add_unless(doubts.about_device(&device.name).filter(|_| counts.aggregated > counts.listed), || {
                     format!("{} of {} at {}, which lists {}", counts.aggregated, device.name, query.node, counts.listed)
                 });
         }

@@ -28,10 +28,9 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             let excused = faults::lost_with_disk(site.evidence, &command.node, command.accepted_at);
             lost.add_unless(excused, || format!("{name}, accepted by {}", command.node));
         }
+        let answered_at = command.arrivals.iter().rfind(|(time, _)| *time <= command.answered).map(|(_, node)| node);
         for (time, node) in command.arrivals.iter().filter(|(time, _)| *time > command.answered) {
-            let answered_at = command.arrivals.iter().rfind(|(time, _)| *time <= command.answered);
-            let untold =
-                answered_at.filter(|(_, at)| at != node).and_then(|(_, at)| isolated(site, at, command.answered));
+            let untold = answered_at.filter(|at| *at != node).and_then(|at| isolated(site, at, command.answered));
             let excused = untold.or(minority(site, node, *time)).map(|fault| Excuse::CommandAgain.by(fault));
             again.add_unless(excused, || {
                 format!("{name}, answered at {}, from {node} at {}", at(command.answered), at(*time))
@@ -39,10 +38,13 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         }
         for member in site.members.iter().filter(|member| is_settled(site, member)) {
             let Some(status) = command.statuses.get(&member.node.name) else { continue };
-            if command.answered != Sent::NEVER && (status["status"] != "delivered" || status["answer"]["command"] != id)
-            {
-                unknown
-                    .add(|| format!("{name}, answered at {}, at {}: {status}", at(command.answered), member.node.name));
+            let is_known = status["status"] == "delivered" && status["answer"]["command"] == id;
+            if command.is_accepted && command.answered != Sent::NEVER && !is_known {
+                let excused =
+                    answered_at.and_then(|node| faults::lost_with_disk(site.evidence, node, command.answered));
+                unknown.add_unless(excused, || {
+                    format!("{name}, answered at {}, at {}: {status}", at(command.answered), member.node.name)
+                });
             }
         }
     }

@@ -96,7 +96,7 @@ fn split_by(site: &Site<'_>, subject: &Subject<'_>, episode: &Episode) -> Option
         episode.since <= true_time(moved)
             && resent.is_some_and(|sent| episode.ended.is_none_or(|end| sent.stamp <= end))
     };
-    moves_to_minority(site, &subject.device.name).find(|(moved, _)| splits(*moved)).map(|(_, fault)| fault)
+    moves_to_minority(site, subject.device).into_iter().find(|(moved, _)| splits(*moved)).map(|(_, fault)| fault)
 }
 
 /// The excuse for an episode that lacks a reading, because that was lost with its disk.

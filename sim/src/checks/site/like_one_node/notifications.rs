@@ -87,7 +87,7 @@ fn compare(
         }
     }
     // Such a node may have raised an alert of its own, which the site has joined with another since.
-    let first_split = moves_to_minority(site, &subject.device.name).next();
+    let first_split = moves_to_minority(site, subject.device).first().copied();
     for told in by_id.values().map(|all| all[0]) {
         let excused =
             first_split.filter(|(moved, _)| *moved <= told.at).map(|(_, fault)| Excuse::SplitEpisode.by(fault));
