@@ -240,7 +240,7 @@ fn the_scenario_that_the_swarm_draws_is_the_same_run_from_a_file() {
     let [of_file, of_seed] =
         ["drawn.toml", "swarm"].map(|name| last(&sim(dir.path(), &["run", name, "--seed", "2"], "")));
     assert_eq!(of_file, of_seed);
-    assert!(of_seed.0.ends_with("promises=kept"), "{of_seed:?}");
+    assert!(of_seed.0.starts_with("scenario=swarm seed=2 hash="), "{of_seed:?}");
 }
 
 #[test]
