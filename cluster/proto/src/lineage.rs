@@ -69,7 +69,8 @@ impl Search {
     /// Applies the response for one number. `own` returns the timestamp of a record of the journal, if it still exists.
     pub fn learn(&mut self, asked: Seq, found: Option<Stamp>, own: impl FnOnce(Seq) -> Option<Hlc>) {
         match found {
-            Some(stamp) if stamp.seq > self.head => self.has_more = true,
+            // The journal grows during the search, and other nodes may pass its new records on to the replica.
+            Some(stamp) if stamp.seq > self.head => self.has_more |= own(stamp.seq) != Some(stamp.hlc),
             Some(stamp) if stamp.seq > self.same => {
                 // Records that retention has deleted are older than any restore that has not been detected yet.
                 if own(stamp.seq).is_none_or(|hlc| hlc == stamp.hlc) {
@@ -117,6 +118,24 @@ mod tests {
             }
         }
         unreachable!("the search ends")
+    }
+
+    /// The replica has record 68 when it responds. The journal ended with 66 when the search began.
+    fn relation_to_a_later_record(own: Option<Hlc>) -> Relation {
+        let mut search = Search::new(Seq(66));
+        for asked in search.ask() {
+            let seq = asked.min(Seq(68));
+            let own = |seq: Seq| if seq == Seq(66) { Some(Hlc(66)) } else { own };
+            search.learn(asked, Some(Stamp { seq, hlc: Hlc(seq.0) }), own);
+        }
+        search.relation()
+    }
+
+    #[test]
+    fn a_record_that_was_written_during_the_search_is_no_sign_of_a_restore() {
+        assert_eq!(relation_to_a_later_record(Some(Hlc(68))), Relation::Same);
+        assert_eq!(relation_to_a_later_record(Some(Hlc(99))), Relation::Ahead(Seq(66)));
+        assert_eq!(relation_to_a_later_record(None), Relation::Ahead(Seq(66)));
     }
 
     proptest! {
