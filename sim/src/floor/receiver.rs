@@ -58,6 +58,13 @@ async fn serve(env: Env, floor: Floor, name: String, mut stream: Box<dyn Stream>
             if path == PICKY.0 && response == MISBEHAVIOR[2] {
                 floor.with_witness(|witness| take_load(witness, url, &body[..body.len() / 2]));
             }
+            // Status 400 says that the items are at fault.
+            if is_load && response == MISBEHAVIOR[1] {
+                floor.with_witness(|witness| {
+                    let refused = items(witness, &body);
+                    witness.unwanted.extend(refused);
+                });
+            }
             let _ = stream.write_all(response.as_bytes()).await;
             return env.sleep(if response.is_empty() { SILENCE } else { Span::ZERO }).await;
         }
@@ -92,9 +99,9 @@ fn measure(witness: &mut Witness, device: u32, env: &Env) -> String {
     json!({ "ts": stamp.as_millis(), "seq": seq, "count": seq }).to_string()
 }
 
-/// Returns the status.
-fn take_load(witness: &mut Witness, url: String, body: &[u8]) -> &'static str {
-    let (is_picky, mut items) = (url.ends_with(PICKY.0), Vec::new());
+/// The readings in a load, each with its key.
+fn items(witness: &Witness, body: &[u8]) -> Vec<((u32, u64), String)> {
+    let mut items = Vec::new();
     for line in serde_json::Deserializer::from_slice(body).into_iter::<serde_json::Value>().flatten() {
         let device = line["item"]["device"].as_str().and_then(|name| witness.by_name.get(name));
         let time = line["item"]["ts"].as_f64().map_or(Timestamp::MIN, |ms| Timestamp::from_millis(ms as i64));
@@ -102,6 +109,13 @@ fn take_load(witness: &mut Witness, url: String, body: &[u8]) -> &'static str {
             device.and_then(|device| Some((*device, witness.number(*device, line["item"]["seq"].as_u64(), time)?)));
         items.extend(reading.zip(line["key"].as_str().map(str::to_owned)));
     }
+    items
+}
+
+/// Returns the status.
+fn take_load(witness: &mut Witness, url: String, body: &[u8]) -> &'static str {
+    let is_picky = url.ends_with(PICKY.0);
+    let items = items(witness, body);
     if is_picky && body.len() > PICKY.1 {
         return "413 Content Too Large";
     }

@@ -16,6 +16,7 @@ use super::{alerts::Subject, moves_to_minority};
 use crate::{
     checks::{
         alerts_once::{host, name, was_reachable, were_apart},
+        faults,
         site::Site,
         tally::{Findings, Tally, at, true_time},
     },
@@ -91,7 +92,9 @@ fn compare(
     for told in by_id.values().map(|all| all[0]) {
         let excused =
             first_split.filter(|(moved, _)| *moved <= told.at).map(|(_, fault)| Excuse::SplitEpisode.by(fault));
-        found.invented.add_unless(excused, || format!("{} at {}", describe(told), at(told.at)));
+        // The events that raised it may be lost with the disk of that node.
+        let lost = || faults::lost_with_disk(evidence, told.body["alerts"][0]["node"].as_str()?, told.at);
+        found.invented.add_unless(excused.or_else(lost), || format!("{} at {}", describe(told), at(told.at)));
     }
 }
 
