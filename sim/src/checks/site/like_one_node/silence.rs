@@ -44,6 +44,9 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
             said.compared(1);
             let excused = cut_off(site, subject, (from, since)).map(|fault| Excuse::SilentBehindPartition.by(fault));
             if let Some((_, acked)) = heard.iter().find(|(sent, acked)| from < *sent && acked.after(SLACK_NS) < since) {
+                // The other nodes know only of the readings that have reached them.
+                let node = site.evidence.witness.node_at(subject.device, *acked);
+                let excused = excused.or_else(|| faults::lost_with_disk(site.evidence, node, *acked));
                 needless.add_unless(excused, || format!("{}, though it was heard at {}", name(alert), at(*acked)));
             } else if !silences.insert(heard.iter().filter(|(_, acked)| *acked < from).count()) {
                 twice.add_unless(excused, || name(alert));
