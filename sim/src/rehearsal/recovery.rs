@@ -11,7 +11,7 @@ use crate::{
     world::core::Instant,
 };
 
-/// How long the run goes on after the recovery. The checkers expect that of a node that has caught up.
+/// How long the run continues after the recovery. The checkers assume that a node has caught up after a minute.
 pub(super) const OBSERVED: Span = Span::from_secs(65);
 const CHECK_EVERY_NS: u64 = 1_000_000_000;
 
