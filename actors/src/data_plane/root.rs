@@ -139,6 +139,7 @@ impl Actor for Root {
         (OpenJournal { args, recovered, journal, .. }, publisher, ended): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         journal.get_cell().link(me.get_cell());
+        let is_linked = journal.try_get_supervisor().is_some();
         let children = CancellationToken::new();
         let (directory, messages) = mailbox();
         let child = Directory::new(directory_arguments(&args, &journal), directory.clone(), messages);
@@ -164,6 +165,10 @@ impl Actor for Root {
             stopping: false,
         };
         state.start_plane(&me, recovered).await?;
+        // The journal has run without a supervisor since it was opened. An actor that has failed cannot be linked.
+        if !is_linked {
+            state.end(format!("{:?} failed during the start", Branch::Journal));
+        }
         Ok(state)
     }
 

@@ -188,6 +188,15 @@ async fn what_was_stored_is_there_after_a_restart_once() {
 }
 
 #[tokio::test]
+async fn a_journal_that_fails_before_the_start_is_complete_ends_the_node() {
+    let env = testing::env(&Memory::default());
+    let opened = OpenJournal::open(env, settings(1), None, Registry::new()).await.expect("the journal opens");
+    opened.journal.kill_and_wait(None).await.expect("the journal ends");
+    let mut node = opened.start(Arc::new(NoSubscribers)).await.expect("the other actors start");
+    assert_eq!(node.ended.try_recv().as_deref(), Ok("Journal failed during the start"));
+}
+
+#[tokio::test]
 async fn what_counts_in_another_journal_is_no_part_of_an_answer() {
     let node = start(&Memory::default(), 1).await;
     assert_eq!(publish(&node, &["a", "b"], 0..40).await, stored(80, 0));

@@ -82,14 +82,17 @@ fn is_later(one: &Said, other: &Said) -> bool {
     rank(one) > rank(other)
 }
 
+/// Two nodes can publish the same content with different revisions. Every node must choose the same one.
 fn adopted_later(one: &Said, other: &Said) -> bool {
-    one.at > other.at || (one.at == other.at && knows_more(one, other))
+    let rank = |said: &Said| (said.at, knowledge(said), said.pane.revision);
+    rank(one) > rank(other)
 }
 
 fn knows_more(one: &Said, other: &Said) -> bool {
-    let values = |pane: &Pane| {
-        pane.metrics.iter().flat_map(|metric| [metric.count, metric.skipped]).fold(0, u64::saturating_add)
-    };
-    let rank = |said: &Said| (said.incarnation, values(&said.pane), !said.pane.open);
-    rank(one) > rank(other)
+    knowledge(one) > knowledge(other)
+}
+
+fn knowledge(said: &Said) -> impl Ord + use<> {
+    let counts = said.pane.metrics.iter().flat_map(|metric| [metric.count, metric.skipped]);
+    (said.incarnation, counts.fold(0, u64::saturating_add), !said.pane.open)
 }

@@ -1,7 +1,7 @@
 use millpond_core::{
     batch::{BatchBuilder, DeviceRef},
     value::Value,
-    window::{Panes, Slicer, WindowEffect},
+    window::{Panes, Slicer, Whose, WindowEffect},
 };
 
 use super::*;
@@ -75,4 +75,18 @@ fn a_node_without_devices_delays_only_the_first_panes() {
     assert_eq!(step(panes, 1, &[1, 2], 0, &[1]), []);
     assert_eq!(step(panes, 2, &[1, 2], 1, &[1]), []);
     assert_eq!(step(panes, 4, &[1, 2], 2, &[1]), [(1, 40.0), (2, 40.0), (3, 40.0)]);
+}
+
+#[test]
+fn two_parts_for_a_failed_node_give_the_same_pane_in_any_order() {
+    let of = Whose { origin: Origin([1; 16]), incarnation: Incarnation(1), through: Seq(9) };
+    let merged = |revisions: [u32; 2]| {
+        let mut shares = PaneShares::default();
+        for revision in revisions {
+            let pane = Pane { revision, of: Some(of), ..part(0) };
+            shares.take(of.origin, Said { incarnation: of.incarnation, at: of.through, pane });
+        }
+        shares.merged(&spec(), |_| Seq(0)).expect("a pane")
+    };
+    assert_eq!(merged([0, 2]), merged([2, 0]));
 }
