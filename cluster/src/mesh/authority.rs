@@ -156,8 +156,10 @@ impl Mesh {
     fn dead_member(&self, node: &str) -> Result<Shown, ApiError> {
         let members = self.members().members;
         let named: Vec<&Shown> = members.iter().filter(|member| member.name == node || member.origin == node).collect();
+        let is_removed = self.core.removed().any(|member| member.name == node || member.origin.to_string() == node);
         match Vec::from_iter(named.iter().filter(|member| member.state == MemberState::Down))[..] {
             [member] => Ok((*member).clone()),
+            [] if named.is_empty() && is_removed => Err(ApiError::NotFound(format!("{node} is removed already"))),
             [] if named.is_empty() => {
                 let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
                 Err(ApiError::NotFound(format!("the site has no node `{node}`; its nodes are {}", names.join(", "))))
@@ -200,7 +202,8 @@ impl MeshApi {
             }
             self.env.sleep(POLL).await;
         }
-        Err(ApiError::Failed("the revocation was not signed in time; the log of the node has the reason".into()))
+        let unsaved = "the removal is not saved yet, and takes effect when it is; the log of the node has the reason";
+        Err(ApiError::Failed(unsaved.into()))
     }
 
     /// Sets the nodes that get the key of the authority.

@@ -70,7 +70,13 @@ pub(super) async fn remove(env: Env, floor: Floor, node: String, after: Span, pe
     for peer in peers.iter().cycle() {
         let Some(client) = rollout::client(&env, peer).filter(|_| !floor.is_closed()) else { return };
         let response = env.timeout(TIMEOUT, client.ask("DELETE", &format!("/v1/site/members/{node}"), None)).await;
-        if matches!(response, Ok(Ok(_))) {
+        let is_removed = match response {
+            Ok(Ok(_)) => true,
+            // An attempt that failed may have taken effect later.
+            Ok(Err(error)) => error.to_string().contains("is removed already"),
+            Err(_) => false,
+        };
+        if is_removed {
             floor.with_witness(|witness| witness.removed.insert(node, true_time(&env)));
             return;
         }

@@ -32,6 +32,11 @@ impl<R: RngExt> MeshCore<R> {
         self.roster.iter().filter(|member| !self.links.is_revoked(member.origin))
     }
 
+    /// The nodes that were members, and are revoked.
+    pub fn removed(&self) -> impl Iterator<Item = &Member> {
+        self.roster.iter().filter(|member| self.links.is_revoked(member.origin))
+    }
+
     /// The display name of a node.
     pub fn name_of(&self, origin: Origin) -> String {
         if origin == self.me.origin {
