@@ -9,7 +9,7 @@ use crate::{
     evidence::Evidence,
     promise::Broken,
     report::Report,
-    scenario::{Fault, Injection},
+    scenario::{Fault, Injection, Subscription},
     witness::Device,
 };
 
@@ -46,6 +46,8 @@ pub enum Circumstance {
     BackupRestored,
     /// A device without `seq` has waited for more than 64 acknowledgements.
     LongResend,
+    /// A member of a shared subscription has changed its node.
+    MemberMoved,
     /// The time has leapt.
     Leap,
 }
@@ -81,6 +83,12 @@ impl Circumstance {
         }
         if evidence.nodes.iter().any(|node| checks::lacks_peers_since(evidence, &node.name).is_some()) {
             all.insert(Circumstance::TooFewPeers);
+        }
+        for (spec, chat) in scenario.subscribers.iter().zip(&evidence.witness.chats) {
+            let mut logins = chat.subscribers.iter().flat_map(|member| member.logins.windows(2));
+            if spec.subscription == Subscription::Shared && logins.any(|pair| pair[0].node != pair[1].node) {
+                all.insert(Circumstance::MemberMoved);
+            }
         }
         if scenario.leap.is_some() {
             all.insert(Circumstance::Leap);

@@ -1,18 +1,20 @@
 //! Sources poll whenever they can, and webhook sinks account for every reading.
 
+use millpond_core::ids::Origin;
+
 use super::{
     calm::{FaultPeriods, RECOVERY_NS},
     faults,
     journal::Journal,
-    site::Reading,
+    site::{Reading, Site},
     stays_bounded::metric,
-    tally::{Example, Findings, Tally, at},
+    tally::{Example, Findings, Tally, at, true_time},
 };
 use crate::{
     evidence::{Evidence, NodeEvidence},
     excuse::Excuse,
     follow::Subject,
-    scenario::Fault,
+    scenario::{Fault, Injection},
     world::core::Instant,
 };
 
@@ -63,17 +65,17 @@ pub fn sinks_get_all(node: &NodeEvidence, journal: &Journal, evidence: &Evidence
         let letters = &journal.devices[number as usize].letters;
         (1..).zip(&device.readings).map(move |(seq, sent)| ((number, seq), sent.is_acked() && !letters.contains(seq)))
     });
-    arrive(node, readings, journal.dropped_events() > 0, |_| false, evidence, said);
+    arrive(node, readings, journal.dropped_events() > 0, None, evidence, said);
 }
 
 /// Each reading has at most one key at each sink of the node, and has one if it is owed (`true`). A reading is not owed
 /// if it was refused and is kept, or if it is counted as lost by a node that `may_lose` readings to retention. The loss
-/// of a disk is no excuse if the reading `is_copied`.
+/// of a disk is no excuse if the node's `site` has a copy of the reading.
 pub fn arrive(
     node: &NodeEvidence,
     readings: impl Iterator<Item = (Reading, bool)>,
     may_lose: bool,
-    is_copied: impl Fn(Reading) -> bool,
+    site: Option<&Site<'_>>,
     evidence: &Evidence,
     said: &mut Findings,
 ) {
@@ -97,14 +99,21 @@ pub fn arrive(
                 None if witness.unwanted.get(&(number, seq)).is_some_and(is_kept) => {}
                 None if is_owed && *lost > 0 && may_lose => *lost -= 1,
                 None if is_owed => {
-                    missing.add_unless(lost_with_disk().filter(|_| !is_copied((number, seq))), || {
+                    let is_copied = site.is_some_and(|site| site.can_forward((number, seq)));
+                    missing.add_unless(lost_with_disk().filter(|_| !is_copied), || {
                         example(format!("{} seq {seq} at {}", device.name, sink.name))
                     });
                 }
                 Some(keys) if keys.len() > 1 => {
-                    let fault = faults::last_of_site(evidence, &node.name, acked.unwrap_or(evidence.ended.0));
-                    let excused = (reported > 0).then_some(Excuse::ForwardedByTwo.by(fault));
-                    reported = reported.saturating_sub(1);
+                    let losses = Vec::from_iter(keys.iter().filter_map(|key| loss_of(key, node, evidence)));
+                    let excused = if losses.len() + 1 == keys.len() {
+                        losses.last().map(|loss| Excuse::LostBeforeComparison.by(loss.fault.name()))
+                    } else {
+                        let fault = faults::last_of_site(evidence, &node.name, acked.unwrap_or(evidence.ended.0));
+                        let is_reported = reported > 0;
+                        reported = reported.saturating_sub(1);
+                        is_reported.then_some(Excuse::ForwardedByTwo.by(fault))
+                    };
                     renamed.add_unless(excused, || example(format!("{} seq {seq} as {keys:?}", device.name)));
                 }
                 _ => {}
@@ -113,6 +122,23 @@ pub fn arrive(
     }
     said.tell(&missing, "acknowledged readings did not arrive");
     said.tell(&renamed, "readings arrived under several keys");
+}
+
+/// The loss of the disk on which the record of a key was written. A key begins with the origin and the time of the commit.
+fn loss_of<'a>(key: &str, node: &NodeEvidence, evidence: &'a Evidence) -> Option<&'a Injection> {
+    let mut parts = key.split('/');
+    let origin = Origin::from_hex(parts.next()?)?;
+    let committed_ms: i64 = parts.next()?.parse().ok()?;
+    let destroyed = evidence.destroyed(evidence.site_of(node)?);
+    faults::disk_losses(evidence, &node.name).into_iter().find(|loss| {
+        let Some(hit) = loss.fault.node() else { return false };
+        match evidence.node(hit) {
+            Some(wiped) if wiped.journal_id.0 == origin => {
+                wiped.true_ms(committed_ms) <= true_time(Instant(loss.at_ns)).as_millis()
+            }
+            _ => destroyed.iter().any(|lost| lost.name == hit && lost.origin == origin),
+        }
+    })
 }
 
 /// The events that a node has forwarded before it learned that another node had done the same. Each start of the node

@@ -23,7 +23,7 @@ use millpond_core::{
     batch::Batch,
     block,
     ids::{Origin, Seq},
-    record::Class,
+    record::{Class, Track},
     time::Timestamp,
 };
 use millpond_store::{Held, Reader, ReplicaStore};
@@ -181,6 +181,14 @@ impl<'a> Site<'a> {
     pub fn books(&self) -> impl Iterator<Item = (JournalId, &JournalIndex)> {
         let lost = self.lost.iter().map(|(journal_id, book)| (*journal_id, book));
         self.journals.iter().map(|(journal_id, (_, book))| (*journal_id, book)).chain(lost)
+    }
+
+    /// Whether a replica has a reading. A sink does not pass a hole in a replica while the missing records may still come.
+    pub fn can_forward(&self, reading: Reading) -> bool {
+        self.members.iter().flat_map(|member| member.copies.values()).any(|copy| {
+            let whole_until = copy.held.track(Track::Raw).prefix_end();
+            copy.book.readings.get(&reading).is_some_and(|record| *record <= whole_until)
+        })
     }
 
     /// Each record of events once.

@@ -1,7 +1,7 @@
 //! New events reach the cloud at once, however large the backlog is.
 //!
 //! A reading is checked if the node that acknowledged it was connected from some time before until the reading was due,
-//! with no node down, cut off or waiting for its disk. A slow link is no excuse unless it loses most packets.
+//! with no node down, cut off or waiting for its disk. A narrow link is no excuse, but one that loses many packets is.
 
 use super::Delivered;
 use crate::{
@@ -20,6 +20,8 @@ use crate::{
 const BOUND_NS: u64 = 15_000_000_000;
 /// After a fault, a node reconnects within this time. From then on new events are live.
 const CALLS_NS: u64 = 60_000_000_000;
+/// With this loss, a packet can be lost so often in a row that its repetitions take longer than the bound.
+const HEAVY_LOSS: f64 = 0.1;
 
 /// Returns how many readings arrived before older ones of the same journal.
 pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
@@ -68,7 +70,10 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
                 let stalls = |fault: &Fault| {
                     let is_on_the_way = faults::is_in_site(evidence, &delivered.cloud.name, fault)
                         || fault.node() == Some(&*member.node.name);
-                    let is_slow = faults::slows(fault) && !matches!(fault, Fault::Link { .. });
+                    let is_slow = match fault {
+                        Fault::Link { loss, .. } => *loss >= HEAVY_LOSS,
+                        _ => faults::slows(fault),
+                    };
                     is_of_destroyed(fault) || is_on_the_way && is_slow
                 };
                 let stall = || faults::during(evidence, quiet, stalls).map(|injection| injection.fault.name());

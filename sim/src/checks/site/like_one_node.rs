@@ -14,11 +14,8 @@ mod silence;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_cluster::rehearsal::Dialect;
+use millpond_core::time::{Span, Timestamp};
 use millpond_core::value::Quality;
-use millpond_core::{
-    record::Track,
-    time::{Span, Timestamp},
-};
 
 use super::{
     Member, Reading, Site, answers, panes,
@@ -247,11 +244,5 @@ fn sinks(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let polled = sources.iter().flat_map(|(device, readings)| {
         readings.iter().filter_map(move |reading| Some(((*device, reading.seq?), reading.time < due)))
     });
-    // A sink does not pass a hole in a replica while the missing records may still come.
-    let is_copied = |reading: Reading| {
-        site.members.iter().flat_map(|member| member.copies.values()).any(|copy| {
-            copy.book.readings.get(&reading).is_some_and(|record| *record <= copy.held.track(Track::Raw).prefix_end())
-        })
-    };
-    connectors::arrive(first.node, sent.chain(polled), false, is_copied, site.evidence, said);
+    connectors::arrive(first.node, sent.chain(polled), false, Some(site), site.evidence, said);
 }
