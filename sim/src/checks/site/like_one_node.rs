@@ -113,17 +113,21 @@ fn isolated(site: &Site<'_>, node: &str, time: Instant) -> Option<&'static str> 
 /// in the minority, or its node has returned with another disk while a peer was away.
 fn moves_to_minority(site: &Site<'_>, device: &Device) -> Vec<(Instant, &'static str)> {
     let witness = &site.evidence.witness;
-    let moves = witness.moves.get(&device.name).into_iter().flatten();
-    let mut all = Vec::from_iter(moves.filter_map(|(time, node)| Some((*time, minority(site, node, *time)?))));
+    let moves = || witness.moves.get(&device.name).into_iter().flatten();
+    let mut all = Vec::from_iter(moves().filter_map(|(time, node)| Some((*time, minority(site, node, *time)?))));
     for loss in faults::disk_losses(site.evidence, site.any_node()) {
         let lost_at = Instant(loss.at_ns);
-        let home =
-            site.evidence.node(witness.node_at(device, lost_at)).filter(|home| loss.fault.node() == Some(&*home.name));
-        let Some(home) = home else { continue };
-        let returned = home.up.iter().map(|(begin, _)| *begin).find(|begin| *begin >= lost_at);
-        if returned.is_some_and(|returned| reached(site, &home.name, returned) < site.names().count()) {
+        let Some(wiped) = loss.fault.node().and_then(|name| site.evidence.node(name)) else { continue };
+        let lacks_a_peer = |time: Instant| reached(site, &wiped.name, time) < site.names().count();
+        let returned = wiped.up.iter().map(|(begin, _)| *begin).find(|begin| *begin >= lost_at);
+        if !returned.is_some_and(lacks_a_peer) {
+            continue;
+        }
+        if witness.node_at(device, lost_at) == wiped.name {
             all.push((lost_at, loss.fault.name()));
         }
+        let arrivals = moves().filter(|(time, node)| *node == wiped.name && *time > lost_at && lacks_a_peer(*time));
+        all.extend(arrivals.map(|(time, _)| (*time, loss.fault.name())));
     }
     all.sort_unstable();
     all
