@@ -18,6 +18,7 @@ pub mod downsample;
 pub mod duty;
 pub mod exclusions;
 pub mod expr;
+pub mod identity;
 pub mod ids;
 pub mod learned;
 pub mod limits;

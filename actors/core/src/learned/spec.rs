@@ -79,11 +79,6 @@ impl LearnedSpec {
         }
     }
 
-    /// The keys whose change invalidates what the rule has learned.
-    pub(crate) fn identity(&self) -> String {
-        format!("learned {:?}", (&self.metric, &self.given, self.against, self.season.0, self.learn.0))
-    }
-
     /// An hour by default: the longest pause between readings that counts in full, and the calm that ends an episode.
     pub(super) fn pause(&self) -> Span {
         Span(self.learn.0 / 24)

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     batch::{Batch, Column, ColumnValues, DeviceRef, Run, Shape},
     expr::{Binding, EventView, Expr, Held, Truth, type_name},
+    identity,
     learned::{GIVEN_MAX, LearnedSpec, Models, REASON, Reading, Verdict},
     limits::FACT_BYTES_MAX,
     plant::Plant,
@@ -118,10 +119,7 @@ impl Rule {
             types: (!spec.device_types.is_empty()).then(|| spec.device_types.iter().filter_map(position).collect()),
             places: spec.places.clone(),
             facts: facts.collect(),
-            condition: match &spec.when {
-                Condition::Learned(learned) => learned.identity(),
-                other => format!("{other:?}"),
-            },
+            condition: identity::of_condition(&spec.when),
             slots: Vec::new(),
             newest: Vec::new(),
             held: Vec::new(),

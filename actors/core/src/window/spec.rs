@@ -83,13 +83,6 @@ impl WindowSpec {
         let of_zone = || self.time_zone.as_ref().and(self.size).and_then(Period::of);
         Calendar::new(self.calendar.or_else(of_zone)?, self.time_zone.as_deref())
     }
-
-    /// Identifies the definition. Keys that were added in later versions are omitted while they have their defaults.
-    pub fn identity(&self) -> String {
-        let all = format!("{self:?}");
-        let added = ", quality: None, calendar: None, time_zone: None }";
-        all.strip_suffix(added).map_or(all.clone(), |known| format!("{known} }}"))
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

@@ -7,6 +7,7 @@ use millpond_core::{
     admission::{Admitted, Gate, Known, Sender},
     batch::{Batch, DeviceRef},
     expr::Expr,
+    identity,
     plant::computed::Computer,
     planted::{self, Bug},
     problem::SpecProblem,
@@ -219,7 +220,7 @@ impl ShardCore {
         millpond_core::record::encode(&Saved {
             gate: Blob(gate.save()),
             slicers: slicers
-                .map(|(spec, window)| (spec.name.clone(), spec.identity(), Blob(window.slicer.save())))
+                .map(|(spec, window)| (spec.name.clone(), identity::of_window(spec), Blob(window.slicer.save())))
                 .collect(),
             rules: Blob(self.rules.save()),
             computer: self.computer.clone(),
@@ -233,7 +234,7 @@ impl ShardCore {
         self.gate.load(&saved.gate.0).map_err(|error| error.to_string())?;
         for (spec, window) in specs.iter().zip(&mut self.slicers) {
             if let Some((_, _, state)) =
-                saved.slicers.iter().find(|(name, id, _)| *name == spec.name && *id == spec.identity())
+                saved.slicers.iter().find(|(name, id, _)| *name == spec.name && *id == identity::of_window(spec))
             {
                 window.slicer.load(&state.0).map_err(|error| error.to_string())?;
             }
