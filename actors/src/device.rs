@@ -4,16 +4,17 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
     sync::Arc,
 };
 
 use async_trait::async_trait;
 use millpond_core::{
-    record::{self, Class},
+    record::Class,
     time::{Span, Timestamp},
 };
 use millpond_env::{Env, Mono};
-use millpond_store::{Put, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -27,6 +28,7 @@ use crate::{
 /// A device actor without work is passivated after this time.
 const PASSIVATE_AFTER: Span = Span::from_secs(30);
 const TICK: Span = Span::from_secs(5);
+const DEVICES: Rows<DeviceRow> = Rows::new(RowKind::Device);
 
 /// The stored state of a device, without that of the data plane. Encoded as MessagePack under the device's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,8 +185,7 @@ impl Actor for Device {
         _: ActorRef<DeviceMsg>,
         (name, is_connected, directory, args): Self::Arguments,
     ) -> Result<DeviceState, ActorProcessingErr> {
-        let stored = args.reader.get(Table::Devices, name.as_bytes()).ok().flatten();
-        let row = stored.and_then(|bytes| record::decode(&bytes).ok()).unwrap_or_default();
+        let row = DEVICES.get(&args.reader, name.as_bytes()).ok().flatten().unwrap_or_default();
         Ok(DeviceState { name, directory, args, row, is_connected, messages: 0 })
     }
 
@@ -240,7 +241,7 @@ impl DeviceState {
 }
 
 fn row_put(device: &str, row: &DeviceRow) -> Put {
-    Put { table: Table::Devices, key: device.as_bytes().to_vec(), value: Some(record::encode(row).into()) }
+    DEVICES.put(device.as_bytes(), row)
 }
 
 /// The row for a device that the data plane itself puts into quarantine.
@@ -249,18 +250,16 @@ pub fn quarantine_put(device: &str, reason: &str) -> Put {
 }
 
 /// Devices that are quarantined or deleted according to the table.
-pub fn set_apart(reader: &Reader) -> Vec<(String, DeviceRow)> {
+///
+/// # Errors
+/// When the store cannot be read.
+pub fn set_apart(reader: &Reader) -> Result<Vec<(String, DeviceRow)>, ReadError> {
     let mut found = Vec::new();
-    let mut from = Vec::new();
-    loop {
-        let page = reader.list(Table::Devices, &from, 1024).unwrap_or_default();
-        let Some((last, _)) = page.last() else { return found };
-        from = last.clone();
-        from.push(0);
-        for (key, value) in page {
-            let row = record::decode::<DeviceRow>(&value).ok();
-            let row = row.filter(|row| row.quarantined.is_some() || row.deleted.is_some());
-            found.extend(row.map(|row| (String::from_utf8_lossy(&key).into_owned(), row)));
+    DEVICES.range(reader, b"", |name, row| {
+        if row.quarantined.is_some() || row.deleted.is_some() {
+            found.push((String::from_utf8_lossy(name).into_owned(), row));
         }
-    }
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
 }

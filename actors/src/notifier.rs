@@ -20,7 +20,7 @@ use millpond_core::{
     alert::{self, Alert, Notification, NotificationKind, Reported, Standing, Step},
     backoff::Backoff,
     duty::Duty,
-    record::{self, Class},
+    record::Class,
     rule::Severity,
     site::SiteView,
     time::{Span, Timestamp},
@@ -34,6 +34,7 @@ use self::{
     late::LateBeginnings,
     marks::Mark,
     mutes::Mute,
+    outbox::OUTBOX,
     outcome::{Failure, Outcome},
     receiver::{Receiver, Sender},
     repeats::Repeats,
@@ -180,8 +181,8 @@ enum Due {
     /// It waits because of a mute, which does not make it older.
     Muted(Notification),
     Unneeded(Notification),
-    /// With its id, unless it cannot be read.
-    Expired(Option<String>),
+    /// With its id.
+    Expired(String),
     /// Another node has made and sent the same one.
     Done,
 }
@@ -344,7 +345,7 @@ impl State {
                         );
                         self.args.metrics.expired.inc();
                         // An attempt may have arrived without a response, so the end of the alert is still sent.
-                        let mark = id.and_then(|id| self.mark(&receiver.queue, &id, &key, true));
+                        let mark = self.mark(&receiver.queue, &id, &key, true);
                         self.remove(hook, key, true, mark.into_iter().collect());
                     }
                 }
@@ -360,7 +361,9 @@ impl State {
         if line.leaving.contains_key(key) {
             return Due::Later(TICK);
         }
-        let Ok(notification) = record::decode::<Notification>(value) else { return Due::Expired(None) };
+        let Some(notification) = OUTBOX.decode(&self.args.reader, key, value) else {
+            return Due::Later(WAITING_CHECKED_EVERY);
+        };
         let is_mine =
             self.site.is_own(notification.sender) || line.holds_duty && self.site.is_orphaned(notification.sender);
         if !is_mine {
@@ -378,7 +381,7 @@ impl State {
             Step::Wait(_) if standing.is_muted => Due::Muted(notification),
             Step::Wait(wait) => Due::Later(wait),
             Step::Send if self.age_of(&notification).0 > receiver.keep().0.saturating_add(delay.0) => {
-                Due::Expired(Some(notification.id))
+                Due::Expired(notification.id)
             }
             Step::Send => match line.refused.get(key).map(|pause| pause.until.since(self.args.env.now())) {
                 Some(wait) if wait > Span::ZERO => Due::Later(wait),
@@ -396,7 +399,7 @@ impl State {
 
     fn mutes(&self) -> Vec<Mute> {
         let now = self.args.env.wall();
-        let mut mutes = mutes::read(&self.args.reader).unwrap_or_default();
+        let mut mutes = mutes::MUTES.values(&self.args.reader).unwrap_or_default();
         mutes.retain(|mute| mute.holds(now));
         mutes
     }
@@ -526,8 +529,7 @@ impl State {
     fn renew(&self, receiver: &Receiver, key: Vec<u8>, notification: Notification) {
         if self.age_of(&notification).0 > receiver.keep().0 / 2 {
             let stamp = Some(Timestamp::from_millis(self.args.ages.stamp_ms()));
-            let value = Some(Bytes::from(record::encode(&Notification { stamp, ..notification })));
-            self.commit(vec![Put { table: Table::Outbox, key, value }]);
+            self.commit(vec![OUTBOX.put(&key, &Notification { stamp, ..notification })]);
         }
     }
 
@@ -540,7 +542,7 @@ impl State {
         }
         line.leaving.insert(key.clone(), is_told);
         line.refused.remove(&key);
-        self.commit([Put { table: Table::Outbox, key, value: None }].into_iter().chain(more).collect());
+        self.commit([OUTBOX.delete(&key)].into_iter().chain(more).collect());
     }
 
     fn commit(&self, puts: Vec<Put>) {

@@ -14,11 +14,12 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use millpond_api::audit::AuditRecord;
 use millpond_core::{record, time::Timestamp};
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Rows, Table};
 use serde_json::json;
 
 use super::streams::{Head, Run, StreamId, Streams};
 
+const HEADS: Rows<(StreamId, Head)> = Rows::new(RowKind::AuditHead);
 const HEAD: u8 = 1;
 const BEGUN: u8 = 2;
 const RECORD: u8 = 3;
@@ -63,7 +64,7 @@ pub(super) fn load(reader: &Reader) -> Result<(Streams, Vec<(u64, AuditRecord)>)
     let (mut streams, mut begun) = (Streams::default(), Vec::new());
     reader.range(Table::Audit, &[HEAD], |key, value| {
         let read = match key {
-            [HEAD, ..] => record::decode(&value).ok().map(|(stream, head)| streams.set(stream, Some(head))),
+            [HEAD, key @ ..] => HEADS.decode(reader, key, &value).map(|(stream, head)| streams.set(stream, Some(head))),
             [BEGUN, number @ ..] => {
                 let number = number.try_into().ok().map(u64::from_be_bytes);
                 number.zip(serde_json::from_slice(&value).ok()).map(|change| begun.push(change))

@@ -9,10 +9,10 @@ use millpond_api::{
     dead_letters::{DeadLetterApi, DeadLetterQuery, MaySend, Replay, Replayed},
     ingest::{IngestApi, Receipt, Source, Submission},
 };
-use millpond_core::{dead_letter::DeadLetter, record};
+use millpond_core::dead_letter::DeadLetter;
 use millpond_payload::{Delivery, PayloadDecoder};
 use millpond_query::ApiError;
-use millpond_store::{Reader, Table};
+use millpond_store::{Reader, RowKind, Rows};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -135,11 +135,13 @@ impl DataPlaneHandle {
     }
 }
 
+/// By number, big-endian.
+const DEAD_LETTERS: Rows<DeadLetter> = Rows::new(RowKind::DeadLetter);
+
 /// Calls `f` for dead letters from the number `from` on, until it returns `false`.
 fn each_dead_letter(reader: &Reader, from: u64, mut f: impl FnMut(u64, DeadLetter) -> bool) -> Result<(), ApiError> {
-    let scanned = reader.range(Table::DeadLetters, &from.to_be_bytes(), |key, value| {
+    let scanned = DEAD_LETTERS.range(reader, &from.to_be_bytes(), |key, letter| {
         let id = key.try_into().map(u64::from_be_bytes).unwrap_or(u64::MAX);
-        let Ok(letter) = record::decode::<DeadLetter>(&value) else { return ControlFlow::Continue(()) };
         if f(id, letter) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     scanned.map_err(unreadable)

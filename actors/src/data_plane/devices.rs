@@ -12,6 +12,7 @@ use crate::{
     DataPlaneHandle,
     device::{DeviceMsg, DeviceRow, DirectoryMsg, set_apart},
     ingest::ingress::shard_of,
+    journal::read::unreadable,
     pipeline::shard::core::ShardCore,
     settings::Settings,
 };
@@ -97,7 +98,8 @@ impl DataPlaneHandle {
     pub async fn quarantined_by_operator(&self) -> Result<BTreeSet<String>, ApiError> {
         let is_by_operator = |row: &DeviceRow| row.quarantined.as_deref() == Some(BY_OPERATOR);
         self.read(move |reader| {
-            Ok(set_apart(reader).into_iter().filter(|(_, row)| is_by_operator(row)).map(|(name, _)| name).collect())
+            let all = set_apart(reader).map_err(unreadable)?;
+            Ok(all.into_iter().filter(|(_, row)| is_by_operator(row)).map(|(name, _)| name).collect())
         })
         .await
     }

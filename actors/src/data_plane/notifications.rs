@@ -43,13 +43,13 @@ impl NotificationApi for DataPlaneHandle {
 
     async fn mutes(&self) -> Result<Vec<Mute>, ApiError> {
         let now = self.env.wall();
-        let mutes = self.read(|reader| mutes::read(reader).map_err(unreadable)).await?;
+        let mutes = self.read(|reader| mutes::MUTES.values(reader).map_err(unreadable)).await?;
         Ok(mutes.iter().filter(|mute| mute.holds(now)).map(Mute::from).collect())
     }
 
     async fn mute(&self, wanted: NewMute, by: &str) -> Result<Mute, ApiError> {
         let now = self.env.wall();
-        let known = self.read(|reader| mutes::read(reader).map_err(unreadable)).await?;
+        let known = self.read(|reader| mutes::MUTES.values(reader).map_err(unreadable)).await?;
         let (ended, known): (Vec<_>, Vec<_>) = known.into_iter().partition(|mute| mute.until <= now);
         if known.iter().filter(|mute| mute.holds(now)).count() >= MUTES_MAX {
             return Err(ApiError::Invalid(format!("there are already {MUTES_MAX} mutes")));
@@ -67,7 +67,7 @@ impl NotificationApi for DataPlaneHandle {
             note,
             is_ended: false,
         };
-        let puts = ended.iter().map(|mute| mutes::removal(&mute.id)).chain([mute.put()]).collect();
+        let puts = ended.iter().map(|mute| mutes::MUTES.delete(mute.id.as_bytes())).chain([mute.put()]).collect();
         self.commit_all(puts).await?;
         let (rule, device) = (mute.rule.as_deref().unwrap_or("*"), mute.device.as_deref().unwrap_or("*"));
         tracing::info!(by, id = mute.id, rule, device, until = %mute.until, "notifications are muted");
@@ -75,7 +75,8 @@ impl NotificationApi for DataPlaneHandle {
     }
 
     async fn unmute(&self, id: &str, by: &str) -> Result<Mute, ApiError> {
-        let (now, known) = (self.env.wall(), self.read(|reader| mutes::read(reader).map_err(unreadable)).await?);
+        let (now, known) =
+            (self.env.wall(), self.read(|reader| mutes::MUTES.values(reader).map_err(unreadable)).await?);
         let mute = known.into_iter().find(|mute| mute.id == id && mute.holds(now));
         let mute = mute.ok_or_else(|| ApiError::NotFound(format!("there is no mute `{id}`")))?;
         self.commit_all(vec![mutes::Mute { is_ended: true, ..mute.clone() }.put()]).await?;

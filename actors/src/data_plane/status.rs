@@ -35,6 +35,10 @@ impl StatusApi for DataPlaneHandle {
                 .reasons
                 .push(format!("the system's clock was set by {by} without a time server: the node ignores that"));
         }
+        for (kind, count) in self.reader.unreadable_rows() {
+            let kind = kind.name();
+            health.reasons.push(format!("{count} stored rows of the kind `{kind}` cannot be read (MP0402)"));
+        }
         health.reasons.extend(self.env.state_file_problems().await);
         health.degraded_by(None)
     }
@@ -47,6 +51,7 @@ impl StatusApi for DataPlaneHandle {
         if let Ok(usage) = self.reader.stats() {
             self.metrics.store_bytes.set(usage.file_bytes as i64);
         }
+        self.metrics.unreadable_rows.set(self.reader.unreadable_rows().values().sum::<usize>() as i64);
         TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
     }
 }

@@ -28,7 +28,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use millpond_api::ingest::Submission;
 use millpond_core::{
     admission::Known,
@@ -39,7 +38,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_store::{Append, Put, ReadError, Reader, Table};
+use millpond_store::{Append, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 
@@ -58,9 +57,8 @@ const GRACE: Span = Span::from_secs(1);
 const UNKNOWN_MOVES: u64 = 2;
 /// How often a handover checks whether the data plane is running.
 const POLL: Span = Span::from_millis(20);
-/// Prefix of the rows in [`Table::Meta`] with reports about a device. The device's name follows, and from the second
-/// row on a zero byte and a number.
-const LEARNT_PREFIX: &[u8] = b"learnt/";
+/// Reports about a device. The key is its name, and from the second row on a zero byte and a number.
+const LEARNT: Rows<Known> = Rows::new(RowKind::Learnt);
 
 /// The other nodes of the site, as the way of events uses them.
 #[async_trait]
@@ -252,21 +250,12 @@ fn devices(submission: &Submission) -> impl Iterator<Item = &str> {
 /// The row for a report about a device. When several nodes report different things, each report gets its own number.
 fn learnt_put(known: &Known, number: u16) -> Put {
     let suffix = if number == 0 { Vec::new() } else { [&[0], &number.to_be_bytes()[..]].concat() };
-    let key = [LEARNT_PREFIX, known.device.as_bytes(), &suffix].concat();
-    Put { table: Table::Meta, key, value: Some(record::encode(known).into()) }
+    LEARNT.put(&[known.device.as_bytes(), &suffix].concat(), known)
 }
 
 /// Reports about devices from before the restart.
 pub fn learnt(reader: &Reader) -> Result<Vec<Known>, ReadError> {
-    let mut all = Vec::new();
-    reader.range(Table::Meta, LEARNT_PREFIX, |key, value: Bytes| {
-        if !key.starts_with(LEARNT_PREFIX) {
-            return std::ops::ControlFlow::Break(());
-        }
-        all.extend(record::decode::<Known>(&value).ok());
-        std::ops::ControlFlow::Continue(())
-    })?;
-    Ok(all)
+    LEARNT.values(reader)
 }
 
 /// The rules continue from the node that has seen the latest event.

@@ -1,20 +1,18 @@
 //! The node's [`AgeClock`], shared by everything that stamps records or measures their age.
 
-use bytes::Bytes;
 use millpond_core::{
     age::{AgeClock, Dates, Saved},
     planted::{self, Bug},
-    record,
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_store::{Put, ReadError, Reader, Retention, Table, Usage};
+use millpond_store::{Put, ReadError, Reader, Retention, RowKind, Rows, Usage};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::monitoring::metrics::ClockMetrics;
 
-/// Key in [`Table::Meta`] of the clock state that a restart needs.
-const KEY: &[u8] = b"clock";
+/// The clock state that a restart needs. Without it, the downtime is measured by the wall clock alone.
+const CLOCK: Rows<Saved> = Rows::new(RowKind::Clock);
 
 #[derive(Debug)]
 pub struct Ages {
@@ -29,7 +27,7 @@ impl Ages {
     pub(crate) fn resume(env: Env, reader: &Reader, metrics: ClockMetrics) -> Result<Ages, ReadError> {
         let (now, wall) = (env.now(), env.wall());
         let clock = match newest(&reader.stats()?) {
-            Some(newest) => AgeClock::resume(now, wall, newest, saved(reader)?),
+            Some(newest) => AgeClock::resume(now, wall, newest, CLOCK.get(reader, b"")?),
             None => AgeClock::new(now, wall),
         };
         Ok(Ages { env, clock: Mutex::new(clock), metrics })
@@ -81,7 +79,7 @@ impl Ages {
     /// The state to store with the next commit, if it has changed. Call [`saved`](Self::saved) when it is on disk.
     pub(crate) fn to_save(&self) -> Option<(Saved, Put)> {
         let saved = self.read().to_save()?;
-        Some((saved, Put { table: Table::Meta, key: KEY.to_vec(), value: Some(Bytes::from(record::encode(&saved))) }))
+        Some((saved, CLOCK.put(b"", &saved)))
     }
 
     pub(crate) fn saved(&self, saved: Saved) {
@@ -103,13 +101,4 @@ impl Ages {
 fn newest(usage: &Usage) -> Option<Timestamp> {
     let classes = usage.classes.iter().filter(|class| class.values > 0);
     classes.max_by_key(|class| class.last_seq).map(|class| Timestamp::from_millis(class.newest_ms))
-}
-
-fn saved(reader: &Reader) -> Result<Option<Saved>, ReadError> {
-    let Some(row) = reader.get(Table::Meta, KEY)? else { return Ok(None) };
-    let saved = record::decode(&row);
-    if let Err(error) = &saved {
-        tracing::error!(%error, "cannot read the saved clock state; measuring the downtime by the wall clock alone");
-    }
-    Ok(saved.ok())
 }

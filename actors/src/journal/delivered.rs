@@ -1,17 +1,13 @@
 //! Saves how much of the journal the cloud has, for a node that restarts while it is offline.
 
-use millpond_core::{
-    ids::Seq,
-    record::{self, Track},
-    time::Span,
-};
+use millpond_core::{ids::Seq, record::Track, time::Span};
 use millpond_env::Mono;
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 
 use super::progress::JournalProgress;
 
-/// Key in [`Table::Meta`].
-const KEY: &[u8] = b"delivered";
+/// By track.
+const DELIVERED: Rows<[Seq; 2]> = Rows::new(RowKind::Delivered);
 const SAVE_EVERY: Span = Span::from_secs(60);
 
 pub struct Delivered {
@@ -21,8 +17,7 @@ pub struct Delivered {
 
 impl Delivered {
     pub fn restore(reader: &Reader, progress: &JournalProgress) -> Result<Delivered, ReadError> {
-        let saved: [Seq; 2] =
-            reader.get(Table::Meta, KEY)?.and_then(|row| record::decode(&row).ok()).unwrap_or_default();
+        let saved = DELIVERED.get(reader, b"")?.unwrap_or_default();
         Track::ALL.into_iter().for_each(|track| progress.set_delivered(track, saved[track as usize]));
         Ok(Delivered { saved, saved_at: Mono(0) })
     }
@@ -33,6 +28,6 @@ impl Delivered {
             return None;
         }
         (self.saved, self.saved_at) = (delivered, now);
-        Some(Put { table: Table::Meta, key: KEY.to_vec(), value: Some(record::encode(&delivered).into()) })
+        Some(DELIVERED.put(b"", &delivered))
     }
 }

@@ -5,12 +5,12 @@
 //! before which no such events can be found any more is stored too. Each has its own slot. Two rows, written in one
 //! commit with the parts, define which slot is which.
 
-use bytes::Bytes;
-use millpond_core::{ids::Seq, record};
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_core::ids::Seq;
+use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
-/// Keys of the rows in [`Table::Checkpoints`] that describe the slots.
+/// The rows that describe the slots, and their keys. Without one, its records are replayed.
+const SLOTS: Rows<CheckpointRow> = Rows::new(RowKind::Checkpoint);
 const CURRENT_ROW: &[u8] = b"current";
 const BASE_ROW: &[u8] = b"base";
 
@@ -43,7 +43,7 @@ impl Saved {
     /// # Errors
     /// When the store cannot be read.
     pub fn read(reader: &Reader) -> Result<Saved, ReadError> {
-        Ok(Saved { current: row(reader, CURRENT_ROW)?, base: row(reader, BASE_ROW)?, is_stale: false })
+        Ok(Saved { current: SLOTS.get(reader, CURRENT_ROW)?, base: SLOTS.get(reader, BASE_ROW)?, is_stale: false })
     }
 
     /// The checkpoints that are on disk after `new` is written, when deduplication is final up to `settled`. Chooses
@@ -61,10 +61,9 @@ impl Saved {
 
     /// The rows that describe these checkpoints.
     pub fn puts(&self) -> Vec<Put> {
-        let put = |key: &[u8], row: &Option<CheckpointRow>| Put {
-            table: Table::Checkpoints,
-            key: key.to_vec(),
-            value: row.as_ref().map(|row| Bytes::from(record::encode(row))),
+        let put = |key: &[u8], row: &Option<CheckpointRow>| match row {
+            Some(row) => SLOTS.put(key, row),
+            None => SLOTS.delete(key),
         };
         vec![put(CURRENT_ROW, &self.current), put(BASE_ROW, &self.base)]
     }
@@ -88,16 +87,7 @@ impl Saved {
     }
 }
 
-fn row(reader: &Reader, key: &[u8]) -> Result<Option<CheckpointRow>, ReadError> {
-    let Some(row) = reader.get(Table::Checkpoints, key)? else { return Ok(None) };
-    let row = record::decode(&row);
-    if row.is_err() {
-        tracing::warn!("cannot read a checkpoint; replaying its records");
-    }
-    Ok(row.ok())
-}
-
-/// Key of a part of a checkpoint in [`Table::Checkpoints`].
+/// Key of a part of a checkpoint in the table of checkpoints.
 pub fn part_key(slot: u8, name: &str) -> Vec<u8> {
     if slot == 0 { format!("part/{name}").into_bytes() } else { format!("part{slot}/{name}").into_bytes() }
 }

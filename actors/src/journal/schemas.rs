@@ -2,16 +2,15 @@
 //!
 //! The present schemas are also in a file, so that a changed configuration can be checked while the node runs.
 
-use bytes::Bytes;
 use millpond_core::{
     problem::SpecProblem,
-    record,
     schema::{SchemaSpec, compatible},
 };
 use millpond_env::{Encoding, Env, StateFile};
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 
-const PREFIX: &str = "schema/";
+/// By name.
+const SCHEMAS: Rows<SchemaSpec> = Rows::new(RowKind::Schema);
 /// The file in the data directory with the present schemas, as a JSON array.
 pub const FILE: &str = "schemas.json";
 
@@ -24,9 +23,7 @@ fn file(env: &Env) -> StateFile<Vec<SchemaSpec>> {
 /// # Errors
 /// When the store cannot be read. A disk that accepts no file is no error, because the node does not need it.
 pub fn show(env: &Env, reader: &Reader) -> Result<(), ReadError> {
-    let rows = reader.list(Table::Meta, PREFIX.as_bytes(), usize::MAX)?;
-    let rows = rows.into_iter().take_while(|(key, _)| key.starts_with(PREFIX.as_bytes()));
-    let schemas: Vec<SchemaSpec> = rows.filter_map(|(_, bytes)| record::decode(&bytes).ok()).collect();
+    let schemas = SCHEMAS.values(reader)?;
     if file(env).read().ok().flatten().is_none_or(|old| old != schemas)
         && let Err(error) = file(env).write(&schemas)
     {
@@ -49,9 +46,7 @@ pub struct Compared {
 pub fn compare(reader: &Reader, schemas: &mut [SchemaSpec]) -> Result<Compared, ReadError> {
     let mut compared = Compared { puts: Vec::new(), problems: Vec::new() };
     for (at, schema) in schemas.iter_mut().enumerate() {
-        let key = format!("{PREFIX}{}", schema.name).into_bytes();
-        let stored = reader.get(Table::Meta, &key)?;
-        if let Some(before) = stored.and_then(|bytes| record::decode::<SchemaSpec>(&bytes).ok()) {
+        if let Some(before) = SCHEMAS.get(reader, schema.name.as_bytes())? {
             if before == *schema {
                 continue;
             }
@@ -64,7 +59,7 @@ pub fn compare(reader: &Reader, schemas: &mut [SchemaSpec]) -> Result<Compared, 
                 continue;
             }
         }
-        compared.puts.push(Put { table: Table::Meta, key, value: Some(Bytes::from(record::encode(schema))) });
+        compared.puts.push(SCHEMAS.put(schema.name.as_bytes(), schema));
     }
     Ok(compared)
 }

@@ -30,6 +30,7 @@ pub struct Metrics {
     pub restarts: IntCounterVec,
     pub clock: ClockMetrics,
     pub store_bytes: IntGauge,
+    pub unreadable_rows: IntGauge,
     pub in_flight_bytes: IntGauge,
     pub windows_in_flight_bytes: IntGauge,
     pub windows_in_flight_limit_bytes: IntGauge,
@@ -226,6 +227,7 @@ impl Metrics {
                 )?,
             },
             store_bytes: gauge("millpond_store_bytes", "Size of the store's file.")?,
+            unreadable_rows: gauge("millpond_store_unreadable_rows", "Stored rows of state that cannot be decoded.")?,
             in_flight_bytes: gauge("millpond_in_flight_bytes", "Bytes between the sockets and the journal.")?,
             windows_in_flight_bytes: gauge(
                 "millpond_windows_in_flight_bytes",

@@ -6,16 +6,15 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use millpond_core::{
     alert::{Alert, AlertState},
-    record,
     time::{Span, Timestamp},
 };
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
-/// Prefix of the rows in [`Table::Meta`]. The id of the notification, a slash and the queue follow.
-pub const PREFIX: &str = "told/";
-/// Earlier versions marked only beginnings that were not told. The queue, a slash and the id of the alert follow.
-const UNTOLD_PREFIX: &str = "untold/";
+use crate::pipeline::alert::ALERTS;
+
+/// By the id of the notification, a slash and the queue.
+pub const MARKS: Rows<Mark> = Rows::new(RowKind::Mark);
 /// A mark stays this long, and while its alert fires.
 const KEEP: Span = Span::from_secs(3 * 86_400);
 
@@ -32,17 +31,17 @@ pub struct Mark {
 impl Mark {
     /// An unreadable row counts as missing.
     pub fn read(reader: &Reader, queue: &str, notification: &str) -> Option<Mark> {
-        record::decode(&reader.get(Table::Meta, &key(queue, notification)).ok()??).ok()
+        MARKS.get(reader, &key(queue, notification)).ok()?
     }
 
     pub fn put(&self, queue: &str, notification: &str) -> Put {
-        Put { table: Table::Meta, key: key(queue, notification), value: Some(record::encode(self).into()) }
+        MARKS.put(&key(queue, notification), self)
     }
 
     /// `key` is that of its row.
     pub fn is_outlived(&self, reader: &Reader, key: &[u8], now: Timestamp) -> bool {
         let fires = || {
-            let key = String::from_utf8_lossy(key.get(PREFIX.len()..)?);
+            let key = String::from_utf8_lossy(key);
             alert(reader, key.split_once("-firing/")?.0).filter(|alert| alert.state == AlertState::Firing)
         };
         now.since(self.at) > KEEP && fires().is_none()
@@ -50,7 +49,7 @@ impl Mark {
 }
 
 pub fn key(queue: &str, notification: &str) -> Vec<u8> {
-    format!("{PREFIX}{notification}/{queue}").into_bytes()
+    format!("{notification}/{queue}").into_bytes()
 }
 
 /// The id of the notification about the beginning of an alert.
@@ -64,42 +63,46 @@ pub fn end(alert: &str) -> String {
 }
 
 pub fn alert(reader: &Reader, id: &str) -> Option<Alert> {
-    record::decode(&reader.get(Table::Alerts, id.as_bytes()).ok()??).ok()
+    ALERTS.get(reader, id.as_bytes()).ok()?
 }
 
 /// Whether the beginning of an alert has left the outbox without being sent.
 pub fn is_untold(reader: &Reader, queue: &str, alert: &str) -> bool {
-    let earlier = || matches!(reader.get(Table::Meta, &earlier_removal(queue, alert).key), Ok(Some(_)));
+    let earlier = || matches!(RowKind::Untold.get(reader, &earlier_key(queue, alert)), Ok(Some(_)));
     Mark::read(reader, queue, &beginning(alert)).map_or_else(earlier, |mark| !mark.is_told)
 }
 
 /// Removes the mark that an earlier version has made.
 pub fn earlier_removal(queue: &str, alert: &str) -> Put {
-    Put { table: Table::Meta, key: format!("{UNTOLD_PREFIX}{queue}/{alert}").into_bytes(), value: None }
+    RowKind::Untold.delete(&earlier_key(queue, alert))
+}
+
+/// Earlier versions marked only beginnings that were not told.
+fn earlier_key(queue: &str, alert: &str) -> Vec<u8> {
+    format!("{queue}/{alert}").into_bytes()
 }
 
 /// The queues in which a notification has a mark.
 pub fn queues(reader: &Reader, notification: &str) -> Result<Vec<String>, ReadError> {
     let mut queues = Vec::new();
     let prefix = key("", notification);
-    each(reader, &prefix, |key, _| queues.push(String::from_utf8_lossy(&key[prefix.len()..]).into_owned()))?;
+    RowKind::Mark.range(reader, &prefix, |key, _| {
+        let Some(queue) = key.strip_prefix(&prefix[..]) else { return ControlFlow::Break(()) };
+        queues.push(String::from_utf8_lossy(queue).into_owned());
+        ControlFlow::Continue(())
+    })?;
     Ok(queues)
 }
 
 /// Removes the marks that are no longer needed.
 pub fn removals(reader: &Reader, now: Timestamp) -> Result<Vec<Put>, ReadError> {
     let mut old = Vec::new();
-    each(reader, PREFIX.as_bytes(), |key, mark| old.extend((now.since(mark.at) > KEEP).then(|| (key.to_vec(), mark))))?;
-    let outlived = old.into_iter().filter(|(key, mark)| mark.is_outlived(reader, key, now));
-    Ok(outlived.map(|(key, _)| Put { table: Table::Meta, key, value: None }).collect())
-}
-
-fn each(reader: &Reader, prefix: &[u8], mut take: impl FnMut(&[u8], Mark)) -> Result<(), ReadError> {
-    reader.range(Table::Meta, prefix, |key, value| {
-        if !key.starts_with(prefix) {
-            return ControlFlow::Break(());
+    MARKS.range(reader, b"", |key, mark| {
+        if now.since(mark.at) > KEEP {
+            old.push((key.to_vec(), mark));
         }
-        take(key, record::decode(&value).unwrap_or_default());
         ControlFlow::Continue(())
-    })
+    })?;
+    let outlived = old.into_iter().filter(|(key, mark)| mark.is_outlived(reader, key, now));
+    Ok(outlived.map(|(key, _)| MARKS.delete(&key)).collect())
 }

@@ -50,14 +50,16 @@ pub fn rows(
                 if !theirs.outbox_key.is_empty() && reader.get(Table::Outbox, &theirs.outbox_key)?.is_some() {
                     puts.push(Put { table: Table::Outbox, key: theirs.outbox_key.to_vec(), value: None });
                 }
-                if own.is_none_or(|own| theirs > own) && !theirs.is_outlived(reader, &row.key, now) {
+                if own.is_none_or(|own| theirs > own)
+                    && !theirs.is_outlived(reader, &row.key[marks::MARKS.kind.whole_key(b"").len()..], now)
+                {
                     puts.push(put(Table::Meta, record::encode(&theirs)));
                 }
             }
             Some(Kind::Notification) => {
                 let Ok(theirs) = record::decode::<Notification>(&row.value) else { continue };
                 let queue = row.key.split(|byte| *byte == b'/').next().unwrap_or_default();
-                let mark = marks::key(&String::from_utf8_lossy(queue), &theirs.id);
+                let mark = marks::MARKS.kind.whole_key(&marks::key(&String::from_utf8_lossy(queue), &theirs.id));
                 let is_done = marked.contains(&mark) || reader.get(Table::Meta, &mark)?.is_some();
                 if !is_done && reader.get(Table::Outbox, &row.key)?.is_none() {
                     let own = Notification { stamp: Some(stamp), sender: theirs.sender.or(Some(from)), ..theirs };

@@ -1,15 +1,12 @@
 //! Mutes: about some rules or devices no notifications are sent for a while. They are rows of the store, which the notifier
 //! and the API read.
 
-use std::ops::ControlFlow;
-
-use bytes::Bytes;
-use millpond_core::{alert::Alert, plant::Plant, record, schema::Pattern, time::Timestamp};
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_core::{alert::Alert, plant::Plant, schema::Pattern, time::Timestamp};
+use millpond_store::{Put, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
-/// Prefix of the rows in [`Table::Meta`]. The id follows.
-pub const PREFIX: &[u8] = b"mute/";
+/// By id. Those that have ended are there too.
+pub const MUTES: Rows<Mute> = Rows::new(RowKind::Mute);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mute {
@@ -44,26 +41,6 @@ impl Mute {
     }
 
     pub fn put(&self) -> Put {
-        Put { value: Some(Bytes::from(record::encode(self))), ..removal(&self.id) }
+        MUTES.put(self.id.as_bytes(), self)
     }
-}
-
-pub fn removal(id: &str) -> Put {
-    Put { table: Table::Meta, key: [PREFIX, id.as_bytes()].concat(), value: None }
-}
-
-/// All mutes, also those that have ended.
-///
-/// # Errors
-/// When the store cannot be read.
-pub fn read(reader: &Reader) -> Result<Vec<Mute>, ReadError> {
-    let mut found = Vec::new();
-    reader.range(Table::Meta, PREFIX, |key, value: Bytes| {
-        if !key.starts_with(PREFIX) {
-            return ControlFlow::Break(());
-        }
-        found.extend(record::decode::<Mute>(&value).ok());
-        ControlFlow::Continue(())
-    })?;
-    Ok(found)
 }

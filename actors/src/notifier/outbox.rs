@@ -4,14 +4,15 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use millpond_core::{
     alert::{Alert, Notification, NotificationKind},
-    record,
     site::SiteView,
     time::Timestamp,
 };
-use millpond_store::{Put, Reader, Table};
+use millpond_store::{Put, Reader, RowKind, Rows, Table};
 
 use super::{RECEIVER_DOWN, marks, receiver::Receiver};
 use crate::Settings;
+
+pub const OUTBOX: Rows<Notification> = Rows::new(RowKind::Notification);
 
 /// Keys sort by receiver, then by age.
 pub fn key(queue: &str, Timestamp(at): Timestamp, notification: &str) -> Vec<u8> {
@@ -38,10 +39,8 @@ pub fn puts(reader: &Reader, settings: &Settings, site: &SiteView, stamp: Timest
     let own = settings.webhooks.iter().filter(|receiver| receiver.wants(&new, settings) && !is_about(receiver));
     let own: Vec<_> = own.filter(|receiver| senders.is_empty() || senders.contains_key(&receiver.queue)).collect();
     senders.extend(own.into_iter().map(|receiver| (receiver.queue.clone(), site.has_peers.then_some(site.me))));
-    let put = |(queue, sender): (String, _)| Put {
-        table: Table::Outbox,
-        key: key(&queue, new.at, &new.id),
-        value: Some(record::encode(&Notification { stamp: Some(stamp), sender, ..new.clone() }).into()),
+    let put = |(queue, sender): (String, _)| {
+        OUTBOX.put(&key(&queue, new.at, &new.id), &Notification { stamp: Some(stamp), sender, ..new.clone() })
     };
     senders.into_iter().map(put).collect()
 }

@@ -4,7 +4,6 @@ use std::{collections::VecDeque, ops::ControlFlow};
 
 use millpond_core::{
     alert::{Alert, AlertState, Notification, NotificationKind},
-    record,
     site::SiteView,
     time::{Mono, Span, Timestamp},
 };
@@ -16,7 +15,7 @@ use super::{
     outbox,
     receiver::Receiver,
 };
-use crate::Settings;
+use crate::{Settings, pipeline::alert::ALERTS};
 
 const EVERY: Span = Span::from_secs(30);
 /// Ends the id of a repetition.
@@ -45,8 +44,10 @@ impl Repeats {
         if self.left.is_empty() && now >= self.next_round {
             self.next_round = now.after(EVERY);
             // What cannot be read is repeated in the next round.
-            let _ = reader.range(Table::Alerts, b"", |_, row| {
-                self.left.extend(record::decode(&row).ok().filter(fires).map(|alert| alert.id));
+            let _ = ALERTS.range(reader, b"", |_, alert| {
+                if fires(&alert) {
+                    self.left.push_back(alert.id);
+                }
                 ControlFlow::Continue(())
             });
         }

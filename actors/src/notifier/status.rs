@@ -1,12 +1,11 @@
 //! What a receiver said last. It is a row of the store, so that it survives a restart.
 
-use bytes::Bytes;
-use millpond_core::{record, time::Timestamp};
-use millpond_store::{Put, Reader, Table};
+use millpond_core::time::Timestamp;
+use millpond_store::{Put, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
-/// Prefix of the rows in [`Table::Meta`]. The queue of the receiver follows.
-pub const PREFIX: &str = "receiver/";
+/// By the queue of the receiver.
+pub const RECEIVERS: Rows<Status> = Rows::new(RowKind::Receiver);
 
 /// Times are by the node's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,8 +18,7 @@ pub struct Status {
 impl Status {
     /// An unreadable row counts as missing.
     pub fn read(reader: &Reader, queue: &str) -> Status {
-        let row = reader.get(Table::Meta, &key(queue)).ok().flatten();
-        row.and_then(|row| record::decode(&row).ok()).unwrap_or_default()
+        RECEIVERS.get(reader, queue.as_bytes()).ok().flatten().unwrap_or_default()
     }
 
     /// The last success and the last failure of both.
@@ -30,10 +28,6 @@ impl Status {
     }
 
     pub fn put(&self, queue: &str) -> Put {
-        Put { table: Table::Meta, key: key(queue), value: Some(Bytes::from(record::encode(self))) }
+        RECEIVERS.put(queue.as_bytes(), self)
     }
-}
-
-fn key(queue: &str) -> Vec<u8> {
-    format!("{PREFIX}{queue}").into_bytes()
 }

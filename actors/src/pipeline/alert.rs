@@ -17,7 +17,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_store::{Append, Put, Reader, Table};
+use millpond_store::{Append, Put, Reader, RowKind, Rows};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
@@ -34,6 +34,8 @@ use crate::{
     supervision::Address,
 };
 
+/// By id.
+pub const ALERTS: Rows<Alert> = Rows::new(RowKind::Alert);
 const TICK: Span = Span::from_millis(500);
 
 pub enum AlertMsg {
@@ -208,7 +210,7 @@ impl State {
                 }
                 AlertEffect::Forget(id) => {
                     self.firing.remove(&id);
-                    puts.push(Put { table: Table::Alerts, key: id.into_bytes(), value: None });
+                    puts.push(ALERTS.delete(id.as_bytes()));
                 }
                 AlertEffect::Notify(notification) => {
                     notified = true;
@@ -296,7 +298,7 @@ impl State {
 }
 
 fn alert_put(alert: &Alert) -> Put {
-    Put { table: Table::Alerts, key: alert.id.clone().into_bytes(), value: Some(record::encode(alert).into()) }
+    ALERTS.put(alert.id.as_bytes(), alert)
 }
 
 fn alert_record(changed: &[Alert]) -> Append {

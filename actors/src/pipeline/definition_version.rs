@@ -1,14 +1,13 @@
 //! Counts the alerts that started to fire under the present definitions. The count is stored with the alerts, so that a
 //! restart loses none. Rollouts use it to measure the effect of definitions.
 
-use bytes::Bytes;
 use millpond_core::record;
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
 use crate::settings::Settings;
 
-const KEY: &[u8] = b"definitions";
+const DEFINED: Rows<Defined> = Rows::new(RowKind::Definitions);
 
 /// The version of the windows, rules, schemas and device types that the site agreed on last. While a node starts with
 /// only the definitions of its configuration, these do not count as a new version.
@@ -23,14 +22,13 @@ pub struct Defined {
 
 impl Defined {
     /// # Errors
-    /// When the store cannot be read. An unreadable row counts as missing.
+    /// When the store cannot be read.
     pub fn read(reader: &Reader) -> Result<Defined, ReadError> {
-        let row = reader.get(Table::Meta, KEY)?;
-        Ok(row.and_then(|row| record::decode(&row).ok()).unwrap_or_default())
+        Ok(DEFINED.get(reader, b"")?.unwrap_or_default())
     }
 
     pub fn put(&self) -> Put {
-        Put { table: Table::Meta, key: KEY.to_vec(), value: Some(Bytes::from(record::encode(self))) }
+        DEFINED.put(b"", self)
     }
 
     /// Applies these definitions. Returns whether they differ from those before.

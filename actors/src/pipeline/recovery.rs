@@ -12,7 +12,7 @@ use std::{
 };
 
 use millpond_core::{
-    alert::{Alert, Alerts},
+    alert::Alerts,
     batch::Batch,
     block,
     exclusions::Exclusions,
@@ -24,9 +24,10 @@ use millpond_core::{
     time::Timestamp,
     window::{LateEvent, Pane, WindowEffect, decode_panes},
 };
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Table};
 
 use super::{
+    alert::ALERTS,
     definition_version::Defined,
     shard::core::{Outputs, ShardCore, Trips},
     shard_part,
@@ -42,11 +43,8 @@ use crate::{
 
 /// Whether an entry of the store refers to record numbers of its journal, so that it is meaningless in another journal.
 pub fn names_a_record(table: Table, key: &[u8]) -> bool {
-    table == Table::Meta && key.starts_with(POISON_PREFIX)
+    RowKind::Poison.key_in(table, key).is_some()
 }
-
-/// Prefix of the rows in [`Table::Meta`] that name excluded records. The sequence number follows, big-endian.
-const POISON_PREFIX: &[u8] = b"poison/";
 
 /// The data plane at the end of the journal.
 pub struct Recovered {
@@ -80,8 +78,8 @@ pub enum RecoveryError {
 /// The row that excludes a device's part of a record from windows and rules. With an empty device it excludes the whole
 /// record.
 pub fn poison_put(seq: Seq, device: &str) -> Put {
-    let key = [POISON_PREFIX, &seq.0.to_be_bytes(), device.as_bytes()].concat();
-    Put { table: Table::Meta, key, value: Some(bytes::Bytes::from_static(b"")) }
+    let key = [&seq.0.to_be_bytes(), device.as_bytes()].concat();
+    RowKind::Poison.put(&key, bytes::Bytes::new())
 }
 
 /// The devices of a batch that make a shard fail. Each is tested alone on a new shard. The result may be empty, because
@@ -212,7 +210,7 @@ fn inform_gates(recovered: &mut Recovered, reader: &Reader) -> Result<(), ReadEr
         let shard = shard_of(&known.device, recovered.shards.len());
         recovered.shards[shard].gate.learn(&known, Timestamp::from_millis(recovered.hlc.wall_ms()));
     }
-    for (name, row) in device::set_apart(reader) {
+    for (name, row) in device::set_apart(reader)? {
         let shard = shard_of(&name, recovered.shards.len());
         let gate = &mut recovered.shards[shard].gate;
         if row.quarantined.is_some() {
@@ -248,7 +246,7 @@ fn fresh(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Recovere
     let shards = (0..settings.shards).map(|_| ShardCore::new(settings, trips));
     let windows = (0..settings.windows.len()).map(|index| WindowCore::new(settings, index));
     let mut alerts = Alerts::new(&settings.rules, settings.alerts.clone());
-    alerts.load(load_alerts(reader)?);
+    alerts.load(ALERTS.values(reader)?);
     Ok(Recovered {
         shards: shards.collect::<Result<_, _>>().map_err(RecoveryError::Settings)?,
         windows: windows.collect::<Result<_, _>>().map_err(RecoveryError::Settings)?,
@@ -302,18 +300,6 @@ fn from_checkpoint(
     Ok(Some((recovered, Seq(row.cursor))))
 }
 
-fn load_alerts(reader: &Reader) -> Result<Vec<Alert>, ReadError> {
-    let mut alerts = Vec::new();
-    let mut from = Vec::new();
-    loop {
-        let page = reader.list(Table::Alerts, &from, 1024)?;
-        let Some((last, _)) = page.last() else { return Ok(alerts) };
-        from = last.clone();
-        from.push(0);
-        alerts.extend(page.iter().filter_map(|(_, value)| record::decode::<Alert>(value).ok()));
-    }
-}
-
 /// What windows and rules do not get.
 struct LeftOut {
     /// Events that count in another node's journal.
@@ -324,10 +310,8 @@ struct LeftOut {
 
 fn poisoned(reader: &Reader) -> Result<BTreeMap<Seq, BTreeSet<String>>, ReadError> {
     let mut marks: BTreeMap<Seq, BTreeSet<String>> = BTreeMap::new();
-    reader.range(Table::Meta, POISON_PREFIX, |key, _| {
-        let Some((seq, device)) = key.strip_prefix(POISON_PREFIX).and_then(|rest| rest.split_first_chunk()) else {
-            return ControlFlow::Break(());
-        };
+    RowKind::Poison.range(reader, b"", |key, _| {
+        let Some((seq, device)) = key.split_first_chunk() else { return ControlFlow::Continue(()) };
         marks.entry(Seq(u64::from_be_bytes(*seq))).or_default().insert(String::from_utf8_lossy(device).into_owned());
         ControlFlow::Continue(())
     })?;

@@ -3,15 +3,14 @@
 
 use std::ops::ControlFlow;
 
-use millpond_core::record;
 use millpond_query::ApiError;
-use millpond_store::{Put, Table};
+use millpond_store::{RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
 use crate::{DataPlaneHandle, journal::read::unreadable};
 
-/// Of the rows in [`Table::Meta`].
-pub const PREFIX: &str = "logbook/";
+/// By subject, a slash, and key.
+pub const NOTES: Rows<Note> = Rows::new(RowKind::Note);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Note {
@@ -29,14 +28,15 @@ impl DataPlaneHandle {
     /// # Errors
     /// When the store cannot be read.
     pub async fn notes(&self, subject: &str, from: &str) -> Result<Vec<Note>, ApiError> {
-        let (prefix, first) = (format!("{PREFIX}{subject}/"), format!("{PREFIX}{subject}/{from}"));
+        let prefix = format!("{subject}/");
+        let first = format!("{subject}/{from}");
         self.read(move |reader| {
             let mut notes = Vec::new();
-            let read = reader.range(Table::Meta, first.as_bytes(), |key, value| {
+            let read = NOTES.range(reader, first.as_bytes(), |key, note| {
                 if !key.starts_with(prefix.as_bytes()) {
                     return ControlFlow::Break(());
                 }
-                notes.extend(record::decode::<Note>(&value));
+                notes.push(note);
                 ControlFlow::Continue(())
             });
             read.map(|()| notes).map_err(unreadable)
@@ -47,7 +47,6 @@ impl DataPlaneHandle {
     /// # Errors
     /// When it is not on disk.
     pub async fn write_note(&self, subject: &str, key: &str, note: &Note) -> Result<(), ApiError> {
-        let (key, value) = (format!("{PREFIX}{subject}/{key}").into_bytes(), Some(record::encode(note).into()));
-        self.commit_all(vec![Put { table: Table::Meta, key, value }]).await
+        self.commit_all(vec![NOTES.put(format!("{subject}/{key}").as_bytes(), note)]).await
     }
 }

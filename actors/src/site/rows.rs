@@ -13,13 +13,10 @@ use std::{
 use bytes::Bytes;
 use millpond_core::{ids::Origin, limits::STATE_KEY_BYTES_MAX, time::Span};
 use millpond_env::Env;
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Table};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
-
-use super::logbook;
-use crate::notifier::{marks, mutes, status};
 
 /// Rows are compared in this many groups.
 pub const BUCKETS: usize = 256;
@@ -43,22 +40,21 @@ impl Kind {
     const ALL: [Kind; 7] =
         [Kind::Mute, Kind::Mark, Kind::Notification, Kind::Receiver, Kind::Alert, Kind::Command, Kind::Note];
 
-    /// The table, and how the keys begin.
-    fn place(self) -> (Table, &'static [u8]) {
+    fn stored(self) -> RowKind {
         match self {
-            Kind::Mute => (Table::Meta, mutes::PREFIX),
-            Kind::Mark => (Table::Meta, marks::PREFIX.as_bytes()),
-            Kind::Notification => (Table::Outbox, b""),
-            Kind::Receiver => (Table::Meta, status::PREFIX.as_bytes()),
-            Kind::Note => (Table::Meta, logbook::PREFIX.as_bytes()),
-            Kind::Alert => (Table::Alerts, b""),
-            Kind::Command => (Table::Commands, b""),
+            Kind::Mute => RowKind::Mute,
+            Kind::Mark => RowKind::Mark,
+            Kind::Notification => RowKind::Notification,
+            Kind::Receiver => RowKind::Receiver,
+            Kind::Note => RowKind::Note,
+            Kind::Alert => RowKind::Alert,
+            Kind::Command => RowKind::Command,
         }
     }
 
     /// `None` for a row that only one node has.
     pub fn of(table: Table, key: &[u8]) -> Option<Kind> {
-        Kind::ALL.into_iter().find(|kind| kind.place().0 == table && key.starts_with(kind.place().1))
+        Kind::ALL.into_iter().find(|kind| kind.stored().key_in(table, key).is_some())
     }
 }
 
@@ -77,12 +73,12 @@ impl Row {
     /// # Errors
     /// When the store cannot be read.
     pub fn read(reader: &Reader, (kind, key): &Key) -> Result<Option<Row>, ReadError> {
-        Ok(reader.get(kind.place().0, key)?.map(|value| Row { kind: *kind as u8, key: key.clone(), value }))
+        Ok(reader.get(kind.stored().table(), key)?.map(|value| Row { kind: *kind as u8, key: key.clone(), value }))
     }
 
     /// `None` for a kind of a later version, and for a key that the kind cannot have.
     pub fn kind(&self) -> Option<Kind> {
-        let is_it = |kind: &Kind| *kind as u8 == self.kind && self.key.starts_with(kind.place().1);
+        let is_it = |kind: &Kind| *kind as u8 == self.kind && Kind::of(kind.stored().table(), &self.key) == Some(*kind);
         Kind::ALL.into_iter().find(is_it).filter(|_| (1..=STATE_KEY_BYTES_MAX).contains(&self.key.len()))
     }
 }
@@ -265,12 +261,10 @@ fn read_index(reader: &Reader) -> Result<Index, ReadError> {
     let (hashes, sums) = (vec![BTreeMap::new(); BUCKETS], vec![0; BUCKETS]);
     let mut index = Index { hashes, sums, version: 1, peers: BTreeMap::new(), arriving: BTreeMap::new() };
     for kind in Kind::ALL {
-        let (table, prefix) = kind.place();
-        reader.range(table, prefix, |key, value| {
-            if !key.starts_with(prefix) {
-                return ControlFlow::Break(());
-            }
-            index.set((kind, Bytes::copy_from_slice(key)), Some(hash_of(kind, key, &value)));
+        kind.stored().range(reader, b"", |key, value| {
+            let key = kind.stored().whole_key(key);
+            let hash = hash_of(kind, &key, &value);
+            index.set((kind, key.into()), Some(hash));
             ControlFlow::Continue(())
         })?;
     }

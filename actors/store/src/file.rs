@@ -29,6 +29,7 @@ use crate::{
     overlay::Overlay,
     reader::Reader,
     salvage,
+    state::Unreadable,
     tables::{SCHEMA_VERSION, STORE, WITH_LOG, WITHOUT_LOG, names},
     transaction::{self, Identity},
     usage::Usage,
@@ -79,6 +80,7 @@ pub(crate) struct Shared {
     pub watch: Arc<Watch>,
     pub suspect: Mutex<Option<(Class, u64)>>,
     pub caches: Mutex<Caches>,
+    pub unreadable: Mutex<Unreadable>,
 }
 
 /// The store is not open. The file is unchanged unless a variant states otherwise.
@@ -131,8 +133,13 @@ impl File {
         }
         let created = found.is_none();
         let FileState { has_log, mut identity, state, ballast, .. } = found.unwrap_or(fresh);
-        let shared =
-            Arc::new(Shared { db: RwLock::new(Some(db)), watch, suspect: Mutex::default(), caches: Mutex::default() });
+        let shared = Arc::new(Shared {
+            db: RwLock::new(Some(db)),
+            watch,
+            suspect: Mutex::default(),
+            caches: Mutex::default(),
+            unreadable: Mutex::default(),
+        });
         identity.boots += 1;
         let (health, log) =
             (Health::Good, log.map(|log| open_log(&log, &identity, state.logged)).transpose()?.flatten());
@@ -477,6 +484,7 @@ impl File {
             db: RwLock::new(Some(db)),
             watch,
             suspect: Default::default(),
+            unreadable: Default::default(),
             caches: Mutex::default(),
         });
         let (health, log) = (Health::Good, Some(log));

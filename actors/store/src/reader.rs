@@ -23,7 +23,7 @@ use crate::{
 /// deleted since cannot be reused, so callbacks should be fast.
 #[derive(Clone, Debug)]
 pub struct Reader {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     /// The commit that a snapshot reads.
     pinned: Option<Arc<ReadTransaction>>,
 }

@@ -24,7 +24,7 @@ use millpond_proto::{
     },
 };
 
-use millpond_store::{Put, Reader, ReplicaCommit, ReplicaCommitted, ReplicaStore, Retention, Table, Usage};
+use millpond_store::{Reader, ReplicaCommit, ReplicaCommitted, ReplicaStore, Retention, RowKind, Rows, Usage};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
@@ -35,8 +35,8 @@ use crate::{
     summaries,
 };
 
-/// The row of the account in the replica's [`Table::Meta`].
-pub const ACCOUNT: &[u8] = b"cloud/account";
+/// A row of the replica.
+pub const ACCOUNT: Rows<Account> = Rows::new(RowKind::CloudAccount);
 const MEASURE_EVERY: Span = Span::from_secs(1);
 const REOPEN_AFTER: Span = Span::from_secs(1);
 
@@ -338,8 +338,7 @@ impl State {
             Next::Acknowledge(waiting) => return acknowledge(waiting),
             Next::Commit { runs, summaries, retains } => (runs, summaries, retains),
         };
-        let account = record::encode(entry.intake.account());
-        let mut puts = vec![Put { table: Table::Meta, key: ACCOUNT.to_vec(), value: Some(account.into()) }];
+        let mut puts = vec![ACCOUNT.put(b"", entry.intake.account())];
         puts.extend(summaries.iter().flat_map(millpond_store::summaries::insert));
         let expired_ms = retains.then(|| ages.calendar().saturating_sub(self.cloud.settings.cold).as_millis());
         let mut commit = ReplicaCommit {
@@ -566,7 +565,7 @@ fn covered(replica: &ReplicaStore) -> [RangeSet; 2] {
 /// # Errors
 /// When the replica cannot be read.
 pub fn account_of(copy: &Reader) -> Result<Account, String> {
-    let row = copy.get(Table::Meta, ACCOUNT).map_err(|error| error.to_string())?;
+    let row = ACCOUNT.kind.get(copy, b"").map_err(|error| error.to_string())?;
     let account = row.map(|row| record::decode(&row)).transpose().map_err(|error| error.to_string())?;
     Ok(account.unwrap_or_default())
 }

@@ -23,12 +23,12 @@ use millpond_cluster::sites::FirmwareLinks;
 use millpond_core::{
     duty::Duty,
     ids::{Origin, device_hash},
-    record::{self, Class},
+    record::Class,
     time::Span,
 };
 use millpond_env::Env;
 use millpond_query::ApiError;
-use millpond_store::{Put, Table};
+use millpond_store::{RowKind, Rows};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Notify;
@@ -43,6 +43,8 @@ use crate::{
     progress::{Target, Time},
     require,
 };
+
+const ENTRIES: Rows<Entry> = Rows::new(RowKind::Firmware);
 
 pub const TICK: Span = Span::from_millis(500);
 /// How often offers are computed again although no rollout has changed, because hours begin and states change.
@@ -83,11 +85,10 @@ impl Service {
         let (env, settings) = (&running.env, running.settings.now());
         let site = settings.site().unwrap_or_default();
         let (reader, mut catalog) = (running.reader.clone(), Catalog::new(running.opened.origin, site));
-        let rows =
-            env.unblock(move || reader.list(Table::Firmware, b"", usize::MAX)).await.ok_or(ApiError::Unavailable)?;
-        for (_, row) in rows.map_err(|error| ApiError::Failed(error.to_string()))? {
-            if !record::decode(&row).is_ok_and(|entry| catalog.merge(env.now(), entry)) {
-                tracing::warn!("skipping an unreadable entry about firmware");
+        let entries = env.unblock(move || ENTRIES.values(&reader)).await.ok_or(ApiError::Unavailable)?;
+        for entry in entries.map_err(|error| ApiError::Failed(error.to_string()))? {
+            if !catalog.merge(env.now(), entry) {
+                tracing::warn!("skipping an invalid entry about firmware");
             }
         }
         let saved = catalog.head();
@@ -133,12 +134,7 @@ impl Service {
             }
             // The last change may be on its way. Writing it again waits for that commit.
             let changes = state.catalog.after(state.written.min(head - 1));
-            let put = |(_, entry): (u64, &Entry)| Put {
-                table: Table::Firmware,
-                key: entry.key().into(),
-                value: Some(record::encode(entry).into()),
-            };
-            let puts = changes.map(put).collect();
+            let puts = changes.map(|(_, entry)| ENTRIES.put(entry.key().as_bytes(), entry)).collect();
             state.written = head;
             (head, self.node.writer.write(Class::State, Vec::new(), puts))
         };

@@ -68,7 +68,7 @@ use crate::{
     links::{self, LinkId, Links},
     membership::{self, Member, Membership, TimerToken},
     outlook::Outlook,
-    promises::{Promise, Promises},
+    promises::Promises,
     replication::{self, Copied, FetchEnd, FetchId, JournalId, Replication, RunKey},
     roster::{Listed, Roster},
     shared::{Entries, sealing::Keyring},
@@ -131,7 +131,7 @@ pub struct Saved {
     pub commands: Vec<Entry>,
     pub keys: Keyring,
     pub cursors: Vec<Cursor>,
-    pub promises: Vec<Promise>,
+    pub promises: Promises,
 }
 
 /// A record about the state of devices and windows.
@@ -358,7 +358,7 @@ impl<R: RngExt> MeshCore<R> {
             introduced: now,
             duties: Duties::new(me.origin),
             forwarding: Forwarding::new(me, saved.head, saved.cursors),
-            promises: Promises::new(saved.promises),
+            promises: saved.promises,
             outlook: Outlook::new(now),
             troubles: Troubles::new(now, saved.last[Track::Raw as usize]),
         }

@@ -11,7 +11,7 @@ use millpond_proto::{
     mesh::{CommandError, Input, Placed},
 };
 use millpond_query::{ApiError, Json};
-use millpond_store::{Put, Table};
+use millpond_store::{RowKind, Rows};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -23,6 +23,8 @@ use super::{
     peer_requests::ask_json,
 };
 
+/// By id.
+pub(super) const COMMANDS: Rows<Entry> = Rows::new(RowKind::Command);
 /// How long a command, or a response to one, waits for the peers that `site.ack` requires.
 const COPIES_TIMEOUT: Span = Span::from_secs(4);
 
@@ -85,8 +87,10 @@ impl Mesh {
     pub(super) fn command_effect(&mut self, effect: Effect) {
         match effect {
             Effect::Save(id, entry) => {
-                let value = entry.map(|entry| millpond_core::record::encode(&entry).into());
-                let put = Put { table: Table::Commands, key: id.0.as_bytes().to_vec(), value };
+                let put = match entry {
+                    Some(entry) => COMMANDS.put(id.0.as_bytes(), &entry),
+                    None => COMMANDS.delete(id.0.as_bytes()),
+                };
                 self.journal.insist(Job { then: Some(Then::Command(id)), ..Job::put(put) });
             }
             Effect::Deliver(command) => self.deliver(&command),

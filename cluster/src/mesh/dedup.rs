@@ -25,7 +25,7 @@ use millpond_proto::{
     replication::JournalId,
     wire::{Claim, Reply, Request},
 };
-use millpond_store::{Append, Put, ReadError, Reader, Table};
+use millpond_store::{Append, ReadError, Reader, RowKind, Rows};
 use ractor::ActorRef;
 
 use super::{
@@ -37,9 +37,9 @@ use super::{
 use crate::transport::{Link, Replies};
 
 const ANSWER: Span = Span::from_secs(5);
-/// The row of [`Table::Meta`] with the last record that became final while a peer was away. After a restart, the node
+/// The last record that became final while a peer was away. After a restart, the node
 /// would otherwise give way to that peer for events that its sinks already have.
-const SETTLED_ROW: &[u8] = b"settled";
+const SETTLED: Rows<(Incarnation, Seq)> = Rows::new(RowKind::Settled);
 
 /// A round of deduplication, with what it needs of the node.
 struct Task {
@@ -123,7 +123,7 @@ impl Mesh {
                     progress.set_compared(head);
                 } else {
                     // A full disk is no reason to hold the events back.
-                    writer.write(Class::State, Vec::new(), vec![settled_put(incarnation, head)]).await;
+                    writer.write(Class::State, Vec::new(), vec![SETTLED.put(b"", &(incarnation, head))]).await;
                     progress.settle(head);
                 }
                 Ok(())
@@ -136,8 +136,8 @@ impl Mesh {
     /// Events that were final before the start are final again.
     pub(super) fn resume_finality(&self) -> Result<(), ReadError> {
         let node = &self.context.node;
-        let row = node.reader.get(Table::Meta, SETTLED_ROW)?.and_then(|row| record::decode(&row).ok());
-        if let Some((_, settled)) = row.filter(|(of, _): &(Incarnation, Seq)| *of == node.opened.incarnation) {
+        let row = SETTLED.get(&node.reader, b"")?;
+        if let Some((_, settled)) = row.filter(|(of, _)| *of == node.opened.incarnation) {
             node.progress.settle(settled);
         }
         Ok(())
@@ -287,10 +287,6 @@ fn finality_of(progress: &JournalProgress) -> Finality {
     // In this order, so that `settled` is never the lower one.
     let compared = progress.compared();
     Finality { settled: progress.settled(), compared }
-}
-
-fn settled_put(incarnation: Incarnation, settled: Seq) -> Put {
-    Put { table: Table::Meta, key: SETTLED_ROW.to_vec(), value: Some(record::encode(&(incarnation, settled)).into()) }
 }
 
 /// Logs the excluded events that sinks may have already, by device. Returns their number.

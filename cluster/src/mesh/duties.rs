@@ -9,7 +9,6 @@ use millpond_api::duties::{self as api, DutyApi};
 use millpond_core::{
     duty::Duty,
     ids::Origin,
-    record,
     time::{Span, Timestamp},
 };
 use millpond_proto::{
@@ -18,12 +17,12 @@ use millpond_proto::{
     replication::JournalId,
 };
 use millpond_query::ApiError;
-use millpond_store::{Put, Table};
+use millpond_store::{RowKind, Rows};
 
 use super::{Mesh, MeshApi, journal_writer::Job};
 
-/// The row of [`Table::Meta`] with the cursors of other nodes' sinks.
-pub(super) const CURSORS_ROW: &[u8] = b"forwarded";
+/// The cursors of other nodes' sinks.
+pub(super) const CURSORS: Rows<Vec<Cursor>> = Rows::new(RowKind::SinkCursors);
 /// After a restart, the peers that are up report newer ones.
 const SAVE_EVERY: Span = Span::from_secs(10);
 const POLL: Span = Span::from_millis(50);
@@ -40,8 +39,7 @@ impl Mesh {
         let is_due = time.now.since(self.cursors_saved) >= SAVE_EVERY || self.core.forwarding().must_be_saved();
         if is_due && let Some(cursors) = self.core.forwarding().take_unsaved() {
             self.cursors_saved = time.now;
-            let value = Some(record::encode(&cursors).into());
-            self.journal.attempt(Job::put(Put { table: Table::Meta, key: CURSORS_ROW.to_vec(), value }));
+            self.journal.attempt(Job::put(CURSORS.put(b"", &cursors)));
         }
     }
 

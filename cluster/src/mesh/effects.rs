@@ -5,7 +5,7 @@ use millpond_proto::{
     membership::{Health, Member},
     mesh::{Effect, Input},
 };
-use millpond_store::{Put, Table};
+use millpond_store::{Put, RowKind, Table};
 
 use super::{
     MeshMsg,
@@ -125,17 +125,13 @@ impl Mesh {
 
             Effect::SaveTwins(rows) => {
                 rows.iter().for_each(|(device, _)| self.weigh_twin(Part::Reported, device, None));
-                let put = |(device, row): (String, Vec<u8>)| Put {
-                    table: Table::Twins,
-                    key: device.into_bytes(),
-                    value: Some(row.into()),
-                };
+                let put = |(device, row): (String, Vec<u8>)| RowKind::Reported.put(device.as_bytes(), row.into());
                 self.journal.attempt(Job { puts: rows.into_iter().map(put).collect(), ..Job::default() });
             }
             Effect::DesiredChanged(device) => self.weigh_twin(Part::Desired, &device, None),
             Effect::DeleteTwin(device) => {
                 self.weigh_twin(Part::Reported, &device, None);
-                self.journal.insist(Job::put(Put { table: Table::Twins, key: device.into_bytes(), value: None }));
+                self.journal.insist(Job::put(RowKind::Reported.delete(device.as_bytes())));
             }
             Effect::Retain(retain) => self.retain(&retain),
             Effect::CheckCommands { device, ids } => self.check_commands(device, &ids),

@@ -9,10 +9,7 @@ use std::{
 use async_trait::async_trait;
 use millpond_actors::OpenJournal;
 use millpond_api::configuration::NoteApi;
-use millpond_core::{
-    definitions::DefinitionSet,
-    record::{self, Class},
-};
+use millpond_core::{definitions::DefinitionSet, record::Class};
 use millpond_proto::{
     definitions::{self, Texts},
     documents::{Documents, Kind},
@@ -21,15 +18,15 @@ use millpond_proto::{
     shared::{self, Entries, TRUST, mirror::Text, sealing::Keyring},
 };
 use millpond_query::ApiError;
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_store::{Put, ReadError, Reader, RowKind, Rows, Table};
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 use super::{Mesh, MeshApi, roster};
 use crate::identity::NodeIdentity;
 
-/// The row of [`Table::Meta`] with the authority of the site to which the documents belong.
-const SITE_ROW: &[u8] = b"documents of";
+/// The authority of the site to which the documents belong.
+const SITE: Rows<[u8; 32]> = Rows::new(RowKind::DocumentsOf);
 
 /// The entries, for readers outside the actor.
 #[derive(Default)]
@@ -76,12 +73,11 @@ impl Stored {
             Documents::new(identity.origin, 0, rows.iter().map(|(_, key, value)| (key.clone(), value.clone())));
         let keys = Keyring { own: identity.sealing_key(), others: known.sealing_keys.clone() };
         let mut stored = Stored { entries: shared::read(&documents, &keys).entries, ..Stored::default() };
-        let before: Option<[u8; 32]> = reader.get(Table::Meta, SITE_ROW)?.and_then(|row| record::decode(&row).ok());
+        let before = SITE.get(reader, b"")?;
         if before == Some(identity.authority()) {
             return Ok(stored);
         }
-        let value = Some(record::encode(&identity.authority()).into());
-        stored.puts.push(Put { table: Table::Meta, key: SITE_ROW.to_vec(), value });
+        stored.puts.push(SITE.put(b"", &identity.authority()));
         let Some(before) = before else { return Ok(stored) };
         let (has_joined, has_left) = (!identity.first_seeds.is_empty(), !roster::saved(reader, before)?.is_empty());
         if has_left {

@@ -1,29 +1,42 @@
 //! Collects and gives the promises for writes to equipment. See [`millpond_proto::promises`] for what is decided.
 
-use millpond_core::record::{self, Class};
-use millpond_proto::promises::Promise;
+use millpond_core::record::Class;
+use millpond_proto::promises::{Promise, Promises};
 use millpond_query::ApiError;
-use millpond_store::{Put, Table};
+use millpond_store::{ReadError, Reader, RowKind, Rows};
 use serde_json::json;
+use std::ops::ControlFlow;
 
 use super::{Mesh, MeshApi, journal_writer::Reply, peer_requests::ask_all};
 
 /// The request for a promise.
 pub(super) const PROMISE: &str = "promise";
-/// The prefix of their rows in [`Table::Meta`], which the command follows.
-pub(super) const ROWS: &str = "promise/";
+/// By command.
+const PROMISES: Rows<Promise> = Rows::new(RowKind::Promise);
+
+/// The promises on disk.
+pub(super) fn saved(reader: &Reader) -> Result<Promises, ReadError> {
+    let mut promises = Promises::default();
+    RowKind::Promise.range(reader, b"", |command, value| {
+        match PROMISES.decode(reader, command, &value) {
+            Some(promise) => _ = promises.give(&promise),
+            None => promises.refuse(String::from_utf8_lossy(command).into_owned()),
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(promises)
+}
 
 impl Mesh {
     /// Replies whether this node gives the promise, once that is on disk.
     pub(super) fn promise(&mut self, promise: &Promise, reply: Reply<bool>) {
-        let put =
-            |command: &str, value| Put { table: Table::Meta, key: format!("{ROWS}{command}").into_bytes(), value };
         if !self.core.promises().give(promise) {
             return drop(reply.send(Ok(false)));
         }
         let expired = self.core.promises().expire(self.context.env.wall());
-        let puts = expired.iter().filter(|command| **command != promise.command).map(|command| put(command, None));
-        let puts = puts.chain([put(&promise.command, Some(record::encode(promise).into()))]).collect();
+        let expired = expired.iter().filter(|command| **command != promise.command);
+        let mut puts = Vec::from_iter(expired.map(|command| PROMISES.delete(command.as_bytes())));
+        puts.push(PROMISES.put(promise.command.as_bytes(), promise));
         let written = self.context.node.writer.write(Class::State, Vec::new(), puts);
         self.context.env.spawn(async move {
             let _ = reply.send(

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use millpond_actors::settings::Ack;
-use millpond_core::{record, schema::Pattern};
+use millpond_core::schema::Pattern;
 use millpond_proto::{
     identity::Known,
     links::{self, Versions},
@@ -14,7 +14,10 @@ use millpond_proto::{
 use millpond_store::{ReadError, Reader, Table};
 use rand::RngExt;
 
-use super::{actor::Arguments, duties, links::advertised, promises, record_reader::heads, replicas::Open, roster};
+use super::{
+    actor::Arguments, commands::COMMANDS, duties, links::advertised, promises, record_reader::heads, replicas::Open,
+    roster, twins::REPORTED,
+};
 use crate::{identity::NodeIdentity, settings::SiteSettings};
 
 pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
@@ -57,7 +60,7 @@ pub fn has_peers(config: &SiteSettings, identity: &NodeIdentity, known: &Known, 
 }
 
 /// # Errors
-/// When the journal cannot be read. Damaged rows are omitted, except for those of documents, which are counted later.
+/// When the journal cannot be read.
 pub(super) fn saved(
     reader: &Reader,
     identity: &NodeIdentity,
@@ -65,37 +68,22 @@ pub(super) fn saved(
     replicas: &[(JournalId, Open)],
 ) -> Result<Saved, ReadError> {
     let (head, last) = heads(reader)?;
-    let mut promises = Vec::new();
-    reader.range(Table::Meta, promises::ROWS.as_bytes(), |key, value| {
-        if !key.starts_with(promises::ROWS.as_bytes()) {
-            return ControlFlow::Break(());
-        }
-        promises.extend(record::decode(&value).ok());
+    let mut documents = Vec::new();
+    reader.range(Table::Documents, b"", |key, value| {
+        documents.push((key.to_vec(), value.to_vec()));
         ControlFlow::Continue(())
     })?;
-    let cursors =
-        reader.get(Table::Meta, duties::CURSORS_ROW)?.and_then(|row| record::decode(&row).ok()).unwrap_or_default();
+    let twins = REPORTED.list(reader)?.into_iter();
     Ok(Saved {
         keys,
-        promises,
-        cursors,
+        promises: promises::saved(reader)?,
+        cursors: duties::CURSORS.get(reader, b"")?.unwrap_or_default(),
         head,
         last,
         replicas: replicas.iter().flat_map(|(_, open)| open.copied.clone()).collect(),
         members: roster::saved(reader, identity.authority())?,
-        documents: rows(reader, Table::Documents, |key, value| Some((key.to_vec(), value.to_vec())))?,
-        twins: rows(reader, Table::Twins, |key, value| {
-            Some((std::str::from_utf8(key).ok()?.to_owned(), record::decode(value).ok()?))
-        })?,
-        commands: rows(reader, Table::Commands, |_, value| record::decode(value).ok())?,
+        documents,
+        twins: twins.map(|(device, state)| (String::from_utf8_lossy(&device).into_owned(), state)).collect(),
+        commands: COMMANDS.values(reader)?,
     })
-}
-
-fn rows<T>(reader: &Reader, table: Table, row: impl Fn(&[u8], &[u8]) -> Option<T>) -> Result<Vec<T>, ReadError> {
-    let mut rows = Vec::new();
-    reader.range(table, b"", |key, value| {
-        rows.extend(row(key, &value));
-        ControlFlow::Continue(())
-    })?;
-    Ok(rows)
 }

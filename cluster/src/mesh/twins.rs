@@ -15,7 +15,7 @@ use millpond_query::{
     ApiError, Json,
     budget::{Budgets, Charge, Exceeded, UNKNOWN},
 };
-use millpond_store::{Append, Put, Table};
+use millpond_store::{Append, RowKind, Rows};
 use serde_json::json;
 
 use super::{
@@ -24,6 +24,8 @@ use super::{
     journal_writer::{Job, Reply, Then},
 };
 
+/// By device.
+pub(super) const REPORTED: Rows<Reported> = Rows::new(RowKind::Reported);
 /// The memory of a state without its leaves.
 const STATE_BYTES: usize = 1024;
 /// The row of such a state is hardly larger than a report, and listeners limit the reports that wait.
@@ -64,7 +66,7 @@ impl Mesh {
             Ok(None) => drop(reply.send(Ok(api::Reported { device_id: device, reported_at: None }))),
             Ok(Some((Write { change, record, row }, _row))) => {
                 self.weigh_twin(Part::Reported, &device, Some(login));
-                let put = Put { table: Table::Twins, key: device.as_bytes().to_vec(), value: Some(row.into()) };
+                let put = RowKind::Reported.put(device.as_bytes(), row.into());
                 let then = Some(Then::Report { device, change, reply, _row });
                 self.journal.attempt(Job {
                     records: vec![Append::new(RecordKind::Twin, record)],

@@ -12,7 +12,7 @@ use millpond_core::{
 };
 use millpond_lake::{Lake, Options as LakeOptions, Piece, Taken};
 use millpond_proto::uplink::{Head, account::Account};
-use millpond_store::{Append, Put, ReplicaCommit, ReplicaStore, Table};
+use millpond_store::{Append, ReplicaCommit, ReplicaStore};
 
 use super::{
     site::{Edit, check, records, replica, replica_at},
@@ -97,7 +97,7 @@ fn with_cloud(mut edge: Stage, told: &CloudState) -> Stage {
 }
 
 fn accounted(mut replica: ReplicaStore, account: &Account) -> ReplicaStore {
-    let put = Put { table: Table::Meta, key: ACCOUNT.to_vec(), value: Some(record::encode(account).into()) };
+    let put = ACCOUNT.put(b"", account);
     replica.commit(&ReplicaCommit { puts: vec![put], now_ms: 1, ..ReplicaCommit::default() }).unwrap();
     replica
 }
