@@ -27,7 +27,7 @@ const ARROWS: [(&str, &str); 20] = [
     ("api", "payload query"),
     ("gateway", "env payload query client api"),
     ("http", "env payload query client api gateway"),
-    ("actors", "env payload query client api store"),
+    ("actors", "env payload query client api store proto"),
     // Sinks read the journal of the data plane, whose supervisor restarts them.
     ("connectors", "env payload query client api store gateway lake actors"),
     ("cluster", "env store query api actors proto"),

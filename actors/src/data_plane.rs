@@ -18,6 +18,7 @@ use std::{io, sync::Arc};
 
 use millpond_api::Publisher;
 use millpond_core::{
+    definitions::DefinitionSet,
     ids::{Origin, Seq},
     problem::SpecProblem,
 };
@@ -66,6 +67,7 @@ pub struct OpenJournal {
     pub ages: Arc<Ages>,
     args: root::Arguments,
     recovered: Recovered,
+    has_site_definitions: bool,
     journal: ActorRef<JournalMsg>,
     registry: Registry,
     pub opened: Opened,
@@ -127,7 +129,7 @@ impl OpenJournal {
             }
             let progress = Arc::new(JournalProgress::new(Seq(opened.next_seq.0 - 1), settled));
             let args = root::Arguments {
-                site: Arc::new(Site::new(&env, opened.origin, &settings.name)),
+                site: Arc::new(Site::open(&env, &reader, &opened, &settings.name).map_err(tree)?),
                 duties: Arc::new(DutyBoard::new(progress.is_alone())),
                 supervisor: Supervisor::new(env.clone(), health.clone(), metrics.restarts.clone()),
                 current: Current::new(settings.clone()),
@@ -152,7 +154,17 @@ impl OpenJournal {
             let (journal, _) =
                 Actor::spawn(None, Journal, root::journal_arguments(&args, &recovered)).await.map_err(tree)?;
             let writer = JournalWriter::new(journal.clone());
-            Ok(OpenJournal { reader, writer, ages, args, recovered, journal, registry, opened })
+            Ok(OpenJournal {
+                reader,
+                writer,
+                ages,
+                args,
+                recovered,
+                has_site_definitions: false,
+                journal,
+                registry,
+                opened,
+            })
         })
     }
 
@@ -163,6 +175,22 @@ impl OpenJournal {
 
     pub fn site(&self) -> &Site {
         &self.args.site
+    }
+
+    /// Recovers again with the definitions of the site, so that windows and alerts never run with only those of the file.
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub async fn define(&mut self, definitions: DefinitionSet) -> Result<(), StartError> {
+        let settings = self.args.settings.with_definitions(definitions);
+        if self.args.settings.has_definitions_of(&settings) {
+            return Ok(());
+        }
+        self.args.settings = Arc::new(settings);
+        self.args.current.define(&self.args.settings);
+        self.recovered = root::recover(&self.args, None, Some(&self.journal)).await.map_err(tree)?;
+        self.has_site_definitions = true;
+        Ok(())
     }
 
     /// Starts the supervision tree.

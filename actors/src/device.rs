@@ -15,6 +15,7 @@ use millpond_core::{
 };
 use millpond_env::{Env, Mono};
 use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
+use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -22,7 +23,7 @@ use tokio::sync::oneshot;
 use crate::{
     journal::{JournalMsg, Unit, Work},
     monitoring::metrics::DeviceMetrics,
-    supervision::{Address, Child, Mailbox},
+    supervision::{Child, Run, Scope},
 };
 
 /// A device actor without work is passivated after this time.
@@ -64,12 +65,16 @@ pub enum DeviceMsg {
 }
 
 /// Finds, starts and passivates device actors.
+#[derive(Clone)]
 pub struct Directory {
     args: Arguments,
-    me: Address<DirectoryMsg>,
-    messages: Mailbox<DirectoryMsg>,
     /// Outlasts a restart, because listeners report a connection only once.
-    connected: BTreeSet<Arc<str>>,
+    connected: Arc<Mutex<BTreeSet<Arc<str>>>>,
+}
+
+pub struct DirectoryState {
+    scope: Scope,
+    active: BTreeMap<Arc<str>, Active>,
 }
 
 pub enum DirectoryMsg {
@@ -79,6 +84,7 @@ pub enum DirectoryMsg {
     Connected(Vec<String>, oneshot::Sender<Vec<bool>>),
     /// The state of this device is on disk, as it was after so many messages to its actor.
     Saved(Arc<str>, u64),
+    Tick,
 }
 
 #[derive(Clone)]
@@ -103,61 +109,74 @@ impl Drop for Active {
     }
 }
 
+impl Child for Directory {}
+
 #[async_trait]
-impl Child for Directory {
-    async fn run(&mut self, env: Env) {
-        let (mut active, mut tick) = (BTreeMap::<Arc<str>, Active>::new(), env.sleep(TICK));
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut tick => {
-                    active.retain(|_, active| env.now().since(active.used) < PASSIVATE_AFTER);
-                    tick = env.sleep(TICK);
-                }
-                Some(msg) = self.messages.recv() => self.handle(msg, &mut active).await,
-            }
-            self.args.metrics.active.set(active.len() as i64);
-            env.schedule_point().await;
-        }
-    }
-}
+impl Actor for Directory {
+    type Msg = DirectoryMsg;
+    type State = DirectoryState;
+    type Arguments = Run;
 
-impl Directory {
-    pub fn new(args: Arguments, me: Address<DirectoryMsg>, messages: Mailbox<DirectoryMsg>) -> Directory {
-        Directory { args, me, messages, connected: BTreeSet::new() }
+    async fn pre_start(&self, me: ActorRef<DirectoryMsg>, run: Run) -> Result<DirectoryState, ActorProcessingErr> {
+        let scope = run.enter(me.get_cell());
+        scope.send_every(TICK, me, || DirectoryMsg::Tick);
+        Ok(DirectoryState { scope, active: BTreeMap::new() })
     }
 
-    async fn handle(&mut self, msg: DirectoryMsg, active: &mut BTreeMap<Arc<str>, Active>) {
+    async fn handle(
+        &self,
+        me: ActorRef<DirectoryMsg>,
+        msg: DirectoryMsg,
+        DirectoryState { scope, active }: &mut DirectoryState,
+    ) -> Result<(), ActorProcessingErr> {
         match msg {
-            DirectoryMsg::To(device, msg) => {
-                let (device, now) = (Arc::<str>::from(device), self.args.env.now());
-                let was_connected = match msg {
-                    DeviceMsg::Presence { connected: true } => !self.connected.insert(device.clone()),
-                    DeviceMsg::Presence { connected: false } => self.connected.remove(&device),
-                    _ => self.connected.contains(&device),
-                };
-                // An actor that has failed restarts from its row.
-                if active.get(&device).is_none_or(|active| active.actor.get_status() >= ActorStatus::Stopping) {
-                    let arguments = (device.clone(), was_connected, self.me.clone(), self.args.clone());
-                    let (actor, _) =
-                        Actor::spawn(None, Device, arguments).await.expect("starting a device does not fail");
-                    active.insert(device.clone(), Active { actor, used: now, messages: 0 });
-                }
-                if let Some(active) = active.get_mut(&device) {
-                    active.used = now;
-                    active.messages += 1;
-                    let _ = active.actor.cast(msg);
-                }
-            }
+            DirectoryMsg::To(device, msg) => self.forward(me, device.into(), msg, active).await?,
             DirectoryMsg::Connected(devices, reply) => {
-                let _ = reply.send(devices.iter().map(|device| self.connected.contains(&**device)).collect());
+                let connected = self.connected.lock();
+                let _ = reply.send(devices.iter().map(|device| connected.contains(&**device)).collect());
             }
             DirectoryMsg::Saved(device, messages) => {
                 if active.get(&device).is_some_and(|active| active.messages == messages) {
                     active.remove(&device);
                 }
             }
+            DirectoryMsg::Tick => active.retain(|_, active| scope.env.now().since(active.used) < PASSIVATE_AFTER),
         }
+        self.args.metrics.active.set(active.len() as i64);
+        scope.turn().await;
+        Ok(())
+    }
+}
+
+impl Directory {
+    pub fn new(args: Arguments) -> Directory {
+        Directory { args, connected: Arc::default() }
+    }
+
+    async fn forward(
+        &self,
+        me: ActorRef<DirectoryMsg>,
+        device: Arc<str>,
+        msg: DeviceMsg,
+        active: &mut BTreeMap<Arc<str>, Active>,
+    ) -> Result<(), ActorProcessingErr> {
+        let now = self.args.env.now();
+        let was_connected = match msg {
+            DeviceMsg::Presence { connected: true } => !self.connected.lock().insert(device.clone()),
+            DeviceMsg::Presence { connected: false } => self.connected.lock().remove(&device),
+            _ => self.connected.lock().contains(&device),
+        };
+        // An actor that has failed restarts from its row.
+        if active.get(&device).is_none_or(|active| active.actor.get_status() >= ActorStatus::Stopping) {
+            let (actor, _) = Actor::spawn(None, Device, (device.clone(), was_connected, me, self.args.clone())).await?;
+            active.insert(device.clone(), Active { actor, used: now, messages: 0 });
+        }
+        if let Some(active) = active.get_mut(&device) {
+            active.used = now;
+            active.messages += 1;
+            let _ = active.actor.cast(msg);
+        }
+        Ok(())
     }
 }
 
@@ -165,7 +184,7 @@ struct Device;
 
 struct DeviceState {
     name: Arc<str>,
-    directory: Address<DirectoryMsg>,
+    directory: ActorRef<DirectoryMsg>,
     args: Arguments,
     row: DeviceRow,
     is_connected: bool,
@@ -178,7 +197,7 @@ impl Actor for Device {
     type Msg = DeviceMsg;
     type State = DeviceState;
     /// The device's name, and whether it is connected.
-    type Arguments = (Arc<str>, bool, Address<DirectoryMsg>, Arguments);
+    type Arguments = (Arc<str>, bool, ActorRef<DirectoryMsg>, Arguments);
 
     async fn pre_start(
         &self,
@@ -234,7 +253,7 @@ impl DeviceState {
         let (directory, name, messages) = (self.directory.clone(), self.name.clone(), self.messages);
         self.args.env.spawn(async move {
             if let Ok(true) = saved.await {
-                directory.cast(DirectoryMsg::Saved(name, messages));
+                let _ = directory.cast(DirectoryMsg::Saved(name, messages));
             }
         });
     }

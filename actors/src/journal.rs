@@ -348,12 +348,13 @@ impl State {
         self.metrics.commit_units.observe(units.len() as f64);
         self.worker.run(Box::new(move || {
             let started = clock.now();
+            let shared = site.rows.stage(&mut commit.puts);
             let result = store.lock().commit(&commit);
             let took = clock.now().since(started);
             if result.is_err() {
                 give_back(&mut units, commit);
             } else {
-                site.rows.committed(&commit.puts);
+                site.rows.committed(&shared);
             }
             let _ = me.cast(JournalMsg::Done(Outcome { units, gave_way: give_way, result, took, at, clock_saved }));
         }));

@@ -27,7 +27,7 @@ use millpond_core::{
 };
 use millpond_env::{Env, Mono, StdRng};
 use millpond_store::{Put, Reader, Table};
-use ractor::ActorRef;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rand::RngExt;
 
 use self::{
@@ -48,7 +48,7 @@ use crate::{
     pipeline::alert::AlertMsg,
     settings::{Current, Settings},
     site::Site,
-    supervision::{Address, Child, Mailbox},
+    supervision::{Child, Run, Scope},
 };
 
 mod facts;
@@ -94,8 +94,13 @@ const RETRY_AFTER_MAX: Span = Span::from_secs(3600);
 pub enum NotifierMsg {
     /// The outbox may have new notifications.
     Wake,
+    Tick,
     /// An attempt has ended. A repetition has no `entry`.
-    Tried { queue: String, entry: Option<Entry>, outcome: Outcome },
+    Tried {
+        queue: String,
+        entry: Option<Entry>,
+        outcome: Outcome,
+    },
 }
 
 /// A notification in the outbox.
@@ -104,11 +109,8 @@ pub struct Entry {
     id: String,
 }
 
-pub struct Notifier {
-    pub args: Arguments,
-    pub me: Address<NotifierMsg>,
-    pub messages: Mailbox<NotifierMsg>,
-}
+#[derive(Clone)]
+pub struct Notifier(pub Arguments);
 
 #[derive(Clone)]
 pub struct Arguments {
@@ -125,7 +127,8 @@ pub struct Arguments {
     pub ingress: Arc<Ingress>,
 }
 
-struct State {
+pub struct State {
+    scope: Scope,
     args: Arguments,
     sender: Sender,
     jitter: StdRng,
@@ -203,38 +206,50 @@ impl Pause {
     }
 }
 
+impl Child for Notifier {}
+
 #[async_trait]
-impl Child for Notifier {
-    async fn run(&mut self, env: Env) {
-        let args = Arguments { env: env.clone(), ..self.args.clone() };
+impl Actor for Notifier {
+    type Msg = NotifierMsg;
+    type State = State;
+    type Arguments = Run;
+
+    async fn pre_start(&self, me: ActorRef<NotifierMsg>, run: Run) -> Result<State, ActorProcessingErr> {
+        let scope = run.enter(me.get_cell());
+        scope.send_every(TICK, me, || NotifierMsg::Tick);
+        let args = Arguments { env: scope.env.clone(), ..self.0.clone() };
         let settings = args.current.now();
-        let lines = settings.webhooks.iter().map(|receiver| ReceiverQueue::new(&args, receiver)).collect();
-        let reader = Some(args.reader.clone());
-        let sender = Sender { env: args.env.clone(), settings: args.current.clone(), reader };
-        let mut state = State {
-            jitter: env.rng("notifier"),
+        Ok(State {
+            lines: settings.webhooks.iter().map(|receiver| ReceiverQueue::new(&args, receiver)).collect(),
+            sender: Sender { env: args.env.clone(), settings: args.current.clone(), reader: Some(args.reader.clone()) },
+            jitter: args.env.rng("notifier"),
             site: args.site.view(),
-            swept: env.now(),
+            swept: args.env.now(),
+            scope,
             args,
-            sender,
             settings,
-            lines,
-        };
-        loop {
-            let message = env.timeout(TICK, self.messages.recv()).await;
-            env.schedule_point().await;
-            state.follow_receivers();
-            state.follow_site();
-            state.sweep();
-            match message.ok().flatten() {
-                Some(NotifierMsg::Tried { queue, entry, outcome }) => state.tried(&queue, entry, outcome),
-                Some(NotifierMsg::Wake) => state.lines.iter_mut().for_each(|line| line.rest = Mono::default()),
-                None => {}
-            }
-            for hook in 0..state.lines.len() {
-                state.advance(hook, &self.me);
-            }
+        })
+    }
+
+    async fn handle(
+        &self,
+        me: ActorRef<NotifierMsg>,
+        message: NotifierMsg,
+        state: &mut State,
+    ) -> Result<(), ActorProcessingErr> {
+        state.scope.turn().await;
+        state.follow_receivers();
+        state.follow_site();
+        state.sweep();
+        match message {
+            NotifierMsg::Tried { queue, entry, outcome } => state.tried(&queue, entry, outcome),
+            NotifierMsg::Wake => state.lines.iter_mut().for_each(|line| line.rest = Mono::default()),
+            NotifierMsg::Tick => {}
         }
+        for hook in 0..state.lines.len() {
+            state.advance(hook, &me);
+        }
+        Ok(())
     }
 }
 
@@ -276,7 +291,7 @@ impl State {
     }
 
     /// Starts the next attempt for a receiver if it is due.
-    fn advance(&mut self, hook: usize, me: &Address<NotifierMsg>) {
+    fn advance(&mut self, hook: usize, me: &ActorRef<NotifierMsg>) {
         let (line, now) = (&self.lines[hook], self.args.env.now());
         if line.trying || now < line.pause.until || !self.site.is_current() {
             return;
@@ -295,7 +310,7 @@ impl State {
         let (sender, me, receiver) = (self.sender.clone(), me.clone(), receiver.clone());
         self.args.env.spawn(async move {
             let outcome = sender.send(&receiver, &notification).await;
-            me.cast(NotifierMsg::Tried { queue: receiver.queue, entry, outcome });
+            let _ = me.cast(NotifierMsg::Tried { queue: receiver.queue, entry, outcome });
         });
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millpond_core::{
     admission::Policy,
     alert::AlertSettings,
+    definitions::DefinitionSet,
     ids::{Incarnation, Origin},
     plant::{Plant, PlantSpec},
     record::Class,
@@ -106,6 +107,18 @@ impl Current {
 }
 
 impl Settings {
+    pub(crate) fn with_definitions(&self, definitions: DefinitionSet) -> Settings {
+        let DefinitionSet { schemas, device_types, windows, rules, .. } = definitions;
+        Settings { schemas, device_types, windows, rules, ..self.clone() }
+    }
+
+    pub(crate) fn has_definitions_of(&self, other: &Settings) -> bool {
+        self.schemas == other.schemas
+            && self.device_types == other.device_types
+            && self.windows == other.windows
+            && self.rules == other.rules
+    }
+
     /// The name of the site, unless the node is alone.
     pub fn site(&self) -> Option<&str> {
         self.membership

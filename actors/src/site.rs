@@ -9,13 +9,14 @@ use std::sync::{
 };
 
 use millpond_core::{
-    ids::{Origin, device_hash},
+    ids::device_hash,
     map::FixedSet,
     site::SiteView,
     time::{Mono, Span},
     window::Pane,
 };
 use millpond_env::Env;
+use millpond_store::{Opened, ReadError, Reader};
 use parking_lot::{Mutex, RwLock};
 
 use self::rows::SharedRows;
@@ -42,22 +43,23 @@ pub struct Site {
 }
 
 impl Site {
-    pub(crate) fn new(env: &Env, me: Origin, name: &str) -> Site {
-        Site {
+    pub(crate) fn open(env: &Env, reader: &Reader, opened: &Opened, name: &str) -> Result<Site, ReadError> {
+        let view = SiteView { me: opened.origin, name: name.to_owned(), ..SiteView::default() };
+        Ok(Site {
             env: env.clone(),
-            view: RwLock::new((Arc::new(SiteView { me, name: name.to_owned(), ..SiteView::default() }), env.now())),
+            view: RwLock::new((Arc::new(view), env.now())),
             is_cloud: AtomicBool::new(false),
             away: RwLock::default(),
             replicas: Mutex::default(),
             open_panes: Mutex::default(),
-            rows: SharedRows::new(env),
-        }
+            rows: SharedRows::open(env, reader)?,
+        })
     }
 
     /// Sets what the identity shows, before the data plane runs.
     pub fn begin(&self, has_peers: bool, is_cloud: bool) {
         self.is_cloud.store(is_cloud, Ordering::Release);
-        self.set_view(SiteView { has_peers, ..(*self.view()).clone() });
+        self.set_view(SiteView { has_peers, lacks_definitions: true, ..(*self.view()).clone() });
     }
 
     pub fn view(&self) -> Arc<SiteView> {

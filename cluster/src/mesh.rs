@@ -10,7 +10,7 @@
 //! journal ────────────────────┤                   ├─ replicas ── files
 //! replicas ── workers ────────┼─ actor ─ MeshCore ┼─ journal_writer ── the node's own journal and tables
 //! operators, devices ─────────┤         effects   ├─ definitions, failover, dedup ── data plane
-//! peer_requests ──────────────┘                   └─ twins, commands ── broker
+//! peer_requests, calls ───────┘                   └─ twins, commands ── broker
 //! ```
 //!
 //! Invariants
@@ -24,6 +24,7 @@ mod alone;
 mod api;
 mod authority;
 mod broker;
+pub(crate) mod calls;
 mod commands;
 mod credentials;
 mod dedup;
@@ -38,6 +39,7 @@ mod journal_writer;
 mod links;
 mod members;
 mod metrics;
+mod other_sites;
 mod outdated;
 mod outlook;
 mod panes;
@@ -45,7 +47,7 @@ mod peer;
 pub(crate) mod peer_requests;
 mod promises;
 mod query_plan;
-mod questions;
+
 pub(crate) mod record_reader;
 pub mod replicas;
 mod replication;
@@ -61,14 +63,14 @@ mod twins;
 use std::{net::SocketAddr, sync::Arc};
 
 use millpond_actors::DataPlaneHandle;
-use millpond_api::{Publisher, audit::AuditApi, broker::SiteBroker, peers::Peer};
+use millpond_api::{Publisher, audit::AuditApi, broker::SiteBroker, peers::PeerApi};
 use millpond_core::{definitions::DefinitionSet, time::Span};
 use millpond_env::{Boxed, Env, catalog::Register};
 use millpond_proto::{documents::Kind, identity::Known};
 use millpond_query::budget::Budgets;
 use ractor::{Actor, ActorRef, ActorStatus};
 use rustls::crypto::CryptoProvider;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use self::actor::{Arguments, MeshActor};
 pub(crate) use self::{
@@ -106,7 +108,10 @@ const GOODBYE: Span = Span::from_secs(2);
 pub struct MeshHandle {
     /// `None` when the node has started alone.
     pub addr: Option<SocketAddr>,
+    /// Its answers about other sites lack what a cloud has archived. See [`MeshHandle::open_to_sites`].
     pub api: Arc<MeshApi>,
+    /// The requests of other sites, until the node is open to them.
+    of_other_sites: mpsc::UnboundedReceiver<Event>,
     actor: ActorRef<MeshMsg>,
     transport: Transport,
     sites: Sites,
@@ -184,12 +189,11 @@ impl MeshHandle {
             let found = env.unblock(move || replicas::Replicas::found(&listing)).await;
             let found =
                 found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into())).map_err(MeshError::Replicas)?;
-            let published = Arc::<entries::Published>::default();
             let arguments = Arguments {
                 env: env.clone(),
                 config: Arc::new(config),
                 known,
-                published: published.clone(),
+                has_saved_identity,
                 node: running.clone(),
                 transport: transport.clone(),
 
@@ -205,18 +209,17 @@ impl MeshHandle {
             };
             let started = Actor::spawn(None, MeshActor, arguments).await;
             let (actor, _) = started.map_err(|error| MeshError::Actor(error.to_string()))?;
-            let sites = call(&actor, |mesh, reply| drop(reply.send(mesh.context.sites.clone()))).await;
-            let sites = sites.ok_or_else(|| MeshError::Actor("it has stopped".into()))?;
+            let api = call(&actor, |mesh, reply| drop(reply.send(mesh.context.api.clone()))).await;
+            let api = Arc::new(api.ok_or_else(|| MeshError::Actor("it has stopped".into()))?);
+            let sites = api.sites.clone();
             sites.audit().start();
             let to = actor.clone();
-            let others = sites.clone();
+            let (to_sites, of_other_sites) = mpsc::unbounded_channel();
             env.spawn(async move {
                 while let Some(event) = events.recv().await {
-                    if let Event::OtherSite { site, from, frame, more, replies } = event {
-                        others.asked(&site, from, &frame, more, replies);
-                        continue;
-                    }
-                    if to.cast(MeshMsg::Transport(event)).is_err() {
+                    if matches!(event, Event::OtherSite { .. }) {
+                        let _ = to_sites.send(event);
+                    } else if to.cast(MeshMsg::Transport(event)).is_err() {
                         return;
                     }
                 }
@@ -237,28 +240,32 @@ impl MeshHandle {
                     }
                 }
             });
-            let me = Peer { origin: running.opened.origin, name: running.settings.now().name.clone() };
-            let node = running.clone();
-            let of_api = sites.clone();
-            let api = Arc::new(MeshApi {
-                env: env.clone(),
-                node,
-                me,
-                has_saved_identity,
-                actor: actor.clone(),
-                published,
-                sites: of_api,
-            });
-            // If this takes too long, the listeners open with the definitions of the configuration.
+            // The data plane has started with these definitions. From now on, changes of them count as new.
             let _ = api.call(|mesh, reply| mesh.answer_when_saved((Kind::Rules, ""), Ok(()), reply)).await;
             let addr = (!running.progress.is_alone()).then(|| transport.local_addr());
-            Ok(MeshHandle { addr, api, actor, transport, sites, env })
+            Ok(MeshHandle { addr, api, of_other_sites, actor, transport, sites, env })
         })
     }
 
-    /// Begins to carry out the instructions of clouds.
-    pub fn serve(&self, node: &Arc<millpond_api::Services>) {
-        self.sites.serve(node);
+    /// Begins to handle the requests of other sites, and those of peers about them. A cloud node gives its `intake`.
+    /// Returns the API for the rest of the node.
+    pub fn open_to_sites(&mut self, intake: Option<Arc<dyn sites::Intake>>) -> Arc<MeshApi> {
+        let api = MeshApi { intake, ..MeshApi::clone(&self.api) };
+        api.serve(other_sites::handlers().with(api.clone()));
+        let mut events = std::mem::replace(&mut self.of_other_sites, mpsc::unbounded_channel().1);
+        let api = Arc::new(api);
+        let inside = api.clone();
+        self.env.spawn(async move {
+            while let Some(Event::OtherSite { site, from, frame, more, replies }) = events.recv().await {
+                inside.sites.asked(inside.intake.as_deref(), &site, from, &frame, more, replies);
+            }
+        });
+        api
+    }
+
+    /// Begins to deliver to clouds, and to carry out their instructions.
+    pub fn start_uplinks(&self, node: Arc<millpond_api::Services>) {
+        self.env.spawn(self.sites.clone().start_uplinks(node));
     }
 
     pub fn cloud_links(&self) -> crate::sites::CloudLinks {

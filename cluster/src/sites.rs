@@ -36,6 +36,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current, supervision::Branch};
 use millpond_api::{
+    Services,
+    calls::Handlers,
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
@@ -51,14 +53,14 @@ use millpond_proto::{
 use millpond_query::{ApiError, Json, PartialResult, Query};
 use parking_lot::Mutex;
 use ractor::ActorRef;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use self::{
     answer::{self as other_sites, Question},
     metrics::Metrics,
 };
-pub(crate) use self::{audit::AUDIT, cloud_links::COPIES, firmware_links::FIRMWARE};
+pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE};
 pub use self::{
     cloud_links::CloudLinks,
     firmware_links::{FirmwareLinks, Responder},
@@ -67,7 +69,7 @@ pub use self::{
 pub use crate::uplink::read::read_copy;
 use crate::{
     identity::{self, Revocations, Trusted},
-    mesh::{self, Mesh, MeshMsg, OnOffer},
+    mesh::{self, Mesh, MeshApi, MeshMsg, OnOffer},
     transport::{OtherSite, Replies, ReplyFrames, SiteLink, Transport},
     uplink::{self, bandwidth, cloud_definitions},
 };
@@ -80,14 +82,22 @@ pub(crate) fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus:
 /// Maximum number of requests of one site that are served concurrently. Further ones get `Busy` and must retry later.
 const PERMITS: usize = 2;
 
+/// `sites` selects the exchange from the state of the handlers.
+pub(crate) fn handlers(sites: fn(&MeshApi) -> &Sites) -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default()
+        .on(AUDIT, move |api, from, message| async move {
+            sites(&api).audit().respond(None, from, message).await.ok_or(ApiError::Unavailable)
+        })
+        .on(FIRMWARE, move |api, _, request| async move {
+            sites(&api).0.firmware.respond(None, request).await.ok_or(ApiError::Unavailable)
+        })
+}
+
 /// The part of a cloud node that accepts what sites deliver.
 #[async_trait]
 pub trait Intake: Send + Sync {
     /// Handles a request or a delivery of a site's node in its own task.
     fn asked(&self, site: &str, from: Origin, question: sites::Question, more: ReplyFrames, replies: Replies);
-
-    /// Responds to [`CloudLinks::ask_peer`].
-    async fn asked_by_peer(&self, request: &[u8]) -> Option<Bytes>;
 
     /// Searches the events that a site has delivered, archived or not. `None` if the site is unknown.
     async fn find_in_site(&self, site: &str, query: &Query) -> Result<Option<PartialResult>, ApiError>;
@@ -97,8 +107,6 @@ pub trait Intake: Send + Sync {
 pub struct Parts {
     pub replicas: Arc<SiteReplicas>,
     pub trail: Trail,
-    /// Set on a cloud node.
-    pub intake: Option<Arc<dyn Intake>>,
 }
 
 /// The exchange with other sites; one per node of a site.
@@ -113,9 +121,9 @@ pub(crate) struct Inner {
     pub replicas: Arc<SiteReplicas>,
     pub metrics: Metrics,
     pub own: Own,
-    /// The rest of the node, once it has started.
-    pub services: std::sync::OnceLock<Weak<millpond_api::Services>>,
-    intake: Option<Arc<dyn Intake>>,
+    /// Clouds that are trusted, and have no actor yet.
+    new_uplinks: Mutex<Vec<(Arc<Trusted>, CancellationToken)>>,
+    has_new_uplinks: Notify,
     firmware: firmware_links::Requests,
     audit: audit::State,
     /// The remaining bandwidth for each cloud.
@@ -191,7 +199,7 @@ impl Sites {
         journal_id: JournalId,
         transport: Transport,
         mesh: ActorRef<MeshMsg>,
-        Parts { replicas, trail, intake }: Parts,
+        Parts { replicas, trail }: Parts,
     ) -> Result<Sites, prometheus::Error> {
         Ok(Sites(Arc::new(Inner {
             env: node.env.clone(),
@@ -201,12 +209,12 @@ impl Sites {
             firmware: firmware_links::Requests::default(),
             audit: audit::State::new(trail),
             lines: Mutex::default(),
-            services: Default::default(),
+            new_uplinks: Mutex::default(),
+            has_new_uplinks: Notify::new(),
             state: Mutex::default(),
             transport,
             mesh,
             replicas,
-            intake,
         })))
     }
 
@@ -272,7 +280,7 @@ impl Sites {
             tracing::info!(site = trusted.site, classes = ?trusted.terms.classes, devices = ?trusted.terms.devices, take = !trusted.addresses.is_empty(), "trusting site");
             let (supervisor, site) = (&self.0.own.node.supervisor, &trusted.site);
             if !trusted.addresses.is_empty() {
-                supervisor.spawn(
+                supervisor.spawn_work(
                     Branch::Site,
                     site,
                     &ended,
@@ -280,38 +288,43 @@ impl Sites {
                 );
             }
             if !trusted.uplink.is_empty() {
-                supervisor.spawn(
-                    Branch::Uplink,
-                    site,
-                    &ended,
-                    uplink::UplinkActor { sites: self.0.clone(), trusted: trusted.clone() },
-                );
+                self.0.new_uplinks.lock().push((trusted, ended));
+                self.0.has_new_uplinks.notify_one();
             }
         }
     }
 
     /// Handles a request of a node of another site.
-    pub fn asked(&self, site: &str, from: Origin, frame: &[u8], more: ReplyFrames, replies: Replies) {
+    pub fn asked(
+        &self,
+        intake: Option<&dyn Intake>,
+        site: &str,
+        from: Origin,
+        frame: &[u8],
+        more: ReplyFrames,
+        replies: Replies,
+    ) {
         let question = wire::decode::<sites::Question>(frame);
         use sites::Question::{Deliver, Instructions, Ledger, Obey, Stamps};
-        match (&self.0.intake, question) {
+        match (intake, question) {
             (
                 Some(intake),
                 Ok(question @ (Ledger { .. } | Deliver { .. } | Obey { .. } | Stamps { .. } | Instructions(_))),
             ) => intake.asked(site, from, question, more, replies),
-            (Some(_), Ok(sites::Question::Firmware(body))) => {
-                self.respond_on_firmware(Some(site.to_owned()), body, replies)
-            }
-            (Some(_), Ok(sites::Question::Audit(body))) => {
-                self.respond_on_audit(Some(site.to_owned()), from, body, replies)
-            }
+            (Some(_), Ok(sites::Question::Firmware(body))) => self.respond_on_firmware(site.to_owned(), body, replies),
+            (Some(_), Ok(sites::Question::Audit(body))) => self.respond_on_audit(site.to_owned(), from, body, replies),
             (_, question) => serve::answer(&self.0, site, from, question, replies),
         }
     }
 
     /// Runs a query on this node's replicas and, in a cloud, the archive. `None` if it has nothing of the site.
-    pub async fn answer(&self, site: &str, question: Question) -> Option<Result<Json, ApiError>> {
-        if let (Some(cloud), Question::Query { query }) = (&self.0.intake, &question) {
+    pub async fn answer(
+        &self,
+        intake: Option<&dyn Intake>,
+        site: &str,
+        question: Question,
+    ) -> Option<Result<Json, ApiError>> {
+        if let (Some(cloud), Question::Query { query }) = (intake, &question) {
             return Some(
                 cloud.find_in_site(site, query).await.transpose()?.map(|found| other_sites::values(query, found)),
             );
@@ -342,8 +355,19 @@ impl Sites {
         rows.map(shown).collect()
     }
 
-    pub fn serve(&self, node: &Arc<millpond_api::Services>) {
-        let _ = self.0.services.set(Arc::downgrade(node));
+    /// Starts an actor for each cloud that is trusted, now or later, until the node stops.
+    pub async fn start_uplinks(self, services: Arc<Services>) {
+        loop {
+            let new = std::mem::take(&mut *self.0.new_uplinks.lock());
+            for (trusted, ended) in new.into_iter().filter(|(_, ended)| !ended.is_cancelled()) {
+                let cloud = trusted.site.clone();
+                let uplink = uplink::UplinkActor { sites: self.0.clone(), services: services.clone(), trusted };
+                self.0.own.node.supervisor.spawn_work(Branch::Uplink, &cloud, &ended, uplink);
+            }
+            if self.0.audit.stop.run_until_cancelled(self.0.has_new_uplinks.notified()).await.is_none() {
+                return;
+            }
+        }
     }
 
     /// Stops all fetches and deliveries.

@@ -21,7 +21,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_actors::supervision::Child;
+use millpond_actors::supervision::Work;
+use millpond_api::Services;
 use millpond_core::{
     backoff::Backoff,
     ids::Seq,
@@ -83,13 +84,15 @@ const HEAD_EVERY: Span = Span::from_secs(5);
 /// Connects to a cloud, again after each failure, and owns the tasks of the connection.
 pub(crate) struct UplinkActor {
     pub sites: Arc<Inner>,
+    /// Carry out what the cloud asks for.
+    pub services: Arc<Services>,
     pub trusted: Arc<Trusted>,
 }
 
 #[async_trait]
-impl Child for UplinkActor {
+impl Work for UplinkActor {
     async fn run(&mut self, env: Env) {
-        let UplinkActor { sites, trusted } = &*self;
+        let UplinkActor { sites, trusted, .. } = &*self;
         env.spawn(watch(sites.clone(), trusted.clone()));
         let retry = Backoff { max: bandwidth::unhurried(trusted, RETRY.max), ..RETRY };
         let mut jitter = env.rng(&format!("uplink/{}", trusted.site));
@@ -98,7 +101,7 @@ impl Child for UplinkActor {
             let (begun, session) = (env.now(), CancellationToken::new());
             let outcome = tokio::select! {
                 biased;
-                outcome = deliver_to(&env, sites, trusted, uplink, &session) => outcome,
+                outcome = deliver_to(&env, self, uplink, &session) => outcome,
                 () = choice::earlier_is_up(sites, trusted, uplink) => Ok(()),
             };
             session.cancel();
@@ -181,8 +184,7 @@ async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>) {
 /// Delivers over one connection until it closes.
 async fn deliver_to(
     env: &Env,
-    sites: &Arc<Inner>,
-    trusted: &Arc<Trusted>,
+    UplinkActor { sites, services, trusted }: &UplinkActor,
     uplink: usize,
     session: &CancellationToken,
 ) -> Result<(), String> {
@@ -195,9 +197,15 @@ async fn deliver_to(
     // The cloud's last response about the records that it has.
     let mut known: Option<Vec<Brought>> = None;
     let mut feeding: BTreeMap<JournalId, Arc<Feeding>> = BTreeMap::new();
-    env.spawn(cloud_definitions::obey(sites.clone(), trusted.clone(), link.clone(), session.child_token()));
+    env.spawn(cloud_definitions::obey(
+        sites.clone(),
+        services.clone(),
+        trusted.clone(),
+        link.clone(),
+        session.child_token(),
+    ));
     let (follower, ended) =
-        (instructions::Follower::new(sites.clone(), trusted.clone(), link.clone()), session.clone());
+        (instructions::Follower::new(sites.clone(), services.clone(), trusted.clone(), link.clone()), session.clone());
     env.spawn(async move { _ = ended.run_until_cancelled(follower.run()).await });
     let mut dry: BTreeMap<JournalId, Finished> = BTreeMap::new();
     let least = bandwidth::unhurried(trusted, LOOK_EVERY);

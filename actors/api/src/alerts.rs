@@ -114,7 +114,7 @@ impl From<&alert::Alert> for Alert {
             message: alert.message.clone(),
             metric: alert.metric.to_string(),
             node: alert.node.as_ref().map(|node| node.name.clone()),
-            note: alert.acknowledged.as_ref().and_then(|acknowledged| acknowledged.note.clone()),
+            note: alert.acknowledged.as_ref().and_then(|acknowledged| acknowledged.note().map(str::to_owned)),
             notified: ms(alert.notified),
             peak: alert.peak,
             repeats: alert.repeats,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_query::{ApiError, budget::Meter, sql::SqlAnswer};
+use millpond_query::{ApiError, budget::Meter, sql::SqlAnswer, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,8 @@ pub trait CloudApi: RolloutApi + Send + Sync {
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Sites {
     pub sites: Vec<SiteOfCloud>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -74,6 +76,8 @@ pub struct AppliedDefinitions {
 pub struct SiteLedger {
     pub site: String,
     pub rows: Vec<JournalLedger>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 /// Where the records of one journal are.

@@ -6,6 +6,7 @@ pub mod audit;
 pub mod backup;
 pub mod broker;
 pub mod built_in_alerts;
+pub mod calls;
 pub mod certificates;
 pub mod cloud;
 pub mod commands;

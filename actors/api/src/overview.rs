@@ -1,7 +1,7 @@
 //! The state of a node on one page.
 
 use async_trait::async_trait;
-use millpond_query::ApiError;
+use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -28,6 +28,8 @@ pub struct Overview {
     pub duties: Vec<Duty>,
     /// `null` when the operating system reports nothing.
     pub clock: Option<ClockSynchronization>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 /// What NTP or PTP reports about the node's clock.

@@ -1,29 +1,31 @@
-//! Questions to the other nodes of the site, about what only they have.
+//! [Calls](crate::calls) to all other nodes of the site, about what only they have.
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use millpond_core::{ids::Origin, time::Span};
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},
 };
-use serde::{Serialize, de::DeserializeOwned};
-use serde_json::{Value, json};
-use tokio::sync::{mpsc, oneshot};
 
-/// How long a node waits for the answers to a question that takes no work.
-pub const PATIENCE: Span = Span::from_secs(3);
+use crate::calls::{Answer, Call, CallError, Handler};
 
 #[async_trait]
 pub trait PeerApi: Send + Sync {
     /// This node.
     fn me(&self) -> Peer;
 
-    /// Asks all other members at once, and returns an answer or an error for each.
-    async fn ask_peers(&self, subject: &str, question: Value, patience: Span) -> Vec<(Peer, Result<Value, ApiError>)>;
+    /// Sends a request to all other members at once, and returns a response or an error for each.
+    ///
+    /// # Errors
+    /// When this node is stopping, so that it cannot tell who its peers are.
+    async fn send_to_all(&self, what: &'static str, body: Bytes, timeout: Span) -> Result<Vec<Responded>, ApiError>;
 
-    /// The questions of peers about a subject. A subject has one receiver.
-    fn questions(&self, subject: &'static str) -> mpsc::UnboundedReceiver<Question>;
+    /// From now on, until the node stops, these handle the calls of peers.
+    fn serve(&self, handlers: Vec<Handler>);
 }
+
+pub type Responded = (Peer, Result<Answer, CallError>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
@@ -31,48 +33,41 @@ pub struct Peer {
     pub name: String,
 }
 
-pub struct Question {
-    pub body: Value,
-    pub reply: oneshot::Sender<Result<Value, ApiError>>,
-}
-
 /// What the other members have answered.
+#[must_use = "an answer that is built on these must say who is missing"]
 pub struct Answers<T> {
     pub given: Vec<(Peer, T)>,
     /// The members that have not, with the reason.
-    pub missing: Vec<(Peer, ApiError)>,
+    pub missing: Vec<(Peer, CallError)>,
 }
 
 impl dyn PeerApi {
-    pub async fn ask<T: DeserializeOwned>(
+    /// # Errors
+    /// When this node is stopping.
+    pub async fn ask<Request, Response>(
         &self,
-        subject: &str,
-        question: &impl Serialize,
-        patience: Span,
-    ) -> Answers<T> {
+        call: Call<Request, Response>,
+        request: &Request,
+    ) -> Result<Answers<Response>, ApiError> {
+        Ok(Answers::of(call, self.send_to_all(call.name.what, call.encode_request(request), call.timeout).await?))
+    }
+}
+
+impl<T> Answers<T> {
+    pub fn of<Request>(call: Call<Request, T>, responses: Vec<Responded>) -> Answers<T> {
         let mut answers = Answers { given: Vec::new(), missing: Vec::new() };
-        for (peer, answer) in self.ask_peers(subject, json!(question), patience).await {
-            match answer.and_then(read) {
+        for (peer, answer) in responses {
+            match answer.and_then(|answer| call.decode_response(answer)) {
                 Ok(answer) => answers.given.push((peer, answer)),
                 Err(error) => answers.missing.push((peer, error)),
             }
         }
         answers
     }
-}
 
-/// Reads a question or an answer.
-///
-/// # Errors
-/// When it has another form.
-pub fn read<T: DeserializeOwned>(body: Value) -> Result<T, ApiError> {
-    serde_json::from_value(body).map_err(|error| ApiError::Failed(format!("its message is malformed: {error}")))
-}
-
-impl<T> Answers<T> {
     /// A warning for each member that has not answered. `what` is a noun in the plural.
     pub fn warnings(&self, what: &str) -> Warnings {
-        let warning = |(Peer { name, .. }, why): &(Peer, ApiError)| {
+        let warning = |(Peer { name, .. }, why): &(Peer, CallError)| {
             Warning::new(name.clone(), Missing::NodeState, format!("{what} of {name} are missing: {why}"))
         };
         self.missing.iter().map(warning).collect()

@@ -5,7 +5,7 @@ use millpond_core::time::Timestamp;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAnswer,
     series::{Series, SeriesQuery, TypePatterns},
-    warnings::Listed,
+    warnings::{Listed, Warnings},
 };
 
 use crate::rules::Preview;
@@ -21,11 +21,9 @@ pub trait QueryApi: Send + Sync {
     /// The device types in their order. A device has the first type with a matching pattern.
     fn device_types(&self) -> Vec<TypePatterns>;
 
-    /// Names of the metrics that devices (of a tenant) send, as far as they are known without reading all events.
-    async fn metric_names(&self, tenant: Option<&str>) -> Result<Vec<String>, ApiError>;
-
-    /// Units of these metrics, as far as they are known.
-    async fn metric_units(&self, tenant: Option<&str>) -> Result<MetricUnits, ApiError>;
+    /// The metrics that devices (of a tenant) send, with their units, as far as they are known without reading all
+    /// events.
+    async fn metric_units(&self, tenant: Option<&str>) -> Result<(MetricUnits, Warnings), ApiError>;
 
     /// The alerts that a rule would have raised.
     async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError>;

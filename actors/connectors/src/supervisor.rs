@@ -10,7 +10,7 @@ use anyhow::Result;
 use async_trait::async_trait;
 use millpond_actors::{
     duties::Offer,
-    supervision::{Branch, Child},
+    supervision::{Branch, Work},
 };
 use millpond_api::{built_in_alerts, sources::SourceState};
 use millpond_core::{
@@ -140,7 +140,7 @@ impl Started {
                 let offer = duty.map(|duty| Arc::new(self.node.duties.offer(duty)));
                 let (child, stop) =
                     (Supervised { open, status: Status::new(&self.node, role, &name, offer) }, self.stop.child_token());
-                let ended = self.node.supervisor.spawn(role.branch(), &name, &stop, child);
+                let ended = self.node.supervisor.spawn_work(role.branch(), &name, &stop, child);
                 place.insert(Running { settings, stop, ended });
             }
         }
@@ -165,7 +165,7 @@ struct Supervised {
 }
 
 #[async_trait]
-impl Child for Supervised {
+impl Work for Supervised {
     async fn run(&mut self, _: Env) {
         let Some(offer) = self.status.offer.clone() else { return self.work().await };
         loop {

@@ -54,6 +54,7 @@ use crate::{
     window::NODE_KEY,
 };
 
+mod acknowledged;
 mod audience;
 mod hours;
 mod id;
@@ -65,12 +66,13 @@ mod notify;
 mod peers;
 mod reported;
 
+pub use acknowledged::Acknowledged;
 pub use audience::{Audience, Standing, Step, is_open};
 pub use hours::{BadHours, Hours};
 pub use local_time::LocalTime;
 pub(crate) use message::placeholders;
 pub use message::{limit, number};
-pub use model::{Acknowledged, Alert, AlertEffect, AlertFilter, AlertState, Notification, NotificationKind, Raiser};
+pub use model::{Alert, AlertEffect, AlertFilter, AlertState, Notification, NotificationKind, Raiser};
 use notify::Voice;
 pub use peers::Glimpse;
 pub use reported::{ReportError, Reported};
@@ -156,6 +158,8 @@ pub struct Alerts {
 
 /// Stands in `resolved_by` instead of an operator.
 const REMOVED_RULE: &str = "removed rule";
+/// The same for an alert whose end the site has forgotten.
+const ENDED_EARLIER: &str = "ended earlier";
 
 /// How often a node looks whether it must report what another one has delayed.
 const LOOK_AGAIN: Span = Span::from_secs(1);
@@ -276,7 +280,8 @@ impl Alerts {
     /// Sends notifications whose quiet period has ended and digests that are due, and forgets old alerts. Returns the
     /// time of the next call; [`Timestamp::MAX`] when nothing is scheduled.
     pub fn tick(&mut self, now: Timestamp, out: &mut Vec<AlertEffect>) -> Timestamp {
-        for subject in std::mem::take(&mut self.orphans) {
+        let orphans = if self.site.lacks_definitions { Vec::new() } else { std::mem::take(&mut self.orphans) };
+        for subject in orphans {
             // A peer may have the rule in its file.
             if self.open.get(&subject).is_some_and(|alert| self.site.is_own(alert.origin())) {
                 self.close(now, &subject, now, Some(REMOVED_RULE.into()), out);
@@ -332,7 +337,7 @@ impl Alerts {
     ) -> Result<(), ActionError> {
         let alert = self.firing(id)?;
         if alert.acknowledged.is_none() {
-            alert.acknowledged = Some(Acknowledged { by: by.to_owned(), at: now, note: None });
+            alert.acknowledged = Some(Acknowledged::new(by, now));
             alert.changed = now;
             out.push(AlertEffect::Changed(alert.clone()));
         }

@@ -13,6 +13,8 @@ pub struct SiteView {
     pub live: Option<BTreeSet<Origin>>,
     /// The node reaches so few peers that it is more likely cut off than they are down.
     pub is_outnumbered: bool,
+    /// The site may have windows and rules that the node does not apply yet.
+    pub lacks_definitions: bool,
 }
 
 impl SiteView {

@@ -9,6 +9,7 @@ use millpond_api::{
     alerts::{Alert, AlertAction, AlertApi, AlertQuery, Alerts},
     audit::{AuditApi, AuditPage, AuditQuery, AuditRecord, Author, Begun, Recorded},
     backup::{BackupApi, BackupState, NewBackup},
+    calls::Handler,
     commands::{CommandApi, CommandStatus, Commands, NewCommand},
     configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, MaySend, Replay, Replayed},
@@ -25,7 +26,7 @@ use millpond_api::{
     notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
     other_sites::{OtherSiteApi, Question, Uplinks},
     overview::{Activity, Health, StatusApi},
-    peers::{self, Peer, PeerApi},
+    peers::{Peer, PeerApi, Responded},
     plant::{ComputedPreview, PlantApi, Report, ReportQuery, StopReason, Timeline},
     queries::QueryApi,
     rules::Preview,
@@ -44,10 +45,9 @@ use millpond_query::{
     ApiError, Json, MetricUnits, Query, QueryAnswer,
     budget::Meter,
     series::{Series, SeriesQuery, TypePatterns},
-    warnings::Listed,
+    warnings::{Listed, Warnings},
 };
 use serde_json::Value;
-use tokio::sync::mpsc;
 
 struct Unavailable;
 
@@ -144,11 +144,7 @@ impl QueryApi for Unavailable {
         Vec::new()
     }
 
-    async fn metric_names(&self, _: Option<&str>) -> Result<Vec<String>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
-    async fn metric_units(&self, _: Option<&str>) -> Result<MetricUnits, ApiError> {
+    async fn metric_units(&self, _: Option<&str>) -> Result<(MetricUnits, Warnings), ApiError> {
         Err(ApiError::Unavailable)
     }
 
@@ -527,11 +523,9 @@ impl PeerApi for Unavailable {
         Peer { origin: Origin([0; 16]), name: "edge".into() }
     }
 
-    async fn ask_peers(&self, _: &str, _: Value, _: Span) -> Vec<(Peer, Result<Value, ApiError>)> {
-        Vec::new()
+    async fn send_to_all(&self, _: &'static str, _: Bytes, _: Span) -> Result<Vec<Responded>, ApiError> {
+        Ok(Vec::new())
     }
 
-    fn questions(&self, _: &'static str) -> mpsc::UnboundedReceiver<peers::Question> {
-        mpsc::unbounded_channel().1
-    }
+    fn serve(&self, _: Vec<Handler>) {}
 }

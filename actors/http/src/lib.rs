@@ -144,7 +144,7 @@ pub async fn serve(
         metrics,
         stop,
     });
-    server.env.spawn(peers::serve(server.clone()));
+    server.node.peers.serve(peers::handlers().with(server.clone()));
     // Cancelled when the grace period is over: the remaining connections are closed.
     let cut = CancellationToken::new();
     accept(&server, listeners, &connections, &cut).await;

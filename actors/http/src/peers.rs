@@ -1,16 +1,19 @@
-//! Answers the other nodes of the site, so that each of them can show what only this one has.
+//! The calls by which each node of the site can show what only another one has.
 
 use std::sync::Arc;
 
 use millpond_api::{
-    journal::BudgetChange,
-    peers::{self, Answers, Question},
-    sinks::SinkAction,
+    calls::{Call, Handlers},
+    dead_letters::{DeadLetter, Replayed},
+    journal::{Budget, BudgetChange},
+    peers::Answers,
+    sinks::{RefusedItem, Sink, SinkAction},
+    sources::Source,
 };
 use millpond_core::time::Span;
+use millpond_gateway::untaken::UntakenTopic;
 use millpond_query::ApiError;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     Server,
@@ -18,73 +21,113 @@ use crate::{
     tap,
 };
 
-const SUBJECT: &str = "view";
+const VIEW: &str = "question/view";
+/// What is asked again and again does not wait long for a node.
+const POLL_TIMEOUT: Span = Span::from_secs(1);
+
+pub(crate) const DEAD_LETTERS: Call<dead_letters::Selection, Vec<DeadLetter>> =
+    Call::json(VIEW).variant("dead_letters");
+/// When the dead letter with this identifier was received.
+pub(crate) const RECEIVED_AT: Call<u64, Option<i64>> = Call::json(VIEW).variant("received_at");
+pub(crate) const REPLAY: Call<dead_letters::Resubmission, Replayed> =
+    Call::json(VIEW).variant("replay").within(Span::from_secs(60));
+pub(crate) const TOPICS: Call<TopicsPage, Vec<UntakenTopic>> = Call::json(VIEW).variant("topics");
+pub(crate) const CLIENTS: Call<ClientsPage, Vec<clients::Client>> = Call::json(VIEW).variant("clients");
+pub(crate) const DISCONNECT: Call<clients::Disconnect, clients::Disconnected> = Call::json(VIEW).variant("disconnect");
+pub(crate) const BUDGET: Call<BudgetChange, Budget> = Call::json(VIEW).variant("budget");
+/// The number of dead letters, and the hashes of the unread topics.
+pub(crate) const COUNTS: Call<(), (u64, Vec<u64>)> = Call::json(VIEW).variant("counts").within(POLL_TIMEOUT);
+pub(crate) const SOURCES: Call<(), Vec<Source>> = Call::json(VIEW).variant("sources");
+pub(crate) const SINKS: Call<(), Vec<Sink>> = Call::json(VIEW).variant("sinks");
+pub(crate) const REFUSED: Call<RefusedPage, Option<Vec<RefusedItem>>> = Call::json(VIEW).variant("refused");
+/// Its timeout is longer than the test of a silent destination.
+pub(crate) const SINK_ACTION: Call<ActionOn, Option<sinks::SinkOutcome>> =
+    Call::json(VIEW).variant("sink_action").within(Span::from_secs(20));
+/// The lines for a reader since its last call.
+pub(crate) const TAP: Call<TapReader, String> = Call::json(VIEW).variant("tap").within(POLL_TIMEOUT);
 
 #[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum View {
-    DeadLetters(dead_letters::Selection),
-    /// When the dead letter with this identifier was received.
-    ReceivedAt(u64),
-    Replay(dead_letters::Resubmission),
-    Topics {
-        limit: usize,
-    },
-    Clients {
-        after: String,
-        limit: usize,
-    },
-    Disconnect(clients::Disconnect),
-    Budget(BudgetChange),
-    Counts,
-    Sources,
-    Sinks,
-    Refused {
-        sink: String,
-        limit: usize,
-    },
-    SinkAction {
-        sink: String,
-        action: SinkAction,
-    },
-    Tap {
-        reader: u64,
-        watch: tap::Watch,
-    },
+pub(crate) struct TopicsPage {
+    pub limit: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ClientsPage {
+    pub after: String,
+    pub limit: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RefusedPage {
+    pub limit: usize,
+    pub sink: String,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ActionOn {
+    pub action: SinkAction,
+    pub sink: String,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TapReader {
+    pub reader: u64,
+    pub watch: tap::Watch,
 }
 
 impl Server {
     /// The answers of the other nodes.
-    pub(crate) async fn ask_peers<T: DeserializeOwned>(&self, view: View, patience: Span) -> Answers<T> {
-        self.node.peers.ask(SUBJECT, &view, patience).await
+    pub(crate) async fn ask_peers<Request, Response>(
+        &self,
+        call: Call<Request, Response>,
+        request: &Request,
+    ) -> Result<Answers<Response>, ApiError> {
+        self.node.peers.ask(call, request).await
     }
 }
 
-/// Answers until the listener closes.
-pub(crate) async fn serve(server: Arc<Server>) {
-    let mut questions = server.node.peers.questions(SUBJECT);
-    while let Some(Some(Question { body, reply })) = server.stop.run_until_cancelled(questions.recv()).await {
-        let inside = server.clone();
-        server.env.spawn(async move { drop(reply.send(answer(&inside, body).await)) });
-    }
+pub(crate) fn handlers() -> Handlers<Arc<Server>> {
+    Handlers::<Arc<Server>>::default()
+        .on(DEAD_LETTERS, async |server, _, selection| {
+            let meter = server.broker.budgets.queries.meter(&"view".into())?;
+            dead_letters::here(&server, selection, meter).await
+        })
+        .on(RECEIVED_AT, async |server, _, id| dead_letters::received_at(&server, id).await)
+        .on(REPLAY, async |server, _, wanted| dead_letters::replay_here(&server, &wanted).await)
+        .on(TOPICS, async |server, _, page| Ok(server.broker.untaken.list(page.limit)))
+        .on(CLIENTS, async |server, _, page| Ok(clients::here(&server, &page.after, page.limit)))
+        .on(DISCONNECT, async |server, _, wanted| Ok(clients::disconnect_here(&server, &wanted)))
+        .on(BUDGET, async |server, _, change| server.node.journal.budget(change).await)
+        .on(COUNTS, async |server, _, ()| overview::counts(&server).await)
+        .on(SOURCES, async |server, _, ()| Ok(server.node.sources.sources()))
+        .on(SINKS, async |server, _, ()| Ok(server.node.sinks.sinks()))
+        .on(REFUSED, async |server, _, page| Ok(server.node.sinks.refused(&page.sink, page.limit)))
+        .on(SINK_ACTION, async |server, _, on| Ok(sinks::act_here(&server, &on.sink, on.action).await))
+        .on(TAP, async |server, _, tapped| tap::for_peer(&server, tapped.reader, tapped.watch))
 }
 
-async fn answer(server: &Arc<Server>, body: Value) -> Result<Value, ApiError> {
-    Ok(match peers::read(body)? {
-        View::DeadLetters(selection) => {
-            json!(dead_letters::here(server, selection, server.broker.budgets.queries.meter(&SUBJECT.into())?).await?)
-        }
-        View::ReceivedAt(id) => json!(dead_letters::received_at(server, id).await?),
-        View::Replay(wanted) => json!(dead_letters::replay_here(server, &wanted).await?),
-        View::Topics { limit } => json!(server.broker.untaken.list(limit)),
-        View::Clients { after, limit } => json!(clients::here(server, &after, limit)),
-        View::Disconnect(wanted) => json!(clients::disconnect_here(server, &wanted)),
-        View::Budget(change) => json!(server.node.journal.budget(change).await?),
-        View::Sources => json!(server.node.sources.sources()),
-        View::Sinks => json!(server.node.sinks.sinks()),
-        View::Refused { sink, limit } => json!(server.node.sinks.refused(&sink, limit)),
-        View::SinkAction { sink, action } => json!(sinks::act_here(server, &sink, action).await),
-        View::Counts => json!(overview::counts(server).await?),
-        View::Tap { reader, watch } => json!(tap::for_peer(server, reader, watch)?),
-    })
+#[cfg(test)]
+mod tests {
+    use millpond_api::calls::golden::Golden;
+
+    use super::*;
+
+    #[test]
+    fn every_call_has_its_released_bytes() {
+        let mut golden = Golden::new(include_str!("../../../tests/golden/calls/views.tsv"));
+        golden.check(DEAD_LETTERS);
+        golden.check(RECEIVED_AT);
+        golden.check(REPLAY);
+        golden.check(TOPICS);
+        golden.check(CLIENTS);
+        golden.check(DISCONNECT);
+        golden.check(BUDGET);
+        golden.check(COUNTS);
+        golden.check(SOURCES);
+        golden.check(SINKS);
+        golden.check(REFUSED);
+        golden.check(SINK_ACTION);
+        golden.check(TAP);
+        assert_eq!(golden.problems(&handlers().names()), [""; 0]);
+    }
 }

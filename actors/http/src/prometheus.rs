@@ -26,7 +26,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_query::{
-    ApiError, DEFAULT_TENANT, Query, QueryAggregate,
+    ApiError, DEFAULT_TENANT, MetricUnits, Query, QueryAggregate,
     budget::Meter,
     promql::{
         eval::{self, Evaluation, LabelSet},
@@ -110,7 +110,13 @@ impl<'a> Asking<'a> {
     }
 
     async fn metric_names(&self) -> Result<Vec<String>, Refused> {
-        Ok(self.server.node.queries.metric_names(Some(self.tenant)).await?)
+        Ok(self.metric_units().await?.into_keys().collect())
+    }
+
+    async fn metric_units(&self) -> Result<MetricUnits, Refused> {
+        let (units, warnings) = self.server.node.queries.metric_units(Some(self.tenant)).await?;
+        self.warn(warnings);
+        Ok(units)
     }
 
     /// Those of the `devices` that have numbers of a metric between two times.
@@ -249,8 +255,7 @@ pub(super) async fn metadata(
 
 /// All metrics, each with one entry for each unit that schemas name or that came with its values.
 async fn described(asking: &Asking<'_>) -> Answer {
-    let names = asking.metric_names().await?;
-    let units = asking.server.node.queries.metric_units(Some(asking.tenant)).await?;
+    let units = asking.metric_units().await?;
     let gauge = |name: String| {
         let entry = |unit: &str| json!({ "type": "gauge", "help": "", "unit": unit });
         let entries = match units.get(&name).filter(|units| !units.is_empty()) {
@@ -259,7 +264,7 @@ async fn described(asking: &Asking<'_>) -> Answer {
         };
         (name, entries)
     };
-    Ok(Value::Object(names.into_iter().map(gauge).collect()))
+    Ok(Value::Object(units.keys().cloned().map(gauge).collect()))
 }
 
 pub(super) async fn build_info(State(_): State<Arc<Server>>) -> Response {

@@ -19,7 +19,7 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_payload::tap::{Subscription, TapFilter};
-use millpond_query::ApiError;
+use millpond_query::{ApiError, warnings::Warnings};
 use parking_lot::Mutex;
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
@@ -29,16 +29,16 @@ use crate::{
     Server,
     login::Who,
     params::Params,
-    peers::View,
+    peers::{TAP, TapReader},
     problem::{Code, Problem},
+    query::csv::warning_headers,
 };
 
 /// After this time without an event an empty line is sent, so that the node notices when a client has disconnected.
 const HEARTBEAT: Span = Span::from_secs(15);
 
-/// How often the other nodes are asked for their events, and how long one may take.
+/// How often the other nodes are asked for their events.
 const POLL: Span = Span::from_millis(100);
-const POLL_PATIENCE: Span = Span::from_secs(1);
 /// The reader of a peer ends when that has not asked for this long.
 const ABANDONED: Span = Span::from_secs(5);
 /// A peer gets about this many bytes at once.
@@ -70,11 +70,14 @@ pub(super) async fn tap(
     let subscription = server.tap.subscribe(filter).ok_or_else(|| Problem::new(Code::TooManyWatchers))?;
     let (reader, (sender, of_peers)) = (server.env.rng("reader of a tap").random(), mpsc::channel(4));
     // The first question begins the reader at each peer, so that no later event is missed.
-    poll_peers(&server, reader, &watch, &sender).await;
+    let request = TapReader { reader, watch };
+    let warnings = poll_peers(&server, &request, &sender).await?;
     let polling = server.clone();
     server.env.spawn(async move {
         while polling.env.timeout(POLL, sender.closed()).await.is_err() {
-            poll_peers(&polling, reader, &watch, &sender).await;
+            if poll_peers(&polling, &request, &sender).await.is_err() {
+                return;
+            }
         }
     });
     let lines =
@@ -82,7 +85,8 @@ pub(super) async fn tap(
             let lines = next(&server, &mut subscription, &mut of_peers).await?;
             Some((Ok::<Bytes, std::convert::Infallible>(lines), (server, subscription, of_peers)))
         });
-    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
+    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], warning_headers(&warnings), Body::from_stream(lines))
+        .into_response())
 }
 
 /// The next lines; `None` when the listener closes.
@@ -111,12 +115,15 @@ impl Watch {
     }
 }
 
-async fn poll_peers(server: &Server, reader: u64, watch: &Watch, lines: &mpsc::Sender<String>) {
-    let answers = server.ask_peers::<String>(View::Tap { reader, watch: watch.clone() }, POLL_PATIENCE).await;
+/// Returns which nodes have not responded.
+async fn poll_peers(server: &Server, request: &TapReader, lines: &mpsc::Sender<String>) -> Result<Warnings, ApiError> {
+    let answers = server.ask_peers(TAP, request).await?;
+    let warnings = answers.warnings("events");
     let polled: String = answers.given.into_iter().map(|(_, polled)| polled).collect();
     if !polled.is_empty() {
         let _ = lines.send(polled).await;
     }
+    Ok(warnings)
 }
 
 /// The lines for the reader of a peer since its last question.

@@ -32,7 +32,7 @@ impl DataPlaneHandle {
         found.truncate(asked.limit);
         let (reply, connected) = oneshot::channel();
         let names = found.iter().map(|(name, _)| name.clone()).collect();
-        self.refs.directory.cast(DirectoryMsg::Connected(names, reply));
+        let _ = self.refs.directory.cast(DirectoryMsg::Connected(names, reply));
         let connected = self.env.timeout(ASK_TIMEOUT, connected).await.ok().and_then(Result::ok).unwrap_or_default();
         let device = |(seen, connected): (&Seen, Option<&bool>)| {
             let mut device = Device::from(seen);
@@ -62,7 +62,7 @@ impl DataPlaneHandle {
         });
         let found = Device::from(&found.await?.ok_or_else(|| not_found(device))?);
         let (tx, rx) = oneshot::channel();
-        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Status(tx)));
+        let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Status(tx)));
         let Ok(Ok(status)) = self.env.timeout(ASK_TIMEOUT, rx).await else { return Ok(found) };
         Ok(found.with_session(&Session {
             connected: status.connected,
@@ -89,7 +89,7 @@ impl DataPlaneHandle {
         };
         if self.ask_shard(shard_of(device, shards), change).await? {
             let reason = on.then(|| BY_OPERATOR.to_owned());
-            self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Quarantine(reason)));
+            let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Quarantine(reason)));
         }
         Ok(())
     }
@@ -111,7 +111,7 @@ impl DataPlaneHandle {
         let deleted = self.ask_shard(shard_of(device, shards), move |core| core.gate.delete(&name)).await?;
         let accepted = deleted.ok_or_else(|| not_found(device))?;
         let (reply, saved) = oneshot::channel();
-        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Delete(accepted, reply)));
+        let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Delete(accepted, reply)));
         match saved.await {
             Ok(true) => Ok(Deleted { device_id: device.to_owned(), deleted: true }),
             _ => Err(ApiError::Unavailable),

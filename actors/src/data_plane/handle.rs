@@ -53,7 +53,7 @@ use crate::{
         shard::{ShardMsg, core::ShardCore},
         window::WindowMsg,
     },
-    settings::{Current, Settings},
+    settings::Current,
     site::Site,
 };
 
@@ -169,8 +169,7 @@ impl DataPlaneHandle {
     /// Continues with other windows, rules, device types and schemas. If they have problems, returns these and changes
     /// nothing.
     pub fn define(&self, definitions: DefinitionSet) -> oneshot::Receiver<Result<(), Vec<SpecProblem>>> {
-        let DefinitionSet { schemas, device_types, windows, rules, .. } = definitions;
-        let settings = Settings { schemas, device_types, windows, rules, ..(*self.settings.now()).clone() };
+        let settings = self.settings.now().with_definitions(definitions);
         let (reply, done) = oneshot::channel();
         let _ = self.root.cast(RootMsg::Reconfigure(Box::new(settings), reply));
         done

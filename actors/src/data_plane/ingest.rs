@@ -50,7 +50,7 @@ impl IngestApi for DataPlaneHandle {
     }
 
     fn presence(&self, device: &str, connected: bool) {
-        self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Presence { connected }));
+        let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Presence { connected }));
     }
 
     fn listens(&self, device: &str, on: bool) {

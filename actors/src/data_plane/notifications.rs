@@ -14,7 +14,7 @@ use rand::RngExt;
 
 use crate::{
     DataPlaneHandle,
-    journal::{Work, read::unreadable},
+    journal::read::unreadable,
     notifier::{mutes, receiver, status::Status, trial},
 };
 
@@ -87,9 +87,7 @@ impl NotificationApi for DataPlaneHandle {
 
 impl DataPlaneHandle {
     pub(crate) async fn commit_all(&self, puts: Vec<millpond_store::Put>) -> Result<(), ApiError> {
-        if !self.commit_work(Work { puts, ..Work::default() }).await {
-            return Err(ApiError::Unavailable);
-        }
+        self.write_rows(puts).await?;
         self.site.rows.spread(0, Span::ZERO).await;
         Ok(())
     }

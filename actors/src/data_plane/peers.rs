@@ -5,46 +5,81 @@ use millpond_core::{
     alert::{Alert, Glimpse, Raiser},
     ids::{Incarnation, Origin, Seq},
     learned::FleetPart,
-    record,
     rule::Signal,
     time::Timestamp,
     window,
 };
+use millpond_proto::joined::{Key, Kind};
+use millpond_query::ApiError;
+use millpond_store::Put;
 
 use super::DataPlaneHandle;
 use crate::{
-    journal::Work,
-    notifier::{self, NotifierMsg},
+    journal::{Work, read::unreadable},
+    notifier::{NotifierMsg, merge::Merge, outbox::OUTBOX},
     panes::site_panes,
     pipeline::{alert::AlertMsg, shard::ShardMsg, window::WindowMsg},
-    site::rows::{Kind, Row},
 };
 
 impl DataPlaneHandle {
-    /// Joins a peer's rows with those of this node, except for commands. Returns whether the result is on disk.
-    pub async fn merge_rows(&self, from: Raiser, rows: &[Row]) -> bool {
-        let is_alert = |row: &&Row| row.kind() == Some(Kind::Alert);
-        let alerts: Vec<Alert> =
-            rows.iter().filter(is_alert).filter_map(|row| record::decode(&row.value).ok()).collect();
-        let clocks = (self.env.wall(), Timestamp::from_millis(self.ages.stamp_ms()));
-        let Ok(puts) = notifier::merge::rows(&self.reader, from.origin, clocks, rows) else { return false };
-        // First, so that the end of an alert finds the notification about its beginning.
-        if !puts.is_empty() {
-            if !self.commit_work(Work { puts, ..Work::default() }).await {
-                return false;
+    /// Joins a peer's rows with those of this node, except for those that the mesh owns. Returns when the result is on
+    /// disk, with the number of rows that were malformed.
+    ///
+    /// # Errors
+    /// When it is not on disk.
+    pub async fn merge_rows(&self, from: Raiser, rows: &[(Key, Bytes)]) -> Result<u64, ApiError> {
+        let stamp = Timestamp::from_millis(self.ages.stamp_ms());
+        let mut merge = Merge::new(&self.reader, from.origin, self.env.wall(), stamp);
+        let mut alerts: Vec<Alert> = Vec::new();
+        for (key, value) in rows {
+            merge.add(key, value).map_err(unreadable)?;
+            if key.kind == Kind::Alert {
+                alerts.extend(merge.decode(value));
             }
-            self.refs.notifier.cast(NotifierMsg::Wake);
         }
+        // First, so that the end of an alert finds the notification about its beginning.
+        if !merge.puts.is_empty() {
+            self.write_rows(merge.puts).await?;
+            let _ = self.refs.notifier.cast(NotifierMsg::Wake);
+        }
+        if !alerts.is_empty() {
+            let merged = self.ask_alerts(move |table, now, effects| {
+                for alert in alerts {
+                    let node = alert.node.clone().or_else(|| Some(from.clone()));
+                    table.merge(now, Alert { node, ..alert }, effects);
+                }
+            });
+            merged.await?;
+            self.alerts_stored().await.then_some(()).ok_or(ApiError::Unavailable)?;
+        }
+        Ok(merge.malformed)
+    }
+
+    /// Closes the alerts and deletes the notifications among rows that have ended.
+    ///
+    /// # Errors
+    /// When that is not on disk.
+    pub async fn close_rows(&self, keys: &[Key]) -> Result<(), ApiError> {
+        let of_kind = |kind: Kind| keys.iter().filter(move |key| key.kind == kind).map(|key| &key.bytes);
+        self.write_rows(of_kind(Kind::Notification).map(|key| OUTBOX.delete(key)).collect()).await?;
+        let alerts = Vec::from_iter(of_kind(Kind::Alert).map(|id| String::from_utf8_lossy(id).into_owned()));
         if alerts.is_empty() {
-            return true;
+            return Ok(());
         }
-        let merged = self.ask_alerts(move |table, now, effects| {
-            for alert in alerts {
-                let node = alert.node.clone().or_else(|| Some(from.clone()));
-                table.merge(now, Alert { node, ..alert }, effects);
+        let closed = self.ask_alerts(move |table, now, effects| {
+            for id in alerts {
+                table.ended_earlier(now, &id, effects);
             }
         });
-        merged.await.is_ok() && self.alerts_stored().await
+        closed.await?;
+        self.alerts_stored().await.then_some(()).ok_or(ApiError::Unavailable)
+    }
+
+    /// # Errors
+    /// When they are not on disk.
+    pub async fn write_rows(&self, puts: Vec<Put>) -> Result<(), ApiError> {
+        let is_stored = puts.is_empty() || self.commit_work(Work { puts, ..Work::default() }).await;
+        is_stored.then_some(()).ok_or(ApiError::Unavailable)
     }
 
     /// Raises and ends alerts in place of a node that is down.

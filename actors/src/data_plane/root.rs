@@ -9,7 +9,7 @@ use millpond_core::{
     planted::{self, Bug},
     problem::SpecProblem,
     record::Class,
-    rule::Tally,
+    rule::{Phase, Signal, Tally},
     time::Span,
 };
 use millpond_env::Env;
@@ -22,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     OpenJournal,
-    supervision::{Address, Branch, Rebuilds, Supervisor, mailbox},
+    supervision::{Branch, Rebuilds, Supervisor},
 };
 use crate::{
     device::{self, Directory, DirectoryMsg, quarantine_put},
@@ -102,8 +102,8 @@ pub enum RootMsg {
 #[derive(Clone)]
 pub struct Refs {
     pub journal: ActorRef<JournalMsg>,
-    pub directory: Address<DirectoryMsg>,
-    pub notifier: Address<NotifierMsg>,
+    pub directory: ActorRef<DirectoryMsg>,
+    pub notifier: ActorRef<NotifierMsg>,
 }
 
 pub struct State {
@@ -111,8 +111,8 @@ pub struct State {
     publisher: Arc<dyn Publisher>,
     ended: Option<oneshot::Sender<String>>,
     journal: ActorRef<JournalMsg>,
-    directory: Address<DirectoryMsg>,
-    notifier: Address<NotifierMsg>,
+    directory: ActorRef<DirectoryMsg>,
+    notifier: ActorRef<NotifierMsg>,
     /// Stops the directory and the notifier.
     _children: DropGuard,
     plane: Option<Arc<Pipeline>>,
@@ -136,17 +136,15 @@ impl Actor for Root {
     async fn pre_start(
         &self,
         me: ActorRef<RootMsg>,
-        (OpenJournal { args, recovered, journal, .. }, publisher, ended): Self::Arguments,
+        (OpenJournal { args, recovered, journal, has_site_definitions, .. }, publisher, ended): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         journal.get_cell().link(me.get_cell());
         let is_linked = journal.try_get_supervisor().is_some();
         let children = CancellationToken::new();
-        let (directory, messages) = mailbox();
-        let child = Directory::new(directory_arguments(&args, &journal), directory.clone(), messages);
-        args.supervisor.spawn(Branch::Directory, "of devices", &children, child);
-        let (notifier, messages) = mailbox();
-        let child = Notifier { args: notifier_arguments(&args, &journal), me: notifier.clone(), messages };
-        args.supervisor.spawn(Branch::Notifier, "of alerts", &children, child);
+        let directory = Directory::new(directory_arguments(&args, &journal));
+        let directory = args.supervisor.spawn(Branch::Directory, "of devices", &children, directory);
+        let notifier = Notifier(notifier_arguments(&args, &journal));
+        let notifier = args.supervisor.spawn(Branch::Notifier, "of alerts", &children, notifier);
         let members = vec![(journal.get_id(), Branch::Journal, journal.get_cell())];
         let mut state = State {
             args,
@@ -160,7 +158,7 @@ impl Actor for Root {
             rebuilds: Rebuilds::default(),
             _children: children.drop_guard(),
             generation: 0,
-            agreed: false,
+            agreed: has_site_definitions,
             has_resumed: false,
             stopping: false,
         };
@@ -233,12 +231,11 @@ impl State {
     /// New windows and rules start with the next event, unchanged ones continue. When a node starts, the first
     /// definitions that its site agreed on are not new: they continue from the checkpoint.
     async fn reconfigure(&mut self, me: &ActorRef<RootMsg>, wanted: Settings) -> Result<(), Vec<SpecProblem>> {
-        let Settings { device_types, schemas, windows, rules, .. } = wanted;
-        let now = &self.args.settings;
-        if (&device_types, &schemas, &windows, &rules) == (&now.device_types, &now.schemas, &now.windows, &now.rules) {
+        if self.args.settings.has_definitions_of(&wanted) {
             self.has_resumed = true;
             return Ok(());
         }
+        let Settings { device_types, schemas, windows, rules, .. } = wanted;
         let settings = Settings { device_types, schemas, windows, rules, ..(*self.args.settings).clone() };
         ShardCore::new(&settings, &Trips::default())?;
         (0..settings.windows.len()).try_for_each(|index| WindowCore::new(&settings, index).map(|_| ()))?;
@@ -300,6 +297,11 @@ impl State {
         let mut backlog = recovered.signals;
         // The recovery has judged this node's parts of panes.
         backlog.retain(|signal| !args.site.merges_panes() || !site_panes::judges(&args.settings, &signal.rule));
+        if recovered.is_repeated && !planted::is(Bug::RaiseForgottenAlerts) {
+            let remembered_from = args.env.wall().saturating_sub(args.settings.alerts.keep_resolved);
+            let raises = |signal: &Signal| matches!(signal.phase, Phase::Pending | Phase::Firing);
+            backlog.retain(|signal| !raises(signal) || signal.at >= remembered_from);
+        }
         let arguments = alert::Arguments {
             env: args.env.clone(),
             current: args.current.clone(),

@@ -30,7 +30,7 @@ use millpond_core::time::Span;
 use millpond_env::Mono;
 
 pub(crate) use self::outages::Outages;
-pub use self::supervisor::{Address, Child, Mailbox, Supervisor, mailbox};
+pub use self::supervisor::{Child, Run, Scope, Supervisor, Work};
 
 /// The node ends after more failures of the pipeline than this within the time, because further rebuilds would not help.
 const REBUILDS_MAX: usize = 8;

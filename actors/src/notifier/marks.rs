@@ -8,6 +8,7 @@ use millpond_core::{
     alert::{Alert, AlertState},
     time::{Span, Timestamp},
 };
+use millpond_proto::joined::Join;
 use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,12 @@ pub struct Mark {
     pub at: Timestamp,
     /// The key that the notification had in the outbox.
     pub outbox_key: Bytes,
+}
+
+impl Join for Mark {
+    fn join(&self, other: &Mark) -> Mark {
+        self.max(other).clone()
+    }
 }
 
 impl Mark {

@@ -2,78 +2,104 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use millpond_core::{alert::Notification, ids::Origin, record, time::Timestamp};
-use millpond_store::{Put, ReadError, Reader, Table};
+use millpond_proto::joined::{Key, Kind};
+use millpond_store::{Put, ReadError, Reader};
 use serde::de::DeserializeOwned;
 
 use super::{
-    marks::{self, Mark},
-    mutes::Mute,
-    status::Status,
+    marks::{self, MARKS, Mark},
+    mutes::MUTES,
+    outbox::OUTBOX,
+    status::RECEIVERS,
 };
-use crate::{
-    site::logbook::Note,
-    site::rows::{Kind, Row},
+use crate::site::{
+    logbook::NOTES,
+    rows::{news, stored_key},
 };
 
-/// What to write. `now` is the wall clock, and `stamp` the age time. Rows that cannot be decoded are ignored.
-///
-/// # Errors
-/// When the store cannot be read.
-pub fn rows(
-    reader: &Reader,
+/// The rows of one peer, in the order of their kinds.
+pub struct Merge<'a> {
+    reader: &'a Reader,
     from: Origin,
-    (now, stamp): (Timestamp, Timestamp),
-    rows: &[Row],
-) -> Result<Vec<Put>, ReadError> {
-    let (mut puts, mut marked) = (Vec::new(), BTreeSet::new());
-    for row in rows {
-        let put = |table, value: Vec<u8>| Put { table, key: row.key.to_vec(), value: Some(value.into()) };
-        match row.kind() {
-            Some(Kind::Mute) => {
-                let Some((theirs, own)) = both::<Mute>(reader, row)? else { continue };
-                let is_news = own.is_none_or(|own| theirs.is_ended && !own.is_ended);
-                puts.extend((is_news && theirs.until > now).then(|| theirs.put()));
-            }
-            Some(Kind::Note) => {
-                let Some((theirs, own)) = both::<Note>(reader, row)? else { continue };
-                puts.extend((Some(theirs) > own).then(|| put(Table::Meta, row.value.to_vec())));
-            }
-            Some(Kind::Receiver) => {
-                let Some((theirs, own)) = both::<Status>(reader, row)? else { continue };
-                let joined = theirs.joined(own.clone().unwrap_or_default());
-                puts.extend((own.as_ref() != Some(&joined)).then(|| put(Table::Meta, record::encode(&joined))));
-            }
-            Some(Kind::Mark) => {
-                let Some((theirs, own)) = both::<Mark>(reader, row)? else { continue };
-                marked.insert(row.key.to_vec());
-                if !theirs.outbox_key.is_empty() && reader.get(Table::Outbox, &theirs.outbox_key)?.is_some() {
-                    puts.push(Put { table: Table::Outbox, key: theirs.outbox_key.to_vec(), value: None });
-                }
-                if own.is_none_or(|own| theirs > own)
-                    && !theirs.is_outlived(reader, &row.key[marks::MARKS.kind.whole_key(b"").len()..], now)
-                {
-                    puts.push(put(Table::Meta, record::encode(&theirs)));
-                }
-            }
-            Some(Kind::Notification) => {
-                let Ok(theirs) = record::decode::<Notification>(&row.value) else { continue };
-                let queue = row.key.split(|byte| *byte == b'/').next().unwrap_or_default();
-                let mark = marks::MARKS.kind.whole_key(&marks::key(&String::from_utf8_lossy(queue), &theirs.id));
-                let is_done = marked.contains(&mark) || reader.get(Table::Meta, &mark)?.is_some();
-                if !is_done && reader.get(Table::Outbox, &row.key)?.is_none() {
-                    let own = Notification { stamp: Some(stamp), sender: theirs.sender.or(Some(from)), ..theirs };
-                    puts.push(put(Table::Outbox, record::encode(&own)));
-                }
-            }
-            Some(Kind::Alert | Kind::Command) | None => {}
-        }
-    }
-    Ok(puts)
+    wall: Timestamp,
+    /// The age time.
+    stamp: Timestamp,
+    /// The keys of the marks among the rows.
+    marked: BTreeSet<Vec<u8>>,
+    /// What to write.
+    pub puts: Vec<Put>,
+    /// The number of rows that could not be decoded.
+    pub malformed: u64,
 }
 
-/// The peer's version of a row of [`Table::Meta`], and this node's.
-fn both<T: DeserializeOwned>(reader: &Reader, row: &Row) -> Result<Option<(T, Option<T>)>, ReadError> {
-    let own = reader.get(Table::Meta, &row.key)?.and_then(|own| record::decode(&own).ok());
-    Ok(record::decode(&row.value).ok().map(|theirs| (theirs, own)))
+impl<'a> Merge<'a> {
+    pub fn new(reader: &'a Reader, from: Origin, wall: Timestamp, stamp: Timestamp) -> Merge<'a> {
+        Merge { reader, from, wall, stamp, marked: BTreeSet::new(), puts: Vec::new(), malformed: 0 }
+    }
+
+    /// Ignores the kinds that have other owners.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn add(&mut self, shared: &Key, value: &Bytes) -> Result<(), ReadError> {
+        let Some(key) = stored_key(shared) else {
+            self.malformed += 1;
+            return Ok(());
+        };
+        match shared.kind {
+            Kind::Mute => {
+                let Some(theirs) = self.decode(value) else { return Ok(()) };
+                let mute = news(&MUTES, self.reader, key, theirs)?.filter(|mute| mute.until > self.wall);
+                self.puts.extend(mute.map(|mute| MUTES.put(key, &mute)));
+            }
+            Kind::Note => {
+                let Some(theirs) = self.decode(value) else { return Ok(()) };
+                self.puts.extend(news(&NOTES, self.reader, key, theirs)?.map(|note| NOTES.put(key, &note)));
+            }
+            Kind::Receiver => {
+                let Some(theirs) = self.decode(value) else { return Ok(()) };
+                self.puts.extend(news(&RECEIVERS, self.reader, key, theirs)?.map(|status| RECEIVERS.put(key, &status)));
+            }
+            Kind::Mark => {
+                let Some(theirs) = self.decode(value) else { return Ok(()) };
+                self.add_mark(key, theirs)?;
+            }
+            Kind::Notification => {
+                let Some(theirs) = self.decode(value) else { return Ok(()) };
+                self.add_notification(key, theirs)?;
+            }
+            Kind::Alert | Kind::Command | Kind::Ended | Kind::Reported => {}
+        }
+        Ok(())
+    }
+
+    pub fn decode<T: DeserializeOwned>(&mut self, value: &[u8]) -> Option<T> {
+        let decoded = record::decode(value).ok();
+        self.malformed += u64::from(decoded.is_none());
+        decoded
+    }
+
+    fn add_mark(&mut self, key: &[u8], theirs: Mark) -> Result<(), ReadError> {
+        self.marked.insert(key.to_vec());
+        if !theirs.outbox_key.is_empty() && OUTBOX.kind.get(self.reader, &theirs.outbox_key)?.is_some() {
+            self.puts.push(OUTBOX.delete(&theirs.outbox_key));
+        }
+        let mark = news(&MARKS, self.reader, key, theirs)?;
+        let mark = mark.filter(|mark| !mark.is_outlived(self.reader, key, self.wall));
+        self.puts.extend(mark.map(|mark| MARKS.put(key, &mark)));
+        Ok(())
+    }
+
+    fn add_notification(&mut self, key: &[u8], theirs: Notification) -> Result<(), ReadError> {
+        let queue = key.split(|byte| *byte == b'/').next().unwrap_or_default();
+        let mark = marks::key(&String::from_utf8_lossy(queue), &theirs.id);
+        let is_done = self.marked.contains(&mark) || MARKS.kind.get(self.reader, &mark)?.is_some();
+        if !is_done && OUTBOX.get(self.reader, key)?.is_none() {
+            let own = Notification { stamp: Some(self.stamp), sender: theirs.sender.or(Some(self.from)), ..theirs };
+            self.puts.push(OUTBOX.put(key, &own));
+        }
+        Ok(())
+    }
 }

@@ -2,13 +2,14 @@
 //! and the API read.
 
 use millpond_core::{alert::Alert, plant::Plant, schema::Pattern, time::Timestamp};
+use millpond_proto::joined::Join;
 use millpond_store::{Put, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
 /// By id. Those that have ended are there too.
 pub const MUTES: Rows<Mute> = Rows::new(RowKind::Mute);
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Mute {
     pub id: String,
     /// Two patterns and a place, of which at least one is set.
@@ -24,6 +25,13 @@ pub struct Mute {
     /// Someone has ended it. It stays until its time is over, so that a peer cannot bring it back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ended: bool,
+}
+
+/// A mute changes only by its end.
+impl Join for Mute {
+    fn join(&self, other: &Mute) -> Mute {
+        std::cmp::max_by_key(self, other, |mute| (mute.is_ended, *mute)).clone()
+    }
 }
 
 impl Mute {

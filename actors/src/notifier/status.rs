@@ -1,6 +1,7 @@
 //! What a receiver said last. It is a row of the store, so that it survives a restart.
 
 use millpond_core::time::Timestamp;
+use millpond_proto::joined::Join;
 use millpond_store::{Put, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
@@ -15,16 +16,18 @@ pub struct Status {
     pub error: Option<String>,
 }
 
+/// The last success and the last failure of both.
+impl Join for Status {
+    fn join(&self, other: &Status) -> Status {
+        let (failed, error) = (self.failed, &self.error).max((other.failed, &other.error));
+        Status { delivered: self.delivered.max(other.delivered), failed, error: error.clone() }
+    }
+}
+
 impl Status {
     /// An unreadable row counts as missing.
     pub fn read(reader: &Reader, queue: &str) -> Status {
         RECEIVERS.get(reader, queue.as_bytes()).ok().flatten().unwrap_or_default()
-    }
-
-    /// The last success and the last failure of both.
-    pub fn joined(self, other: Status) -> Status {
-        let (failed, error) = (self.failed, self.error).max((other.failed, other.error));
-        Status { delivered: self.delivered.max(other.delivered), failed, error }
     }
 
     pub fn put(&self, queue: &str) -> Put {

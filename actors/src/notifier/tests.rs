@@ -391,7 +391,7 @@ fn notifications_in_the_outbox_of_an_earlier_version_are_read() {
     let mut earlier = serde_json::to_value(notification(NotificationKind::Firing)).expect("JSON");
     earlier["alerts"][0]["acknowledged"] = json!({ "by": "anna", "at": 5 });
     let read: Notification = record::decode(&record::encode(&earlier)).expect("a notification");
-    let acknowledged = Some(Acknowledged { by: "anna".into(), at: Timestamp(5), note: None });
+    let acknowledged = Some(Acknowledged::new("anna", Timestamp(5)));
     let alerts = vec![Alert { acknowledged, ..alert() }];
     assert_eq!(read, Notification { alerts, ..notification(NotificationKind::Firing) });
 }

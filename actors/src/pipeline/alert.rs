@@ -31,7 +31,6 @@ use crate::{
     pipeline::shard::ShardMsg,
     settings::{Current, Settings},
     site::Site,
-    supervision::Address,
 };
 
 /// By id.
@@ -71,7 +70,7 @@ pub struct Arguments {
     /// Signals from the recovery. Those that are already known change nothing.
     pub backlog: Vec<Signal>,
     pub journal: ActorRef<JournalMsg>,
-    pub notifier: Address<NotifierMsg>,
+    pub notifier: ActorRef<NotifierMsg>,
     pub publisher: Arc<dyn Publisher>,
     pub metrics: AlertMetrics,
     /// Counts how often rules fire; outlives the actor.
@@ -284,7 +283,7 @@ impl State {
             }
             changed.iter().for_each(|alert| self.show(alert));
             if notified {
-                self.args.notifier.cast(NotifierMsg::Wake);
+                let _ = self.args.notifier.cast(NotifierMsg::Wake);
             }
         }
     }

@@ -58,6 +58,8 @@ pub struct Recovered {
     pub hlc: Hlc,
     /// The newest checkpoint contains events that were excluded after it.
     pub is_stale: bool,
+    /// The replay began before the newest checkpoint, so it has judged events whose alerts may be forgotten.
+    pub is_repeated: bool,
     /// Number of records and events that were replayed.
     pub records: u64,
     pub events: u64,
@@ -115,12 +117,15 @@ fn rows_of(batch: &Batch, wanted: impl Fn(&str, usize) -> bool) -> Batch {
 /// See [`RecoveryError`]. The store is only read.
 pub fn recover(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Recovered, RecoveryError> {
     let (begin, is_stale) = Saved::read(reader)?.begin(reader)?;
+    let has_checkpoint = begin.is_some();
     let found = begin.map(|row| from_checkpoint(settings, reader, trips, row)).transpose()?.flatten();
+    let is_repeated = is_stale || has_checkpoint && found.is_none();
     let (mut recovered, cursor) = match found {
         Some(found) => found,
         None => (fresh(settings, reader, trips)?, Seq(0)),
     };
     recovered.is_stale = is_stale;
+    recovered.is_repeated = is_repeated;
     let left_out = LeftOut { events: reader.exclusions(cursor.next())?, poisoned: poisoned(reader)? };
     let (mut journaled, mut late): (Vec<Pane>, Vec<LateEvent>) = (Vec::new(), Vec::new());
     reader.scan(Class::Pane, cursor.next(), |row| {
@@ -181,6 +186,7 @@ pub fn redefine(
     let mut redefined = Recovered {
         hlc: recovered.hlc,
         is_stale: recovered.is_stale,
+        is_repeated: recovered.is_repeated,
         records: recovered.records,
         events: recovered.events,
         ..fresh(settings, reader, trips)?
@@ -256,6 +262,7 @@ fn fresh(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Recovere
         defined: Defined::read(reader)?,
         hlc: Hlc::default(),
         is_stale: false,
+        is_repeated: false,
         records: 0,
         events: 0,
     })

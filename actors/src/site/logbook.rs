@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use millpond_proto::joined::Join;
 use millpond_query::ApiError;
 use millpond_store::{RowKind, Rows};
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,12 @@ pub struct Note {
     pub end: i64,
     pub text: String,
     pub by: String,
+}
+
+impl Join for Note {
+    fn join(&self, other: &Note) -> Note {
+        self.max(other).clone()
+    }
 }
 
 impl DataPlaneHandle {

@@ -1,281 +1,181 @@
-//! The rows of the store that all nodes of a site have: alerts, notifications, mutes, commands and the logbook.
-//!
-//! The journal reports every commit. This module knows from that a hash of each row, and which rows each linked peer has
-//! not confirmed. The mesh sends them, and the owner of a row joins a peer's version with its own. No node sends deletions:
-//! all nodes delete by the same rules.
+//! Connects the [joined table](millpond_proto::joined) with the store: the journal passes every commit through it, and
+//! the mesh sends what it decides.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-    sync::Arc,
-};
+#[cfg(test)]
+mod tests;
+
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use millpond_core::{ids::Origin, limits::STATE_KEY_BYTES_MAX, time::Span};
+use millpond_core::{record, time::Span};
 use millpond_env::Env;
-use millpond_store::{Put, ReadError, Reader, RowKind, Table};
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use millpond_proto::joined::{Births, Change, Join, Key, Kind, LinkId, Table};
+use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
+use parking_lot::{Mutex, MutexGuard};
+use rand::RngExt;
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::sync::{Notify, futures::Notified};
 
-/// Rows are compared in this many groups.
-pub const BUCKETS: usize = 256;
 /// How long a change waits for the peers that it does not need, so that the next request finds it at any node.
 const COURTESY: Span = Span::from_millis(250);
-
-/// In the order in which they are sent. The numbers are those on the wire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum Kind {
-    Mute = 1,
-    Mark = 2,
-    Notification = 3,
-    Receiver = 4,
-    Alert = 5,
-    Command = 6,
-    Note = 7,
-}
-
-impl Kind {
-    const ALL: [Kind; 7] =
-        [Kind::Mute, Kind::Mark, Kind::Notification, Kind::Receiver, Kind::Alert, Kind::Command, Kind::Note];
-
-    fn stored(self) -> RowKind {
-        match self {
-            Kind::Mute => RowKind::Mute,
-            Kind::Mark => RowKind::Mark,
-            Kind::Notification => RowKind::Notification,
-            Kind::Receiver => RowKind::Receiver,
-            Kind::Note => RowKind::Note,
-            Kind::Alert => RowKind::Alert,
-            Kind::Command => RowKind::Command,
-        }
-    }
-
-    /// `None` for a row that only one node has.
-    pub fn of(table: Table, key: &[u8]) -> Option<Kind> {
-        Kind::ALL.into_iter().find(|kind| kind.stored().key_in(table, key).is_some())
-    }
-}
-
-pub type Key = (Kind, Bytes);
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Row {
-    kind: u8,
-    pub key: Bytes,
-    pub value: Bytes,
-}
-
-impl Row {
-    /// `None` when the store no longer has it.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn read(reader: &Reader, (kind, key): &Key) -> Result<Option<Row>, ReadError> {
-        Ok(reader.get(kind.stored().table(), key)?.map(|value| Row { kind: *kind as u8, key: key.clone(), value }))
-    }
-
-    /// `None` for a kind of a later version, and for a key that the kind cannot have.
-    pub fn kind(&self) -> Option<Kind> {
-        let is_it = |kind: &Kind| *kind as u8 == self.kind && Kind::of(kind.stored().table(), &self.key) == Some(*kind);
-        Kind::ALL.into_iter().find(is_it).filter(|_| (1..=STATE_KEY_BYTES_MAX).contains(&self.key.len()))
-    }
-}
+/// By the number of the row's kind, and its key.
+const BIRTHS: Rows<Births> = Rows::new(RowKind::Births);
 
 pub struct SharedRows {
     env: Env,
-    /// `None` while the node has no peers.
-    index: Mutex<Option<Index>>,
+    table: Mutex<Table>,
+    changed: Notify,
     confirmed: Notify,
 }
 
-struct Index {
-    hashes: Vec<BTreeMap<Key, u64>>,
-    /// The sum of the hashes in each bucket.
-    sums: Vec<u64>,
-    /// Counts the commits with shared rows.
-    version: u64,
-    peers: BTreeMap<Origin, Peer>,
-    /// Hashes of rows that a peer is sending. It sends them to the others too.
-    arriving: BTreeMap<u64, u32>,
-}
-
-struct Peer {
-    unsent: BTreeSet<Key>,
-    /// It has all changes up to this version.
-    version: u64,
-    /// Also identifies the link.
-    changed: Arc<Notify>,
-}
-
-impl Index {
-    fn set(&mut self, key: Key, hash: Option<u64>) {
-        let bucket = (hash_of(key.0, &key.1, b"") % BUCKETS as u64) as usize;
-        let before = match hash {
-            Some(hash) => self.hashes[bucket].insert(key, hash),
-            None => self.hashes[bucket].remove(&key),
-        };
-        self.sums[bucket] = self.sums[bucket].wrapping_sub(before.unwrap_or(0)).wrapping_add(hash.unwrap_or(0));
-    }
-}
-
 impl SharedRows {
-    pub(super) fn new(env: &Env) -> SharedRows {
-        SharedRows { env: env.clone(), index: Mutex::default(), confirmed: Notify::new() }
-    }
-
-    /// Expected after each commit.
-    pub(crate) fn committed(&self, puts: &[Put]) {
-        let mut shared = puts.iter().filter_map(|put| Some((Kind::of(put.table, &put.key)?, put))).peekable();
-        let mut index = shared.peek().map(|_| self.index.lock());
-        let Some(index) = index.as_mut().and_then(|index| index.as_mut()) else { return };
-        index.version += 1;
-        for (kind, put) in shared {
-            let key = (kind, Bytes::copy_from_slice(&put.key));
-            let hash = put.value.as_ref().map(|value| hash_of(kind, &put.key, value));
-            if hash.is_some_and(|hash| !index.arriving.contains_key(&hash)) {
-                index.peers.values_mut().for_each(|peer| _ = peer.unsent.insert(key.clone()));
-            }
-            index.set(key, hash);
+    /// Reads all shared rows. No commit may be under way.
+    pub(super) fn open(env: &Env, reader: &Reader) -> Result<SharedRows, ReadError> {
+        let mut table = Table::new(env.rng("rows").random());
+        // The ends come last, so that they meet the rows with their true births.
+        let rows = Kind::ALL.iter().filter(|kind| **kind != Kind::Ended).map(|kind| stored_as(*kind));
+        for kind in rows.chain([RowKind::Births, RowKind::Ended]) {
+            kind.range(reader, b"", |key, value| {
+                if kind != RowKind::Births || BIRTHS.decode(reader, key, &value).is_some() {
+                    table.committed(change_of(&kind.put(key, value)).as_slice());
+                }
+                ControlFlow::Continue(())
+            })?;
         }
-        index.peers.values().for_each(|peer| peer.changed.notify_one());
+        Ok(SharedRows { env: env.clone(), table: Mutex::new(table), changed: Notify::new(), confirmed: Notify::new() })
     }
 
-    /// Begins to note changes for a peer, in place of an earlier link to it. The first call reads all rows.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn link(&self, reader: &Reader, peer: Origin) -> Result<Outgoing<'_>, ReadError> {
-        let changed = Arc::new(Notify::new());
-        let new = Peer { unsent: BTreeSet::new(), version: 0, changed: changed.clone() };
-        self.with_index(reader, |index| index.peers.insert(peer, new))?;
-        Ok(Outgoing { rows: self, peer, changed })
+    pub fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock()
     }
 
-    /// The sum of the hashes in each bucket.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn sums(&self, reader: &Reader) -> Result<Vec<u64>, ReadError> {
-        self.with_index(reader, |index| index.sums.clone())
+    /// Adds what the table needs to the rows of a commit. Pass the result to [`committed`](Self::committed).
+    pub(crate) fn stage(&self, puts: &mut Vec<Put>) -> Vec<Change> {
+        let mut changes = Vec::from_iter(puts.iter().filter_map(change_of));
+        if !changes.is_empty() {
+            let more = self.table().stage(&changes);
+            puts.extend(more.iter().map(put_of));
+            changes.extend(more);
+        }
+        changes
     }
 
-    /// The rows in these buckets, with their hashes.
-    pub fn hashes(&self, buckets: &[u8]) -> Vec<(Key, u64)> {
-        let index = self.index.lock();
-        let rows = index.iter().flat_map(|index| buckets.iter().flat_map(|bucket| &index.hashes[usize::from(*bucket)]));
-        rows.map(|(key, hash)| (key.clone(), *hash)).collect()
+    pub(crate) fn committed(&self, changes: &[Change]) {
+        if !changes.is_empty() {
+            self.table().committed(changes);
+            self.changed.notify_waiters();
+        }
     }
 
-    /// Runs `store`, which stores rows of a peer. Those that it stores unchanged are not passed on.
-    pub async fn receive<T>(&self, rows: &[Row], store: impl Future<Output = T>) -> T {
-        let hashes: Vec<u64> = rows.iter().filter_map(|row| Some(hash_of(row.kind()?, &row.key, &row.value))).collect();
-        let count = |by: i32| {
-            let mut index = self.index.lock();
-            let Some(Index { arriving, .. }) = &mut *index else { return };
-            for hash in &hashes {
-                let senders = arriving.remove(hash).unwrap_or(0).saturating_add_signed(by);
-                arriving.extend((senders > 0).then_some((*hash, senders)));
-            }
-        };
-        count(1);
-        let stored = store.await;
-        count(-1);
-        stored
+    /// Resolves with the first commit of shared rows after this call.
+    pub fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    pub fn confirm(&self, link: LinkId, version: u64) {
+        self.table().confirm(link, version);
+        self.confirmed.notify_waiters();
+    }
+
+    pub fn unlink(&self, link: LinkId) {
+        self.table().unlink(link);
+        self.confirmed.notify_waiters();
     }
 
     /// Waits until `needed` peers have all that is committed, and briefly for the other linked ones. Returns whether that
     /// happened within `patience`.
     pub async fn spread(&self, needed: usize, patience: Span) -> bool {
-        let version = self.index.lock().as_ref().map_or(1, |index| index.version);
-        let until = async |is_enough: &(dyn Fn(usize, usize) -> bool + Sync)| loop {
-            let confirmed = self.confirmed.notified();
-            let (done, linked) = self.index.lock().as_ref().map_or((0, 0), |Index { peers, .. }| {
-                (peers.values().filter(|peer| peer.version >= version).count(), peers.len())
-            });
-            if is_enough(done, linked) {
-                return;
-            }
-            confirmed.await;
-        };
-        let is_confirmed = self.env.timeout(patience, until(&|done, _| done >= needed)).await.is_ok();
-        let _ = self.env.timeout(COURTESY, until(&|done, linked| done == linked)).await;
+        let version = self.table().version();
+        let enough = self.until(|table| table.peers_with(version) >= needed);
+        let is_confirmed = self.env.timeout(patience, enough).await.is_ok();
+        let all = self.until(|table| table.peers_with(version) == table.linked_peers());
+        let _ = self.env.timeout(COURTESY, all).await;
         is_confirmed
     }
 
-    /// A commit that ends while the rows are read reports after that, so nothing is missed.
-    fn with_index<T>(&self, reader: &Reader, act: impl FnOnce(&mut Index) -> T) -> Result<T, ReadError> {
-        let mut known = self.index.lock();
-        let index = match &mut *known {
-            Some(index) => index,
-            none => none.insert(read_index(reader)?),
-        };
-        Ok(act(index))
-    }
-}
-
-/// The changes for the peer at the other end of one link.
-pub struct Outgoing<'a> {
-    rows: &'a SharedRows,
-    peer: Origin,
-    changed: Arc<Notify>,
-}
-
-impl Outgoing<'_> {
-    /// The rows that have changed since the last call, and the version that the peer has with them. `None`
-    /// when another link has taken the place of this one.
-    pub fn take(&self) -> Option<(BTreeSet<Key>, u64)> {
-        self.with_peer(|peer, version| (std::mem::take(&mut peer.unsent), version))
-    }
-
-    pub fn confirm(&self, version: u64) {
-        self.with_peer(|peer, _| peer.version = version);
-        self.rows.confirmed.notify_waiters();
-    }
-
-    pub async fn changed(&self) {
-        self.changed.notified().await;
-    }
-
-    fn with_peer<T>(&self, act: impl FnOnce(&mut Peer, u64) -> T) -> Option<T> {
-        let mut index = self.rows.index.lock();
-        let Index { peers, version, .. } = index.as_mut()?;
-        peers
-            .get_mut(&self.peer)
-            .filter(|peer| Arc::ptr_eq(&peer.changed, &self.changed))
-            .map(|peer| act(peer, *version))
-    }
-}
-
-impl Drop for Outgoing<'_> {
-    fn drop(&mut self) {
-        for index in self.rows.index.lock().iter_mut() {
-            index.peers.retain(|_, peer| !Arc::ptr_eq(&peer.changed, &self.changed));
+    async fn until(&self, holds: impl Fn(&Table) -> bool) {
+        loop {
+            let confirmed = self.confirmed.notified();
+            if holds(&self.table()) {
+                return;
+            }
+            confirmed.await;
         }
-        self.rows.confirmed.notify_waiters();
     }
 }
 
-fn read_index(reader: &Reader) -> Result<Index, ReadError> {
-    let (hashes, sums) = (vec![BTreeMap::new(); BUCKETS], vec![0; BUCKETS]);
-    let mut index = Index { hashes, sums, version: 1, peers: BTreeMap::new(), arriving: BTreeMap::new() };
-    for kind in Kind::ALL {
-        kind.stored().range(reader, b"", |key, value| {
-            let key = kind.stored().whole_key(key);
-            let hash = hash_of(kind, &key, &value);
-            index.set((kind, key.into()), Some(hash));
-            ControlFlow::Continue(())
-        })?;
+fn stored_as(kind: Kind) -> RowKind {
+    match kind {
+        Kind::Mute => RowKind::Mute,
+        Kind::Mark => RowKind::Mark,
+        Kind::Notification => RowKind::Notification,
+        Kind::Receiver => RowKind::Receiver,
+        Kind::Alert => RowKind::Alert,
+        Kind::Command => RowKind::Command,
+        Kind::Note => RowKind::Note,
+        Kind::Ended => RowKind::Ended,
+        Kind::Reported => RowKind::Reported,
     }
-    Ok(index)
 }
 
-/// 64-bit FNV-1a with a final mix. All versions must compute the same. A notification never changes, but each node stamps
-/// its copy.
-fn hash_of(kind: Kind, key: &[u8], value: &[u8]) -> u64 {
-    let value = if kind == Kind::Notification { b"" } else { value };
-    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    let hash = [kind as u8].iter().chain(key).chain(value).fold(0xcbf2_9ce4_8422_2325, step);
-    (hash ^ hash >> 32).wrapping_mul(0xff51_afd7_ed55_8ccd).rotate_left(32)
+/// The key of a row in the joined table. The released kinds have their prefix in it.
+pub fn shared_key(kind: Kind, key: &[u8]) -> Key {
+    let bytes = if kind.is_released() { stored_as(kind).whole_key(key) } else { key.to_vec() };
+    Key { kind, bytes: bytes.into() }
+}
+
+/// The reverse. `None` for a key that the kind cannot have.
+pub fn stored_key(key: &Key) -> Option<&[u8]> {
+    let kind = stored_as(key.kind);
+    if key.kind.is_released() { kind.key_in(kind.table(), &key.bytes) } else { Some(&key.bytes) }
+}
+
+/// Whether peers get a row of the store through the joined table.
+pub fn is_shared(table: store::Table, key: &[u8]) -> bool {
+    let mut kinds = Kind::ALL.iter().map(|kind| stored_as(*kind)).chain([RowKind::Births]);
+    kinds.any(|kind| kind.key_in(table, key).is_some())
+}
+
+/// # Errors
+/// When the store cannot be read.
+pub fn read(reader: &Reader, key: &Key) -> Result<Option<Bytes>, ReadError> {
+    stored_key(key).map_or(Ok(None), |stored| stored_as(key.kind).get(reader, stored))
+}
+
+/// Joins a peer's version of a row with the stored one. `None` when that changes nothing.
+///
+/// # Errors
+/// When the store cannot be read.
+pub fn news<T>(rows: &Rows<T>, reader: &Reader, key: &[u8], theirs: T) -> Result<Option<T>, ReadError>
+where
+    T: Join + PartialEq + Serialize + DeserializeOwned,
+{
+    Ok(match rows.get(reader, key)? {
+        Some(own) => Some(own.join(&theirs)).filter(|joined| *joined != own),
+        None => Some(theirs),
+    })
+}
+
+fn change_of(put: &Put) -> Option<Change> {
+    if let Some(key) = RowKind::Births.key_in(put.table, &put.key) {
+        let (kind, bytes) = key.split_first()?;
+        let key = Key { kind: Kind::numbered(*kind)?, bytes: Bytes::copy_from_slice(bytes) };
+        return Some(Change::Births(key, record::decode(put.value.as_ref()?).ok()?));
+    }
+    let key =
+        Kind::ALL.iter().find_map(|kind| Some(shared_key(*kind, stored_as(*kind).key_in(put.table, &put.key)?)))?;
+    Some(Change::Row(key, put.value.clone()))
+}
+
+pub fn put_of(change: &Change) -> Put {
+    match change {
+        Change::Row(key, value) => {
+            let deletion = stored_as(key.kind).delete(stored_key(key).unwrap_or(&key.bytes));
+            Put { value: value.clone(), ..deletion }
+        }
+        Change::Births(key, births) => {
+            let key = [&[key.kind as u8], &key.bytes[..]].concat();
+            if births.is_empty() { BIRTHS.delete(&key) } else { BIRTHS.put(&key, births) }
+        }
+    }
 }

@@ -20,6 +20,8 @@ pub enum RowKind {
     Alert,
     /// The heads of the streams of the audit trail.
     AuditHead,
+    /// The births of a shared row.
+    Births,
     /// The account of a site's journal, in its replica at a cloud.
     CloudAccount,
     Checkpoint,
@@ -33,6 +35,8 @@ pub enum RowKind {
     Device,
     /// The site to which the documents belong.
     DocumentsOf,
+    /// The births of shared rows that have ended.
+    Ended,
     Firmware,
     /// What peers have reported about the events of a device.
     Learnt,
@@ -65,6 +69,7 @@ impl RowKind {
         match self {
             RowKind::Alert => (Table::Alerts, b""),
             RowKind::AuditHead => (Table::Audit, &[1]),
+            RowKind::Births => (Table::Meta, b"births/"),
             RowKind::CloudAccount => (Table::Meta, b"cloud/account"),
             RowKind::Checkpoint => (Table::Checkpoints, b""),
             RowKind::Clock => (Table::Meta, b"clock"),
@@ -74,6 +79,7 @@ impl RowKind {
             RowKind::Delivered => (Table::Meta, b"delivered"),
             RowKind::Device => (Table::Devices, b""),
             RowKind::DocumentsOf => (Table::Meta, b"documents of"),
+            RowKind::Ended => (Table::Meta, b"ended/"),
             RowKind::Firmware => (Table::Firmware, b""),
             RowKind::Learnt => (Table::Meta, b"learnt/"),
             RowKind::Mark => (Table::Meta, b"told/"),

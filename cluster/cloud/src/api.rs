@@ -3,30 +3,37 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_api::cloud::{
-    self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlQuery,
+use millpond_api::{
+    cloud::{self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlQuery},
+    peers::Answers,
 };
 use millpond_core::alert::AlertState;
 use millpond_lake::{File, Manifest, Tier};
 use millpond_proto::uplink::account::Balance;
-use millpond_query::{ApiError, DEFAULT_TENANT, budget::Meter, sql::SqlAnswer};
+use millpond_query::{ApiError, DEFAULT_TENANT, budget::Meter, sql::SqlAnswer, warnings::Warnings};
 
-use crate::{Cloud, JournalBalance, archive::Archive, peers::Ask};
+use crate::{
+    Cloud, JournalBalance,
+    archive::Archive,
+    peers::{FETCH, FORGET, Forget, LEDGERS},
+};
 
 /// By site.
-type Ledgers = BTreeMap<String, Vec<JournalLedger>>;
+pub(crate) type Ledgers = BTreeMap<String, Vec<JournalLedger>>;
 
 #[async_trait]
 impl CloudApi for Cloud {
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
-        let all = self.ledgers(None).await.into_iter().filter(|(site, _)| self.is_of(tenant, site));
-        Ok(Sites { sites: all.map(|(site, rows)| self.site_row(site, &rows)).collect() })
+        let (all, warnings) = self.ledgers(None).await?;
+        let all = all.into_iter().filter(|(site, _)| self.is_of(tenant, site));
+        Ok(Sites { sites: all.map(|(site, rows)| self.site_row(site, &rows)).collect(), warnings })
     }
 
     async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, ApiError> {
-        let rows = self.ledgers(Some(site)).await.remove(site).filter(|_| self.is_of(tenant, site));
+        let (mut all, warnings) = self.ledgers(Some(site)).await?;
+        let rows = all.remove(site).filter(|_| self.is_of(tenant, site));
         let rows = rows.ok_or_else(|| ApiError::NotFound(format!("there are no records of a site `{site}` here")))?;
-        Ok(SiteLedger { site: site.to_owned(), rows })
+        Ok(SiteLedger { site: site.to_owned(), rows, warnings })
     }
 
     async fn archive(&self, tenant: Option<&str>) -> Result<cloud::Archive, ApiError> {
@@ -41,7 +48,7 @@ impl CloudApi for Cloud {
 
     async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError> {
         let tenant = tenant.unwrap_or(DEFAULT_TENANT);
-        let of_all = async |ask| match self.ask_peers::<()>(ask).await.missing.first() {
+        let of_all = |answers: Answers<()>| match answers.missing.first() {
             Some((peer, why)) => Err(ApiError::Failed(format!(
                 "the node {} may still have events of {device}, so repeat this later: {why}",
                 peer.name
@@ -49,9 +56,9 @@ impl CloudApi for Cloud {
             None => Ok(()),
         };
         // Forgetting empties the replicas, from which an absent peer has yet to copy the events of other devices.
-        of_all(Ask::Fetch).await?;
+        of_all(self.peers().ask(FETCH, &()).await?)?;
         let rows_in_files_to_be_swept = self.forget_here(tenant, device).await?;
-        of_all(Ask::Forget { tenant: tenant.to_owned(), device: device.to_owned() }).await?;
+        of_all(self.peers().ask(FORGET, &Forget { tenant: tenant.to_owned(), device: device.to_owned() }).await?)?;
         Ok(Forgotten { device: device.to_owned(), tenant: tenant.to_owned(), rows_in_files_to_be_swept })
     }
 
@@ -116,15 +123,11 @@ impl Cloud {
     }
 
     /// For each journal, the row of the node that has got furthest.
-    async fn ledgers(&self, only: Option<&str>) -> Ledgers {
+    async fn ledgers(&self, only: Option<&str>) -> Result<(Ledgers, Warnings), ApiError> {
         let mut all = self.ledgers_here(only).await;
-        for (site, more) in self
-            .ask_peers::<Ledgers>(Ask::Ledgers(only.map(str::to_owned)))
-            .await
-            .given
-            .into_iter()
-            .flat_map(|(_, of)| of)
-        {
+        let answers = self.peers().ask(LEDGERS, &only.map(str::to_owned)).await?;
+        let warnings = answers.warnings("the newest deliveries");
+        for (site, more) in answers.given.into_iter().flat_map(|(_, of)| of) {
             let rows = all.entry(site).or_default();
             rows.extend(more);
             rows.sort_by_key(|row| {
@@ -136,7 +139,7 @@ impl Cloud {
             });
             rows.dedup_by_key(|row| (row.origin.clone(), row.incarnation));
         }
-        all
+        Ok((all, warnings))
     }
 
     fn site_row(&self, site: String, lines: &[JournalLedger]) -> SiteOfCloud {

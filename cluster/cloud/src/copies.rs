@@ -5,20 +5,19 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use millpond_cluster::sites::{CloudLinks, read_copy};
-use millpond_core::{
-    ids::{Origin, Seq},
-    record::{self, Track},
-    time::Span,
-};
+use millpond_api::calls::{Call, Handlers};
+use millpond_cluster::sites::read_copy;
+use millpond_core::{ids::{Origin, Seq}, record::Track, time::Span};
 use millpond_env::Mono;
 use millpond_proto::{
     identity::is_file_name,
     uplink::{Sent, intake::Holding},
 };
-use millpond_query::warnings::{Missing, Warning};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning},
+};
+use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -26,6 +25,7 @@ use crate::{
     board::Place,
     sinks,
     site::{Sender, SiteMsg},
+    site_windows,
 };
 
 const EVERY: Span = Span::from_millis(500);
@@ -37,28 +37,44 @@ const LAG_MAX: Span = Span::from_secs(20);
 /// After its start, a node needs this long to hear of its peers.
 const MEETING: Span = Span::from_secs(4);
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Request {
-    Changes(Cursor),
-    /// The response has the beginnings of the first ranges, `None` for one that cannot be read.
-    Read(Vec<(Place, Track, (u64, u64))>),
+/// The name of the calls by which the nodes of a cloud copy from each other.
+pub(crate) const COPIES: &str = "cloud-copies";
+pub(crate) const TIMEOUT: Span = Span::from_secs(10);
+
+pub(crate) const CHANGES: Call<Cursor, Changes> = Call::message_pack(COPIES).variant("changes").within(TIMEOUT).bulk();
+/// The response has the beginnings of the first ranges, `None` for one that cannot be read.
+pub(crate) const READ: Call<Vec<Range>, Vec<Option<Sent>>> =
+    Call::message_pack(COPIES).variant("read").within(TIMEOUT).bulk();
+
+type Range = (Place, Track, (u64, u64));
+
+pub(crate) fn handlers() -> Handlers<Cloud> {
+    Handlers::<Cloud>::default().on(CHANGES, async |cloud, _, cursor| Ok(cloud.inner.changes(cursor))).on(
+        READ,
+        async |cloud, _, ranges| {
+            let inner = cloud.inner.clone();
+            cloud.inner.unblock(move || inner.read(ranges)).await.ok_or(ApiError::Unavailable)
+        },
+    )
 }
 
 /// How far a node has followed a run of its peer.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-struct Cursor {
+pub(crate) struct Cursor {
     run: i64,
     journals: u64,
     sinks: u64,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Changes {
+pub(crate) struct Changes {
     cursor: Cursor,
     region: String,
     journals: BTreeMap<Place, Holding>,
     sinks: sinks::Shared,
+    /// The number of the last [announcement of windows](site_windows). Earlier releases have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    windows: Option<u64>,
 }
 
 /// By peer that has responded: when this node last had all of its records.
@@ -93,11 +109,17 @@ impl Inner {
             journals.insert(place.clone(), holding.clone());
         }
         let sinks = self.sinks.lock().share(&mut cursor.sinks);
-        Changes { cursor, region: self.settings.region.clone(), journals, sinks }
+        Changes {
+            cursor,
+            region: self.settings.region.clone(),
+            journals,
+            sinks,
+            windows: self.site_windows.lock().last(),
+        }
     }
 
     /// Blocks.
-    fn read(&self, ranges: Vec<(Place, Track, (u64, u64))>) -> Vec<Option<Sent>> {
+    fn read(&self, ranges: Vec<Range>) -> Vec<Option<Sent>> {
         let (mut all, mut bytes) = (Vec::new(), 0);
         for ((site, journal_id), track, (first, last)) in ranges {
             let sent = self.replicas.reader(&site, journal_id).and_then(|reader| {
@@ -124,44 +146,40 @@ impl Inner {
 impl Cloud {
     /// For queries, while this node is behind.
     pub fn warning(&self) -> Option<Warning> {
-        let name = self.node().ok().filter(|_| self.inner.is_behind())?.peers.me().name;
+        let name = self.inner.is_behind().then(|| self.peers().me().name)?;
         let message =
             format!("events of sites may be missing: {name} is still copying them from the other nodes of the cloud");
         Some(Warning::new(name, Missing::Events, message))
-    }
-
-    pub(crate) async fn serve_copies(&self, request: &[u8]) -> Option<Bytes> {
-        let inner = self.inner.clone();
-        match record::decode(request).ok()? {
-            Request::Changes(cursor) => Some(record::encode(&inner.changes(cursor)).into()),
-            Request::Read(ranges) => self.inner.unblock(move || record::encode(&inner.read(ranges)).into()).await,
-        }
     }
 }
 
 /// Follows one peer.
 pub(crate) struct Follower {
     pub cloud: Cloud,
-    pub links: CloudLinks,
     pub peer: Origin,
 }
 
 impl Follower {
     pub async fn run(self) {
         let (inner, mut cursor, mut failed) = (&self.cloud.inner, Cursor::default(), BTreeMap::new());
+        let mut last_windows = 0;
         loop {
             let begun = inner.env.now();
-            if let Some(changes) = self.ask::<Changes>(Request::Changes(cursor)).await {
-                let Changes { cursor: next, region, mut journals, sinks } = changes;
+            if let Ok(changes) = inner.links.ask_peer(self.peer, CHANGES, &cursor).await {
+                let Changes { cursor: next, region, mut journals, sinks, windows } = changes;
                 let has_more = journals.len() == JOURNALS_MAX;
                 if std::mem::replace(&mut cursor, next).run != next.run {
                     failed.clear();
+                    last_windows = 0;
                 }
                 // Records may be bound to a region, so that the replicas of two regions are not the same.
                 if region == inner.settings.region {
                     inner.sinks.lock().merge(sinks);
                     journals.retain(|(site, _), _| is_file_name(site));
                     failed.extend(journals);
+                    if windows > Some(last_windows) {
+                        site_windows::copy(inner, self.peer, &mut last_windows).await;
+                    }
                 }
                 inner.caught_up.lock().entry(self.peer).or_default();
                 failed = self.copy(failed).await;
@@ -173,10 +191,6 @@ impl Follower {
             }
             inner.env.sleep(EVERY).await;
         }
-    }
-
-    async fn ask<T: DeserializeOwned>(&self, request: Request) -> Option<T> {
-        record::decode(&self.links.ask_peer(self.peer, record::encode(&request).into()).await?).ok()
     }
 
     /// Returns the journals that could not be read or stored. They do not hold up the others.
@@ -192,7 +206,7 @@ impl Follower {
                 runs.extend((gaps == [None; 2]).then(|| (place.clone(), Vec::new())));
             }
             if !ranges.is_empty() {
-                let read = self.ask::<Vec<Option<Sent>>>(Request::Read(ranges.clone())).await;
+                let read = inner.links.ask_peer(self.peer, READ, &ranges).await.ok();
                 let Some(read) = read.filter(|read| !read.is_empty()) else { break };
                 for ((place, track, (first, _)), sent) in ranges.into_iter().zip(read) {
                     match sent.filter(|sent| (sent.run.track, sent.run.first.0) == (track, first)) {

@@ -87,12 +87,8 @@ impl Table {
                 }
             }
             Fact::Alert(alert) => {
-                // Several nodes may change an alert, and their clocks differ.
-                let rank = |of: &Alert| (of.state, of.acknowledged.is_some(), of.changed);
-                if known.alerts.get(&alert.id).is_some_and(|old| rank(old) >= rank(&alert)) {
-                    return;
-                }
-                known.alerts.insert(alert.id.clone(), *alert);
+                let joined = known.alerts.get(&alert.id).map(|old| old.joined(&alert));
+                known.alerts.insert(alert.id.clone(), joined.unwrap_or(*alert));
                 if known.alerts.len() > ALERTS_MAX {
                     let mut all = Vec::from_iter(std::mem::take(&mut known.alerts));
                     all.sort_by_key(|(_, of)| (of.state != AlertState::Resolved, of.changed));

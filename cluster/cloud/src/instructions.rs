@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
-    commands::{Command, NewCommand},
+    commands::{Command, CommandApi, NewCommand},
     instructions::{Action, Instructed, Instruction, InstructionApi, Poll, Polled, queue},
     twins::Twin,
 };
@@ -17,7 +17,10 @@ use millpond_proto::{commands::OPEN_MAX, sites::Answer, twins::delta};
 use millpond_query::{ApiError, Json};
 use serde_json::json;
 
-use crate::{Cloud, peers::Ask};
+use crate::{
+    Cloud,
+    peers::{AWAIT, NewInstruction},
+};
 
 /// How long instructions without a deadline of their own wait for their site.
 const WAIT_S: f64 = 30.0 * 86_400.0;
@@ -56,12 +59,13 @@ impl InstructionApi for Cloud {
             _ => (None, permit.to_owned(), Some(WAIT_S)),
         };
         let status = self
-            .node()?
-            .site
+            .inner
+            .mesh
             .send_command(&queue(site), NewCommand { id, name, body: json!(instruction), deadline_s })
             .await?;
         self.wake(site);
-        self.ask_peers::<()>(Ask::Await { site: site.to_owned(), id: status.id.clone() }).await;
+        // The others get its row when they are back.
+        let _ = self.peers().ask(AWAIT, &NewInstruction { site: site.to_owned(), id: status.id.clone() }).await;
         Ok(Instructed { site: site.to_owned(), status })
     }
 
@@ -69,7 +73,7 @@ impl InstructionApi for Cloud {
         let read = |entry: Command| {
             serde_json::from_value(entry.body.clone()).ok().map(|Instruction { action, .. }| (entry, action))
         };
-        Ok(self.node()?.site.commands(&queue(site), OPEN_MAX).await?.commands.into_iter().filter_map(read).collect())
+        Ok(self.inner.mesh.commands(&queue(site), OPEN_MAX).await?.commands.into_iter().filter_map(read).collect())
     }
 
     fn twin(&self, site: &str, device: &str, desired: Json) -> Twin {
@@ -98,13 +102,13 @@ impl InstructionApi for Cloud {
 impl Cloud {
     /// Returns when the row of a peer's instruction has arrived, so that it outlasts the peer.
     pub(crate) async fn await_instruction(&self, site: &str, id: &str) -> Result<(), ApiError> {
-        let (env, node) = (&self.inner.env, self.node()?);
+        let env = &self.inner.env;
         let arrival = async {
-            while node.site.command_status(&queue(site), id).await.is_err() {
+            while self.inner.mesh.command_status(&queue(site), id).await.is_err() {
                 env.sleep(Span::from_millis(5)).await;
             }
         };
-        let arrived = env.timeout(millpond_api::peers::PATIENCE, arrival).await;
+        let arrived = env.timeout(millpond_api::calls::TIMEOUT, arrival).await;
         self.wake(site);
         arrived.map_err(|_| ApiError::Unavailable)
     }
@@ -129,7 +133,7 @@ impl Cloud {
     ) -> Result<Polled, ApiError> {
         let (env, queue, has_news) = (&self.inner.env, queue(site), report.is_some() || !outcomes.is_empty());
         for (id, outcome) in outcomes.into_iter().take(OPEN_MAX) {
-            match self.node()?.site.answer_command(&queue, &id, outcome).await {
+            match self.inner.mesh.answer_command(&queue, &id, outcome).await {
                 Ok(_) | Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -143,7 +147,7 @@ impl Cloud {
             if let Some(report) = report.take().filter(|report| record::encode(report).len() <= REPORT_BYTES_MAX) {
                 self.inner.presence.lock().report(site, report, env.wall().as_millis());
             }
-            let (woken, mut waiting) = (polls.notified(), self.node()?.site.commands(&queue, OPEN_MAX).await?.commands);
+            let (woken, mut waiting) = (polls.notified(), self.inner.mesh.commands(&queue, OPEN_MAX).await?.commands);
             if planted::is(Bug::NewestInstructionFirst) {
                 waiting.reverse();
             }

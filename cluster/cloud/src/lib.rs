@@ -34,6 +34,7 @@ mod rollouts;
 mod root;
 mod sinks;
 mod site;
+mod site_windows;
 mod summaries;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -45,7 +46,10 @@ use millpond_actors::{
     monitoring::traces::Tracer,
 };
 use millpond_api::tenants::SiteOfCloud;
-use millpond_cluster::sites::Intake;
+use millpond_cluster::{
+    mesh::{MeshApi, MeshHandle},
+    sites::{CloudLinks, Intake},
+};
 use millpond_cluster::{
     sites::SiteReplicas,
     transport::{Replies, ReplyFrames},
@@ -163,8 +167,11 @@ pub(crate) struct Inner {
     cursors: Mutex<peers::Cursors>,
     /// Differs from one start to the next.
     run: i64,
-    /// The rest of the node, once it has started.
-    services: std::sync::OnceLock<std::sync::Weak<millpond_api::Services>>,
+    site_windows: Mutex<site_windows::Announcements>,
+    /// One announcement is stored at a time, so that the files have the latest.
+    storing_windows: tokio::sync::Mutex<()>,
+    mesh: Arc<MeshApi>,
+    links: CloudLinks,
     progress: Arc<millpond_actors::journal::progress::JournalProgress>,
     stop: tokio_util::sync::CancellationToken,
     /// Permits one SQL query at a time.
@@ -230,12 +237,15 @@ impl Cloud {
     ///
     /// # Errors
     /// See [`CloudError`].
-    pub fn start(
+    pub fn start<'a>(
         mut settings: Settings,
         replicas: Arc<SiteReplicas>,
-        running: &DataPlaneHandle,
+        running: &'a DataPlaneHandle,
+        mesh: &MeshHandle,
         parts: Parts,
-    ) -> Boxed<'_, Result<Cloud, CloudError>> {
+    ) -> Boxed<'a, Result<Cloud, CloudError>> {
+        let links = mesh.cloud_links();
+        let mesh = mesh.api.clone();
         Box::pin(async move {
             let env = running.env.clone();
             let registry = &running.registry;
@@ -272,6 +282,7 @@ impl Cloud {
             retention.rules[Class::Raw as usize].max_age_ms = settings.hot.as_millis();
             let control = Control::start(env.clone(), settings.clone(), metrics.clone()).await;
             let control = control.map_err(CloudError::Control)?;
+            let site_windows = site_windows::Announcements::of(&replicas);
             let inner = Arc::new(Inner {
                 presence: Presence::new(reports.unwrap_or_default(), env.now()).into(),
                 run: env.wall().0,
@@ -294,7 +305,10 @@ impl Cloud {
                 facts,
                 polls: Mutex::default(),
                 cursors: Mutex::default(),
-                services: Default::default(),
+                site_windows: site_windows.into(),
+                storing_windows: Default::default(),
+                mesh,
+                links,
                 progress: running.progress.clone(),
                 stop: Default::default(),
                 #[cfg(feature = "sql")]
@@ -311,6 +325,7 @@ impl Cloud {
             if let Some(archive) = &cloud.inner.archive {
                 cloud.inner.env.spawn(archive.clone().run(cloud.clone()));
             }
+            cloud.join_peers(cloud.alerts(Arc::new(running.clone())));
             Ok(cloud)
         })
     }
@@ -346,10 +361,6 @@ impl Cloud {
 
 #[async_trait]
 impl Intake for Cloud {
-    async fn asked_by_peer(&self, request: &[u8]) -> Option<bytes::Bytes> {
-        self.serve_copies(request).await
-    }
-
     async fn find_in_site(&self, site: &str, query: &Query) -> Result<Option<PartialResult>, ApiError> {
         if !self.inner.known_sites()?.contains(site) {
             return Ok(None);

@@ -3,56 +3,62 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Weak},
+    sync::Arc,
 };
 
 use millpond_api::{
-    Services, built_in_alerts,
-    peers::{self, Answers, Question},
+    alerts::AlertApi,
+    built_in_alerts,
+    calls::{Call, Handlers},
+    peers::PeerApi,
 };
-use millpond_cluster::sites::CloudLinks;
 use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile};
-use millpond_query::{ApiError, Json};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::json;
+use millpond_query::ApiError;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     Cloud,
-    copies::Follower,
+    api::Ledgers,
+    copies::{self, Follower},
     presence::{self, Reports, SILENT_RULE},
     rollouts::peers::{Has, Shared},
-    sinks,
+    sinks, site_windows,
 };
 
-const SUBJECT: &str = "cloud";
+const CLOUD: &str = "question/cloud";
 /// How often a node with peers fetches, and how often one without looks for silent sites.
 const EVERY: [Span; 2] = [Span::from_secs(1), Span::from_secs(5)];
 
 /// By peer: the run of it that has responded last.
 pub(crate) type Cursors = BTreeMap<String, i64>;
 
+const NEWS: Call<Known, News> = Call::json(CLOUD).variant("news");
+/// The rollouts have changed.
+pub(crate) const FETCH: Call<(), ()> = Call::json(CLOUD).variant("fetch");
+/// A site has a new instruction.
+pub(crate) const AWAIT: Call<NewInstruction, ()> = Call::json(CLOUD).variant("await");
+/// Of one site, or of all.
+pub(crate) const LEDGERS: Call<Option<String>, Ledgers> = Call::json(CLOUD).variant("ledgers");
+pub(crate) const FORGET: Call<Forget, ()> = Call::json(CLOUD).variant("forget").within(Span::from_secs(600));
+
 #[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Ask {
-    News {
-        cursors: Cursors,
-        reports: i64,
-        rollouts: Has,
-    },
-    /// The rollouts have changed.
-    Fetch,
-    /// A site has a new instruction.
-    Await {
-        site: String,
-        id: String,
-    },
-    /// Of one site, or of all.
-    Ledgers(Option<String>),
-    Forget {
-        tenant: String,
-        device: String,
-    },
+struct Known {
+    cursors: Cursors,
+    reports: i64,
+    rollouts: Has,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NewInstruction {
+    pub id: String,
+    pub site: String,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Forget {
+    pub device: String,
+    pub tenant: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,18 +72,21 @@ pub(crate) fn reports_file(env: &Env) -> StateFile<Reports> {
     StateFile::new(env, "control/sites.json", Encoding::Json)
 }
 
+fn handlers() -> Handlers<Cloud> {
+    Handlers::<Cloud>::default()
+        .on(NEWS, async |cloud, _, known| Ok(cloud.news(&known)))
+        .on(FETCH, async |cloud, _, ()| cloud.fetch().await.map(drop))
+        .on(AWAIT, async |cloud, _, new| cloud.await_instruction(&new.site, &new.id).await)
+        .on(LEDGERS, async |cloud, _, site| Ok(cloud.ledgers_here(site.as_deref()).await))
+        .on(FORGET, async |cloud, _, forget| cloud.forget_here(&forget.tenant, &forget.device).await.map(drop))
+        .and(copies::handlers())
+        .and(site_windows::handlers())
+}
+
 impl Cloud {
-    /// Begins the work that needs the rest of the node.
-    pub fn serve(&self, node: &Arc<Services>, links: CloudLinks) {
-        let _ = self.inner.services.set(Arc::downgrade(node));
-        let (cloud, mut questions) = (self.clone(), node.peers.questions(SUBJECT));
-        self.spawn(async move {
-            while let Some(Question { body, reply }) = questions.recv().await {
-                let inside = cloud.clone();
-                cloud.spawn(async move { drop(reply.send(inside.answer(body).await)) });
-            }
-        });
-        self.spawn(self.clone().watch(links));
+    pub(crate) fn join_peers(&self, alerts: Arc<dyn AlertApi>) {
+        self.peers().serve(handlers().with(self.clone()));
+        self.spawn(self.clone().watch(alerts));
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
@@ -85,41 +94,25 @@ impl Cloud {
         self.inner.env.spawn(async move { _ = stop.run_until_cancelled(work).await });
     }
 
-    pub(crate) fn node(&self) -> Result<Arc<Services>, ApiError> {
-        self.inner.services.get().and_then(Weak::upgrade).ok_or(ApiError::Unavailable)
+    pub(crate) fn peers(&self) -> &(dyn PeerApi + 'static) {
+        &*self.inner.mesh
     }
 
-    pub(crate) async fn ask_peers<T: DeserializeOwned>(&self, ask: Ask) -> Answers<T> {
-        let patience = if matches!(ask, Ask::Forget { .. }) { Span::from_secs(600) } else { peers::PATIENCE };
-        match self.node() {
-            Ok(node) => node.peers.ask(SUBJECT, &ask, patience).await,
-            Err(_) => Answers { given: Vec::new(), missing: Vec::new() },
-        }
-    }
-
-    async fn answer(&self, body: Json) -> Result<Json, ApiError> {
+    fn news(&self, known: &Known) -> News {
         let inner = &self.inner;
-        match peers::read(body)? {
-            Ask::News { cursors, reports, rollouts } => {
-                let known = cursors.get(&self.node()?.peers.me().origin.to_string()).filter(|run| **run == inner.run);
-                let presence = inner.presence.lock().share(reports, inner.env.now());
-                let rollouts = inner.control.share(&rollouts, known.is_none());
-                return Ok(json!(News { run: inner.run, presence, rollouts }));
-            }
-            Ask::Ledgers(site) => return Ok(json!(self.ledgers_here(site.as_deref()).await)),
-            Ask::Forget { tenant, device } => _ = self.forget_here(&tenant, &device).await?,
-            Ask::Fetch => _ = self.fetch().await,
-            Ask::Await { site, id } => self.await_instruction(&site, &id).await?,
-        }
-        Ok(Json::Null)
+        let is_new_run = known.cursors.get(&inner.me.to_string()) != Some(&inner.run);
+        let presence = inner.presence.lock().share(known.reports, inner.env.now());
+        News { run: inner.run, presence, rollouts: inner.control.share(&known.rollouts, is_new_run) }
     }
 
-    /// Returns whether this node leads.
-    pub(crate) async fn fetch(&self) -> bool {
-        let (inner, me) = (&self.inner, self.node().ok().map(|node| node.peers.me().origin));
-        let (cursors, reports) = (inner.cursors.lock().clone(), inner.presence.lock().digest());
-        let given = self.ask_peers::<News>(Ask::News { cursors, reports, rollouts: inner.control.has() }).await.given;
-        let leads = given.iter().all(|(peer, news)| Some(peer.origin) > me || !news.rollouts.can_lead);
+    /// Returns whether this node leads those that respond.
+    pub(crate) async fn fetch(&self) -> Result<bool, ApiError> {
+        let inner = &self.inner;
+        let cursors = inner.cursors.lock().clone();
+        let reports = inner.presence.lock().digest();
+        let known = Known { cursors, reports, rollouts: inner.control.has() };
+        let given = self.peers().ask(NEWS, &known).await?.given;
+        let leads = given.iter().all(|(peer, news)| peer.origin > inner.me || !news.rollouts.can_lead);
         inner.presence.lock().peers = given.iter().map(|(peer, _)| peer.origin).collect();
         let mut all = Vec::new();
         for (peer, News { run, presence, rollouts }) in given {
@@ -128,17 +121,16 @@ impl Cloud {
             all.push(rollouts);
         }
         inner.control.merge(all, leads).await;
-        leads
+        Ok(leads)
     }
 
-    async fn watch(self, links: CloudLinks) {
+    async fn watch(self, alerts: Arc<dyn AlertApi>) {
         let (inner, mut raised) = (&self.inner, BTreeSet::new());
         let mut saved = inner.presence.lock().digest();
         let (mut followed, mut saved_sinks) = (BTreeSet::new(), inner.sinks.lock().of_peers.clone());
-        loop {
-            let leads = self.fetch().await;
+        while let Ok(leads) = self.fetch().await {
             for peer in inner.presence.lock().peers.iter().copied().filter(|peer| followed.insert(*peer)) {
-                self.spawn(Follower { cloud: self.clone(), links: links.clone(), peer }.run());
+                self.spawn(Follower { cloud: self.clone(), peer }.run());
             }
             let of_peers = inner.sinks.lock().of_peers.clone();
             if of_peers != saved_sinks && sinks::file(&inner.env).save(of_peers.clone()).await.is_ok() {
@@ -153,7 +145,7 @@ impl Cloud {
                     Err(error) => tracing::warn!(%error, "the reports of the sites could not be saved"),
                 }
             }
-            let _ = self.tell_of_silence(leads, &mut raised, &links).await;
+            let _ = self.tell_of_silence(leads, &mut raised, &*alerts).await;
             inner.env.sleep(EVERY[usize::from(inner.progress.is_alone())]).await;
         }
     }
@@ -163,18 +155,18 @@ impl Cloud {
         &self,
         leads: bool,
         raised: &mut BTreeSet<String>,
-        links: &CloudLinks,
+        alerts: &dyn AlertApi,
     ) -> Result<(), ApiError> {
-        let (node, now) = (self.node()?, self.inner.env.now());
+        let now = self.inner.env.now();
         let is_silent = |site: &str| {
             let known = self.inner.presence.lock().is_silent(site, now);
-            known.map(|is_silent| is_silent && links.trusts(site))
+            known.map(|is_silent| is_silent && self.inner.links.trusts(site))
         };
         raised.retain(|site| is_silent(site) != Some(false));
         for site in self.inner.control.sites() {
             if leads && is_silent(&site) == Some(true) && !raised.contains(&site) {
                 built_in_alerts::raise(
-                    &*node.alerts,
+                    alerts,
                     SILENT_RULE,
                     &site,
                     &format!("the cloud no longer hears the site {site}"),
@@ -183,6 +175,27 @@ impl Cloud {
                 raised.insert(site);
             }
         }
-        built_in_alerts::end(&*node.alerts, SILENT_RULE, &|site| is_silent(site) == Some(false)).await
+        built_in_alerts::end(alerts, SILENT_RULE, &|site| is_silent(site) == Some(false)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millpond_api::calls::golden::Golden;
+
+    use super::*;
+
+    #[test]
+    fn every_call_has_its_released_bytes() {
+        let mut golden = Golden::new(include_str!("../../../tests/golden/calls/cloud.tsv"));
+        golden.check(NEWS);
+        golden.check(FETCH);
+        golden.check(AWAIT);
+        golden.check(LEDGERS);
+        golden.check(FORGET);
+        golden.check(copies::CHANGES);
+        golden.check(copies::READ);
+        golden.check(site_windows::WINDOWS);
+        assert_eq!(golden.problems(&handlers().names()), [""; 0]);
     }
 }

@@ -32,7 +32,7 @@ use crate::{
     Inner, JournalBalance,
     archive::Archivable,
     causal_order::{self, Published},
-    summaries,
+    site_windows, summaries,
 };
 
 /// A row of the replica.
@@ -258,20 +258,10 @@ impl State {
         self.next_stream += 1;
         self.streams.insert(stream, (journal_id, from));
         if lane == Lane::Results && from == journal_id.origin {
-            self.keep_windows(windows);
+            self.cloud.env.spawn(site_windows::announced(self.cloud.clone(), self.site.clone(), windows));
         }
         let _ = reply.send(Ok(stream));
         self.measure();
-    }
-
-    fn keep_windows(&self, windows: Vec<WindowSpec>) {
-        let (cloud, replicas, site) = (self.cloud.clone(), self.cloud.replicas.clone(), self.site.clone());
-        self.cloud.env.spawn(async move {
-            let name = site.clone();
-            if let Some(Err(error)) = cloud.unblock(move || replicas.keep_windows(&name, windows)).await {
-                tracing::warn!(site, %error, "the window definitions of a site could not be saved");
-            }
-        });
     }
 
     fn end(&mut self, stream: u64) {

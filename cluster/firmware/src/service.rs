@@ -117,7 +117,7 @@ impl Service {
         Run: Future<Output = ()> + Send,
     {
         let service = self.clone();
-        self.node.supervisor.spawn(Branch::Firmware, name, &self.stop, move || task(service.clone()));
+        self.node.supervisor.spawn_work(Branch::Firmware, name, &self.stop, move || task(service.clone()));
     }
 
     fn time(&self) -> Time {

@@ -24,8 +24,9 @@ use async_trait::async_trait;
 use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     audit::{APPLY, AuditApi, AuditRecord, Author},
+    calls::{Call, Handlers},
     configuration::{self as api, Applied, Changes, ConfigurationApi, Provenance, Reloaded},
-    peers::{PATIENCE, PeerApi},
+    peers::PeerApi,
 };
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::{definitions::DefinitionKind, time::Span};
@@ -51,8 +52,14 @@ use crate::{
     },
 };
 
-/// The subject of the question for the entries of a peer's file.
-const FILES: &str = "entries of the file";
+/// The entries of a peer's file.
+pub(crate) const FILES: Call<(), Vec<api::Entry>> = Call::json("question/entries of the file");
+
+pub fn handlers() -> Handlers<Arc<Configuration>> {
+    Handlers::<Arc<Configuration>>::default()
+        .on(FILES, async |configuration, _, ()| Ok(configuration.entries_of_file().await))
+}
+
 /// How often something that could not be done is tried again.
 const RETRY: Span = Span::from_secs(1);
 
@@ -92,9 +99,7 @@ impl Configuration {
         let has_carried = self.carry().await;
         self.refresh().await;
         let (this, env, stop) = (self.clone(), self.plane.env.clone(), stop.clone());
-        env.spawn(async move {
-            _ = stop.run_until_cancelled(async { tokio::join!(this.follow(has_carried), this.answer_peers()) }).await
-        });
+        env.spawn(async move { _ = stop.run_until_cancelled(this.follow(has_carried)).await });
         let state = self.state.lock().await;
         (state.merged.config.clone(), state.merged.connectors())
     }
@@ -107,13 +112,6 @@ impl Configuration {
             } else {
                 let _ = self.plane.env.timeout(RETRY, self.mesh.entries_changed()).await;
             }
-        }
-    }
-
-    async fn answer_peers(&self) {
-        let mut questions = self.mesh.questions(FILES);
-        while let Some(question) = questions.recv().await {
-            let _ = question.reply.send(Ok(json!(self.entries_of_file().await)));
         }
     }
 
@@ -272,7 +270,7 @@ impl ConfigurationApi for Configuration {
             let state = self.state.lock().await;
             site.values().map(|entry| state.shown(entry, Provenance::Site)).collect()
         };
-        let answers = (&*self.mesh as &dyn PeerApi).ask::<Vec<api::Entry>>(FILES, &(), PATIENCE).await;
+        let answers = (&*self.mesh as &dyn PeerApi).ask(FILES, &()).await?;
         let (warnings, mut of_files) = (answers.warnings("the entries in the file"), BTreeMap::<_, api::Entry>::new());
         for mut entry in
             self.entries_of_file().await.into_iter().chain(answers.given.into_iter().flat_map(|(_, entries)| entries))

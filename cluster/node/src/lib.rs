@@ -30,7 +30,7 @@ use millpond_actors::{
     monitoring::traces::Tracer,
     settings::{Membership, Settings},
 };
-use millpond_api::Services;
+use millpond_api::{Services, peers::PeerApi};
 use millpond_cloud::{Cloud, CloudError};
 use millpond_cluster::{
     identity::{IdentityError, NodeIdentity},
@@ -50,7 +50,7 @@ use millpond_gateway::{
     mqtt,
 };
 use millpond_http as http;
-use millpond_proto::replication::JournalId;
+use millpond_proto::{definitions, replication::JournalId};
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::Registry;
 use rustls::crypto::CryptoProvider;
@@ -214,8 +214,18 @@ impl Node {
         };
         let settings = Settings { membership: Some(membership), ..config.settings(options.cores) };
         let tracer = Tracer::start(env, &config.node.name, &config.traces, &registry)?;
-        let journal = OpenJournal::open(env.clone(), settings, tracer, registry).await?;
-        let standing = Standing::find(env, config, &journal, found.map(|(identity, _)| identity)).await;
+        let mut journal = OpenJournal::open(env.clone(), settings, tracer, registry).await?;
+        // Incompatible changes of schemas are not in effect.
+        let file = Config { schemas: journal.settings().now().schemas.clone(), ..config.clone() };
+        let mut standing = Standing::find(env, config, &journal, found.map(|(identity, _)| identity)).await;
+        if let Ok(Standing { definitions, carried, .. }) = &standing {
+            let (all, _) = carried.on_top_of(file.definitions()).with_fitting(&definitions::named(definitions));
+            if let Err(error) = journal.define(all).await {
+                standing = Err(error.into());
+            }
+        }
+        // A node that cannot start must not act either.
+        journal.site().begin(true, false);
         if let Ok(Standing { merged: Merged { config, .. }, identity, known, .. }) = &standing {
             let me = JournalId { origin: journal.opened.origin, incarnation: journal.opened.incarnation };
             let has_peers = mesh::has_peers(&config.site, identity, known, me);
@@ -228,7 +238,7 @@ impl Node {
         let broker = Arc::new(broker);
         let (plane, mut parts) = (journal.start(broker.clone()).await?, Parts::default());
         let users = admin.iter().map(|token| admin::user(token)).collect();
-        match async { parts.start(&plane, config, options, standing?, broker, users).await }.await {
+        match async { parts.start(&plane, file, options, standing?, broker, users).await }.await {
             Ok((services, addresses)) => Ok(Node { services, addresses, plane, parts }),
             Err(error) => {
                 parts.stop(plane).await;
@@ -251,31 +261,20 @@ impl Parts {
     async fn start(
         &mut self,
         plane: &DataPlaneHandle,
-        config: &Config,
+        file: Config,
         options: Options,
-        Standing { identity, known, is_saved, merged, carried }: Standing,
+        Standing { identity, known, is_saved, merged, carried, .. }: Standing,
         broker: Arc<Broker>,
         users: Vec<UserSettings>,
     ) -> Result<(Arc<Services>, Addresses), OpenError> {
         let (env, Options { role, crypto, rehearsal, models, read_config, .. }) = (&plane.env, options);
+        let config = &file;
         self.broker = Some(broker.clone());
         let trail = Trail::open(plane, config.cloud.sites.clone());
         let trail = trail.map_err(|error| StartError::Tree(format!("the audit trail cannot be read: {error}")))?;
         self.trail = Some(trail.clone());
         let auth = Auth::new(env, &merged.config.auth, users).map_err(OpenError::Users)?;
-        let (replicas, mut of_cloud) = (open_replicas(plane, config, matches!(role, Role::Cloud { .. })).await?, None);
-        if let Role::Cloud { parts, location } = role {
-            let cloud = self.cloud.insert(Cloud::start(config.cloud.settings(), replicas.clone(), plane, parts).await?);
-            of_cloud = cloud.lake().map(|lake| millpond_connectors::Cloud {
-                sites: Arc::new(cloud.clone()),
-                lake,
-                location,
-                region: config.cloud.region.clone(),
-            });
-        }
-        // Incompatible changes of schemas are not in effect.
-        let file = Config { schemas: plane.settings.now().schemas.clone(), ..config.clone() };
-        let cloud = self.cloud.clone();
+        let replicas = open_replicas(plane, config, matches!(role, Role::Cloud { .. })).await?;
         let parts = mesh::Parts {
             identity: Arc::new(identity),
             known,
@@ -286,19 +285,29 @@ impl Parts {
             publisher: broker.clone(),
             broker: broker.clone(),
             budgets: broker.budgets.clone(),
-            sites: sites::Parts {
-                replicas: replicas.clone(),
-                trail: trail.clone(),
-                intake: cloud.clone().map(|cloud| Arc::new(cloud) as _),
-            },
+            sites: sites::Parts { replicas: replicas.clone(), trail: trail.clone() },
         };
-        let mesh = &*self.mesh.insert(MeshHandle::start(plane, &merged.config.site, parts).await?);
+        let mesh = self.mesh.insert(MeshHandle::start(plane, &merged.config.site, parts).await?);
+        let mut of_cloud = None;
+        if let Role::Cloud { parts, location } = role {
+            let cloud = Cloud::start(config.cloud.settings(), replicas.clone(), plane, mesh, parts).await?;
+            of_cloud = cloud.lake().map(|lake| millpond_connectors::Cloud {
+                sites: Arc::new(cloud.clone()),
+                lake,
+                location,
+                region: config.cloud.region.clone(),
+            });
+            self.cloud = Some(cloud);
+        }
+        let cloud = self.cloud.clone();
+        let site = mesh.open_to_sites(cloud.clone().map(|cloud| Arc::new(cloud) as _));
         let parts = millpond_firmware::Parts { publisher: broker.clone(), mesh, sites: config.cloud.sites.clone() };
         let started = millpond_firmware::start(plane, parts).await;
         let (firmware, guard) = started.map_err(|error| OpenError::Other(error.to_string()))?;
         self.firmware = Some(guard);
 
-        let (site, audit, (connectors, changes)) = (mesh.api.clone(), mesh.audit(), mpsc::unbounded_channel());
+        let audit = mesh.audit();
+        let (connectors, changes) = mpsc::unbounded_channel();
         let auth = Arc::new(auth.of_node(site.clone(), site.clone(), audit.clone()));
         let configuration = Arc::new(Configuration {
             read: read_config,
@@ -323,7 +332,8 @@ impl Parts {
             configuration: configuration.clone(),
             cloud: cloud.clone(),
         });
-        env.spawn(combined.clone().answer_peers(tasks.clone()));
+        site.serve(services::handlers().with(combined.clone()));
+        site.serve(configuration::handlers().with(configuration.clone()));
         let floor =
             Arc::new(plant::Floor { plane: plane.clone(), queries: combined.clone(), unsent: Default::default() });
         let reporting = tasks.run_until_cancelled_owned(floor.clone().send_reports());
@@ -370,8 +380,7 @@ impl Parts {
             firmware,
         });
 
-        mesh.serve(&services);
-        self.cloud.iter().for_each(|cloud| cloud.serve(&services, mesh.cloud_links()));
+        mesh.start_uplinks(services.clone());
         let (listeners, addresses) = OpenListeners::open(plane, &config, &services, &broker, &auth).await?;
         env.spawn(backups.run(self.listeners.insert(listeners).stop_token.clone()));
         let parts = millpond_connectors::Parts {

@@ -12,15 +12,16 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use millpond_actors::{DataPlaneHandle, audit::Trail};
 use millpond_api::{
+    calls::{Call, Handlers},
     overview::{Activity, Health, StatusApi},
-    peers::{self, PeerApi, Question},
+    peers::PeerApi,
+    rules::Preview,
 };
 use millpond_cloud::Cloud;
 use millpond_cluster::mesh::MeshApi;
+use millpond_core::time::Span;
+use millpond_proto::replication::JournalId;
 use millpond_query::{ApiError, DEFAULT_TENANT};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use tokio_util::sync::CancellationToken;
 
 use crate::{backup::Backups, configuration::Configuration};
 
@@ -31,15 +32,17 @@ pub struct Combined {
     pub cloud: Option<Cloud>,
 }
 
-/// The subject of these questions to peers.
-const SUBJECT: &str = "services";
+const SERVICES: &str = "question/services";
+/// A peer tries a rule on the journals that it has.
+const PREVIEW: Call<preview::Trying, Vec<(JournalId, Preview)>> =
+    Call::json(SERVICES).variant("preview").within(Span::from_secs(60));
+/// Ends a quarantine that the data of the device has caused.
+const RELEASE: Call<String, ()> = Call::json(SERVICES).variant("release");
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Asked {
-    Preview(preview::Trying),
-    /// Ends a quarantine that the data of the device has caused.
-    Release(String),
+pub fn handlers() -> Handlers<Arc<Combined>> {
+    Handlers::<Arc<Combined>>::default()
+        .on(PREVIEW, async |node, _, trying| node.preview_here(trying).await)
+        .on(RELEASE, async |node, _, device| node.plane.quarantine_here(&device, false).await)
 }
 
 impl Combined {
@@ -50,21 +53,6 @@ impl Combined {
 
     fn peers(&self) -> &(dyn PeerApi + 'static) {
         &*self.site
-    }
-
-    pub async fn answer_peers(self: Arc<Self>, stop: CancellationToken) {
-        let mut questions = self.site.questions(SUBJECT);
-        while let Some(Some(Question { body, reply })) = stop.run_until_cancelled(questions.recv()).await {
-            let this = self.clone();
-            self.plane.env.spawn(async move { drop(reply.send(this.answer(body).await)) });
-        }
-    }
-
-    async fn answer(&self, body: Value) -> Result<Value, ApiError> {
-        Ok(match peers::read(body)? {
-            Asked::Preview(trying) => json!(self.preview_here(trying).await?),
-            Asked::Release(device) => json!(self.plane.quarantine_here(&device, false).await?),
-        })
     }
 }
 

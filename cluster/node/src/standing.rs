@@ -7,6 +7,7 @@ use millpond_cluster::{
 };
 use millpond_core::ids::Incarnation;
 use millpond_env::{Disk, Env};
+use millpond_proto::definitions::Texts;
 
 use crate::{
     OpenError,
@@ -21,6 +22,8 @@ pub struct Standing {
     pub is_saved: bool,
     pub known: Known,
     pub merged: Merged,
+    /// The definitions of the site.
+    pub definitions: Texts,
     pub carried: Carried,
 }
 
@@ -58,7 +61,14 @@ impl Standing {
             ));
         }
         let merged = Merged::for_node(config, live(&stored.entries));
-        Ok(Standing { identity, is_saved, known, merged, carried: Carried::load(env).await })
+        Ok(Standing {
+            identity,
+            is_saved,
+            known,
+            merged,
+            definitions: stored.definitions,
+            carried: Carried::load(env).await,
+        })
     }
 }
 

@@ -39,7 +39,10 @@ use millpond_core::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use crate::devices::{self, InvalidName};
+use crate::{
+    devices::{self, InvalidName},
+    joined::Join,
+};
 
 /// Maximum number of unfinished commands per device.
 pub const OPEN_MAX: usize = 256;
@@ -113,12 +116,13 @@ impl Status {
     }
 
     /// Of two statuses of one command, the greater one counts.
-    fn rank(&self) -> (u8, String) {
+    pub(crate) fn rank(&self) -> (u8, String) {
         match self {
-            Status::Queued | Status::Sent => (0, String::new()),
-            Status::Expired => (1, String::new()),
-            Status::Failed(error) => (2, error.clone()),
-            Status::Delivered(answer) => (3, answer.to_string()),
+            Status::Queued => (0, String::new()),
+            Status::Sent => (1, String::new()),
+            Status::Expired => (2, String::new()),
+            Status::Failed(error) => (3, error.clone()),
+            Status::Delivered(answer) => (4, answer.to_string()),
         }
     }
 }
@@ -144,6 +148,8 @@ pub enum Input {
     },
     /// A command as a peer has it.
     Merge(Entry),
+    /// The site has finished this command and forgotten it.
+    EndedEarlier(CommandId),
     /// Time has passed. Expected at least every second.
     Tick,
 }
@@ -286,6 +292,12 @@ impl Commands {
                 }
             }
             Input::Merge(entry) => self.merge(now, entry, effects),
+            Input::EndedEarlier(id) => {
+                if self.status(&id).is_some_and(|status| !status.is_final()) {
+                    self.remove(&id);
+                    effects.push(Effect::Save(id, None));
+                }
+            }
             Input::Tick => {}
         }
     }
@@ -303,22 +315,16 @@ impl Commands {
     }
 
     /// Of two commands with one id and device, the first one counts. With different devices, each node keeps its own.
-    fn merge(&mut self, now: Timestamp, Entry { mut command, status }: Entry, effects: &mut Vec<Effect>) {
+    fn merge(&mut self, now: Timestamp, Entry { command, status }: Entry, effects: &mut Vec<Effect>) {
         let is_response =
             matches!(status, Status::Delivered(_) | Status::Failed(_)) && !planted::is(Bug::ForgetCommandOutcomes);
-        let mut status = if is_response { status } else { Status::Queued };
+        let status = if is_response { status } else { Status::Queued };
         let (id, own) = (command.id.clone(), self.all.get(&command.id).map(|kept| kept.entry.clone()));
         if self.accept(&command).is_err() || own.as_ref().is_some_and(|own| own.command.device != command.device) {
             return;
         }
-        if let Some(own) = &own {
-            if own.command.created <= command.created {
-                command = own.command.clone();
-            }
-            if own.status.rank() >= status.rank() {
-                status = own.status.clone();
-            }
-        }
+        let theirs = Entry { command, status };
+        let Entry { command, mut status } = own.as_ref().map_or(theirs.clone(), |own| own.join(&theirs));
         if !status.is_final() && command.deadline <= now {
             status = Status::Expired;
         }

@@ -11,6 +11,7 @@ pub mod duties;
 pub mod failover;
 pub mod forwarding;
 pub mod identity;
+pub mod joined;
 pub mod lineage;
 pub mod links;
 pub mod membership;

@@ -2,7 +2,8 @@
 //!
 //! A report is a record of the node that received it, and is replicated to every node of the site. Each node merges the
 //! reports, and the last writer wins ([`Reported`]). The whole reported state is also stored in a row, which is written
-//! together with the record, so that retention can delete old records.
+//! together with the record, so that retention can delete old records. The rows are [joined](crate::joined), so a node
+//! gets the states whose records are gone.
 //!
 //! The desired state is in [`documents`](crate::documents). Its difference from the reported state ([`delta`]) is a
 //! retained message at the home node and where the device subscribes. It follows both states.
@@ -148,6 +149,14 @@ impl Twins {
             self.unwritten.insert(device.to_owned());
             self.due.insert(device.to_owned());
         }
+    }
+
+    /// Merges the row of another node. Returns the row to write, with the reports that are being written.
+    pub fn merge_row(&mut self, device: &str, other: &Reported) -> Option<Vec<u8>> {
+        self.merge(device, other);
+        self.unwritten.remove(device);
+        let twin = self.by_device.get(device)?;
+        Some(record::encode(twin.ahead.as_ref().unwrap_or(&twin.reported)))
     }
 
     /// Forgets the state of a deleted device. Returns whether there is a row to delete.

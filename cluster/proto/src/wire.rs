@@ -116,6 +116,9 @@ pub struct Hello {
     /// It reads panes in columns, with their sums of squares.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub reads_columns: bool,
+    /// Its shared rows have births, and reported states are among them.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_births: bool,
 }
 
 /// The records of one track of a journal that a node has, as ranges of sequence numbers, ascending, with gaps between

@@ -1,47 +1,47 @@
 //! The actor of the mesh. It passes what happens to [`MeshCore`], which decides, and carries out the effects.
 
-use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc};
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use millpond_actors::{DataPlaneHandle, journal::replica::Replica};
-use millpond_api::{Publisher, broker::SiteBroker, peers::Question};
-use millpond_core::{
-    definitions::DefinitionSet,
-    ids::Seq,
-    record::Track,
-    time::{Mono, Span},
-};
+use millpond_api::{Publisher, broker::SiteBroker, peers::Peer};
+use millpond_core::{definitions::DefinitionSet, ids::Seq, record::Track, time::Span};
 use millpond_env::{Env, StdRng};
 use millpond_proto::{
     devices::homes_in,
     identity::Known,
     mesh::{Effect, Input, MeshCore, StateRecord, Time},
     replication::JournalId,
-    wire::{self, Message},
+    wire::{self, Message, Reply},
 };
-use millpond_query::budget::Budgets;
+use millpond_query::{ApiError, budget::Budgets};
 use millpond_store::{ReadError, Reader};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rustls::crypto::CryptoProvider;
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, oneshot};
 
 use super::{
     MeshError,
-    alerts::Alerts,
-    api::Arriving,
+    alerts::AlertRelay,
+    api::{Arrivals, MeshApi},
     authority::AuthorityState,
+    calls::Served,
     commands::PendingCommands,
     credentials::Credentials,
     documents::PendingEdits,
+    duties::SavedCursors,
     entries::Published,
     journal_writer::{JournalQueues, Then},
     links::Connections,
     metrics::MeshMetrics,
-    outlook::Sharing,
+    outlook::Outlook,
+    peer_requests::respond,
     record_reader::{heads, state_records},
     replicas::{Done, Open, Replicas},
-    replication, scrub, start,
+    replication::Repairs,
+    restored::Restart,
+    rows, scrub, start,
     troubles::Reports,
     twins::TwinCharges,
 };
@@ -50,7 +50,7 @@ use crate::{
     rehearsal::RehearsalOptions,
     settings::SiteSettings,
     sites::{self, Sites},
-    transport::{Event, Transport},
+    transport::{Event, Replies, Transport},
 };
 
 const TICK: Span = Span::from_millis(100);
@@ -84,6 +84,8 @@ pub(crate) async fn call<T: Send + 'static>(
     answer.await.ok()
 }
 
+pub(super) type Core = MeshCore<StdRng>;
+
 pub(super) struct MeshActor;
 
 pub(super) struct Arguments {
@@ -104,7 +106,7 @@ pub(super) struct Arguments {
     pub found: Vec<(JournalId, Open)>,
 
     pub known: Known,
-    pub published: Arc<Published>,
+    pub has_saved_identity: bool,
     pub sites: sites::Parts,
 }
 
@@ -118,6 +120,8 @@ pub(super) struct Context {
     pub broker: Arc<dyn SiteBroker>,
     pub budgets: Arc<Budgets>,
     pub actor: ActorRef<MeshMsg>,
+    /// For tasks.
+    pub api: MeshApi,
     pub transport: Transport,
     pub metrics: MeshMetrics,
     pub sites: Sites,
@@ -130,37 +134,45 @@ impl Context {
     pub fn time(&self) -> Time {
         Time { now: self.env.now(), wall: self.env.wall() }
     }
+
+    /// Responds to a malformed request.
+    pub fn reject(&self, replies: Replies) {
+        self.metrics.malformed.inc();
+        self.env.spawn(respond(replies, Reply::Unknown));
+    }
 }
 
+/// Each subject has its state in a type of its own, in the file of the subject.
 pub(crate) struct Mesh {
     pub(super) context: Context,
-    pub(super) core: MeshCore<StdRng>,
+    pub(super) core: Core,
     pub(super) connections: Connections,
-    pub(super) replicas: Replicas,
-    pub(super) sharing: Sharing,
-    pub(super) published: Arc<Published>,
-    /// Where the questions of peers go, by subject.
-    pub(super) questions: BTreeMap<&'static str, mpsc::UnboundedSender<Question>>,
-    pub(super) cursors_saved: Mono,
-    /// Ends an idle wait for the next tick.
-    busy: Arc<Notify>,
+    pub(super) served: Served,
     pub(super) credentials: Credentials,
     pub(super) journal: JournalQueues,
-    /// The node's own records have been passed to the core up to here.
+    pub(super) replicas: Replicas,
+    pub(super) repairs: Repairs,
+    pub(super) restart: Restart,
+    pub(super) outlook: Outlook,
+    pub(super) alerts: AlertRelay,
+    pub(super) reports: Reports,
+    pub(super) published: Arc<Published>,
+    pub(super) edits: PendingEdits,
+    pub(super) commands: PendingCommands,
+    pub(super) cursors: SavedCursors,
+    pub(super) twin_charges: TwinCharges,
+    pub(super) arrivals: Arrivals,
+    followed: Followed,
+    /// Ends an idle wait for the next tick.
+    busy: Arc<Notify>,
+}
+
+/// How far the actor has followed the node's own journal.
+struct Followed {
+    /// The records up to here have been passed to the core.
     read_to: Seq,
     /// The last checkpoint that was sent to peers.
     checkpoint: Seq,
-    /// Limits how many fetches of peers are served concurrently.
-    pub(super) permits: Arc<Semaphore>,
-    pub(super) alerts: Alerts,
-    pub(super) reports: Reports,
-    pub(super) edits: PendingEdits,
-    pub(super) commands: PendingCommands,
-    pub(super) twin_charges: TwinCharges,
-    /// Arriving devices that wait until the peers have reported the homes of their devices.
-    pub(super) arriving: Vec<Arriving>,
-    /// The node is stopping, to continue with a new incarnation.
-    pub(super) is_restarting: bool,
 }
 
 impl Mesh {
@@ -181,7 +193,7 @@ impl Mesh {
             found,
             sites,
             known,
-            published,
+            has_saved_identity,
             ..
         } = args;
         let authority = AuthorityState::new(known, &identity, config.authorities.clone());
@@ -199,29 +211,44 @@ impl Mesh {
         });
         let retention = config.retention(&node.settings.now().retention);
         let sites = Sites::new(&node, me, transport.clone(), actor.clone(), sites)?;
+        let metrics = MeshMetrics::new(&node.registry)?;
+        let published = Arc::<Published>::default();
+        let api = MeshApi {
+            env: env.clone(),
+            node: node.clone(),
+            me: Peer { origin: node.opened.origin, name: node.settings.now().name.clone() },
+            has_saved_identity,
+            actor: actor.clone(),
+            published: published.clone(),
+            sites: sites.clone(),
+            broker: broker.clone(),
+            budgets: budgets.clone(),
+            malformed: metrics.malformed.clone(),
+            intake: None,
+        };
         let mut mesh = Mesh {
-            replicas: Replicas::new(env.clone(), node.ages.clone(), node.sealing.clone(), retention, tell),
-            sharing: Sharing::default(),
-            published,
-            questions: BTreeMap::new(),
-            cursors_saved: env.now(),
-            busy,
+            connections: Connections::default(),
+            served: Served::new(api.clone()),
             credentials: Credentials::new(&env, identity, provider, options.certificate_life, authority),
             journal: JournalQueues::new(&env, &node.writer, &actor),
-            read_to: Seq(0),
-            checkpoint: node.progress.checkpoint(),
-            permits: Arc::new(Semaphore::new(replication::PERMITS)),
-            connections: Connections::default(),
-            alerts: Alerts { sent: node.progress.head(), published: Default::default() },
+            replicas: Replicas::new(env.clone(), node.ages.clone(), node.sealing.clone(), retention, tell),
+            repairs: Repairs::default(),
+            restart: Restart::default(),
+            outlook: Outlook::default(),
+            alerts: AlertRelay::new(node.progress.head()),
             reports: Reports::default(),
+            published,
             edits: PendingEdits::default(),
             commands: PendingCommands::default(),
-            twin_charges: TwinCharges::new(),
-            arriving: Vec::new(),
-            is_restarting: false,
+            cursors: SavedCursors::new(env.now()),
+            twin_charges: TwinCharges::new(budgets.clone(), &core),
+            arrivals: Arrivals::default(),
+            followed: Followed { read_to: Seq(0), checkpoint: node.progress.checkpoint() },
+            busy,
             core,
             context: Context {
-                metrics: MeshMetrics::new(&node.registry)?,
+                metrics,
+                api,
                 env,
                 config,
                 node,
@@ -243,7 +270,6 @@ impl Mesh {
             mesh.replica_found(journal_id, open);
         }
         mesh.share_replicas();
-        mesh.weigh_twins();
         mesh.tick();
         if !mesh.context.node.progress.is_alone() {
             scrub::start(&mesh.context);
@@ -268,7 +294,7 @@ impl Mesh {
             MeshMsg::Call(call) => call(self),
             MeshMsg::Stop(reply) => self.stop(reply),
         }
-        self.answer_arriving();
+        self.arrivals.answer(self.context.time(), &mut self.core, &self.connections);
     }
 
     /// Passes an input to the core and carries out the effects.
@@ -306,7 +332,8 @@ impl Mesh {
                         self.input(Input::Message { from, link, message });
                         if is_hello {
                             self.link_broker(from);
-                            self.share_rows_with(from);
+                            rows::share_with(self, from);
+                            self.review_site();
                         }
                     }
                     Err(error) => {
@@ -342,11 +369,17 @@ impl Mesh {
         self.report_troubles();
     }
 
+    pub(super) fn review_site(&mut self) {
+        let view = self.outlook.review(&self.context, &mut self.core, &self.connections);
+        self.review_broker(&view);
+    }
+
     pub(super) fn journal_grew(&mut self) {
         match heads(&self.context.node.reader) {
             Ok((head, last)) => {
-                if last[Track::Results as usize] > self.alerts.sent {
-                    self.send_alerts_ahead(head);
+                if self.alerts.has_news(last[Track::Results as usize]) {
+                    let links = self.connections.links_to(&self.core.replication().compared_peers());
+                    self.alerts.send_ahead(&self.context, &links, head);
                 }
                 self.input(Input::Committed { head, last });
                 if let Err(error) = self.read_own(last[Track::Results as usize]) {
@@ -356,19 +389,19 @@ impl Mesh {
             Err(error) => tracing::debug!(%error, "the journal could not be read; retrying"),
         }
         let checkpoint = self.context.node.progress.checkpoint();
-        if checkpoint > self.checkpoint {
-            self.checkpoint = checkpoint;
+        if checkpoint > self.followed.checkpoint {
+            self.followed.checkpoint = checkpoint;
             self.send_checkpoint();
         }
     }
 
     /// Passes the node's own records about devices and windows to the core, up to `head`.
     pub(super) fn read_own(&mut self, head: Seq) -> Result<(), ReadError> {
-        if head <= self.read_to {
+        if head <= self.followed.read_to {
             return Ok(());
         }
-        let (records, last) = state_records(&self.context.node.reader, self.read_to.next(), StateRecord::OWN)?;
-        self.read_to = head.max(last);
+        let (records, last) = state_records(&self.context.node.reader, self.followed.read_to.next(), StateRecord::OWN)?;
+        self.followed.read_to = head.max(last);
         let homes: Vec<_> = records.iter().flat_map(|record| homes_in(record.kind, &record.payload)).collect();
         if !records.is_empty() {
             self.input(Input::Own(records));
@@ -384,7 +417,7 @@ impl Mesh {
             match then {
                 Then::Document(id) => self.input(Input::DocumentSaved(id)),
                 Then::Command(id) => self.command_saved(id),
-                Then::Reply(reply) => drop(reply.send(Ok(()))),
+                Then::Reply(reply) => drop(reply.send(stored.then_some(()).ok_or(ApiError::Unavailable))),
                 Then::Report { device, change, reply, .. } => self.report_saved(&device, &change, stored, reply),
             }
         }

@@ -17,7 +17,11 @@ use millpond_proto::{
     wire::{self, Message, Run},
 };
 
-use super::{actor::Mesh, record_reader::record_of};
+use super::{
+    actor::{Context, Core},
+    record_reader::record_of,
+};
+use crate::transport::Link;
 
 /// Maximum number of bytes that are sent ahead for one commit. The rest of a flood of alerts waits for its turn.
 const AHEAD_BYTES_MAX: usize = 64 << 10;
@@ -25,23 +29,30 @@ const AHEAD_BYTES_MAX: usize = 64 << 10;
 const AGE_MAX: Span = Span::from_secs(300);
 const PUBLISHED_MAX: usize = 1024;
 
-pub(super) struct Alerts {
+pub(super) struct AlertRelay {
     /// This node's records up to here need not be sent ahead any more.
-    pub sent: Seq,
+    sent: Seq,
     /// The last records of peers that were published.
-    pub published: VecDeque<(JournalId, Seq)>,
+    published: VecDeque<(JournalId, Seq)>,
 }
 
-impl Mesh {
+impl AlertRelay {
+    pub fn new(head: Seq) -> AlertRelay {
+        AlertRelay { sent: head, published: VecDeque::new() }
+    }
+
+    pub fn has_news(&self, last_result: Seq) -> bool {
+        last_result > self.sent
+    }
+
     /// Call it when the journal has grown to `head`.
-    pub(super) fn send_alerts_ahead(&mut self, head: Seq) {
-        let first = std::mem::replace(&mut self.alerts.sent, head).next();
-        let links = self.connections.links_to(&self.core.replication().compared_peers());
+    pub fn send_ahead(&mut self, context: &Context, links: &[Link], head: Seq) {
+        let first = std::mem::replace(&mut self.sent, head).next();
         if links.is_empty() || planted::is(Bug::AlertsBehindEvents) {
             return;
         }
-        let (JournalId { origin, incarnation }, mut bytes) = (self.context.me, 0);
-        let _ = self.context.node.reader.scan(Class::Alert, first, |row| {
+        let (JournalId { origin, incarnation }, mut bytes) = (context.me, 0);
+        let _ = context.node.reader.scan(Class::Alert, first, |row| {
             bytes += row.payload.len();
             if row.seq > head || bytes > AHEAD_BYTES_MAX {
                 return ControlFlow::Break(());
@@ -55,20 +66,20 @@ impl Mesh {
     }
 
     /// Publishes the alerts in a run of a peer. They are on that peer's disk.
-    pub(super) fn publish_alerts(&mut self, run: &Run) {
-        let (journal_id, oldest) = (RunKey::of(run).journal_id, self.context.env.wall().saturating_sub(AGE_MAX));
+    pub fn publish(&mut self, context: &Context, core: &Core, run: &Run) {
+        let (journal_id, oldest) = (RunKey::of(run).journal_id, context.env.wall().saturating_sub(AGE_MAX));
         for record in run.records.iter().filter(|record| record.kind == RecordKind::Alerts) {
-            let published = &mut self.alerts.published;
+            let published = &mut self.published;
             if record.hlc.wall_ms() < oldest.as_millis() || published.contains(&(journal_id, record.seq)) {
                 continue;
             }
             published.push_front((journal_id, record.seq));
             published.truncate(PUBLISHED_MAX);
-            let node = self.core.name_of(run.origin);
+            let node = core.name_of(run.origin);
             for alert in record::decode::<Vec<Alert>>(&record.payload).unwrap_or_default() {
                 if let Ok(json) = serde_json::to_vec(&api::alerts::Alert::from(&alert)) {
                     let topic = format!("peers/{node}/alerts/{}/{}", alert.rule, alert.key);
-                    self.context.publisher.publish(millpond_api::Reach::Node, &topic, json.into(), 1, false);
+                    context.publisher.publish(millpond_api::Reach::Node, &topic, json.into(), 1, false);
                 }
             }
         }

@@ -9,52 +9,34 @@ use millpond_actors::{
     ingest::handover::{Arrived, Homes},
     journal::replica::Replica,
 };
-use millpond_api::{
-    SiteApi,
-    devices::DeviceQuery,
-    other_sites::{OtherSiteApi, Question, Uplinks},
-    peers::Peer,
-};
-use millpond_core::{admission::Known, duty::Duty, time::Span};
-use millpond_env::{Boxed, Env};
-use millpond_proto::{
-    mesh::{Arrival, Asked, Input},
-    wire::{self, Request},
-};
-use millpond_query::{self as query, ApiError, Json, MetricUnits, warnings::Listed};
+use millpond_api::{SiteApi, broker::SiteBroker, peers::Peer};
+use millpond_core::{admission::Known, time::Span};
+use millpond_env::Env;
+use millpond_proto::mesh::{Arrival, Asked, Input, Time};
+use millpond_query::{ApiError, budget::Budgets};
+use prometheus::IntCounter;
 use ractor::ActorRef;
-use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
     MeshMsg,
-    actor::{Mesh, call},
+    actor::{Core, Mesh, call},
     entries::Published,
     journal_writer::Reply,
-    outdated::no_newest_first,
-    peer_requests::{ask, ask_all, ask_seen},
-    query_plan::TIMEOUT,
+    links::Connections,
+    peer_requests::ask_seen,
 };
 use crate::{
-    sites::{Sites, answer::NEWEST_FIRST},
+    sites::{Intake, Sites},
     transport::Link,
 };
 
 const AGAIN: Span = Span::from_millis(100);
 /// Timeout of the first node that is queried for what is known of devices.
 const FIRST: Span = Span::from_secs(1);
-/// The request for the names and units of metrics.
-pub(super) const METRICS: &str = "metrics_here";
-/// The request for data of another site.
-pub(super) const OTHER_SITE: &str = "other_site";
-
-/// The site and the query of such a request: `{"site": …, "question": …}`.
-pub(super) fn question_of(body: &Json) -> Option<(String, Question)> {
-    Some((body["site"].as_str()?.to_owned(), serde_json::from_value(body["question"].clone()).ok()?))
-}
 
 /// Devices that start to publish to this node, and where the response is sent.
-pub(super) struct Arriving {
+struct Arriving {
     devices: Vec<String>,
     /// The node that was queried before did not respond.
     again: bool,
@@ -62,15 +44,18 @@ pub(super) struct Arriving {
     reply: oneshot::Sender<(Arrival, Vec<Vec<Link>>)>,
 }
 
-impl Mesh {
-    /// Responds to arriving devices, once all peers have reported the homes of their devices.
-    pub(super) fn answer_arriving(&mut self) {
-        if !self.core.is_open(self.context.time()) {
+/// Arriving devices that wait until all peers have reported the homes of their devices.
+#[derive(Default)]
+pub(super) struct Arrivals(Vec<Arriving>);
+
+impl Arrivals {
+    pub fn answer(&mut self, time: Time, core: &mut Core, connections: &Connections) {
+        if !core.is_open(time) {
             return;
         }
-        for Arriving { devices, again, reply } in std::mem::take(&mut self.arriving) {
-            let arrival = self.core.arrive(&devices, again);
-            let links = arrival.ask.iter().map(|asked| self.connections.links_to(&asked.peers)).collect();
+        for Arriving { devices, again, reply } in std::mem::take(&mut self.0) {
+            let arrival = core.arrive(&devices, again);
+            let links = arrival.ask.iter().map(|asked| connections.links_to(&asked.peers)).collect();
             let _ = reply.send((arrival, links));
         }
     }
@@ -86,6 +71,12 @@ pub struct MeshApi {
 
     pub(super) published: Arc<Published>,
     pub(super) sites: Sites,
+    pub(super) broker: Arc<dyn SiteBroker>,
+    pub(super) budgets: Arc<Budgets>,
+    /// Counts what peers send that cannot be read.
+    pub(super) malformed: IntCounter,
+    /// On a cloud node, in the value that [`MeshHandle::open_to_sites`](super::MeshHandle::open_to_sites) returns.
+    pub(super) intake: Option<Arc<dyn Intake>>,
 }
 
 impl MeshApi {
@@ -137,84 +128,20 @@ impl MeshApi {
         &self,
         read: impl FnOnce(&Mesh) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        call(&self.actor, |mesh, reply| drop(reply.send(read(mesh)))).await.ok_or(ApiError::Unavailable)
-    }
-}
-
-#[async_trait]
-impl OtherSiteApi for MeshApi {
-    async fn uplinks(&self) -> Result<Uplinks, ApiError> {
-        Ok(self.sites.uplinks())
+        self.change(|mesh| read(mesh)).await
     }
 
-    /// Handled by the node that fetches records from the other site, or else by the first one that has some.
-    async fn query_other_site(&self, site: &str, question: Question) -> Result<Json, ApiError> {
-        let body = json!({ "site": site, "question": question });
-        let is_reversed = matches!(&question, Question::Query { query } if query.newest_first);
-        let duty = Duty::new(Duty::FETCH, site);
-        let (holder, links) = self.read(move |mesh| (mesh.other_holder(&duty), mesh.reachable())).await?;
-        let (first, rest): (Vec<Link>, Vec<Link>) = links.into_iter().partition(|link| Some(link.peer()) == holder);
-        let mut responded = BTreeSet::new();
-        // `None` stands for this node.
-        for link in first.into_iter().map(Some).chain([None]).chain(rest.into_iter().map(Some)) {
-            let Some(link) = link else {
-                match self.sites.answer(site, question.clone()).await {
-                    Some(answer) => return answer,
-                    None => continue,
-                }
-            };
-            let request = Request::Ask { what: OTHER_SITE.to_owned(), body: body.to_string().into() };
-            let Some(wire::Reply::Answer { status, body }) = ask(&self.env, &link, TIMEOUT, &request).await else {
-                continue;
-            };
-            match (status, serde_json::from_slice::<Json>(&body)) {
-                (200, Ok(answer)) if is_reversed && answer[NEWEST_FIRST] != true => return Err(no_newest_first()),
-                (200, Ok(answer)) => return Ok(answer),
-                (400, Ok(Json::String(error))) => return Err(ApiError::Invalid(error)),
-                (404, _) => _ = responded.insert(link.peer()),
-                _ => {}
-            }
-        }
-        let absent =
-            move |mesh: &Mesh| mesh.core.absent_nodes(&responded).first().map(|(node, _)| mesh.core.name_of(*node));
-        if let Some(node) = self.read(absent).await? {
-            return Err(ApiError::Failed(format!(
-                "{node} does not respond, and no other node has records of `{site}`"
-            )));
-        }
-        Err(ApiError::NotFound(format!(
-            "there are no records of a site `{site}` here: `millpond site trusts` lists the sites that are fetched"
-        )))
+    /// The same for a change.
+    pub(super) async fn change<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut Mesh) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        call(&self.actor, |mesh, reply| drop(reply.send(change(mesh)))).await.ok_or(ApiError::Unavailable)
     }
-}
 
-impl MeshApi {
     /// The replicas on this node.
     pub fn copies(&self) -> Vec<Replica> {
         self.node.site.replicas().unwrap_or_default()
-    }
-
-    /// The metrics of the replicas, and of the peers that respond.
-    pub fn metric_units(&self) -> Boxed<'_, Result<MetricUnits, ApiError>> {
-        Box::pin(async move {
-            let (here, links) = self.read(|mesh| (mesh.metric_units(false), mesh.reachable())).await?;
-            let mut units = here.await;
-            for (_, more) in ask_all(&self.env, links, METRICS, &json!({})).await {
-                query::join_units(&mut units, more);
-            }
-            Ok(units)
-        })
-    }
-
-    /// Adds the devices of the registry and of other nodes to `here`, those that this node has received events from.
-    pub async fn merge_devices(&self, asked: DeviceQuery, here: Vec<Json>) -> Result<Listed<Json>, ApiError> {
-        self.call(move |mesh, reply| mesh.devices(asked, here, reply)).await
-    }
-
-    /// The same for one device, with a field `warnings` if nodes did not respond.
-    pub async fn merge_device(&self, device: &str, here: Option<Json>) -> Result<Json, ApiError> {
-        let name = device.to_owned();
-        self.call(move |mesh, reply| mesh.device(&name, here, reply)).await
     }
 }
 
@@ -228,7 +155,8 @@ impl Homes for MeshApi {
         loop {
             let again = homes.is_some();
             let devices = wanted.clone();
-            let arrival = call(&self.actor, move |mesh, reply| mesh.arriving.push(Arriving { devices, again, reply }));
+            let arrival =
+                call(&self.actor, move |mesh, reply| mesh.arrivals.0.push(Arriving { devices, again, reply }));
             let Some((Arrival { homes: all, known, ask }, links)) = arrival.await else { break };
             let ask = ask.into_iter().zip(links).collect();
             homes.get_or_insert(all);

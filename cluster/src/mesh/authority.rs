@@ -1,7 +1,10 @@
 //! Shares the key of the site's authority with some nodes, and tells all of them who was admitted. See
 //! [`Known`] for what is decided.
 
-use millpond_api::members::{Member as Shown, MemberState};
+use millpond_api::{
+    calls::{Call, Handlers},
+    members::{Member as Shown, MemberState},
+};
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::Disk;
 use millpond_proto::{
@@ -10,19 +13,38 @@ use millpond_proto::{
     wire::Message,
 };
 use millpond_query::ApiError;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
-use super::{Mesh, MeshApi, journal_writer::Reply, peer_requests::ask_json};
+use super::{Mesh, MeshApi, calls};
 use crate::{
     identity::{IdentityError, NodeIdentity, files},
     transport::Link,
 };
 
-/// The request to revoke a node.
-pub(super) const REVOKE: &str = "revoke";
+/// To a node that has the key.
+pub(super) const REVOKE: Call<Revoke, ()> = Call::json("revoke");
 /// How often, and how many times, a removal looks whether the revocation is signed.
 const POLL: Span = Span::from_millis(50);
 const POLLS: usize = 200;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Revoke {
+    /// Its origin, in hexadecimal digits.
+    node: String,
+}
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default().on(REVOKE, async |api, _, revoke| {
+        let node = Origin::from_hex(&revoke.node).ok_or_else(|| ApiError::Invalid("that is no origin".into()))?;
+        api.change(move |mesh| mesh.sign_revocation(node)).await?.then_some(()).ok_or_else(|| no_authority(node))
+    })
+}
+
+fn no_authority(node: Origin) -> ApiError {
+    ApiError::Invalid(format!(
+        "no node with the key of the site's authority responds; if it runs an earlier version, run `millpond node revoke {node}` there"
+    ))
+}
 
 #[derive(Clone, Debug)]
 pub(super) struct AuthorityState {
@@ -174,28 +196,33 @@ impl Mesh {
         }
     }
 
-    /// Signs the revocation, or with `may_ask` lets a peer do that.
-    pub(super) fn revoke_node(&mut self, node: Origin, may_ask: bool, reply: Reply<()>) {
-        if self.credentials.identity().has_authority {
+    /// Returns whether this node has the key for that.
+    fn sign_revocation(&mut self, node: Origin) -> bool {
+        let has_authority = self.credentials.identity().has_authority;
+        if has_authority {
             self.credentials.sign_revocation(node);
-            return drop(reply.send(Ok(())));
         }
-        match self.reachable().into_iter().find(|link| may_ask && self.has_office(link.peer())) {
-            Some(link) => ask_json(&self.context.env, link, REVOKE, &json!({ "node": node.to_string() }), |done| drop(reply.send(done))),
-            None => drop(reply.send(Err(ApiError::Invalid(format!(
-                "no node with the key of the site's authority responds; if it runs an earlier version, run `millpond node revoke {node}` there"
-            ))))),
-        }
+        has_authority
     }
 }
 
 impl MeshApi {
+    /// Signs the revocation, or lets a peer do that.
+    async fn revoke(&self, node: Origin) -> Result<(), ApiError> {
+        if self.change(move |mesh| mesh.sign_revocation(node)).await? {
+            return Ok(());
+        }
+        let link = self.read(|mesh| mesh.reachable().into_iter().find(|link| mesh.has_office(link.peer()))).await?;
+        let link = link.ok_or_else(|| no_authority(node))?;
+        Ok(calls::ask(&self.env, &link, REVOKE, &Revoke { node: node.to_string() }).await?)
+    }
+
     /// Returns when this node has the signed revocation.
     pub(super) async fn remove_dead_member(&self, node: &str) -> Result<Shown, ApiError> {
         let node = node.to_owned();
         let member = self.read(move |mesh| mesh.dead_member(&node)).await??;
         let origin = Origin::from_hex(&member.origin).ok_or(ApiError::Unavailable)?;
-        self.call(move |mesh, reply| mesh.revoke_node(origin, true, reply)).await?;
+        self.revoke(origin).await?;
         for _ in 0..POLLS {
             if self.read(move |mesh| mesh.credentials.is_signed(origin)).await? {
                 return Ok(member);

@@ -4,26 +4,30 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_api::broker::{BrokerLink, BrokerPeers};
+use millpond_api::{
+    broker::{BrokerLink, BrokerPeers},
+    calls::{Call, Codec, Handlers},
+};
 use millpond_core::{ids::Origin, site::SiteView, time::Span};
 use millpond_env::Env;
 use millpond_query::ApiError;
 
-use super::{
-    Mesh,
-    peer_requests::{ask_packed, respond_packed},
-};
-use crate::transport::{Link, Replies};
+use super::{Mesh, MeshApi, calls};
+use crate::transport::Link;
 
-/// The name of these requests.
-pub(super) const BROKER: &str = "broker";
+pub(super) const BROKER: Call<Bytes, Bytes> = Call::new("broker", Codec::RAW, Codec::MESSAGE_PACK);
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default()
+        .on(BROKER, async |api, from, request| api.broker.answer(from, request).await.ok_or(ApiError::Unavailable))
+}
 
 struct ToPeer(Env, Link);
 
 #[async_trait]
 impl BrokerLink for ToPeer {
     async fn ask(&self, request: Bytes, patience: Span) -> Option<Bytes> {
-        ask_packed(&self.0, &self.1, patience, BROKER, request).await.ok()
+        calls::ask(&self.0, &self.1, BROKER.within(patience), &request).await.ok()
     }
 
     fn is_closed(&self) -> bool {
@@ -53,13 +57,6 @@ impl Mesh {
             // Separate brokers, such as those of earlier versions, keep no copies.
             copies: if separate.is_empty() { copies } else { copies.min(sharing.len()) },
             reachable: sharing.into_iter().collect(),
-        });
-    }
-
-    pub(super) fn ask_broker(&self, from: Origin, body: Bytes, replies: Replies) {
-        let broker = self.context.broker.clone();
-        self.context.env.spawn(async move {
-            respond_packed(replies, broker.answer(from, body).await.ok_or(ApiError::Unavailable)).await;
         });
     }
 }

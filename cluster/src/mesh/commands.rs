@@ -4,7 +4,10 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_api::commands::{self as api, CommandApi, CommandStatus, NewCommand};
+use millpond_api::{
+    calls::{Call, Handlers},
+    commands::{self as api, CommandApi, CommandStatus, NewCommand},
+};
 use millpond_core::time::Span;
 use millpond_proto::{
     commands::{self, Command, CommandId, Draft, Effect, Entry, Status},
@@ -12,21 +15,60 @@ use millpond_proto::{
 };
 use millpond_query::{ApiError, Json};
 use millpond_store::{RowKind, Rows};
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
     MeshMsg,
     actor::Mesh,
     api::MeshApi,
+    calls,
     journal_writer::{Job, Reply, Then},
-    peer_requests::ask_json,
+    outlook::until_current,
+    peer_requests::concurrently,
+    rows::SHARED,
 };
 
 /// By id.
 pub(super) const COMMANDS: Rows<Entry> = Rows::new(RowKind::Command);
 /// How long a command, or a response to one, waits for the peers that `site.ack` requires.
 const COPIES_TIMEOUT: Span = Span::from_secs(4);
+
+/// How long a device waits for what peers know about its commands.
+const CHECK_TIMEOUT: Span = Span::from_secs(1);
+
+/// For nodes of earlier versions, which have only the commands of their own devices.
+pub(super) const ACCEPT: Call<Handover, CommandStatus> = Call::json("command_here");
+pub(super) const OPEN: Call<OpenOf, api::Commands> = Call::json("commands");
+pub(super) const STATUS: Call<StatusOf, CommandStatus> = Call::json("command_status");
+/// Those of these commands that have an outcome.
+pub(super) const OUTCOMES: Call<Vec<CommandId>, Vec<Entry>> =
+    Call::message_pack(SHARED).variant("commands").within(CHECK_TIMEOUT);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Handover {
+    command: Command,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct OpenOf {
+    device: String,
+    limit: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct StatusOf {
+    device: String,
+    id: String,
+}
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default()
+        .on(ACCEPT, async |api, _, handover| api.call(|mesh, reply| mesh.accept_command(handover.command, reply)).await)
+        .on(OPEN, async |api, _, of| api.read(move |mesh| mesh.open_commands(&of.device, of.limit)).await)
+        .on(STATUS, async |api, _, of| api.read(|mesh| mesh.command_status(&CommandId(of.id))).await?)
+        .on(OUTCOMES, async |api, _, ids| api.read(move |mesh| mesh.outcomes(&ids)).await)
+}
 
 /// Callers whose commands, or whose responses to commands, are not on disk yet.
 #[derive(Default)]
@@ -57,13 +99,23 @@ impl CommandApi for MeshApi {
     }
 
     async fn commands(&self, device: &str, limit: usize) -> Result<api::Commands, ApiError> {
-        let device = device.to_owned();
-        self.call(move |mesh, reply| mesh.commands_at_home(&device, limit, reply)).await
+        let name = device.to_owned();
+        let here = self.read(move |mesh| mesh.open_commands(&name, limit)).await?;
+        let there = self.ask_home(device, OPEN, &OpenOf { device: device.to_owned(), limit }).await?;
+        Ok(there.unwrap_or(here))
     }
 
     async fn command_status(&self, device: &str, id: &str) -> Result<CommandStatus, ApiError> {
-        let (device, id) = (device.to_owned(), id.to_owned());
-        self.call(move |mesh, reply| mesh.status_at_home(&device, &id, reply)).await
+        let request = StatusOf { device: device.to_owned(), id: id.to_owned() };
+        let id = CommandId(id.to_owned());
+        let read = move |mesh: &Mesh| {
+            (mesh.command_status(&id), mesh.core.commands().status(&id).is_some_and(Status::is_final))
+        };
+        let (here, is_final) = self.read(read).await?;
+        if is_final {
+            return here;
+        }
+        self.ask_home(device, STATUS, &request).await?.map_or(here, Ok)
     }
 
     async fn answer_command(&self, device: &str, id: &str, answer: Json) -> Result<CommandStatus, ApiError> {
@@ -74,6 +126,20 @@ impl CommandApi for MeshApi {
 }
 
 impl MeshApi {
+    /// Calls the node where a device is. `None` if that is this one, or it has no answer. Every node has all commands, so
+    /// it is then only unknown whether one was sent.
+    async fn ask_home<Request, Response>(
+        &self,
+        device: &str,
+        call: Call<Request, Response>,
+        request: &Request,
+    ) -> Result<Option<Response>, ApiError> {
+        let device = device.to_owned();
+        let link = self.read(move |mesh| mesh.connections.link(mesh.core.home_elsewhere(&device)?).cloned()).await?;
+        let Some(link) = link else { return Ok(None) };
+        Ok(calls::ask(&self.env, &link, call, request).await.ok())
+    }
+
     /// Waits until the peers have what is on this node's disk.
     async fn has_copies(&self) -> Result<bool, ApiError> {
         if self.node.progress.is_alone() {
@@ -117,10 +183,11 @@ impl Mesh {
     }
 
     fn hand_over(&self, to: millpond_core::ids::Origin, command: Command) {
-        let Some(link) = self.connections.link(to).cloned() else { return };
-        let (actor, question) = (self.context.actor.clone(), json!({ "command": command }));
-        ask_json(&self.context.env, link, "command_here", &question, move |answer: Result<CommandStatus, ApiError>| {
-            let status = match answer.map(|answer| answer.status) {
+        let Some(link) = self.connections.link(to) else { return };
+        let actor = self.context.actor.clone();
+        let answer = calls::ask(&self.context.env, link, ACCEPT, &Handover { command: command.clone() });
+        self.context.env.spawn(async move {
+            let status = match answer.await.map(|answer| answer.status) {
                 Ok(api::Status::Delivered { answer }) => Status::Delivered(answer),
                 Ok(api::Status::Failed { error }) => Status::Failed(error),
                 _ => return,
@@ -149,7 +216,7 @@ impl Mesh {
     }
 
     /// Accepts a command from a node of an earlier version.
-    pub(super) fn accept_command(&mut self, command: Command, reply: Reply<CommandStatus>) {
+    fn accept_command(&mut self, command: Command, reply: Reply<CommandStatus>) {
         let (id, mut effects) = (command.id.clone(), Vec::new());
         match self.core.accept_command(self.context.time(), command, &mut effects) {
             Ok(placed) => self.placed(id, placed, reply),
@@ -175,44 +242,36 @@ impl Mesh {
         self.carry_out(effects);
     }
 
-    /// The unfinished commands of a device, from the node where it is.
-    pub(super) fn commands_at_home(&self, device: &str, limit: usize, reply: Reply<api::Commands>) {
-        let question = json!({ "device": device, "limit": limit });
-        self.ask_home(Ok(self.open_commands(device, limit)), device, "commands", &question, reply);
+    pub(super) fn merge_commands(&mut self, entries: impl IntoIterator<Item = Entry>) {
+        entries.into_iter().for_each(|entry| self.input(Input::Command(commands::Input::Merge(entry))));
     }
 
-    pub(super) fn status_at_home(&self, device: &str, id: &str, reply: Reply<CommandStatus>) {
-        let question = json!({ "device": device, "id": id });
-        let id = CommandId(id.to_owned());
-        if self.core.commands().status(&id).is_some_and(Status::is_final) {
-            return drop(reply.send(self.command_status(&id)));
-        }
-        self.ask_home(self.command_status(&id), device, "command_status", &question, reply);
-    }
-
-    /// Forwards a request to the node where a device is. Without a response from there, `here` counts.
-    fn ask_home<T: DeserializeOwned + Send + 'static>(
-        &self,
-        here: Result<T, ApiError>,
-        device: &str,
-        what: &'static str,
-        question: &Json,
-        reply: Reply<T>,
-    ) {
-        let Some(link) = self.core.home_elsewhere(device).and_then(|home| self.connections.link(home)).cloned() else {
-            return drop(reply.send(here));
-        };
-        ask_json(&self.context.env, link, what, question, move |there: Result<T, ApiError>| {
-            drop(reply.send(there.or(here)))
+    /// Gets the outcomes that are still on their way from peers.
+    pub(super) fn check_commands(&self, device: String, ids: Vec<CommandId>) {
+        let api = self.context.api.clone();
+        let links = self.connections.links_to(&self.core.sharing_peers());
+        let outcomes = concurrently(&api.env, links, |link| calls::ask(&api.env, &link, OUTCOMES, &ids));
+        self.context.env.spawn(async move {
+            let outcomes = outcomes.await;
+            until_current(&api.node).await;
+            api.cast(move |mesh| {
+                mesh.merge_commands(outcomes.into_iter().flatten().flatten());
+                mesh.input(Input::CommandsChecked(device));
+            });
         });
     }
 
-    pub(super) fn open_commands(&self, device: &str, limit: usize) -> api::Commands {
+    fn outcomes(&self, ids: &[CommandId]) -> Vec<Entry> {
+        let entries = ids.iter().take(commands::OPEN_MAX).filter_map(|id| self.core.commands().entry(id));
+        entries.filter(|entry| entry.status.is_final()).cloned().collect()
+    }
+
+    fn open_commands(&self, device: &str, limit: usize) -> api::Commands {
         let commands = self.core.commands().open(device).take(limit).map(shown).collect();
         api::Commands { device_id: device.to_owned(), commands }
     }
 
-    pub(super) fn command_status(&self, id: &CommandId) -> Result<CommandStatus, ApiError> {
+    fn command_status(&self, id: &CommandId) -> Result<CommandStatus, ApiError> {
         let status = self.core.commands().status(id);
         let status = status.ok_or_else(|| refused(&CommandError::Unknown(id.0.clone())))?;
         Ok(CommandStatus { id: id.0.clone(), status: status_of(status) })

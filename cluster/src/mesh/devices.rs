@@ -3,29 +3,96 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use millpond_api::devices::{Deleted, Device, DeviceQuery, Fields, LOGIN, RegistryApi, Revocation};
+use millpond_actors::site::rows::{put_of, shared_key};
+use millpond_api::{
+    calls::{Call, CallError, Handlers},
+    devices::{Deleted, Device, DeviceFilter, DeviceQuery, Fields, LOGIN, RegistryApi, Revocation},
+};
 use millpond_core::ids::Origin;
-use millpond_proto::{documents::Kind, mesh::query_plan::Cause};
+use millpond_proto::{documents::Kind, joined, mesh::query_plan::Cause};
 use millpond_query::{
     ApiError, Json,
     warnings::{Listed, Missing, Warning, Warnings},
 };
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
-    MeshMsg,
     actor::Mesh,
     api::MeshApi,
-    journal_writer::Reply,
-    peer_requests::{ask_all, ask_json},
+    calls::{self, Since},
+    journal_writer::{Job, Reply},
     survey::warning,
 };
+use crate::transport::Link;
+
+/// Maximum number of devices in a response to a peer.
+const DEVICES_MAX: usize = 10_000;
+
+/// The devices of which a node has received events.
+pub(super) const DEVICES: Call<Wanted, Vec<Device>> = Call::json("devices_here");
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Wanted {
+    One {
+        device: String,
+    },
+    Page {
+        after: Option<String>,
+        limit: usize,
+        #[serde(flatten)]
+        only: DeviceFilter,
+    },
+}
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default().on(DEVICES, async |api, _, wanted| match wanted {
+        Wanted::One { device } => Ok(vec![api.node.device_here(&device).await?]),
+        Wanted::Page { after, limit, only } => {
+            api.node.devices_here(DeviceQuery { after, only, tenant: None, limit: limit.min(DEVICES_MAX) }).await
+        }
+    })
+}
 
 impl MeshApi {
     /// Deletes a device from the registry.
     pub async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
         let device = device.to_owned();
         self.call(move |mesh, reply| mesh.delete_device(&device, reply)).await
+    }
+
+    /// Adds the devices of the registry and of other nodes to `here`, those that this node has received events from.
+    /// Deleted ones are omitted.
+    pub async fn merge_devices(&self, asked: DeviceQuery, mut here: Vec<Json>) -> Result<Listed<Json>, ApiError> {
+        let wanted = Wanted::Page { after: asked.after.clone(), limit: asked.limit, only: asked.only.clone() };
+        let mut responded = BTreeSet::new();
+        for (peer, found) in self.ask_all(Since::Always, DEVICES, &wanted).await?.given {
+            responded.insert(peer.origin);
+            // A node of an earlier version does not filter.
+            here.extend(found.into_iter().map(json_of).filter(|device| asked.only.matches_json(device)));
+        }
+        self.read(move |mesh| Listed {
+            items: mesh.list_devices(mesh.registered_devices(&asked), here, asked.limit),
+            warnings: mesh.device_warnings(&responded, |node| mesh.core.devices().count_at(node) > 0),
+        })
+        .await
+    }
+
+    /// The same for one device, with a field `warnings` if nodes did not respond.
+    pub async fn merge_device(&self, device: &str, mut known: Option<Json>) -> Result<Json, ApiError> {
+        let name = device.to_owned();
+        let (links, home) = self.read(move |mesh| (mesh.reachable(), mesh.core.devices().home(&name))).await?;
+        let mut responded: BTreeSet<Origin> = links.iter().map(Link::peer).collect();
+        if let Some(link) = links.iter().find(|link| Some(link.peer()) == home) {
+            match calls::ask(&self.env, link, DEVICES, &Wanted::One { device: device.to_owned() }).await {
+                Ok(there) => known = merged_lists(known.into_iter().chain(there.into_iter().map(json_of)), 1).pop(),
+                Err(CallError::Refused(ApiError::NotFound(_))) => {}
+                Err(_) => _ = responded.remove(&link.peer()),
+            }
+        }
+        let name = device.to_owned();
+        self.read(move |mesh| mesh.one_device(&name, known, &responded)).await?
     }
 }
 
@@ -124,18 +191,18 @@ impl Mesh {
     }
 
     pub(super) fn delete_device(&mut self, device: &str, reply: Reply<Deleted>) {
+        let ending = self.context.node.site.rows.table().ending(&shared_key(joined::Kind::Reported, device.as_bytes()));
         let edited = self.edit(|core, time, effects| core.delete_device(time, device, effects));
+        // A node that is away must not bring the reported state back when the name is used again.
+        if edited.is_ok() {
+            self.journal.insist(Job { puts: ending.iter().map(put_of).collect(), ..Job::default() });
+        }
         let answer = edited.map(|()| Deleted { device_id: device.to_owned(), deleted: true });
         self.answer_when_saved((Kind::Registry, device), answer, reply);
     }
 
-    /// Lists devices from the registry and from all nodes, without the deleted ones.
-    pub(super) fn devices(
-        &mut self,
-        DeviceQuery { after, only, limit, .. }: DeviceQuery,
-        mut lists: Vec<Json>,
-        reply: Reply<Listed<Json>>,
-    ) {
+    /// The devices of the registry, and those of absent nodes.
+    fn registered_devices(&self, DeviceQuery { after, only, limit, .. }: &DeviceQuery) -> Vec<Json> {
         let documents = self.core.documents();
         let from = after.as_deref().unwrap_or_default();
         let mut names: BTreeSet<String> = documents.devices().into_iter().collect();
@@ -145,28 +212,7 @@ impl Mesh {
         names.extend(of_absent.map(|(name, _)| name.to_owned()));
         let names = names.into_iter().filter(|name| name.as_str() > from);
         let fields = names.map(|name| Json::from(self.device_fields(&name)));
-        let registry: Vec<Json> = fields.filter(|device| only.matches_json(device)).take(limit).collect();
-        lists.retain(|device| device["device_id"].as_str().is_some_and(|name| !documents.is_deleted(name)));
-        let mut question = json!(only);
-        question["after"] = json!(after);
-        question["limit"] = json!(limit);
-        let links = self.reachable();
-        // Deleted devices are removed again after all nodes have responded, because some may still know them by their
-        // events.
-        let (actor, env) = (self.context.actor.clone(), self.context.env.clone());
-        self.context.env.spawn(async move {
-            let mut responded = BTreeSet::new();
-            for (node, found) in ask_all::<Vec<Json>>(&env, links, "devices_here", &question).await {
-                responded.insert(node);
-                // A node of an earlier version does not filter.
-                lists.extend(found.into_iter().filter(|device| only.matches_json(device)));
-            }
-            let list = move |mesh: &mut Mesh| {
-                let warnings = mesh.device_warnings(&responded, |node| mesh.core.devices().count_at(node) > 0);
-                let _ = reply.send(Ok(Listed { items: mesh.list_devices(registry, lists, limit), warnings }));
-            };
-            let _ = actor.cast(MeshMsg::Call(Box::new(list)));
-        });
+        fields.filter(|device| only.matches_json(device)).take(*limit).collect()
     }
 
     fn list_devices(&self, registry: Vec<Json>, lists: Vec<Json>, limit: usize) -> Vec<Json> {
@@ -194,24 +240,6 @@ impl Mesh {
         absent.chain(self.core.is_isolated().then(|| warning(me, Missing::Devices, Cause::Isolated))).collect()
     }
 
-    pub(super) fn device(&mut self, device: &str, here: Option<Json>, reply: Reply<Json>) {
-        let (name, actor) = (device.to_owned(), self.context.actor.clone());
-        let mut responded: BTreeSet<Origin> = self.reachable().iter().map(|link| link.peer()).collect();
-        let home = self.core.devices().home(device).filter(|home| responded.contains(home));
-        let Some(link) = home.and_then(|home| self.connections.link(home)).cloned() else {
-            return drop(reply.send(self.one_device(device, here, &responded)));
-        };
-        let (home, question) = (link.peer(), json!({ "device": device }));
-        ask_json(&self.context.env, link, "devices_here", &question, move |answer: Result<Vec<Json>, ApiError>| {
-            if matches!(&answer, Err(error) if !matches!(error, ApiError::NotFound(_))) {
-                responded.remove(&home);
-            }
-            let known = merged_lists(here.into_iter().chain(answer.unwrap_or_default()), 1).pop();
-            let show = move |mesh: &mut Mesh| drop(reply.send(mesh.one_device(&name, known, &responded)));
-            let _ = actor.cast(MeshMsg::Call(Box::new(show)));
-        });
-    }
-
     /// Adds the registry to what the nodes that have `responded` know of a device.
     fn one_device(&self, device: &str, known: Option<Json>, responded: &BTreeSet<Origin>) -> Result<Json, ApiError> {
         let (mut fields, home) = (self.device_fields(device), self.core.devices().home(device));
@@ -226,6 +254,10 @@ impl Mesh {
         }
         Ok(merged(known.unwrap_or_default(), &fields.into()))
     }
+}
+
+fn json_of(device: Device) -> Json {
+    device.0.into()
 }
 
 /// Adds to `json` the fields that it does not have.

@@ -9,7 +9,7 @@ use millpond_api::duties::{self as api, DutyApi};
 use millpond_core::{
     duty::Duty,
     ids::Origin,
-    time::{Span, Timestamp},
+    time::{Mono, Span, Timestamp},
 };
 use millpond_proto::{
     forwarding::{Backlog, Cursor, Sink},
@@ -19,13 +19,34 @@ use millpond_proto::{
 use millpond_query::ApiError;
 use millpond_store::{RowKind, Rows};
 
-use super::{Mesh, MeshApi, journal_writer::Job};
+use super::{
+    Mesh, MeshApi,
+    actor::Core,
+    journal_writer::{Job, JournalQueues},
+};
 
 /// The cursors of other nodes' sinks.
 pub(super) const CURSORS: Rows<Vec<Cursor>> = Rows::new(RowKind::SinkCursors);
 /// After a restart, the peers that are up report newer ones.
 const SAVE_EVERY: Span = Span::from_secs(10);
 const POLL: Span = Span::from_millis(50);
+
+/// When the cursors of the sinks were last saved.
+pub(super) struct SavedCursors(Mono);
+
+impl SavedCursors {
+    pub fn new(now: Mono) -> SavedCursors {
+        SavedCursors(now)
+    }
+
+    fn save_if_due(&mut self, now: Mono, core: &mut Core, journal: &JournalQueues) {
+        let is_due = now.since(self.0) >= SAVE_EVERY || core.forwarding().must_be_saved();
+        if is_due && let Some(cursors) = core.forwarding().take_unsaved() {
+            self.0 = now;
+            journal.attempt(Job::put(CURSORS.put(b"", &cursors)));
+        }
+    }
+}
 
 impl Mesh {
     pub(super) fn review_duties(&mut self) {
@@ -36,11 +57,7 @@ impl Mesh {
         if !self.context.node.progress.is_alone() {
             board.assign(self.core.duties().held());
         }
-        let is_due = time.now.since(self.cursors_saved) >= SAVE_EVERY || self.core.forwarding().must_be_saved();
-        if is_due && let Some(cursors) = self.core.forwarding().take_unsaved() {
-            self.cursors_saved = time.now;
-            self.journal.attempt(Job::put(CURSORS.put(b"", &cursors)));
-        }
+        self.cursors.save_if_due(time.now, &mut self.core, &self.journal);
     }
 
     /// The peer that holds a duty, unless this node does.

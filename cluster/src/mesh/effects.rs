@@ -59,7 +59,7 @@ impl Mesh {
             }
             Effect::Store(run) => {
                 self.context.metrics.kept(&run);
-                self.publish_alerts(&run);
+                self.alerts.publish(&self.context, &self.core, &run);
                 self.merge_panes(&run);
                 self.replicas.keep(run);
             }
@@ -124,17 +124,17 @@ impl Mesh {
             }
 
             Effect::SaveTwins(rows) => {
-                rows.iter().for_each(|(device, _)| self.weigh_twin(Part::Reported, device, None));
+                rows.iter().for_each(|(device, _)| self.twin_charges.weigh(&self.core, Part::Reported, device, None));
                 let put = |(device, row): (String, Vec<u8>)| RowKind::Reported.put(device.as_bytes(), row.into());
                 self.journal.attempt(Job { puts: rows.into_iter().map(put).collect(), ..Job::default() });
             }
-            Effect::DesiredChanged(device) => self.weigh_twin(Part::Desired, &device, None),
+            Effect::DesiredChanged(device) => self.twin_charges.weigh(&self.core, Part::Desired, &device, None),
             Effect::DeleteTwin(device) => {
-                self.weigh_twin(Part::Reported, &device, None);
+                self.twin_charges.weigh(&self.core, Part::Reported, &device, None);
                 self.journal.insist(Job::put(RowKind::Reported.delete(device.as_bytes())));
             }
             Effect::Retain(retain) => self.retain(&retain),
-            Effect::CheckCommands { device, ids } => self.check_commands(device, &ids),
+            Effect::CheckCommands { device, ids } => self.check_commands(device, ids),
             Effect::Command(effect) => self.command_effect(effect),
         }
     }

@@ -46,6 +46,7 @@ pub(super) struct TrustState {
 #[derive(Default)]
 pub struct Stored {
     pub entries: Entries,
+    pub definitions: Texts,
     /// What the node brings from a site of its own to the one that it has joined. These documents must not be merged with
     /// those of the site, whose values they could replace.
     pub brought: (Entries, Texts),
@@ -72,7 +73,11 @@ impl Stored {
         let documents =
             Documents::new(identity.origin, 0, rows.iter().map(|(_, key, value)| (key.clone(), value.clone())));
         let keys = Keyring { own: identity.sealing_key(), others: known.sealing_keys.clone() };
-        let mut stored = Stored { entries: shared::read(&documents, &keys).entries, ..Stored::default() };
+        let mut stored = Stored {
+            entries: shared::read(&documents, &keys).entries,
+            definitions: definitions::texts(&documents),
+            ..Stored::default()
+        };
         let before = SITE.get(reader, b"")?;
         if before == Some(identity.authority()) {
             return Ok(stored);
@@ -85,7 +90,7 @@ impl Stored {
             stored.entries.clear();
         }
         if has_joined {
-            stored.brought = (std::mem::take(&mut stored.entries), definitions::texts(&documents));
+            stored.brought = (std::mem::take(&mut stored.entries), std::mem::take(&mut stored.definitions));
         }
         let dropped = rows.into_iter().filter(|(kind, ..)| has_joined || has_left && *kind == Kind::Configuration);
         stored.puts.extend(dropped.map(|(_, key, _)| Put { table: Table::Documents, key, value: None }));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use bytes::Bytes;
-use millpond_actors::supervision::{Address, Branch, mailbox};
+use millpond_actors::supervision::Branch;
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::{Marks, catalog::Register};
 use millpond_proto::{
@@ -11,6 +11,7 @@ use millpond_proto::{
     paths::Paths,
     wire::{self, Message, Reply},
 };
+use ractor::ActorRef;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -31,7 +32,14 @@ const TIMEOUT: Span = Span::from_secs(5);
 #[derive(Default)]
 pub(super) struct Connections {
     links: BTreeMap<Origin, Link>,
-    actors: BTreeMap<Origin, Address<PeerMsg>>,
+    actors: BTreeMap<Origin, ActorRef<PeerMsg>>,
+    ended: CancellationToken,
+}
+
+impl Drop for Connections {
+    fn drop(&mut self) {
+        self.ended.cancel();
+    }
 }
 
 impl Connections {
@@ -66,19 +74,16 @@ impl Connections {
 
     pub fn cast(&self, to: Origin, message: PeerMsg) {
         if let Some(actor) = self.actors.get(&to) {
-            actor.cast(message);
+            let _ = actor.cast(message);
         }
     }
 
     fn open(&mut self, context: &Context, link: Link) {
         let peer = link.peer();
         let actor = self.actors.entry(peer).or_insert_with(|| {
-            let (actor, messages) = mailbox();
-            let child = PeerActor::new(context, peer, messages);
-            context.node.supervisor.spawn(Branch::Peer, &peer.short(), &CancellationToken::new(), child);
-            actor
+            context.node.supervisor.spawn(Branch::Peer, &peer.short(), &self.ended, PeerActor::new(context, peer))
         });
-        actor.cast(PeerMsg::Link(Some(link.clone())));
+        let _ = actor.cast(PeerMsg::Link(Some(link.clone())));
         self.links.insert(peer, link);
     }
 

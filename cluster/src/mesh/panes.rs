@@ -4,19 +4,18 @@
 use std::collections::BTreeSet;
 
 use millpond_actors::panes::site_windows::{self, Selected};
-use millpond_api::windows::PaneQuery;
+use millpond_api::{
+    calls::{Call, Handlers},
+    windows::PaneQuery,
+};
 use millpond_core::{
     ids::Origin,
-    record::{self, RecordKind, Track},
+    record::{RecordKind, Track},
     time::{Span, Timestamp},
     window::{Pane, WindowSpec},
 };
 use millpond_env::Boxed;
-use millpond_proto::{
-    mesh::query_plan::Needed,
-    replication::JournalId,
-    wire::{Reply, Run},
-};
+use millpond_proto::{mesh::query_plan::Needed, replication::JournalId, wire::Run};
 use millpond_query::{
     ApiError,
     warnings::{Listed, Missing, Warning, Warnings},
@@ -26,23 +25,35 @@ use serde::{Deserialize, Serialize};
 use super::{
     actor::Mesh,
     api::MeshApi,
-    peer_requests::{ask_packed, respond_packed},
+    calls,
     query_plan::{CATCH_UP, TIMEOUT},
     survey::noun,
 };
-use crate::transport::{Link, Replies};
+use crate::transport::Link;
 
-/// The request for the panes of a window.
-pub(super) const PANES: &str = "panes";
+/// A peer lists the panes of a window, if it has and can read all results.
+pub(super) const PANES: Call<Elsewhere, Vec<Pane>> = Call::message_pack("panes").within(TIMEOUT);
 /// Older panes of peers, which a node gets when it catches up, go to no rule and no subscriber.
 const MERGED_AGE_MAX: Span = Span::from_secs(300);
 const POLL: Span = Span::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
-struct Elsewhere {
+pub(super) struct Elsewhere {
     asked: PaneQuery,
     /// The peer refuses unless it has these results.
     needed: Needed,
+}
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default().on(PANES, async |api, _, Elsewhere { asked, needed }| {
+        let spec = api.node.settings.now().windows.iter().find(|spec| spec.name == asked.window).cloned();
+        let select = move |mesh: &Mesh| {
+            let spec = spec.filter(|_| mesh.core.lagging_behind(Track::Results, &needed).is_empty())?;
+            Some(mesh.select_panes(spec, asked))
+        };
+        let here = api.read(select).await?.ok_or(ApiError::Unavailable)?.await?;
+        here.unreadable.is_empty().then_some(here.panes).ok_or(ApiError::Unavailable)
+    })
 }
 
 /// How the replicas on this node compare with the site.
@@ -66,9 +77,9 @@ impl MeshApi {
                 return Err(refusal);
             }
             if !lagging.is_empty() || !here.as_ref().is_ok_and(|here| here.unreadable.is_empty()) {
-                let body = bytes::Bytes::from(record::encode(&Elsewhere { asked, needed }));
+                let request = Elsewhere { asked, needed };
                 for link in peers {
-                    if let Ok(items) = ask_packed(&self.env, &link, TIMEOUT, PANES, body.clone()).await {
+                    if let Ok(items) = calls::ask(&self.env, &link, PANES, &request).await {
                         return Ok(Listed { items, warnings });
                     }
                 }
@@ -167,19 +178,5 @@ impl Mesh {
         own.left_out = node.progress.left_out();
         let replicas = self.replicas.readers().map(|(journal_id, reader)| self.copy_of(journal_id, reader)).collect();
         async move { site_windows::list(&env, spec, asked, own, replicas).await }
-    }
-
-    /// Lists panes for a peer, if this node has and can read all results.
-    pub(super) fn report_panes(&self, body: &[u8], replies: Replies) {
-        let Ok(Elsewhere { asked, needed }) = record::decode(body) else { return self.reject(replies) };
-        let spec = self.context.node.settings.now().windows.iter().find(|spec| spec.name == asked.window).cloned();
-        let Some(spec) = spec.filter(|_| self.core.lagging_behind(Track::Results, &needed).is_empty()) else {
-            return self.answer(replies, Reply::Unknown);
-        };
-        let selected = self.select_panes(spec, asked);
-        self.context.env.spawn(async move {
-            let whole = |here: Selected| here.unreadable.is_empty().then_some(here.panes).ok_or(ApiError::Unavailable);
-            respond_packed(replies, selected.await.and_then(whole)).await;
-        });
     }
 }

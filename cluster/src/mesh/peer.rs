@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use millpond_actors::{
     journal::progress::JournalProgress,
-    supervision::{Address, Child, Mailbox, mailbox},
+    supervision::{Child, Run, Scope},
 };
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::Env;
@@ -17,7 +17,8 @@ use millpond_proto::{
     replication::{FetchEnd, FetchId, JournalId, RunKey},
 };
 use millpond_store::Reader;
-use ractor::ActorRef;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::mpsc;
 
 use super::{
     MeshMsg,
@@ -41,9 +42,9 @@ pub(super) enum PeerMsg {
     Compare,
 }
 
+#[derive(Clone)]
 pub(super) struct PeerActor {
     peer: Origin,
-    messages: Mailbox<PeerMsg>,
     mesh: ActorRef<MeshMsg>,
     /// This node's journal.
     me: JournalId,
@@ -51,23 +52,21 @@ pub(super) struct PeerActor {
     progress: Arc<JournalProgress>,
 }
 
+pub(super) struct State {
+    scope: Scope,
+    connection: Option<Connection>,
+}
+
 struct Connection {
     link: Link,
     /// By track, so that results do not wait while events are read.
-    pushes: [Address<Push>; 2],
+    pushes: [mpsc::UnboundedSender<Push>; 2],
 }
 
 impl PeerActor {
-    pub fn new(context: &Context, peer: Origin, messages: Mailbox<PeerMsg>) -> PeerActor {
+    pub fn new(context: &Context, peer: Origin) -> PeerActor {
         let Context { node, actor, me, .. } = context;
-        PeerActor {
-            peer,
-            messages,
-            mesh: actor.clone(),
-            me: *me,
-            reader: node.reader.clone(),
-            progress: node.progress.clone(),
-        }
+        PeerActor { peer, mesh: actor.clone(), me: *me, reader: node.reader.clone(), progress: node.progress.clone() }
     }
 
     /// Passes inputs to the core.
@@ -78,7 +77,9 @@ impl PeerActor {
 
     fn connect(&self, env: &Env, link: Link) -> Connection {
         let pushes = Track::ALL.map(|track| {
-            let ((pushes, queue), report, to) = (mailbox(), self.reporter(), self.peer);
+            let (pushes, queue) = mpsc::unbounded_channel();
+            let report = self.reporter();
+            let to = self.peer;
             let failed = move || report(Input::PushFailed { to, track });
             env.spawn(replication::push(env.clone(), self.reader.clone(), self.me, link.clone(), queue, failed));
             pushes
@@ -97,30 +98,47 @@ impl PeerActor {
 }
 
 #[async_trait]
-impl Child for PeerActor {
-    async fn run(&mut self, env: Env) {
-        let mut connection = None;
-        while let Some(message) = self.messages.recv().await {
-            match (message, &connection) {
-                (PeerMsg::Link(link), _) => connection = link.map(|link| self.connect(&env, link)),
-                (PeerMsg::Serve(repair), _) => env.spawn(repair.serve(env.clone())),
-                (PeerMsg::Push(push), Some(Connection { pushes, .. })) => pushes[push.track as usize].cast(push),
-                (PeerMsg::Fetch { id, wanted, bytes_max }, Some(Connection { link, .. })) => {
-                    self.fetch(env.clone(), link.clone(), id, wanted, bytes_max);
-                }
-                (PeerMsg::Compare, Some(Connection { link, .. })) => {
-                    let (reader, progress) = (self.reader.clone(), self.progress.clone());
-                    env.spawn(restored::compare(env.clone(), reader, progress, self.me, link.clone(), self.reporter()));
-                }
-                (PeerMsg::Fetch { id, .. }, None) => self.reporter()(Input::FetchEnded { id, how: FetchEnd::Failed }),
-                // The core repeats these over the next link.
-                (PeerMsg::Push(_) | PeerMsg::Compare, None) => {}
-            }
-        }
+impl Actor for PeerActor {
+    type Msg = PeerMsg;
+    type State = State;
+    type Arguments = Run;
+
+    async fn pre_start(&self, me: ActorRef<PeerMsg>, run: Run) -> Result<State, ActorProcessingErr> {
+        Ok(State { scope: run.enter(me.get_cell()), connection: None })
     }
 
+    async fn handle(
+        &self,
+        _: ActorRef<PeerMsg>,
+        message: PeerMsg,
+        state: &mut State,
+    ) -> Result<(), ActorProcessingErr> {
+        state.scope.turn().await;
+        let env = &state.scope.env;
+        match (message, &state.connection) {
+            (PeerMsg::Link(link), _) => state.connection = link.map(|link| self.connect(env, link)),
+            (PeerMsg::Serve(repair), _) => env.spawn(repair.serve(env.clone())),
+            (PeerMsg::Push(push), Some(Connection { pushes, .. })) => _ = pushes[push.track as usize].send(push),
+            (PeerMsg::Fetch { id, wanted, bytes_max }, Some(Connection { link, .. })) => {
+                self.fetch(env.clone(), link.clone(), id, wanted, bytes_max);
+            }
+            (PeerMsg::Compare, Some(Connection { link, .. })) => {
+                let reader = self.reader.clone();
+                let progress = self.progress.clone();
+                env.spawn(restored::compare(env.clone(), reader, progress, self.me, link.clone(), self.reporter()));
+            }
+            (PeerMsg::Fetch { id, .. }, None) => self.reporter()(Input::FetchEnded { id, how: FetchEnd::Failed }),
+            // The core repeats these over the next link.
+            (PeerMsg::Push(_) | PeerMsg::Compare, None) => {}
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Child for PeerActor {
     /// The mesh closes the link, because it may already have a newer one than this actor had.
-    async fn panicked(&mut self) {
+    async fn failed(&self) {
         let peer = self.peer;
         let _ = self.mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.connections.close(peer, "internal error"))));
     }

@@ -1,13 +1,9 @@
-//! Requests between the nodes of a site: handles those of peers, and sends them.
+//! The requests of the mesh's own protocols: handles those of peers, and sends them. Others are [calls](super::calls).
 
 use std::{net::SocketAddr, pin::Pin};
 
 use bytes::Bytes;
 use millpond_actors::{DataPlaneHandle, settings::Ack};
-use millpond_api::{
-    devices::{DeviceFilter, DeviceQuery},
-    peers::Question,
-};
 use millpond_core::{
     admission::Known,
     ids::Origin,
@@ -17,20 +13,14 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_proto::{
-    commands::{Command, CommandId},
     lineage::PROBES_MAX,
     mesh::Seen,
     replication::{JournalId, RunKey},
     wire::{self, Reply, Request},
 };
-use millpond_query::{ApiError, Json};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::oneshot;
 
-use super::{
-    MeshMsg, actor::Mesh, api as data_plane_port, authority, journal_writer, panes, promises, query_plan, questions,
-    survey,
-};
+use super::{MeshMsg, actor::Mesh, survey};
 use crate::{
     lineage,
     transport::{Link, Replies, ReplyFrames},
@@ -39,10 +29,6 @@ use crate::{
 /// How long a response waits until peers have stored the records that it is based on.
 const SETTLE: Span = Span::from_secs(3);
 const POLL: Span = Span::from_millis(5);
-/// Timeout of a request to a node. The response then names the node, or the request fails.
-const TIMEOUT: Span = Span::from_secs(3);
-/// Maximum number of devices in a response.
-const DEVICES_MAX: usize = 10_000;
 
 impl Mesh {
     pub(super) fn request(&mut self, from: Origin, frame: &[u8], replies: Replies) {
@@ -50,7 +36,7 @@ impl Mesh {
             Ok(request) => request,
             Err(error) => {
                 tracing::debug!(%from, %error, "malformed request");
-                return self.reject(replies);
+                return self.context.reject(replies);
             }
         };
         match request {
@@ -75,22 +61,11 @@ impl Mesh {
                     respond(replies, reply).await;
                 });
             }
-            Request::Ask { what, body } if what == query_plan::QUERY => self.query_journals(&body, replies),
-            Request::Ask { what, body } if what == survey::SEARCH => self.report_and_search(&body, replies),
-            Request::Ask { what, body } if what == survey::HOLDINGS => self.report_holdings(&body, replies),
-            Request::Ask { what, body } if what == super::rows::SHARED => self.shared_by(from, &body, replies),
-            Request::Ask { what, body } if what == super::broker::BROKER => self.ask_broker(from, body, replies),
-            Request::Ask { what, body } if what == panes::PANES => self.report_panes(&body, replies),
-            Request::Ask { what, body } if what == crate::sites::FIRMWARE => {
-                self.context.sites.respond_on_firmware(None, body, replies)
+            // It has two responses.
+            Request::Ask { what, body } if survey::SEARCH.name.is_of(&what, &body) => {
+                self.report_and_search(&body, replies)
             }
-            Request::Ask { what, body } if what == crate::sites::COPIES => {
-                self.context.sites.respond_on_copies(body, replies)
-            }
-            Request::Ask { what, body } if what == crate::sites::AUDIT => {
-                self.context.sites.respond_on_audit(None, from, body, replies)
-            }
-            Request::Ask { what, body } => self.asked(&what, &body, replies),
+            Request::Ask { what, body } => self.served.respond(&self.context, from, &what, &body, replies),
         }
     }
 
@@ -100,12 +75,6 @@ impl Mesh {
 
     pub(super) fn answer(&self, replies: Replies, reply: Reply) {
         self.context.env.spawn(respond(replies, reply));
-    }
-
-    /// Responds to a malformed request.
-    pub(super) fn reject(&self, replies: Replies) {
-        self.context.metrics.malformed.inc();
-        self.answer(replies, Reply::Unknown);
     }
 
     /// A node requests a certificate.
@@ -159,130 +128,12 @@ impl Mesh {
             }
         }
     }
-
-    /// Handles a request that another node forwards for an operator.
-    fn asked(&mut self, what: &str, body: &[u8], replies: Replies) {
-        let Ok(body) = serde_json::from_slice::<Json>(body) else { return self.reject(replies) };
-        let text = |key: &str| body[key].as_str().unwrap_or_default();
-        let limit = body["limit"].as_u64().and_then(|limit| usize::try_from(limit).ok());
-        let limit = limit.unwrap_or(100).min(DEVICES_MAX);
-        if let Some(subject) = what.strip_prefix(questions::PREFIX) {
-            let question = Question { body, reply: self.answer_json(replies) };
-            return drop(self.questions.get(subject).map(|receiver| receiver.send(question)));
-        }
-        match what {
-            promises::PROMISE => match serde_json::from_value(body) {
-                Ok(promise) => self.promise(&promise, self.answer_json(replies)),
-                Err(_) => self.reject(replies),
-            },
-            authority::REVOKE => match Origin::from_hex(text("node")) {
-                Some(node) => self.revoke_node(node, false, self.answer_json(replies)),
-                None => self.reject(replies),
-            },
-            "command_here" => {
-                let reply = self.answer_json(replies);
-                match serde_json::from_value::<Command>(body["command"].clone()) {
-                    Ok(command) => self.accept_command(command, reply),
-                    Err(error) => drop(reply.send(Err(ApiError::Invalid(error.to_string())))),
-                }
-            }
-            "commands" => {
-                let _ = self.answer_json(replies).send(Ok(self.open_commands(text("device"), limit)));
-            }
-            "command_status" => {
-                let _ = self.answer_json(replies).send(self.command_status(&CommandId(text("id").to_owned())));
-            }
-            "devices_here" => {
-                let (after, only) =
-                    (body["after"].as_str().map(str::to_owned), DeviceFilter::deserialize(&body).unwrap_or_default());
-                let (node, reply) = (self.context.node.clone(), self.answer_json(replies));
-                self.context.env.spawn(async move {
-                    let _ = reply.send(match body["device"].as_str() {
-                        Some(device) => node.device_here(device).await.map(|device| vec![device]),
-                        None => node.devices_here(DeviceQuery { after, only, tenant: None, limit }).await,
-                    });
-                });
-            }
-            data_plane_port::METRICS => {
-                let (units, reply) = (self.metric_units(true), self.answer_json(replies));
-                self.context.env.spawn(async move {
-                    let _ = reply.send(Ok(units.await));
-                });
-            }
-            data_plane_port::OTHER_SITE => {
-                let Some((site, question)) = data_plane_port::question_of(&body) else {
-                    return self.answer(replies, Reply::Unknown);
-                };
-                let (sites, reply) = (self.context.sites.clone(), self.answer_json(replies));
-                self.context.env.spawn(async move {
-                    let unknown = || Err(ApiError::NotFound(format!("there are no records of a site `{site}` here")));
-                    let _ = reply.send(sites.answer(&site, question).await.unwrap_or_else(unknown));
-                });
-            }
-            _ => self.answer(replies, Reply::Unknown),
-        }
-    }
-
-    /// Returns a `Reply` whose value is sent to a peer.
-    fn answer_json<T: Serialize + Send + 'static>(&self, replies: Replies) -> journal_writer::Reply<T> {
-        let (reply, answer) = oneshot::channel();
-        self.context.env.spawn(async move {
-            let (status, body) = match answer.await.unwrap_or(Err(ApiError::Unavailable)) {
-                Ok(body) => (200, serde_json::to_vec(&body)),
-                Err(ApiError::NotFound(error)) => (404, serde_json::to_vec(&error)),
-                Err(ApiError::Invalid(error)) => (400, serde_json::to_vec(&error)),
-                Err(error) => (503, serde_json::to_vec(&error.to_string())),
-            };
-            respond(replies, Reply::Answer { status, body: body.unwrap_or_default().into() }).await;
-        });
-        reply
-    }
 }
 
 /// Sends the only response to a request.
 pub(super) async fn respond(mut replies: Replies, reply: Reply) {
     let _ = replies.send(wire::encode(&reply)).await;
     replies.finish();
-}
-
-/// Sends a result as MessagePack, or the reason why the request is invalid.
-pub(super) async fn respond_packed<T: Serialize>(replies: Replies, result: Result<T, ApiError>) {
-    respond(replies, pack(result)).await;
-}
-
-pub(super) fn pack<T: Serialize>(result: Result<T, ApiError>) -> Reply {
-    match result {
-        Ok(found) => Reply::Answer { status: 200, body: record::encode(&found).into() },
-        Err(ApiError::Invalid(error)) => Reply::Answer { status: 400, body: error.into() },
-        Err(ApiError::TooLarge(error)) => Reply::Answer { status: 422, body: error.into() },
-        Err(ApiError::Busy(error)) => Reply::Answer { status: 429, body: error.into() },
-        Err(error) => Reply::Answer { status: 503, body: error.to_string().into() },
-    }
-}
-
-/// Sends a request to which [`respond_packed`] responds.
-pub(super) async fn ask_packed<T: DeserializeOwned>(
-    env: &Env,
-    link: &Link,
-    patience: Span,
-    what: &str,
-    body: Bytes,
-) -> Result<T, ApiError> {
-    let request = Request::Ask { what: what.to_owned(), body };
-    unpack(ask(env, link, patience, &request).await)
-}
-
-pub(super) fn unpack<T: DeserializeOwned>(reply: Option<Reply>) -> Result<T, ApiError> {
-    let Some(Reply::Answer { status, body }) = reply else {
-        return Err(ApiError::Unavailable);
-    };
-    match status {
-        200 => record::decode(&body).map_err(|error| ApiError::Failed(error.to_string())),
-        400 => Err(ApiError::Invalid(String::from_utf8_lossy(&body).into_owned())),
-        422 => Err(ApiError::TooLarge(String::from_utf8_lossy(&body).into_owned())),
-        429 => Err(ApiError::Busy(String::from_utf8_lossy(&body).into_owned())),
-        _ => Err(ApiError::Failed(String::from_utf8_lossy(&body).into_owned())),
-    }
 }
 
 /// Starts a task for each item at once. The results are in the order of the items, without those of tasks that the
@@ -318,20 +169,7 @@ fn known_reply(known: &[Known]) -> Reply {
 
 /// Sends a request that has one response.
 pub(crate) async fn ask(env: &Env, link: &Link, patience: Span, request: &Request) -> Option<Reply> {
-    Some(ask_first(env, link, patience, request).await?.0)
-}
-
-/// Sends a request. Returns its first response, and the stream of the others.
-pub(super) async fn ask_first(
-    env: &Env,
-    link: &Link,
-    patience: Span,
-    request: &Request,
-) -> Option<(Reply, ReplyFrames)> {
-    let answer = async {
-        let mut replies = link.request(record::Class::State, wire::encode(request)).await.ok()?;
-        Some((next_reply(&mut replies).await?, replies))
-    };
+    let answer = async { next_reply(&mut link.request(record::Class::State, wire::encode(request)).await.ok()?).await };
     env.timeout(patience, answer).await.ok()?
 }
 
@@ -352,51 +190,4 @@ pub(super) async fn ask_seen(
         Reply::Seen(known) => Some(known.iter().filter_map(|bytes| record::decode(bytes).ok()).collect()),
         _ => None,
     }
-}
-
-/// Forwards a request of an operator to a node and passes the response to `then`.
-pub(super) fn ask_json<T: DeserializeOwned + Send + 'static>(
-    env: &Env,
-    link: Link,
-    what: &'static str,
-    body: &Json,
-    then: impl FnOnce(Result<T, ApiError>) + Send + 'static,
-) {
-    let (body, timer): (Bytes, Env) = (body.to_string().into(), env.clone());
-    env.spawn(async move { then(answer_of(&timer, &link, TIMEOUT, what, body).await) });
-}
-
-pub(super) async fn answer_of<T: DeserializeOwned>(
-    env: &Env,
-    link: &Link,
-    patience: Span,
-    what: &str,
-    body: Bytes,
-) -> Result<T, ApiError> {
-    let request = Request::Ask { what: what.to_owned(), body };
-    let Some(Reply::Answer { status, body }) = ask(env, link, patience, &request).await else {
-        return Err(ApiError::Unavailable);
-    };
-    let error = || serde_json::from_slice::<String>(&body).unwrap_or_default();
-    match status {
-        200 => serde_json::from_slice(&body).map_err(|_| ApiError::Unavailable),
-        404 => Err(ApiError::NotFound(error())),
-        400 => Err(ApiError::Invalid(error())),
-        _ => Err(ApiError::Unavailable),
-    }
-}
-
-/// Queries several nodes concurrently. Returns the nodes that responded, in their order, with their responses.
-pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
-    env: &Env,
-    links: Vec<Link>,
-    what: &'static str,
-    body: &Json,
-) -> Vec<(Origin, T)> {
-    let body = Bytes::from(body.to_string());
-    let answers = concurrently(env, links, |link| {
-        let (env, body) = (env.clone(), body.clone());
-        async move { Some((link.peer(), answer_of(&env, &link, TIMEOUT, what, body).await.ok()?)) }
-    });
-    answers.await.into_iter().flatten().collect()
 }

@@ -1,18 +1,23 @@
 //! Collects and gives the promises for writes to equipment. See [`millpond_proto::promises`] for what is decided.
 
+use millpond_api::calls::{Call, Handlers};
 use millpond_core::record::Class;
 use millpond_proto::promises::{Promise, Promises};
 use millpond_query::ApiError;
 use millpond_store::{ReadError, Reader, RowKind, Rows};
-use serde_json::json;
 use std::ops::ControlFlow;
 
-use super::{Mesh, MeshApi, journal_writer::Reply, peer_requests::ask_all};
+use super::{Mesh, MeshApi, calls::Since, journal_writer::Reply};
 
-/// The request for a promise.
-pub(super) const PROMISE: &str = "promise";
+/// Whether the peer gives the promise.
+pub(super) const PROMISE: Call<Promise, bool> = Call::json("promise");
 /// By command.
 const PROMISES: Rows<Promise> = Rows::new(RowKind::Promise);
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default()
+        .on(PROMISE, async |api, _, promise| api.call(move |mesh, reply| mesh.promise(&promise, reply)).await)
+}
 
 /// The promises on disk.
 pub(super) fn saved(reader: &Reader) -> Result<Promises, ReadError> {
@@ -29,7 +34,7 @@ pub(super) fn saved(reader: &Reader) -> Result<Promises, ReadError> {
 
 impl Mesh {
     /// Replies whether this node gives the promise, once that is on disk.
-    pub(super) fn promise(&mut self, promise: &Promise, reply: Reply<bool>) {
+    fn promise(&mut self, promise: &Promise, reply: Reply<bool>) {
         if !self.core.promises().give(promise) {
             return drop(reply.send(Ok(false)));
         }
@@ -60,17 +65,16 @@ impl MeshApi {
         };
         let source = source.to_owned();
         let voters = self.read(move |mesh| {
-            let links = mesh.core.has_majority().then(|| mesh.reachable());
-            (!mesh.core.is_only_poller(&source)).then(|| (links, mesh.core.outdated_peers().count()))
+            (!mesh.core.is_only_poller(&source)).then(|| (mesh.core.has_majority(), mesh.core.outdated_peers().count()))
         });
         let voters = voters.await?;
-        if let Some((None, _)) = voters {
+        if let Some((false, _)) = voters {
             return Err(no_majority());
         }
-        let (question, own) = (json!(promise), promise.clone());
+        let own = promise.clone();
         self.call(move |mesh, reply| mesh.promise(&own, reply)).await?.then_some(()).ok_or_else(begun)?;
-        let Some((Some(links), outdated)) = voters else { return Ok(()) };
-        let answers = ask_all::<bool>(&self.env, links, PROMISE, &question).await;
+        let Some((_, outdated)) = voters else { return Ok(()) };
+        let answers = self.ask_all(Since::Always, PROMISE, &promise).await?.given;
         if answers.iter().any(|(_, is_given)| !is_given) {
             return Err(begun());
         }

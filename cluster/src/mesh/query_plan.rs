@@ -10,17 +10,13 @@ use millpond_actors::journal::{
     search::{Journal, find},
     units::metric_units,
 };
-use millpond_core::{
-    ids::Origin,
-    record::{self, Track},
-    time::Span,
-};
+use millpond_api::calls::{Call, CallError, Handlers};
+use millpond_core::{ids::Origin, record::Track, time::Span};
 use millpond_env::{Boxed, Env};
 use millpond_proto::{
     RangeSet,
     mesh::query_plan::{Cause, Gap, QueryPlan, Read, Records, StoreId, Stores},
     replication::JournalId,
-    wire::{Reply, Request},
 };
 use millpond_query::{
     self as query, ApiError, MetricUnits, PartialResult, Query,
@@ -33,13 +29,16 @@ use tokio::sync::oneshot;
 use super::{
     actor::Mesh,
     api::MeshApi,
+    calls::{self, Since},
     outdated,
-    peer_requests::{self, respond_packed, start, unpack},
+    peer_requests::start,
 };
-use crate::transport::{Link, Replies};
+use crate::transport::Link;
 
-/// The request for the values of a metric.
-pub(super) const QUERY: &str = "query";
+/// A peer searches its journal and its replicas.
+pub(super) const QUERY: Call<Elsewhere, PartialResult> = Call::message_pack("query").within(TIMEOUT);
+/// The metrics in the journal and the replicas of a peer.
+pub(super) const METRICS: Call<All, MetricUnits> = Call::json("metrics_here");
 /// How long a peer may search. The request ends earlier when the peer is found to be down.
 pub(super) const TIMEOUT: Span = Span::from_secs(20);
 /// How long a read waits for records that peers had when it began.
@@ -48,7 +47,7 @@ const AGAIN: Span = Span::from_millis(50);
 
 /// A query for the values of a metric, sent to a node that has them.
 #[derive(Serialize, Deserialize)]
-struct Elsewhere {
+pub(super) struct Elsewhere {
     parts: Vec<(Origin, Stores)>,
     /// Only these records of the one origin in `parts`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,6 +56,19 @@ struct Elsewhere {
     /// Whose share of the budget for queries is used.
     #[serde(default)]
     login: Option<Arc<str>>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct All {}
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default()
+        .on(QUERY, async |api, _, Elsewhere { parts, records, mut query, login }| {
+            let journals = api.read(move |mesh| mesh.journals(&parts, records.as_ref())).await?;
+            query.meter = api.budgets.queries.meter(&login.unwrap_or_else(|| UNKNOWN.into()))?;
+            search(&api.env, journals.ok_or(ApiError::Unavailable)?, &query).await
+        })
+        .on(METRICS, async |api, _, All {}| api.units_here(true).await)
 }
 
 /// A search that has begun.
@@ -153,6 +165,32 @@ impl MeshApi {
         })
     }
 
+    /// The metrics of the replicas and of the peers. Adds a warning for each peer that does not respond.
+    pub fn metric_units<'a>(&'a self, warnings: &'a mut Warnings) -> Boxed<'a, Result<MetricUnits, ApiError>> {
+        Box::pin(async move {
+            let mut units = self.units_here(false).await?;
+            let answers = self.ask_all(Since::Always, METRICS, &All {}).await?;
+            warnings.add(answers.warnings("the newest names of metrics"));
+            answers.given.into_iter().for_each(|(_, more)| query::join_units(&mut units, more));
+            Ok(units)
+        })
+    }
+
+    /// The metrics of the replicas, and of this node's journal if `with_own`. Those of a replica that cannot be read come
+    /// from the node that has the journal.
+    async fn units_here(&self, with_own: bool) -> Result<MetricUnits, ApiError> {
+        let replicas = self.copies();
+        let own = with_own.then(|| self.node.reader.clone());
+        let read = self.env.unblock(move || {
+            let mut all = own.as_ref().map(metric_units).transpose()?.unwrap_or_default();
+            for more in replicas.iter().flat_map(|replica| metric_units(&replica.reader)) {
+                query::join_units(&mut all, more);
+            }
+            Ok(all)
+        });
+        read.await.unwrap_or(Err(ApiError::Unavailable))
+    }
+
     pub(super) fn start_search(&self, read: Read, place: Place, query: &Query, is_outdated: bool) -> Running {
         let (env, query) = (self.env.clone(), query.clone());
         start(&self.env, async move { carry_out(&env, read, place, query, is_outdated).await })
@@ -185,15 +223,14 @@ async fn carry_out(
 }
 
 async fn ask(env: &Env, link: &Link, read: &Read, query: Query) -> Result<PartialResult, ApiError> {
-    let (meter, records) = (query.meter.clone(), read.records.clone());
-    let body = record::encode(&Elsewhere { parts: parts_of(read), records, query, login: Some(meter.login()) });
-    let request = Request::Ask { what: QUERY.to_owned(), body: body.into() };
-    received(peer_requests::ask(env, link, TIMEOUT, &request).await, &meter)
+    let meter = query.meter.clone();
+    let request = Elsewhere { parts: parts_of(read), records: read.records.clone(), query, login: Some(meter.login()) };
+    received(calls::ask(env, link, QUERY, &request).await, &meter)
 }
 
-/// The result in the response of a peer.
-pub(super) fn received(reply: Option<Reply>, meter: &Meter) -> Result<PartialResult, ApiError> {
-    let found: PartialResult = unpack(reply)?;
+/// Charges the result of a peer.
+pub(super) fn received(response: Result<PartialResult, CallError>, meter: &Meter) -> Result<PartialResult, ApiError> {
+    let found = response?;
     meter.add(found.bytes())?;
     Ok(found)
 }
@@ -227,40 +264,5 @@ impl Mesh {
         let without = ranges.iter().copied().collect::<RangeSet>().gaps(0, u64::MAX).into_iter().collect();
         let has_them = self.core.replication().has_replicated(journal_id, Track::Raw, ranges);
         has_them.then(|| vec![Journal { reader, without }])
-    }
-
-    /// Searches the journals and replicas of this node for a peer.
-    pub(super) fn query_journals(&self, body: &[u8], replies: Replies) {
-        let Ok(Elsewhere { parts, records, mut query, login }) = record::decode(body) else {
-            return self.reject(replies);
-        };
-        let Some(journals) = self.journals(&parts, records.as_ref()) else {
-            return self.answer(replies, Reply::Unknown);
-        };
-        let env = self.context.env.clone();
-        let meter = self.context.budgets.queries.meter(&login.unwrap_or_else(|| UNKNOWN.into()));
-        self.context.env.spawn(async move {
-            let found = async {
-                query.meter = meter?;
-                search(&env, journals, &query).await
-            };
-            respond_packed(replies, found.await).await;
-        });
-    }
-
-    /// The metrics of the replicas, and of this node's journal if `with_own`. Those of a journal
-    /// that cannot be read come from its other copies.
-    pub(super) fn metric_units(&self, with_own: bool) -> impl Future<Output = MetricUnits> + Send + use<> {
-        let own = Some(&self.context.node.reader).filter(|_| with_own);
-        let readers: Vec<_> = self.replicas.readers().map(|(_, reader)| reader).chain(own).cloned().collect();
-        let env = self.context.env.clone();
-        async move {
-            let read = env.unblock(move || {
-                let mut all = MetricUnits::new();
-                readers.iter().flat_map(metric_units).for_each(|more| query::join_units(&mut all, more));
-                all
-            });
-            read.await.unwrap_or_default()
-        }
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millpond_actors::{
     Fill,
     journal::{ages::Ages, sealing::Sealing},
-    site::rows::Kind,
+    site::rows::is_shared,
 };
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
@@ -380,7 +380,9 @@ pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, millp
     for table in CHECKPOINT.into_iter().filter(|table| *table != Table::Alerts) {
         reader.range(table, b"", |key, value| {
             // Peers have the shared rows already.
-            rows.extend(Kind::of(table, key).is_none().then(|| (table as u8, Bytes::copy_from_slice(key), value)));
+            if !is_shared(table, key) {
+                rows.push((table as u8, Bytes::copy_from_slice(key), value));
+            }
             std::ops::ControlFlow::Continue(())
         })?;
     }

@@ -2,7 +2,6 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use millpond_actors::supervision::Mailbox;
 use millpond_core::{
     ids::{Origin, Seq},
     planted::{self, Bug},
@@ -15,7 +14,7 @@ use millpond_proto::{
     wire::{self, Message, RUN_BYTES_MAX, Reply, Request, Run},
 };
 use millpond_store::{ReadError, Reader};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::{
     actor::Mesh,
@@ -30,7 +29,7 @@ const TIMEOUT: Span = Span::from_secs(10);
 /// Upper limit for the delay that a busy peer can request.
 const RETRY_MS_MAX: u32 = 60_000;
 /// Maximum number of repairs that are served concurrently. Further requests get `Busy` and retry later.
-pub(super) const PERMITS: usize = 4;
+const PERMITS: usize = 4;
 const RETRY_MS: u32 = 200;
 /// Maximum number of bytes of records in the response to one request, however much it requests.
 const BYTES_MAX: u64 = 8 << 20;
@@ -46,6 +45,15 @@ pub(super) struct Push {
     pub reads_columns: bool,
 }
 
+/// Limits how many fetches of peers are served concurrently.
+pub(super) struct Repairs(Arc<Semaphore>);
+
+impl Default for Repairs {
+    fn default() -> Repairs {
+        Repairs(Arc::new(Semaphore::new(PERMITS)))
+    }
+}
+
 impl Mesh {
     /// Serves a range of records to a peer.
     pub(super) fn repair(&self, from: Origin, wanted: RunKey, bytes_max: u64, replies: Replies) {
@@ -56,7 +64,8 @@ impl Mesh {
         };
         let source = Source { journal_id, track, version: hello.version, reads_columns: hello.reads_columns };
         let ranges = self.core.replication().offered(journal_id, track, first, last);
-        let (permits, reader) = (self.permits.clone(), self.reader_of(journal_id));
+        let permits = self.repairs.0.clone();
+        let reader = self.reader_of(journal_id);
         self.connections.cast(from, PeerMsg::Serve(Repair { permits, reader, source, ranges, bytes_max, replies }));
     }
 
@@ -104,7 +113,7 @@ pub(super) async fn push(
     reader: Reader,
     me: JournalId,
     link: Link,
-    mut queue: Mailbox<Push>,
+    mut queue: mpsc::UnboundedReceiver<Push>,
     failed: impl Fn(),
 ) {
     while let Some(push) = queue.recv().await {

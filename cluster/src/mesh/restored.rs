@@ -54,11 +54,17 @@ pub(super) async fn compare(
     }
 }
 
+/// Whether the node is stopping, to continue with a new incarnation.
+#[derive(Default)]
+pub(super) struct Restart {
+    pub has_begun: bool,
+}
+
 impl Mesh {
     /// The peers have the same records as this node only up to `common`. `newest` is the newest incarnation that they
     /// know.
     pub(crate) fn succeed(&mut self, common: Seq, newest: Incarnation) {
-        if std::mem::replace(&mut self.is_restarting, true) {
+        if std::mem::replace(&mut self.restart.has_begun, true) {
             return;
         }
         tracing::error!(

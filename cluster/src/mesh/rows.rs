@@ -1,269 +1,232 @@
-//! Keeps the [shared rows](millpond_actors::site::rows) equal at all nodes.
-//!
-//! A task for each link sends every change at once. It also compares hashes with the peer and sends what differs. That
-//! brings a new or returning node up to date, and passes rows on between nodes that have no link to each other.
+//! Carries out what the [joined table](millpond_proto::joined) decides: sends rows over each link, and passes those of
+//! peers to their owners.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use millpond_actors::{
-    DataPlaneHandle,
-    site::rows::{BUCKETS, Key, Kind, Outgoing, Row},
-};
+use millpond_actors::site::rows::{self, put_of};
+use millpond_api::calls::{Call, Handlers};
 use millpond_core::{
-    alert::{Glimpse, Raiser},
-    ids::{Origin, Seq},
-    learned::FleetPart,
+    alert::Raiser,
+    ids::Origin,
     record,
     time::{Mono, Span},
 };
-use millpond_env::Env;
 use millpond_proto::{
-    commands::{self, CommandId, Entry},
+    commands::{self, CommandId},
+    joined::{BUCKETS_AT_ONCE, Births, Change, Key, Kind, LinkId, Row, Scope, total},
     mesh::Input,
 };
 use millpond_query::ApiError;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tokio::sync::oneshot;
+use serde::de::DeserializeOwned;
 
 use super::{
-    Mesh, MeshMsg,
+    Mesh, MeshApi,
+    actor::Core,
+    calls,
     journal_writer::{Job, Then},
-    outlook::until_current,
-    peer_requests::{ask_packed, concurrently, respond_packed},
 };
-use crate::transport::{Link, Replies};
+use crate::transport::Link;
 
-/// The name of these requests.
+/// The name of the calls about shared state.
 pub(super) const SHARED: &str = "shared";
+pub(super) const TIMEOUT: Span = Span::from_secs(10);
 const COMPARE_EVERY: Span = Span::from_secs(2);
-/// Rows that the peer did not want are offered again after this time.
-const OFFER_AGAIN: Span = Span::from_secs(300);
 const AGAIN_AFTER: Span = Span::from_millis(500);
-const TIMEOUT: Span = Span::from_secs(10);
-/// How long a device waits for what peers know about its commands.
-const CHECK_TIMEOUT: Span = Span::from_secs(1);
-/// Approximate maximum number of bytes of rows in a request.
-const BATCH_BYTES: usize = 256 << 10;
-const BUCKETS_AT_ONCE: usize = 32;
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Shared {
-    /// The response comes when they are on disk.
-    Rows(Vec<Row>),
-    /// The sum of all hashes. The response has the sums of the buckets, or nothing if the receiver has the same.
-    Compare(u64),
-    /// The response has the hashes of the rows in these buckets.
-    List(Bytes),
-    /// The sender has no more rows for the receiver.
-    CaughtUp,
-    /// The response has those of these commands that have an outcome.
-    Commands(Vec<CommandId>),
-    Glimpse(Glimpse),
-    Fleets(Vec<FleetPart>),
-    OpenPanes {
-        version: u64,
-        panes: Bytes,
-    },
+/// The response comes when they are on disk.
+pub(super) const ROWS: Call<Vec<Row>, ()> = Call::message_pack(SHARED).variant("rows").within(TIMEOUT);
+/// The sum of all hashes. The response has the sums of the buckets, or nothing if the receiver has the same.
+pub(super) const COMPARE: Call<u64, Vec<u64>> = Call::message_pack(SHARED).variant("compare").within(TIMEOUT);
+/// The hashes of the rows in these buckets.
+pub(super) const LIST: Call<Bytes, BTreeSet<u64>> = Call::message_pack(SHARED).variant("list").within(TIMEOUT);
+/// The sender has no more rows that the receiver needs before it acts.
+pub(super) const CAUGHT_UP: Call<(), ()> = Call::message_pack(SHARED).variant("caught_up").within(TIMEOUT);
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default()
+        .on(ROWS, async |api, from, rows| receive(&api, from, rows).await)
+        .on(COMPARE, async |api, from, theirs| {
+            let scope = api.read(move |mesh| scope_with(&mesh.core, from)).await?;
+            let sums = api.node.site.rows.table().sums(scope).to_vec();
+            Ok(if total(&sums) == theirs { Vec::new() } else { sums })
+        })
+        .on(LIST, async |api, from, buckets| {
+            let scope = api.read(move |mesh| scope_with(&mesh.core, from)).await?;
+            Ok(api.node.site.rows.table().hashes(scope, &buckets).into_iter().collect())
+        })
+        .on(CAUGHT_UP, async |api, from, ()| {
+            api.change(move |mesh| {
+                mesh.core.caught_up(from);
+                mesh.review_site();
+            })
+            .await
+        })
 }
 
-/// Sends a message that may be lost.
-pub(super) fn tell(env: &Env, links: Vec<Link>, message: &Shared) {
-    let body = Bytes::from(record::encode(message));
-    for link in links {
-        let (timer, body) = (env.clone(), body.clone());
-        env.spawn(async move { drop(ask_packed::<()>(&timer, &link, TIMEOUT, SHARED, body).await) });
-    }
+fn scope_with(core: &Core, peer: Origin) -> Scope {
+    if core.links().hello_of(peer).is_some_and(|hello| hello.has_births) { Scope::All } else { Scope::Released }
 }
 
-impl Mesh {
-    pub(super) fn sharing_links(&self) -> Vec<Link> {
-        self.connections.links_to(&self.core.sharing_peers())
-    }
+/// A peer has introduced itself.
+pub(super) fn share_with(mesh: &Mesh, peer: Origin) {
+    let Some(link) = mesh.connections.link(peer).filter(|_| mesh.core.has_duties(peer)).cloned() else { return };
+    mesh.context.env.spawn(share(mesh.context.api.clone(), link, scope_with(&mesh.core, peer)));
+}
 
-    /// A peer has introduced itself.
-    pub(super) fn share_rows_with(&mut self, peer: Origin) {
-        let Some(link) = self.connections.link(peer).filter(|_| self.core.has_duties(peer)).cloned() else { return };
-        self.context.env.spawn(share(self.context.node.clone(), link));
-        self.review_site();
-    }
+/// Returns when the rows are on disk.
+async fn receive(api: &MeshApi, from: Origin, rows: Vec<Row>) -> Result<(), ApiError> {
+    let admitted = api.node.site.rows.table().admit(from, rows).ok_or(ApiError::Unavailable)?;
+    let stored = store(api, from, admitted).await;
+    api.node.site.rows.table().received(from);
+    stored
+}
 
-    pub(super) fn shared_by(&mut self, from: Origin, body: &[u8], replies: Replies) {
-        let Ok(message) = record::decode(body) else { return self.reject(replies) };
-        let node = self.context.node.clone();
-        let unreadable = |error: millpond_store::ReadError| ApiError::Failed(error.to_string());
-        match message {
-            Shared::Rows(rows) => return self.take_rows(from, rows, replies),
-            Shared::Compare(theirs) => {
-                let sums = node
-                    .site
-                    .rows
-                    .sums(&node.reader)
-                    .map(|sums| if total(&sums) == theirs { Vec::new() } else { sums });
-                return node.env.spawn(respond_packed(replies, sums.map_err(unreadable)));
-            }
-            Shared::List(buckets) => {
-                let rows = node.site.rows.hashes(&buckets[..buckets.len().min(BUCKETS_AT_ONCE)]);
-                return node
-                    .env
-                    .spawn(respond_packed(replies, Ok(Vec::from_iter(rows.into_iter().map(|(_, hash)| hash)))));
-            }
-            Shared::Commands(ids) => {
-                let entries = ids.iter().take(commands::OPEN_MAX).filter_map(|id| self.core.commands().entry(id));
-                let finished: Vec<Entry> = entries.filter(|entry| entry.status.is_final()).cloned().collect();
-                return node.env.spawn(respond_packed(replies, Ok(finished)));
-            }
-            Shared::CaughtUp => {
-                self.core.caught_up(from);
-                self.review_site();
-            }
-            Shared::Glimpse(glimpse) => node.show_glimpse(from, glimpse),
-            Shared::Fleets(parts) => drop(self.sharing.fleets.insert(from, parts)),
-            Shared::OpenPanes { version, panes } => {
-                let journal = self.core.links().hello_of(from).map(|hello| (from, hello.incarnation));
-                journal.into_iter().for_each(|journal| node.merge_panes(journal, Seq(version), &panes));
-            }
+async fn store(api: &MeshApi, from: Origin, rows: Vec<(Key, Bytes)>) -> Result<(), ApiError> {
+    let node = &api.node;
+    let commands: Vec<(String, commands::Entry)> = decoded(api, &rows, Kind::Command);
+    if !commands.is_empty() {
+        api.call(|mesh, reply| {
+            mesh.merge_commands(commands.into_iter().map(|(_, entry)| entry));
+            mesh.journal.insist(Job { then: Some(Then::Reply(reply)), ..Job::default() });
+        })
+        .await?;
+    }
+    let sender = Raiser { origin: from, name: api.read(move |mesh| mesh.core.name_of(from)).await? };
+    api.malformed.inc_by(node.merge_rows(sender, &rows).await?);
+    // After the other rows, which may tell how an alert has ended.
+    let ended = rows.iter().filter(|(key, _)| key.kind == Kind::Ended);
+    let ended =
+        ended.filter(|(key, value)| key.bytes.len() == 8 && record::decode::<millpond_proto::RangeSet>(value).is_ok());
+    node.write_rows(ended.map(|(key, value)| put_of(&Change::Row(key.clone(), Some(value.clone())))).collect()).await?;
+    close_ended(api).await?;
+    let states = decoded(api, &rows, Kind::Reported);
+    if !states.is_empty() {
+        api.call(|mesh, reply| mesh.merge_reported(states, reply)).await?;
+    }
+    let births = node.site.rows.table().missing_births(from);
+    node.write_rows(births.iter().map(put_of).collect()).await
+}
+
+/// The rows of a kind whose keys are names.
+fn decoded<T: DeserializeOwned>(api: &MeshApi, rows: &[(Key, Bytes)], kind: Kind) -> Vec<(String, T)> {
+    let mut all = Vec::new();
+    for (key, value) in rows.iter().filter(|(key, _)| key.kind == kind) {
+        match (std::str::from_utf8(&key.bytes), record::decode(value)) {
+            (Ok(name), Ok(value)) => all.push((name.to_owned(), value)),
+            _ => api.malformed.inc(),
         }
-        node.env.spawn(respond_packed(replies, Ok(())));
     }
-
-    fn take_rows(&mut self, peer: Origin, rows: Vec<Row>, replies: Replies) {
-        // While the disk is full, the repetitions of a request would fill the memory.
-        if !self.sharing.storing.insert(peer) {
-            return self.context.env.spawn(respond_packed::<()>(replies, Err(ApiError::Unavailable)));
-        }
-        let (node, actor) = (self.context.node.clone(), self.context.actor.clone());
-        let from = Raiser { origin: peer, name: self.core.name_of(peer) };
-        self.context.env.spawn(async move {
-            let commands = rows.iter().filter(|row| row.kind() == Some(Kind::Command));
-            let commands: Vec<Entry> = commands.filter_map(|row| record::decode(&row.value).ok()).collect();
-            let store = async {
-                let (reply, saved) = oneshot::channel();
-                if commands.is_empty() {
-                    let _ = reply.send(Ok(()));
-                } else {
-                    let _ = actor.cast(MeshMsg::Call(Box::new(move |mesh| {
-                        mesh.merge_commands(commands);
-                        mesh.journal.insist(Job { then: Some(Then::Reply(reply)), ..Job::default() });
-                    })));
-                }
-                node.merge_rows(from, &rows).await && saved.await.is_ok()
-            };
-            let is_stored = node.site.rows.receive(&rows, store).await;
-            let _ = actor.cast(MeshMsg::Call(Box::new(move |mesh| _ = mesh.sharing.storing.remove(&peer))));
-            respond_packed(replies, is_stored.then_some(()).ok_or(ApiError::Unavailable)).await;
-        });
-    }
-
-    pub(super) fn merge_commands(&mut self, entries: impl IntoIterator<Item = Entry>) {
-        entries.into_iter().for_each(|entry| self.input(Input::Command(commands::Input::Merge(entry))));
-    }
-
-    /// Gets the outcomes that are still on their way from peers.
-    pub(super) fn check_commands(&self, device: String, ids: &[CommandId]) {
-        let (node, actor) = (self.context.node.clone(), self.context.actor.clone());
-        let (links, body) = (self.sharing_links(), Bytes::from(record::encode(&Shared::Commands(ids.to_vec()))));
-        self.context.env.spawn(async move {
-            let outcomes = concurrently(&node.env, links, |link| {
-                let (env, body) = (node.env.clone(), body.clone());
-                async move { ask_packed::<Vec<Entry>>(&env, &link, CHECK_TIMEOUT, SHARED, body).await.unwrap_or_default() }
-            });
-            let outcomes = outcomes.await;
-            until_current(&node).await;
-            let _ = actor.cast(MeshMsg::Call(Box::new(move |mesh| {
-                mesh.merge_commands(outcomes.into_iter().flatten());
-                mesh.input(Input::CommandsChecked(device));
-            })));
-        });
-    }
+    all
 }
 
-fn total(sums: &[u64]) -> u64 {
-    sums.iter().fold(0, |total, sum| total.wrapping_add(*sum))
+/// Has their owners close the rows that have ended in the site.
+async fn close_ended(api: &MeshApi) -> Result<(), ApiError> {
+    let keys = api.node.site.rows.table().ended_rows();
+    if keys.is_empty() {
+        return Ok(());
+    }
+    api.node.close_rows(&keys).await?;
+    let names = |kind: Kind| {
+        let keys = keys.iter().filter(|key| key.kind == kind);
+        Vec::from_iter(keys.map(|key| String::from_utf8_lossy(&key.bytes).into_owned()))
+    };
+    let commands = names(Kind::Command);
+    let devices = names(Kind::Reported);
+    api.call(|mesh, reply| {
+        for id in commands {
+            mesh.input(Input::Command(commands::Input::EndedEarlier(CommandId(id))));
+        }
+        let mut effects = Vec::new();
+        for device in devices {
+            mesh.core.forget_reported(device, &mut effects);
+        }
+        mesh.carry_out(effects);
+        mesh.journal.insist(Job { then: Some(Then::Reply(reply)), ..Job::default() });
+    })
+    .await?;
+    api.node.site.rows.table().closed(&keys);
+    Ok(())
 }
 
 /// Ends with the link. After an error it restarts with a comparison.
-async fn share(node: DataPlaneHandle, link: Link) {
+async fn share(api: MeshApi, link: Link, scope: Scope) {
     while !link.is_closed() {
-        let outcome = match node.site.rows.link(&node.reader, link.peer()) {
-            Ok(outgoing) => Sender { node: &node, link: &link, outgoing, offered: [None; BUCKETS] }.run().await,
-            Err(error) => Err(ApiError::Failed(error.to_string())),
-        };
+        let id = api.node.site.rows.table().link(link.peer(), scope);
+        let outcome = Sender { api: &api, link: &link, id, scope }.run().await;
         if let Err(error) = outcome {
-            tracing::debug!(peer = %link.peer().short(), %error, "alerts and commands could not be sent to a peer");
-            node.env.sleep(AGAIN_AFTER).await;
+            tracing::debug!(peer = %link.peer().short(), %error, "shared rows could not be sent to a peer");
+            api.env.sleep(AGAIN_AFTER).await;
         }
     }
 }
 
 struct Sender<'a> {
-    node: &'a DataPlaneHandle,
+    api: &'a MeshApi,
     link: &'a Link,
-    outgoing: Outgoing<'a>,
-    /// For each bucket, the sums of both nodes when its rows were last sent, and the time. They may differ for good, for
-    /// example when the nodes keep alerts for different times.
-    offered: [Option<(u64, u64, Mono)>; BUCKETS],
+    id: LinkId,
+    scope: Scope,
 }
 
 impl Sender<'_> {
-    async fn run(&mut self) -> Result<(), ApiError> {
-        let (env, mut compared) = (&self.node.env, None::<Mono>);
+    async fn run(&self) -> Result<(), ApiError> {
+        let env = &self.api.env;
+        let shared = &self.api.node.site.rows;
+        // The node may have stopped before it had closed them.
+        close_ended(self.api).await?;
+        let mut compared: Mono = self.compare().await?;
+        let mut has_caught_up = false;
         while !self.link.is_closed() {
-            let (changed, version) = self.outgoing.take().ok_or(ApiError::Unavailable)?;
-            self.send(changed).await?;
-            if compared.is_none_or(|at| env.now().since(at) >= COMPARE_EVERY) {
-                self.compare().await?;
-                if compared.replace(env.now()).is_none() {
-                    self.ask::<()>(&Shared::CaughtUp).await?;
+            let changed = shared.changed();
+            let batch = shared.table().next_batch(self.id).ok_or(ApiError::Unavailable)?;
+            self.send(batch.rows).await?;
+            if let Some(version) = batch.completes {
+                if !std::mem::replace(&mut has_caught_up, true) {
+                    calls::ask(env, self.link, CAUGHT_UP, &()).await?;
                 }
+                shared.confirm(self.id, version);
             }
-            self.outgoing.confirm(version);
-            let _ = env.timeout(COMPARE_EVERY, self.outgoing.changed()).await;
+            if shared.table().has_unsent(self.id) {
+                continue;
+            }
+            if env.now().since(compared) >= COMPARE_EVERY {
+                compared = self.compare().await?;
+            } else {
+                let _ = env.timeout(COMPARE_EVERY, changed).await;
+            }
         }
         Ok(())
     }
 
-    async fn compare(&mut self) -> Result<(), ApiError> {
-        let own = self.node.site.rows.sums(&self.node.reader).map_err(|error| ApiError::Failed(error.to_string()))?;
-        let theirs: Vec<u64> = self.ask(&Shared::Compare(total(&own))).await?;
-        let (now, mut buckets) = (self.node.env.now(), Vec::new());
-        for (bucket, ((own, theirs), offered)) in (0..=u8::MAX).zip(own.into_iter().zip(theirs).zip(&mut self.offered))
-        {
-            let was_offered = offered.is_some_and(|(a, b, at)| (a, b) == (own, theirs) && now.since(at) < OFFER_AGAIN);
-            if own != theirs && own != 0 && !was_offered {
-                *offered = Some((own, theirs, now));
-                buckets.push(bucket);
-            }
-        }
-        let mut different = BTreeSet::new();
+    /// Finds the rows that the peer lacks. Returns when it has ended.
+    async fn compare(&self) -> Result<Mono, ApiError> {
+        let env = &self.api.env;
+        let shared = &self.api.node.site.rows;
+        let own = total(shared.table().sums(self.scope));
+        let sums = calls::ask(env, self.link, COMPARE, &own).await?;
+        let buckets = shared.table().differing(env.now(), self.id, &sums);
         for buckets in buckets.chunks(BUCKETS_AT_ONCE) {
-            let theirs: BTreeSet<u64> = self.ask(&Shared::List(Bytes::copy_from_slice(buckets))).await?;
-            let own = self.node.site.rows.hashes(buckets).into_iter();
-            different.extend(own.filter(|(_, hash)| !theirs.contains(hash)).map(|(key, _)| key));
+            let hashes = calls::ask(env, self.link, LIST, &Bytes::copy_from_slice(buckets)).await?;
+            shared.table().offer(self.id, buckets, &hashes);
         }
-        self.send(different).await
+        Ok(env.now())
     }
 
-    async fn send(&self, keys: BTreeSet<Key>) -> Result<(), ApiError> {
-        let mut keys = keys.into_iter().peekable();
-        while keys.peek().is_some() {
-            let (mut rows, mut bytes) = (Vec::new(), 0);
-            while bytes < BATCH_BYTES
-                && let Some(key) = keys.next()
-            {
-                let row = Row::read(&self.node.reader, &key).map_err(|error| ApiError::Failed(error.to_string()))?;
-                bytes += row.as_ref().map_or(0, |row| row.key.len() + row.value.len());
-                rows.extend(row);
-            }
-            if !rows.is_empty() {
-                self.ask::<()>(&Shared::Rows(rows)).await?;
-            }
+    async fn send(&self, batch: Vec<(Key, Births)>) -> Result<(), ApiError> {
+        let mut rows = Vec::new();
+        for (key, births) in batch {
+            let value = rows::read(&self.api.node.reader, &key).map_err(|error| ApiError::Failed(error.to_string()))?;
+            rows.extend(value.map(|value| Row::new(key, value, births)));
+        }
+        if !rows.is_empty() {
+            calls::ask(&self.api.env, self.link, ROWS, &rows).await?;
         }
         Ok(())
     }
+}
 
-    async fn ask<T: DeserializeOwned>(&self, message: &Shared) -> Result<T, ApiError> {
-        ask_packed(&self.node.env, self.link, TIMEOUT, SHARED, record::encode(message).into()).await
+impl Drop for Sender<'_> {
+    fn drop(&mut self) {
+        self.api.node.site.rows.unlink(self.id);
     }
 }

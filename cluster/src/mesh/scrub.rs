@@ -230,7 +230,7 @@ impl Mesh {
         if journal_id != self.context.me {
             return replication.is_elsewhere(journal_id) && self.replicas.discard(journal_id);
         }
-        if self.context.config.replicas == 0 || replication.compared_peers().is_empty() || self.is_restarting {
+        if self.context.config.replicas == 0 || replication.compared_peers().is_empty() || self.restart.has_begun {
             return false;
         }
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
@@ -239,7 +239,7 @@ impl Mesh {
             let disk = env.disk.clone();
             match env.unblock(move || rescue::begin(disk.as_ref(), bytes.unwrap_or(0))).await {
                 Some(Ok(())) => {
-                    let _ = actor.cast(MeshMsg::Call(Box::new(|mesh| mesh.is_restarting = true)));
+                    let _ = actor.cast(MeshMsg::Call(Box::new(|mesh| mesh.restart.has_begun = true)));
                     node.end("its journal is damaged");
                 }
                 Some(Err(error)) => tracing::error!(%error, "the damaged journal cannot be replaced; retrying"),

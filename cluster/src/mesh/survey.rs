@@ -7,9 +7,10 @@ use std::{collections::BTreeSet, ops::ControlFlow, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use millpond_actors::journal::read::search;
+use millpond_api::calls::{Call, CallError, Codec, Handlers};
 use millpond_core::{
     ids::{Origin, Seq},
-    record::{self, Class, Track},
+    record::{Class, Track},
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
@@ -17,7 +18,7 @@ use millpond_proto::{
     RangeSet,
     mesh::query_plan::{Cause, Gap, Holdings, Read, StoreId, Survey},
     replication::{Coverage, JournalId},
-    wire::{self, HELD_RANGES_MAX, Reply, Request},
+    wire::{self, HELD_RANGES_MAX},
 };
 use millpond_query::{
     ApiError, Query,
@@ -30,15 +31,17 @@ use serde::{Deserialize, Serialize};
 use super::{
     actor::Mesh,
     api::MeshApi,
-    peer_requests::{ask_first, concurrently, next_reply, pack, respond, start},
-    query_plan::{self, Running, Searches, received},
+    calls::{Outgoing, answer_in, reply_of},
+    peer_requests::{concurrently, next_reply, respond, start},
+    query_plan::{self, QUERY, Running, Searches, received},
 };
 use crate::transport::{Link, Replies};
 
-/// The request for a node's [`Holdings`]. Its body is JSON, which nodes that do not know it can read.
-pub(super) const HOLDINGS: &str = "holdings";
-/// The same with a [`Search`]. A second response has its result.
-pub(super) const SEARCH: &str = "search";
+/// What a node has. The request is JSON, which nodes that do not know the call can read.
+pub(super) const HOLDINGS: Call<BTreeSet<StoreId>, Holdings> =
+    Call::new("holdings", Codec::JSON, Codec::MESSAGE_PACK).within(TIMEOUT);
+/// The same with a search. A second response, like that of [`QUERY`], has its result.
+pub(super) const SEARCH: Call<Search, Holdings> = Call::new("search", Codec::JSON, Codec::MESSAGE_PACK).within(TIMEOUT);
 /// How long the holdings wait for that result, so that both travel together.
 const TOGETHER: Span = Span::from_millis(100);
 /// Timeout for the holdings. It ends earlier when the peer is found to be down.
@@ -48,11 +51,16 @@ const LOOKAHEAD: [u64; 3] = [8, 256, 8192];
 
 /// A query for the store to which the responding node writes.
 #[derive(Serialize, Deserialize)]
-struct Search {
+pub(super) struct Search {
     live: BTreeSet<StoreId>,
     query: Query,
     /// Whose share of the budget for queries is used.
     login: Arc<str>,
+}
+
+pub(super) fn handlers() -> Handlers<MeshApi> {
+    Handlers::<MeshApi>::default()
+        .on(HOLDINGS, async |api, _, live| Ok(api.read(move |mesh| mesh.holdings(&live)).await?.await))
 }
 
 impl MeshApi {
@@ -84,15 +92,16 @@ impl MeshApi {
             searches.extend(query.map(|query| (own.clone(), self.start_search(own, place, query, false))));
             let (mut responses, silent_before) = (vec![here.await], silent.len());
             for (peer, response) in replies.await {
-                let (reply, search) = response.unzip();
-                searches.extend(search.flatten().map(|search| (Read::own(peer), search)));
-                let holdings = match reply {
-                    Some(Reply::Answer { status: 200, body }) => record::decode::<Holdings>(&body).ok(),
-                    Some(Reply::Unknown) => {
+                let holdings = match response {
+                    Ok((holdings, search)) => {
+                        searches.extend(search.map(|search| (Read::own(peer), search)));
+                        Some(holdings)
+                    }
+                    Err(CallError::Unknown) => {
                         let live = live.clone();
                         Some(self.read(move |mesh| mesh.core.announced_holdings(peer, &live)).await?)
                     }
-                    _ => None,
+                    Err(_) => None,
                 };
                 match holdings.filter(|holdings| holdings.journal_id == peer) {
                     Some(holdings) => responses.push(holdings),
@@ -107,25 +116,32 @@ impl MeshApi {
     }
 }
 
-fn request(live: &BTreeSet<StoreId>, query: Option<&Query>) -> Request {
-    let search = query.map(|query| Search { live: live.clone(), query: query.clone(), login: query.meter.login() });
-    let (what, body) = match search {
-        Some(search) => (SEARCH, serde_json::to_vec(&search)),
-        None => (HOLDINGS, serde_json::to_vec(live)),
-    };
-    Request::Ask { what: what.to_owned(), body: Bytes::from(body.unwrap_or_default()) }
+fn request(live: &BTreeSet<StoreId>, query: Option<&Query>) -> Outgoing {
+    match query {
+        Some(query) => {
+            Outgoing::of(SEARCH, &Search { live: live.clone(), query: query.clone(), login: query.meter.login() })
+        }
+        None => Outgoing::of(HOLDINGS, live),
+    }
 }
 
-/// The first response of a peer, and the search that it has begun. `meter` is that of the request's query.
-async fn ask(env: &Env, link: &Link, request: &Request, meter: Option<Meter>) -> Option<(Reply, Option<Running>)> {
-    let (first, mut rest) = ask_first(env, link, TIMEOUT, request).await?;
-    let search = meter.filter(|_| matches!(first, Reply::Answer { .. })).map(|meter| {
+/// The holdings of a peer, and the search that it has begun. `meter` is that of the request's query.
+async fn ask(
+    env: &Env,
+    link: &Link,
+    request: &Outgoing,
+    meter: Option<Meter>,
+) -> Result<(Holdings, Option<Running>), CallError> {
+    let (first, mut rest) = request.begin(env, link).await?;
+    let holdings = HOLDINGS.decode_response(first)?;
+    let search = meter.map(|meter| {
         let timer = env.clone();
         start(env, async move {
-            received(timer.timeout(query_plan::TIMEOUT, next_reply(&mut rest)).await.ok().flatten(), &meter)
+            let second = answer_in(timer.timeout(query_plan::TIMEOUT, next_reply(&mut rest)).await.ok().flatten());
+            received(second.and_then(|answer| QUERY.decode_response(answer)), &meter)
         })
     });
-    Some((first, search))
+    Ok((holdings, search))
 }
 
 impl Mesh {
@@ -164,16 +180,10 @@ impl Mesh {
         }
     }
 
-    pub(super) fn report_holdings(&self, body: &[u8], replies: Replies) {
-        let Ok(live) = serde_json::from_slice(body) else { return self.reject(replies) };
-        let holdings = self.holdings(&live);
-        self.context.env.spawn(async move {
-            respond(replies, Reply::Answer { status: 200, body: record::encode(&holdings.await).into() }).await;
-        });
-    }
-
-    pub(super) fn report_and_search(&self, body: &[u8], mut replies: Replies) {
-        let Ok(Search { live, mut query, login }) = serde_json::from_slice(body) else { return self.reject(replies) };
+    pub(super) fn report_and_search(&self, body: &Bytes, mut replies: Replies) {
+        let Some(Search { live, mut query, login }) = SEARCH.decode_request(body) else {
+            return self.context.reject(replies);
+        };
         let (holdings, env) = (self.holdings(&live), self.context.env.clone());
         let journals = self.journals_of(&Read::own(self.context.me));
         let meter = self.context.budgets.queries.meter(&login);
@@ -183,14 +193,15 @@ impl Mesh {
                 query.meter = meter?;
                 search(&env, journals.ok_or(ApiError::Unavailable)?, &query).await
             });
-            let early = env.timeout(TOGETHER, &mut search).await.map(pack);
-            if replies.send(wire::encode(&pack(Ok(holdings)))).await.is_err() {
+            let early = env.timeout(TOGETHER, &mut search).await;
+            if replies.send(wire::encode(&reply_of(SEARCH.encode_response(&Ok(holdings))))).await.is_err() {
                 return;
             }
-            match early {
-                Ok(found) => respond(replies, found).await,
-                Err(_) => respond(replies, pack(search.await)).await,
-            }
+            let found = match early {
+                Ok(found) => found,
+                Err(_) => search.await,
+            };
+            respond(replies, reply_of(QUERY.encode_response(&found))).await;
         });
     }
 

@@ -19,7 +19,7 @@ use millpond_store::{Append, RowKind, Rows};
 use serde_json::json;
 
 use super::{
-    actor::Mesh,
+    actor::{Core, Mesh},
     api::MeshApi,
     journal_writer::{Job, Reply, Then},
 };
@@ -38,7 +38,38 @@ pub(super) enum Part {
 }
 
 /// The memory of each state. It is charged to the login that has last changed it at this node.
-pub(super) type TwinCharges = BTreeMap<(Part, String), Charge>;
+pub(super) struct TwinCharges {
+    budgets: Arc<Budgets>,
+    charges: BTreeMap<(Part, String), Charge>,
+}
+
+impl TwinCharges {
+    /// Counts the states that the node has found on disk.
+    pub fn new(budgets: Arc<Budgets>, core: &Core) -> TwinCharges {
+        let mut all = TwinCharges { budgets, charges: BTreeMap::new() };
+        core.twins().devices().for_each(|device| all.weigh(core, Part::Reported, device, None));
+        core.documents().with_desired().iter().for_each(|device| all.weigh(core, Part::Desired, device, None));
+        all
+    }
+
+    /// Counts a state that has changed: here by a login, or else at a peer.
+    pub fn weigh(&mut self, core: &Core, part: Part, device: &str, login: Option<&Arc<str>>) {
+        let bytes = with_overhead(match part {
+            Part::Reported => core.twins().bytes(device),
+            Part::Desired => bytes_as_leaves(&core.documents().desired(device)),
+        });
+        let budget = &self.budgets.twins;
+        let key = (part, device.to_owned());
+        let mut charge = match (self.charges.remove(&key), login) {
+            (_, Some(login)) => budget.count(login, 0),
+            (charge, None) => charge.unwrap_or_else(|| budget.count(&UNKNOWN.into(), 0)),
+        };
+        if bytes > 0 {
+            charge.set(bytes);
+            self.charges.insert(key, charge);
+        }
+    }
+}
 
 #[async_trait]
 impl api::TwinApi for MeshApi {
@@ -65,7 +96,7 @@ impl Mesh {
             Err(error) => drop(reply.send(Err(error))),
             Ok(None) => drop(reply.send(Ok(api::Reported { device_id: device, reported_at: None }))),
             Ok(Some((Write { change, record, row }, _row))) => {
-                self.weigh_twin(Part::Reported, &device, Some(login));
+                self.twin_charges.weigh(&self.core, Part::Reported, &device, Some(login));
                 let put = RowKind::Reported.put(device.as_bytes(), row.into());
                 let then = Some(Then::Report { device, change, reply, _row });
                 self.journal.attempt(Job {
@@ -97,35 +128,22 @@ impl Mesh {
         Ok(write.map_err(|refused| ApiError::Invalid(refused.to_string()))?.zip(row))
     }
 
-    /// Counts the states that the node has found on disk.
-    pub(super) fn weigh_twins(&mut self) {
-        let reported: Vec<String> = self.core.twins().devices().map(str::to_owned).collect();
-        reported.iter().for_each(|device| self.weigh_twin(Part::Reported, device, None));
-        self.core.documents().with_desired().iter().for_each(|device| self.weigh_twin(Part::Desired, device, None));
-    }
-
-    /// Counts a state that has changed: here by a login, or else at a peer.
-    pub(super) fn weigh_twin(&mut self, part: Part, device: &str, login: Option<&Arc<str>>) {
-        let bytes = with_overhead(match part {
-            Part::Reported => self.core.twins().bytes(device),
-            Part::Desired => bytes_as_leaves(&self.core.documents().desired(device)),
-        });
-        let (budget, key) = (&self.context.budgets.twins, (part, device.to_owned()));
-        let mut charge = match (self.twin_charges.remove(&key), login) {
-            (_, Some(login)) => budget.count(login, 0),
-            (charge, None) => charge.unwrap_or_else(|| budget.count(&UNKNOWN.into(), 0)),
-        };
-        if bytes > 0 {
-            charge.set(bytes);
-            self.twin_charges.insert(key, charge);
+    /// Merges the rows of a peer. Replies when they are on disk.
+    pub(super) fn merge_reported(&mut self, states: Vec<(String, Reported)>, reply: Reply<()>) {
+        let mut puts = Vec::new();
+        for (device, state) in states {
+            let Some(row) = self.core.merge_reported(&device, &state) else { continue };
+            self.twin_charges.weigh(&self.core, Part::Reported, &device, None);
+            puts.push(RowKind::Reported.put(device.as_bytes(), row.into()));
         }
+        self.journal.attempt(Job { puts, then: Some(Then::Reply(reply)), ..Job::default() });
     }
 
     /// A report is on disk, or could not be written.
     pub(super) fn report_saved(&mut self, device: &str, change: &Reported, stored: bool, reply: Reply<api::Reported>) {
         self.core.report_saved(device, change, stored);
         if !stored {
-            self.weigh_twin(Part::Reported, device, None);
+            self.twin_charges.weigh(&self.core, Part::Reported, device, None);
         }
         let reported_at = change.latest().map(|stamp| stamp.hlc.wall_ms());
         let answer = api::Reported { device_id: device.to_owned(), reported_at };
@@ -169,7 +187,7 @@ impl Mesh {
         let edited = may_grow(&self.context.budgets, login, before, after)
             .and_then(|()| self.edit(|core, time, effects| core.set_desired(time, device, patch, effects)));
         if edited.is_ok() {
-            self.weigh_twin(Part::Desired, device, Some(login));
+            self.twin_charges.weigh(&self.core, Part::Desired, device, Some(login));
         }
         let answer = edited.and_then(|()| self.twin(device));
         self.answer_when_saved((Kind::Desired, device), answer, reply);

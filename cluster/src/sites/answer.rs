@@ -116,21 +116,26 @@ fn alerts(copies: &[Replica], state: Option<&str>, rule: Option<&str>, limit: us
 /// The newest state of each alert that began at `start` or later. A record's `max_time` is the latest beginning in it.
 fn alerts_since(copies: &[Replica], start: Timestamp) -> Result<Vec<Alert>, ApiError> {
     let mut all: BTreeMap<String, Alert> = BTreeMap::new();
+    let mut failure = None;
     for copy in copies {
         newest(&copy.reader, Class::Alert, |row| {
-            if row.kind == RecordKind::Alerts && row.max_time >= start {
-                for alert in record::decode::<Vec<Alert>>(row.payload).unwrap_or_default() {
-                    match all.get(&alert.id) {
-                        // Of changes with one time the first counts, as in earlier versions.
-                        Some(known) if known.changed == alert.changed => {}
-                        // Several nodes may change an alert, and their clocks differ. Its state never goes back.
-                        Some(known) if (known.state, known.changed) >= (alert.state, alert.changed) => {}
-                        _ => drop(all.insert(alert.id.clone(), alert)),
+            if row.kind != RecordKind::Alerts || row.max_time < start {
+                return true;
+            }
+            match record::decode::<Vec<Alert>>(row.payload) {
+                Ok(alerts) => {
+                    for alert in alerts {
+                        let joined = all.get(&alert.id).map(|known| known.joined(&alert));
+                        all.insert(alert.id.clone(), joined.unwrap_or(alert));
                     }
                 }
+                Err(error) => failure = Some(format!("record {} is damaged (MP0402): {error}", row.seq.0)),
             }
-            true
+            failure.is_none()
         })?;
     }
-    Ok(all.into_values().filter(|alert| alert.since >= start).collect())
+    match failure {
+        Some(failure) => Err(ApiError::Failed(failure)),
+        None => Ok(all.into_values().filter(|alert| alert.since >= start).collect()),
+    }
 }

@@ -16,8 +16,9 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::audit::{Run, StreamId, Trail};
-use millpond_api::audit::{
-    APPLY, AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Author, Begun, ROLLOUT, Recorded,
+use millpond_api::{
+    audit::{APPLY, AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Author, Begun, ROLLOUT, Recorded},
+    calls::{Call, CallError},
 };
 use millpond_core::{
     ids::Origin,
@@ -28,7 +29,7 @@ use millpond_core::{
 use millpond_proto::{
     sites::{Answer, Question},
     uplink::budget::Lane,
-    wire::{self, Reply, Request},
+    wire,
 };
 use millpond_query::{
     ApiError,
@@ -43,12 +44,12 @@ use tokio_util::sync::CancellationToken;
 use super::Sites;
 use crate::{
     identity::Trusted,
-    mesh::peer_requests::{ask, concurrently},
+    mesh::{calls, peer_requests::concurrently},
     transport::{Link, Replies, SiteLink},
     uplink::bandwidth,
 };
 
-pub(crate) const AUDIT: &str = "audit";
+pub(crate) const AUDIT: Call<Message, Vec<i64>> = Call::json("audit");
 const TICK: Span = Span::from_millis(500);
 const RETRY_AFTER: Span = Span::from_secs(2);
 /// How long a change waits until a peer has its record.
@@ -64,7 +65,7 @@ const STREAMS_MAX: usize = 128;
 /// In JSON, which a peer of an earlier release can read and refuse. The response is a list of positions.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Message {
+pub(crate) enum Message {
     /// The response has the last position of each run's stream that is on disk.
     Store(Vec<Run>),
     /// Requests all records that the sender lacks. The response follows when it has them.
@@ -116,17 +117,13 @@ impl Sites {
         Exchange { sites: self.clone() }
     }
 
-    /// Handles a request of a peer, or of a node of `site` that delivers to this cloud.
-    pub(crate) fn respond_on_audit(&self, site: Option<String>, from: Origin, request: Bytes, mut replies: Replies) {
+    /// Handles a request of a site that delivers to this cloud.
+    pub(super) fn respond_on_audit(&self, site: String, from: Origin, request: Bytes, mut replies: Replies) {
         let exchange = self.audit();
+        let Some(message) = AUDIT.decode_request(&request) else { return };
         self.0.env.spawn(async move {
-            let Some(positions) = exchange.respond(site.as_deref(), from, &request).await else { return };
-            let body = json!(positions).to_string().into();
-            let frame = match site {
-                Some(_) => wire::encode(&Answer::Audit(body)),
-                None => wire::encode(&Reply::Answer { status: 200, body }),
-            };
-            let _ = replies.send(frame).await;
+            let Some(positions) = exchange.respond(Some(&site), from, message).await else { return };
+            let _ = replies.send(wire::encode(&Answer::Audit(json!(positions).to_string().into()))).await;
             replies.finish();
         });
     }
@@ -263,33 +260,33 @@ impl Exchange {
     }
 
     async fn ask(&self, to: &To, message: &Message) -> Result<Vec<i64>, Failure> {
-        let (sites, body) = (&self.sites.0, Bytes::from(json!(message).to_string()));
-        let response = match to {
+        let sites = &self.sites.0;
+        match to {
             To::Peer(link) => {
                 let timeout = if matches!(message, Message::Collect) { COLLECT_TIMEOUT } else { PEER_TIMEOUT };
-                match ask(&sites.env, link, timeout, &Request::Ask { what: AUDIT.to_owned(), body }).await {
-                    Some(Reply::Answer { status: 200, body }) => body,
-                    Some(Reply::Unknown) => return Err(Failure::Unsupported),
-                    _ => return Err(Failure::NoResponse),
-                }
+                calls::ask(&sites.env, link, AUDIT.within(timeout), message).await.map_err(|error| match error {
+                    CallError::Unknown => Failure::Unsupported,
+                    _ => Failure::NoResponse,
+                })
             }
             To::Cloud(cloud, link) => {
+                let body = AUDIT.encode_request(message);
                 sites.afford(cloud, Lane::State, body.len()).await;
                 let question = wire::encode(&Question::Audit(body));
                 let answer =
                     async { wire::decode(&link.upgrade()?.ask(question).await.ok()?.next().await.ok()??).ok() };
                 match sites.env.timeout(CLOUD_TIMEOUT, answer).await {
-                    Ok(Some(Answer::Audit(body))) => body,
-                    Ok(Some(Answer::Unknown)) => return Err(Failure::Unsupported),
-                    _ => return Err(Failure::NoResponse),
+                    Ok(Some(Answer::Audit(body))) => serde_json::from_slice(&body).map_err(|_| Failure::NoResponse),
+                    Ok(Some(Answer::Unknown)) => Err(Failure::Unsupported),
+                    _ => Err(Failure::NoResponse),
                 }
             }
-        };
-        serde_json::from_slice(&response).map_err(|_| Failure::NoResponse)
+        }
     }
 
-    async fn respond(&self, site: Option<&str>, from: Origin, request: &[u8]) -> Option<Vec<i64>> {
-        match (serde_json::from_slice(request).ok()?, site) {
+    /// `site` is `None` for a peer.
+    pub(super) async fn respond(&self, site: Option<&str>, from: Origin, message: Message) -> Option<Vec<i64>> {
+        match (message, site) {
             (Message::Store(mut runs), _) if runs.len() <= STREAMS_MAX => {
                 if let Some(site) = site {
                     runs.iter_mut().for_each(|run| site.clone_into(&mut run.stream.site));

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_api::calls::{Call, Codec};
 use millpond_core::{ids::Origin, time::Span};
 use millpond_proto::{
     sites::{Answer, Question},
     uplink::budget::Lane,
-    wire::{self, Reply},
+    wire,
 };
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::Sites;
 use crate::{
@@ -19,7 +20,8 @@ use crate::{
     uplink::bandwidth,
 };
 
-pub(crate) const FIRMWARE: &str = "firmware";
+pub(crate) const FIRMWARE: Call<Bytes, Bytes> =
+    Call::new("firmware", Codec::RAW, Codec::RAW).within(Span::from_secs(10)).bulk();
 
 const CLOUD_TIMEOUT: Span = Span::from_secs(120);
 
@@ -32,7 +34,15 @@ pub trait Responder: Send + Sync {
 /// The requests that wait for [`FirmwareLinks::serve`], each with its site.
 pub(super) struct Requests(mpsc::UnboundedSender<Waiting>, Mutex<mpsc::UnboundedReceiver<Waiting>>);
 
-type Waiting = (Option<String>, Bytes, Replies);
+type Waiting = (Option<String>, Bytes, oneshot::Sender<Bytes>);
+
+impl Requests {
+    pub async fn respond(&self, site: Option<String>, request: Bytes) -> Option<Bytes> {
+        let (reply, response) = oneshot::channel();
+        self.0.send((site, request, reply)).ok()?;
+        response.await.ok()
+    }
+}
 
 impl Default for Requests {
     fn default() -> Requests {
@@ -48,16 +58,11 @@ impl FirmwareLinks {
     /// Responds to requests, each in a task of its own, until it is dropped.
     pub async fn serve(self, responder: Arc<dyn Responder>) {
         let mut requests = self.0.0.firmware.1.lock().await;
-        while let Some((site, request, mut replies)) = requests.recv().await {
+        while let Some((site, request, reply)) = requests.recv().await {
             let responder = responder.clone();
             self.0.0.env.spawn(async move {
                 let Some(body) = responder.respond(site.as_deref(), &request).await else { return };
-                let frame = match site {
-                    Some(_) => wire::encode(&Answer::Firmware(body)),
-                    None => wire::encode(&Reply::Answer { status: 200, body }),
-                };
-                let _ = replies.send(frame).await;
-                replies.finish();
+                let _ = reply.send(body);
             });
         }
     }
@@ -89,7 +94,7 @@ impl FirmwareLinks {
     }
 
     pub async fn ask_peer(&self, peer: Origin, body: Bytes) -> Option<Bytes> {
-        self.0.ask_peer(peer, FIRMWARE, body).await
+        self.0.ask_peer(peer, FIRMWARE, &body).await.ok()
     }
 
     /// `download` is the expected size of the response. It has the budget and the hours of the backlog.
@@ -107,7 +112,13 @@ impl FirmwareLinks {
 }
 
 impl Sites {
-    pub(crate) fn respond_on_firmware(&self, site: Option<String>, request: Bytes, replies: Replies) {
-        let _ = self.0.firmware.0.send((site, request, replies));
+    /// Handles a request of a site that delivers to this cloud.
+    pub(super) fn respond_on_firmware(&self, site: String, request: Bytes, mut replies: Replies) {
+        let sites = self.0.clone();
+        self.0.env.spawn(async move {
+            let Some(body) = sites.firmware.respond(Some(site), request).await else { return };
+            let _ = replies.send(wire::encode(&Answer::Firmware(body))).await;
+            replies.finish();
+        });
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_actors::supervision::Child;
+use millpond_actors::supervision::Work;
 use millpond_core::{duty::Duty, ids::Origin, time::Span};
 use millpond_env::{Env, Mono};
 use millpond_proto::{
@@ -45,7 +45,7 @@ struct Taker {
 }
 
 #[async_trait]
-impl Child for SiteActor {
+impl Work for SiteActor {
     async fn run(&mut self, env: Env) {
         let (site, metrics) = (&self.trusted.site, &self.sites.metrics);
         let offer = self.sites.own.node.duties.offer(Duty::new(Duty::FETCH, site));

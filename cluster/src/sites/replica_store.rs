@@ -125,6 +125,10 @@ impl SiteReplicas {
         Some((held.copies.iter().map(copy).collect(), held.windows.clone()))
     }
 
+    pub fn windows(&self, site: &str) -> Vec<WindowSpec> {
+        self.sites.lock().get(site).map(|held| held.windows.clone()).unwrap_or_default()
+    }
+
     /// A reader for the replica of a journal, if it exists.
     pub fn reader(&self, site: &str, journal_id: JournalId) -> Option<Reader> {
         self.sites.lock().get(site)?.copies.get(&journal_id).map(|open| open.reader.clone())

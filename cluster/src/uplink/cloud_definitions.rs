@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use millpond_api::other_sites::CloudDefinitions;
+use millpond_api::{Services, other_sites::CloudDefinitions};
 use millpond_core::{record::Class, time::Span};
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
 use millpond_proto::{
@@ -31,7 +31,13 @@ const LOOK_EVERY: Span = Span::from_millis(500);
 /// How often the result is reported while nothing changes.
 const SAY_EVERY: Span = Span::from_secs(5);
 
-pub(crate) async fn obey(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<SiteLink>, ended: CancellationToken) {
+pub(crate) async fn obey(
+    sites: Arc<Inner>,
+    services: Arc<Services>,
+    trusted: Arc<Trusted>,
+    link: Arc<SiteLink>,
+    ended: CancellationToken,
+) {
     let own = &sites.own;
     let mut applying = Applying::default();
     loop {
@@ -43,7 +49,7 @@ pub(crate) async fn obey(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<Sit
             biased;
             () = ended.cancelled() => Why::Over,
             why = hear(&sites.env, &trusted, orders, &heard) => why,
-            why = say(&sites, &trusted, out, &heard, &mut applying) => why,
+            why = say(&sites, &services, &trusted, out, &heard, &mut applying) => why,
         };
         if why == Why::Over {
             return;
@@ -123,7 +129,14 @@ async fn hear(env: &Env, trusted: &Trusted, mut orders: ReplyFrames, heard: &Hea
     Why::Over
 }
 
-async fn say(sites: &Inner, trusted: &Trusted, mut out: Replies, heard: &Heard, applying: &mut Applying) -> Why {
+async fn say(
+    sites: &Inner,
+    services: &Services,
+    trusted: &Trusted,
+    mut out: Replies,
+    heard: &Heard,
+    applying: &mut Applying,
+) -> Why {
     let (cloud, say_every) = (trusted.site.as_str(), bandwidth::unhurried(trusted, SAY_EVERY));
     applying.requested();
     loop {
@@ -134,7 +147,7 @@ async fn say(sites: &Inner, trusted: &Trusted, mut out: Replies, heard: &Heard, 
             if applying.received(&order) && out.send(wire::encode(&outcome(sites, applying))).await.is_err() {
                 return Why::Over;
             }
-            if let Err(why) = look(sites, trusted, &order, applying).await {
+            if let Err(why) = look(sites, services, trusted, &order, applying).await {
                 return why;
             }
             let outcome = outcome(sites, applying);
@@ -156,7 +169,13 @@ async fn say(sites: &Inner, trusted: &Trusted, mut out: Replies, heard: &Heard, 
 }
 
 /// Writes the definitions if necessary.
-async fn look(sites: &Inner, trusted: &Trusted, order: &Arc<Order>, applying: &mut Applying) -> Result<(), Why> {
+async fn look(
+    sites: &Inner,
+    services: &Services,
+    trusted: &Trusted,
+    order: &Arc<Order>,
+    applying: &mut Applying,
+) -> Result<(), Why> {
     let cloud = trusted.site.as_str();
     let mut status = ordered(sites, cloud, order).await?;
     let now = sites.env.now();
@@ -169,7 +188,7 @@ async fn look(sites: &Inner, trusted: &Trusted, order: &Arc<Order>, applying: &m
         Some(Action::Write) => {
             let (to, wanted) = (cloud.to_owned(), order.clone());
             let define = sites.ask_mesh(move |mesh, reply| mesh.apply_cloud_definitions(&to, &wanted, reply));
-            let answer = super::cloud_entries::apply(sites, trusted, order, async {
+            let answer = super::cloud_entries::apply(sites, services, trusted, order, async {
                 define.await.unwrap_or(Err(ApiError::Unavailable))
             })
             .await;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use millpond_api::{
+    Services,
     audit::Author,
     configuration::{Change, Changes},
 };
@@ -56,6 +57,7 @@ pub(crate) fn are_in_place(site: &Entries, cloud: &str, order: &Order) -> bool {
 /// Writes the entries, and `define`s in between, once they are known to be valid. Returns what both have replaced.
 pub(super) async fn apply(
     sites: &Inner,
+    node: &Services,
     cloud: &Trusted,
     order: &Order,
     define: impl Future<Output = Result<Vec<String>, ApiError>>,
@@ -83,7 +85,6 @@ pub(super) async fn apply(
         let ((kind, name), value) = (key.clone(), own.as_ref().and_then(|text| definitions::parse(text).ok()));
         changes.extend((site.get(key).unwrap_or(&None) != own).then_some(Change { kind, name, value }));
     }
-    let node = sites.services.get().and_then(std::sync::Weak::upgrade).ok_or(ApiError::Unavailable)?;
     // Entries can name the order's device types, which can name its schemas.
     let is_new = async |text: &Text| node.definitions.definition(&text.kind, &text.name).await.is_err();
     let mut trial = Changes { changes: changes.clone(), prune: false, dry_run: true };

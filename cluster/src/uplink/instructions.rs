@@ -3,10 +3,7 @@
 //! Each is noted before and after it is carried out, so one that the cloud sends again only returns its outcome. A crash
 //! in between repeats it. A command is its own note.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::{
     Services,
@@ -37,6 +34,7 @@ const ID_BYTES_MAX: usize = 60;
 
 pub(super) struct Follower {
     sites: Arc<Inner>,
+    services: Arc<Services>,
     trusted: Arc<Trusted>,
     link: Arc<SiteLink>,
     /// What the cloud has confirmed, and what is true.
@@ -48,16 +46,22 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub fn new(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<SiteLink>) -> Follower {
-        Follower { sites, trusted, link, told: None, report: None, outcomes: BTreeMap::new(), running: BTreeMap::new() }
+    pub fn new(sites: Arc<Inner>, services: Arc<Services>, trusted: Arc<Trusted>, link: Arc<SiteLink>) -> Follower {
+        Follower {
+            sites,
+            services,
+            trusted,
+            link,
+            told: None,
+            report: None,
+            outcomes: BTreeMap::new(),
+            running: BTreeMap::new(),
+        }
     }
 
     /// Returns when the cloud's version has no instructions, or the connection has ended.
     pub async fn run(mut self) -> Option<()> {
         let (env, link) = (self.sites.env.clone(), self.link.clone());
-        while self.node().is_err() {
-            env.sleep(LOOK_EVERY[0]).await;
-        }
         let _ = self.look().await;
         loop {
             let poll = self.poll();
@@ -76,10 +80,6 @@ impl Follower {
             };
             env.sleep(bandwidth::unhurried(&self.trusted, pause)).await;
         }
-    }
-
-    fn node(&self) -> Result<Arc<Services>, ApiError> {
-        self.sites.services.get().and_then(Weak::upgrade).ok_or(ApiError::Unavailable)
     }
 
     fn poll(&self) -> Poll {
@@ -126,7 +126,7 @@ impl Follower {
     }
 
     async fn look(&mut self) -> Result<(), ApiError> {
-        let node = self.node()?;
+        let node = self.services.clone();
         for (id, device) in self.running.clone() {
             match node.site.command_status(&device, &self.own_id(&id)).await {
                 Err(ApiError::NotFound(error)) => self.finished(&id, Status::Failed { error }),
@@ -165,7 +165,7 @@ impl Follower {
     async fn follow(&mut self, id: &str, seconds: f64, instruction: Json) -> Result<(), ApiError> {
         let unknown = |_| ApiError::Invalid("the site's version does not know this instruction".to_owned());
         let (node, Instruction { author, action }) =
-            (self.node()?, serde_json::from_value(instruction).map_err(unknown)?);
+            (self.services.clone(), serde_json::from_value(instruction).map_err(unknown)?);
         let (own_id, cloud, is_command) =
             (self.own_id(id), &self.trusted.site, matches!(action, Action::Command { .. }));
         let (device, name, body) = match &action {

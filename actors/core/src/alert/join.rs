@@ -1,60 +1,60 @@
-//! Joins two versions of one alert that nodes have changed independently. Their order does not matter, and joining a
-//! version again changes nothing.
+//! The one rule by which two versions of an alert become one: at the nodes of a site, in a cloud, and at other sites.
+//!
+//! Each field takes the greater or the lesser of two values in a fixed order. So the order of versions does not matter,
+//! and joining a version again changes nothing.
 
-use super::{Acknowledged, Alert, AlertState, reported::NOTES_CHARS_MAX};
+use std::cmp::Reverse;
+
+use super::{Alert, AlertState};
 use crate::time::Timestamp;
 
-pub(super) fn alerts(one: &Alert, other: &Alert) -> Alert {
-    let rank = |alert: &Alert| {
-        let end = std::cmp::Reverse((alert.resolved, alert.resolved_by.clone()));
-        (alert.state, end, alert.changed, alert.value.to_bits(), alert.peak.to_bits())
-    };
-    let further = if rank(other) > rank(one) { other } else { one };
-    let raised = if (&other.node, &other.message) < (&one.node, &one.message) { other } else { one };
-    let both = [one, other];
-    let earliest = |time: fn(&Alert) -> Option<Timestamp>| both.into_iter().filter_map(time).min();
-    let is_told = both.iter().any(|alert| alert.is_told());
-    let notified = both.iter().filter(|alert| alert.is_told() == is_told).filter_map(|alert| alert.notified).min();
-    let is_end_told =
-        |alert: &&Alert| alert.state == AlertState::Resolved && alert.is_told() && alert.end_due.is_none();
-    // One node may have reported the beginning while another one, which did not know that, ended the alert.
-    let is_end_due = further.state == AlertState::Resolved && is_told && !both.iter().any(is_end_told);
-    Alert {
-        fired: earliest(|alert| alert.fired),
-        cleared: earliest(|alert| alert.cleared),
-        acknowledged: acknowledgements(one, other),
-        repeats: one.repeats.max(other.repeats),
-        notified,
-        digested: notified.is_some() && !is_told,
-        end_due: is_end_due.then(|| earliest(|alert| alert.end_due).unwrap_or(further.changed)),
-        changed: one.changed.max(other.changed),
-        state: further.state,
-        resolved: further.resolved,
-        resolved_by: further.resolved_by.clone(),
-        value: further.value,
-        peak: further.peak,
-        ..raised.clone()
+impl Alert {
+    #[must_use]
+    pub fn joined(&self, other: &Alert) -> Alert {
+        let further = if progress(other) > progress(self) { other } else { self };
+        let raised = if origin(other) < origin(self) { other } else { self };
+        let both = [self, other];
+        let earliest = |time: fn(&Alert) -> Option<Timestamp>| both.into_iter().filter_map(time).min();
+        let is_told = both.iter().any(|alert| alert.is_told());
+        let notified = both.iter().filter(|alert| alert.is_told() == is_told).filter_map(|alert| alert.notified).min();
+        let is_end_told =
+            |alert: &&Alert| alert.state == AlertState::Resolved && alert.is_told() && alert.end_due.is_none();
+        let is_end_due = is_told && !both.iter().any(is_end_told);
+        let acknowledged = match (&self.acknowledged, &other.acknowledged) {
+            (Some(one), Some(other)) => Some(one.joined(other)),
+            (one, other) => one.clone().or_else(|| other.clone()),
+        };
+        Alert {
+            fired: earliest(|alert| alert.fired),
+            cleared: earliest(|alert| alert.cleared),
+            acknowledged,
+            repeats: self.repeats.max(other.repeats),
+            notified,
+            digested: notified.is_some() && !is_told,
+            end_due: earliest(end_due).filter(|_| is_end_due),
+            changed: further.changed,
+            state: further.state,
+            resolved: further.resolved,
+            resolved_by: further.resolved_by.clone(),
+            value: further.value,
+            peak: further.peak,
+            ..raised.clone()
+        }
     }
 }
 
-/// The first acknowledgement counts, with the notes of both. When they do not fit, those of the later change stay.
-fn acknowledgements(one: &Alert, other: &Alert) -> Option<Acknowledged> {
-    let (Some(a), Some(b)) = (&one.acknowledged, &other.acknowledged) else {
-        return one.acknowledged.clone().or_else(|| other.acknowledged.clone());
-    };
-    let first = if (b.at, &b.by) < (a.at, &a.by) { b } else { a };
-    let lines = |of: &Acknowledged| -> Vec<String> {
-        let signed = |line| if of.by == first.by { String::from(line) } else { format!("{}: {line}", of.by) };
-        of.note.iter().flat_map(|note| note.split('\n')).map(signed).collect()
-    };
-    let mut sides = [(lines(a), one.changed), (lines(b), other.changed)];
-    sides.sort_by(|(a, _), (b, _)| (b.len(), b).cmp(&(a.len(), a)));
-    let [(longer, _), (shorter, _)] = &sides;
-    let all: Vec<&str> =
-        longer.iter().chain(shorter.iter().filter(|line| !longer.contains(line))).map(String::as_str).collect();
-    let mut note = all.join("\n");
-    if note.chars().count() > NOTES_CHARS_MAX {
-        note = sides.iter().max_by_key(|(lines, changed)| (*changed, lines))?.0.join("\n");
-    }
-    Some(Acknowledged { note: (!all.is_empty()).then_some(note), ..first.clone() })
+/// The state never goes back, and the earliest end counts.
+fn progress(alert: &Alert) -> impl Ord {
+    let end = Reverse((alert.resolved, &alert.resolved_by));
+    (alert.state, end, alert.changed, alert.value.to_bits(), alert.peak.to_bits())
+}
+
+/// What the node that raised the alert has filled in.
+fn origin(alert: &Alert) -> impl Ord {
+    (&alert.node, &alert.message, alert.severity, &alert.metric, &alert.facts)
+}
+
+/// A node may have ended the alert without knowing that another one has reported its beginning. Then the end is due at once.
+fn end_due(alert: &Alert) -> Option<Timestamp> {
+    if alert.is_told() { alert.end_due } else { alert.resolved }
 }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
+use super::Acknowledged;
 use crate::{ids::Origin, rule::Severity, time::Timestamp};
 
 /// One occurrence of a rule's condition for one key.
@@ -80,15 +81,6 @@ pub enum AlertState {
     Pending,
     Firing,
     Resolved,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Acknowledged {
-    pub by: String,
-    pub at: Timestamp,
-    /// What operators wrote about the alert, one note per line.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub note: Option<String>,
 }
 
 /// An action for the caller.

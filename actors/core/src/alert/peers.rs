@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Alert, AlertEffect, AlertState, Alerts, Raiser, Subject, id, id_of, join, subject};
+use super::{Alert, AlertEffect, AlertState, Alerts, ENDED_EARLIER, Raiser, Subject, id, id_of, subject};
 use crate::{
     ids::Origin,
     limits::ALERTS_OPEN_MAX,
@@ -38,7 +38,7 @@ impl Alerts {
         let known = self.stored(&theirs.id).filter(|alert| alert.state != AlertState::Pending).cloned();
         let alert = match &known {
             _ if !is_sound(&theirs) => return,
-            Some(known) => join::alerts(known, &theirs),
+            Some(known) => known.joined(&theirs),
             None if self.has_no_room(now, &theirs) => return,
             None => theirs,
         };
@@ -74,6 +74,25 @@ impl Alerts {
         out.extend([AlertEffect::Changed(earlier.clone()), AlertEffect::Merged(later.clone())]);
         self.file(subject.clone(), earlier, out);
         self.reopen(subject, later);
+    }
+
+    /// The site has ended this alert and forgotten it, while this node was away or since its backup was made. The
+    /// receivers know of the end, so they are told nothing. A peer that still has the true end replaces this one.
+    pub fn ended_earlier(&mut self, now: Timestamp, id: &str, out: &mut Vec<AlertEffect>) {
+        let Ok(alert) = self.firing(id) else { return };
+        let alert = Alert {
+            state: AlertState::Resolved,
+            resolved: Some(now),
+            resolved_by: Some(ENDED_EARLIER.to_owned()),
+            cleared: Some(now),
+            changed: now,
+            ..alert.clone()
+        };
+        let subject = subject(&alert);
+        self.take_open(&subject);
+        self.voice.leave(&subject);
+        out.push(AlertEffect::Merged(alert.clone()));
+        self.file(subject, alert, out);
     }
 
     /// The pending alerts of this node, and the values that have changed since the last call.

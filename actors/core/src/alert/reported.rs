@@ -8,9 +8,6 @@ use super::{
 };
 use crate::{limits::ALERTS_OPEN_MAX, rule::Severity, time::Timestamp};
 
-/// Maximum length of all notes on an alert together. Older ones are cut off.
-pub(super) const NOTES_CHARS_MAX: usize = 4000;
-
 /// An alert that another system reports. It fires until an operator resolves it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reported {
@@ -99,12 +96,7 @@ impl Alerts {
         out: &mut Vec<AlertEffect>,
     ) -> Result<(), ActionError> {
         let alert = self.firing(id)?;
-        let first = || Acknowledged { by: by.to_owned(), at: now, note: None };
-        let acknowledged = alert.acknowledged.get_or_insert_with(first);
-        let line = if acknowledged.by == by { note.to_owned() } else { format!("{by}: {note}") };
-        let notes = acknowledged.note.take().map(|earlier| format!("{earlier}\n{line}")).unwrap_or(line);
-        let too_many = notes.chars().count().saturating_sub(NOTES_CHARS_MAX);
-        acknowledged.note = Some(notes.chars().skip(too_many).collect());
+        alert.acknowledged.get_or_insert_with(|| Acknowledged::new(by, now)).add_note(now, by, note);
         alert.changed = now;
         out.push(AlertEffect::Changed(alert.clone()));
         Ok(())
@@ -153,7 +145,7 @@ mod tests {
         alerts.resolve(Timestamp(5), &id, "anna", &mut out).expect("it fires");
         let acknowledged = alerts.get(&id).expect("it is kept").acknowledged.clone().expect("it is acknowledged");
         assert_eq!((acknowledged.by.as_str(), acknowledged.at), ("anna", Timestamp(2)));
-        assert_eq!(acknowledged.note.as_deref(), Some("on my way\nnew fan\nbert: thanks"));
+        assert_eq!(acknowledged.note(), Some("on my way\nnew fan\nbert: thanks"));
         assert_eq!(alerts.note(Timestamp(6), &id, "anna", "late", &mut out), Err(ActionError::NotFiring));
     }
 }

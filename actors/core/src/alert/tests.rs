@@ -162,7 +162,7 @@ fn an_acknowledged_alert_goes_on_firing() {
     assert_eq!(alerts.acknowledge(s(106), &id, "bob", &mut out), Ok(()));
     assert_eq!(told(&out), ["firing a"]);
     let alert = only(&alerts);
-    assert_eq!(alert.acknowledged, Some(Acknowledged { by: "eva".into(), at: s(105), note: None }));
+    assert_eq!(alert.acknowledged, Some(Acknowledged::new("eva", s(105))));
     handle(&mut alerts, 110, signal("a", Cleared, 2, 1));
     assert_eq!(alerts.acknowledge(s(111), &id, "eva", &mut out), Err(ActionError::NotFiring));
     assert_eq!(alerts.acknowledge(s(111), "x", "eva", &mut out), Err(ActionError::Unknown("x".into())));

@@ -33,7 +33,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
-        Arc, OnceLock, Weak,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -52,11 +52,17 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use self::{carriers::Ready, copies::Copies, mirror::Mirror, news::Feed, wire::Request};
 pub(super) use self::{
     carriers::{Carrier, Passing},
     directory::Tenure,
     seen::{MessageId, Seen},
+};
+use self::{
+    carriers::{Overdue, Ready},
+    copies::Copies,
+    mirror::Mirror,
+    news::Feed,
+    wire::Request,
 };
 use super::{Broker, DueWill, Message, Store, store::Storage, topic};
 
@@ -77,8 +83,9 @@ pub(super) struct Site {
     env: Env,
     me: Origin,
     started: Mono,
-    /// Set with the first review.
-    broker: OnceLock<Weak<Broker>>,
+    /// Set with the first review, which starts the tasks of the broker.
+    is_reviewed: AtomicBool,
+    overdue: Overdue,
     /// Messages on these topics stay on this node.
     local_topics: Vec<String>,
     clock: Mutex<Hlc>,
@@ -175,7 +182,7 @@ impl Site {
 
     /// Whether held messages can be written.
     pub fn may_hold(&self) -> bool {
-        self.broker.get().is_some()
+        self.is_reviewed.load(Ordering::Acquire)
     }
 
     /// `None` on a node that is alone.
@@ -250,7 +257,8 @@ impl Broker {
             env: env.clone(),
             me,
             started: env.now(),
-            broker: OnceLock::new(),
+            is_reviewed: AtomicBool::new(false),
+            overdue: Overdue::default(),
             local_topics: local_topics.to_vec(),
             clock: Mutex::default(),
             heard: AtomicU64::new(0),
@@ -324,8 +332,9 @@ impl SiteBroker for Broker {
 
     fn review(self: Arc<Self>, peers: BrokerPeers) {
         let Some((site, _)) = self.in_site() else { return };
-        if site.broker.set(Arc::downgrade(&self)).is_ok() {
+        if !site.is_reviewed.swap(true, Ordering::AcqRel) {
             site.env.spawn(self.clone().carry(None));
+            site.spawn(&site.stopped, self.clone().write_overdue());
         }
         site.peers.lock().retain(|_, peer| {
             let is_closed = peer.link.is_closed();

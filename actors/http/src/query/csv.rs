@@ -177,10 +177,7 @@ impl Table {
             (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}.csv\"", self.file_name())),
             (header::VARY, "accept".to_owned()),
         ];
-        let mut lacks = HeaderMap::new();
-        for message in self.warnings.iter().filter_map(|of| HeaderValue::from_bytes(of.message.as_bytes()).ok()) {
-            lacks.append(WARNING_HEADER, message);
-        }
+        let lacks = warning_headers(&self.warnings);
         let pieces = stream::try_unfold((self.head(), self), async |(mut piece, mut table)| {
             while piece.len() < PIECE_BYTES {
                 table.fill().await?;
@@ -368,6 +365,15 @@ pub fn put_text(out: &mut String, text: &str) {
         out.push_str(guard);
         out.push_str(text);
     }
+}
+
+/// For a response whose body has no place for warnings.
+pub(crate) fn warning_headers(warnings: &Warnings) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    for message in warnings.iter().filter_map(|of| HeaderValue::from_bytes(of.message.as_bytes()).ok()) {
+        headers.append(WARNING_HEADER, message);
+    }
+    headers
 }
 
 #[cfg(test)]

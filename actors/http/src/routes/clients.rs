@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use millpond_api::peers::PATIENCE;
 use millpond_gateway::{auth::Login, broker::SessionState};
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
@@ -10,8 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Access::{Admin, Operator},
-    Call, Code, JsonBody, LIMIT, Problem, Route, Server, endpoint, endpoint_with_body, limit, param,
-    peers::View,
+    Call, Code, JsonBody, LIMIT, Problem, Route, Server, endpoint, endpoint_with_body, limit, param, peers,
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -97,7 +95,7 @@ async fn list(call: Call) -> Result<Clients, Problem> {
     let ClientsOf { after, limit: lines } = call.params()?;
     let (after, limit) = (after.unwrap_or_default(), limit(lines));
     let mut clients = here(call.server(), &after, limit);
-    let answers = call.server().ask_peers::<Vec<Client>>(View::Clients { after, limit }, PATIENCE).await;
+    let answers = call.server().ask_peers(peers::CLIENTS, &peers::ClientsPage { after, limit }).await?;
     let warnings = answers.warnings("clients");
     clients.extend(answers.given.into_iter().flat_map(|(_, clients)| clients));
     clients.sort_by(|a, b| (&a.client, &a.node).cmp(&(&b.client, &b.node)));
@@ -115,7 +113,7 @@ async fn disconnect(call: Call, JsonBody(wanted): JsonBody<Disconnect>) -> Resul
         return Err(Problem::new(Code::BadRequestBody).because("the request needs `client` or `user`"));
     }
     let mut all = disconnect_here(call.server(), &wanted);
-    let answers = call.server().ask_peers::<Disconnected>(View::Disconnect(wanted), PATIENCE).await;
+    let answers = call.server().ask_peers(peers::DISCONNECT, &wanted).await?;
     for (_, there) in &answers.given {
         (all.connections, all.sessions) = (all.connections + there.connections, all.sessions + there.sessions);
     }

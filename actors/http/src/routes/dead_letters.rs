@@ -5,21 +5,16 @@
 
 use millpond_api::{
     dead_letters::{DeadLetter, DeadLetterQuery, DeadLetters, Replay, Replayed, reason},
-    peers::{PATIENCE, Peer},
+    peers::Peer,
 };
-use millpond_core::{
-    dead_letter::Reason,
-    ids::device_hash,
-    time::{Span, Timestamp},
-};
+use millpond_core::{dead_letter::Reason, ids::device_hash, time::Timestamp};
 use millpond_query::{ApiError, budget::Meter, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Access::{Admin, Viewer},
-    Call, LIMIT, OptionalBody, Problem, Route, Server, endpoint, endpoint_with_body, limit, may_replay, param,
-    peers::View,
+    Call, LIMIT, OptionalBody, Problem, Route, Server, endpoint, endpoint_with_body, limit, may_replay, param, peers,
 };
 
 #[derive(Deserialize)]
@@ -33,8 +28,6 @@ struct Asked {
 }
 
 const NUMBER_BITS: u32 = 37;
-/// How long a node may take to resubmit its dead letters.
-const REPLAY_PATIENCE: Span = Span::from_secs(60);
 
 /// What each node lists.
 #[derive(Clone, Serialize, Deserialize)]
@@ -73,14 +66,14 @@ async fn list(call: Call) -> Result<DeadLetters, Problem> {
     if let Some(id) = after.map(|id| tagged(&me, id)) {
         let mut received = received_at(server, id).await?;
         if parts(id).0 != tag_of(&me) {
-            let answers = server.ask_peers::<Option<i64>>(View::ReceivedAt(id), PATIENCE).await;
+            let answers = server.ask_peers(peers::RECEIVED_AT, &id).await?;
             received = answers.given.into_iter().find_map(|(_, received)| received);
         }
-        // When it was deleted, the other nodes begin again, which misses nothing.
+        // When it was deleted, or its node does not respond, the other nodes begin again, which misses nothing.
         selection.after = Some((id, received.unwrap_or_default()));
     }
     let own = here(server, selection.clone(), meter.clone()).await?;
-    let answers = server.ask_peers::<Vec<DeadLetter>>(View::DeadLetters(selection.clone()), PATIENCE).await;
+    let answers = server.ask_peers(peers::DEAD_LETTERS, &selection).await?;
     if answers.given.is_empty() && answers.missing.is_empty() {
         return Ok(DeadLetters { dead_letters: own, warnings: Warnings::default() });
     }
@@ -134,7 +127,7 @@ async fn replay(
     let me = call.node().peers.me();
     let wanted = Resubmission { ids: ids.map(|ids| ids.into_iter().map(|id| tagged(&me, id)).collect()), reason };
     let mut all = replay_here(call.server(), &wanted).await?;
-    let answers = call.server().ask_peers::<Replayed>(View::Replay(wanted), REPLAY_PATIENCE).await;
+    let answers = call.server().ask_peers(peers::REPLAY, &wanted).await?;
     for (_, Replayed { events, remaining, replayed, tried }) in &answers.given {
         (all.events, all.remaining) = (all.events + events, all.remaining + remaining);
         (all.replayed, all.tried) = (all.replayed + replayed, all.tried + tried);

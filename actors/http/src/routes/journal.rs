@@ -1,17 +1,13 @@
 //! Routes: the journal of the node.
 
-use millpond_api::{
-    journal::{Budget, Drops},
-    peers::PATIENCE,
-};
+use millpond_api::journal::{Budget, Drops};
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::{
     Access::{Admin, Viewer},
-    Call, LIMIT, Limited, Problem, Route, endpoint, param,
-    peers::View,
+    Call, LIMIT, Limited, Problem, Route, endpoint, param, peers,
 };
 
 /// The budget of this node, and those of the others.
@@ -34,7 +30,7 @@ struct NodeBudget {
 async fn budget(call: Call) -> Result<Budgets, Problem> {
     let change = call.params()?;
     let own = NodeBudget { node: call.node().peers.me().name, budget: call.node().journal.budget(change).await? };
-    let answers = call.server().ask_peers::<Budget>(View::Budget(change), PATIENCE).await;
+    let answers = call.server().ask_peers(peers::BUDGET, &change).await?;
     let warnings = answers.warnings("the estimates");
     let peers = answers.given.into_iter().map(|(peer, budget)| NodeBudget { node: peer.name, budget }).collect();
     Ok(Budgets { own, peers, warnings })

@@ -6,16 +6,13 @@ use millpond_api::{
     alerts::AlertQuery,
     overview::{AlertCount, ClockSynchronization, DeviceCount, DiskUse, Overview},
 };
-use millpond_core::{ids::device_hash, time::Span};
+use millpond_core::ids::device_hash;
 use millpond_query::ApiError;
 
-use crate::{Access::Viewer, Problem, Route, Server, endpoint, peers::View};
+use crate::{Access::Viewer, Problem, Route, Server, endpoint, peers};
 
 /// Maximum number of topics that are counted.
 const TOPICS_MAX: usize = 10_000;
-
-/// A page that is refreshed all the time does not wait long for a node.
-const PATIENCE: Span = Span::from_secs(1);
 
 /// The number of dead letters of this node, and the hashes of its unread topics.
 pub(crate) async fn counts(server: &Server) -> Result<(u64, Vec<u64>), ApiError> {
@@ -34,9 +31,9 @@ pub(super) fn routes() -> Vec<Route> {
             let (health, activity) = (node.status.health().await, node.status.activity().await?);
             let journal = node.journal.journal().await?;
             let mut counted = vec![counts(call.server()).await?];
-            counted.extend(
-                call.server().ask_peers(View::Counts, PATIENCE).await.given.into_iter().map(|(_, counts)| counts),
-            );
+            let answers = call.server().ask_peers(peers::COUNTS, &()).await?;
+            let warnings = answers.warnings("dead letters and unread topics");
+            counted.extend(answers.given.into_iter().map(|(_, counts)| counts));
             // Every node has all alerts of the site, so the peers are not asked for theirs.
             let count = async |state: &str| {
                 let asked = AlertQuery { state: Some(state.into()), limit: 0, ..AlertQuery::default() };
@@ -62,6 +59,7 @@ pub(super) fn routes() -> Vec<Route> {
                     offset_ms: clock.offset.as_secs_f64() * 1e3,
                     error_max_ms: clock.uncertainty().map(|error| error.as_secs_f64() * 1e3),
                 }),
+                warnings,
             })
         },
     )]

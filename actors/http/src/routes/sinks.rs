@@ -1,10 +1,6 @@
 //! The sinks of all nodes.
 
-use millpond_api::{
-    peers::PATIENCE,
-    sinks::{RefusedItem, Sink, SinkAction},
-};
-use millpond_core::time::Span;
+use millpond_api::sinks::{RefusedItem, Sink, SinkAction};
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,11 +9,9 @@ use crate::{
     Access::{Admin, Operator},
     Call, Code, JsonBody, LIMIT, Problem, Route, Server, endpoint, endpoint_with_body, limit,
     params::parse_time,
-    peers::View,
+    peers,
 };
 
-/// Longer than the test of a silent destination.
-const ACTION_PATIENCE: Span = Span::from_secs(20);
 const OBJECT: &str = "sinks/{sink}";
 
 #[derive(Serialize, JsonSchema)]
@@ -77,7 +71,7 @@ struct Page {
 }
 
 async fn list(call: Call) -> Result<Sinks, Problem> {
-    let answers = call.server().ask_peers::<Vec<Sink>>(View::Sinks, PATIENCE).await;
+    let answers = call.server().ask_peers(peers::SINKS, &()).await?;
     let (mut sinks, warnings) = (call.node().sinks.sinks(), answers.warnings("sinks"));
     sinks.extend(answers.given.into_iter().flat_map(|(_, sinks)| sinks));
     sinks.sort_by(|a, b| (&a.name, &a.node).cmp(&(&b.name, &b.node)));
@@ -86,8 +80,8 @@ async fn list(call: Call) -> Result<Sinks, Problem> {
 
 async fn refused(call: Call) -> Result<RefusedItems, Problem> {
     let (sink, limit) = (call.path("sink"), limit(call.params::<Page>()?.limit));
-    let view = View::Refused { sink: sink.to_owned(), limit };
-    let answers = call.server().ask_peers::<Option<Vec<RefusedItem>>>(view, PATIENCE).await;
+    let page = peers::RefusedPage { sink: sink.to_owned(), limit };
+    let answers = call.server().ask_peers(peers::REFUSED, &page).await?;
     let (own, warnings) = (call.node().sinks.refused(sink, limit), answers.warnings("refused items"));
     let lists = Vec::from_iter(answers.given.into_iter().filter_map(|(_, list)| list).chain(own));
     if lists.is_empty() {
@@ -101,9 +95,10 @@ async fn refused(call: Call) -> Result<RefusedItems, Problem> {
 
 async fn act(call: Call, action: SinkAction) -> Result<SinkOutcomes, Problem> {
     let (server, sink) = (call.server(), call.path("sink"));
-    let view = View::SinkAction { sink: sink.to_owned(), action: action.clone() };
-    let of_peers = server.ask_peers::<Option<SinkOutcome>>(view, ACTION_PATIENCE);
+    let request = peers::ActionOn { sink: sink.to_owned(), action: action.clone() };
+    let of_peers = server.ask_peers(peers::SINK_ACTION, &request);
     let (own, answers) = futures_util::future::join(act_here(server, sink, action), of_peers).await;
+    let answers = answers?;
     let mut outcomes = Vec::from_iter(answers.given.into_iter().filter_map(|(_, outcome)| outcome).chain(own));
     if outcomes.is_empty() {
         return Err(unknown(sink));

@@ -1,11 +1,11 @@
 //! The sources of all nodes.
 
-use millpond_api::{peers::PATIENCE, sources::Source};
+use millpond_api::sources::Source;
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{Access::Operator, Call, Problem, Route, endpoint, peers::View};
+use crate::{Access::Operator, Call, Problem, Route, endpoint, peers};
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Sources {
@@ -15,7 +15,7 @@ pub(super) struct Sources {
 }
 
 pub(super) async fn list(call: Call) -> Result<Sources, Problem> {
-    let answers = call.server().ask_peers::<Vec<Source>>(View::Sources, PATIENCE).await;
+    let answers = call.server().ask_peers(peers::SOURCES, &()).await?;
     let (mut sources, warnings) = (call.node().sources.sources(), answers.warnings("sources"));
     sources.extend(answers.given.into_iter().flat_map(|(_, sources)| sources));
     sources.sort_by(|a, b| (&a.name, &a.node).cmp(&(&b.name, &b.node)));

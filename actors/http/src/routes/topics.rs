@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use millpond_api::peers::PATIENCE;
 use millpond_gateway::untaken::UntakenTopic;
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{Access::Viewer, Call, LIMIT, Limited, Problem, Route, endpoint, peers::View};
+use crate::{Access::Viewer, Call, LIMIT, Limited, Problem, Route, endpoint, peers};
 
 /// Topics, those with most messages first.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -20,7 +19,7 @@ pub struct Topics {
 
 async fn list(call: Call) -> Result<Topics, Problem> {
     let limit = call.params::<Limited>()?.limit();
-    let answers = call.server().ask_peers::<Vec<UntakenTopic>>(View::Topics { limit }, PATIENCE).await;
+    let answers = call.server().ask_peers(peers::TOPICS, &peers::TopicsPage { limit }).await?;
     let (warnings, mut by_name) = (answers.warnings("topics"), BTreeMap::<String, UntakenTopic>::new());
     for mut topic in answers.given.into_iter().flat_map(|(_, topics)| topics).chain(call.broker().untaken.list(limit)) {
         if let Some(other) = by_name.remove(&topic.topic) {

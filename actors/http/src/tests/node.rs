@@ -255,12 +255,8 @@ impl QueryApi for MemoryBackend {
         Vec::new()
     }
 
-    async fn metric_names(&self, _: Option<&str>) -> Result<Vec<String>, ApiError> {
-        Ok(vec!["temperature".into()])
-    }
-
-    async fn metric_units(&self, _: Option<&str>) -> Result<MetricUnits, ApiError> {
-        Ok(BTreeMap::from([("temperature".into(), ["Cel".into()].into())]))
+    async fn metric_units(&self, _: Option<&str>) -> Result<(MetricUnits, Warnings), ApiError> {
+        Ok((BTreeMap::from([("temperature".into(), ["Cel".into()].into())]), Warnings::default()))
     }
 
     async fn preview_rule(&self, _: &str, _: Timestamp, _: Timestamp) -> Result<Preview, ApiError> {

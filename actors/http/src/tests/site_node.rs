@@ -171,12 +171,12 @@ impl DefinitionApi for MemorySite {
 impl CloudApi for MemorySite {
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         self.called(format!("sites of {tenant:?}"));
-        Ok(Sites { sites: vec![] })
+        Ok(Sites { warnings: Default::default(), sites: vec![] })
     }
 
     async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, ApiError> {
         self.called(format!("ledger of {tenant:?} {site}"));
-        Ok(SiteLedger { site: site.into(), rows: vec![] })
+        Ok(SiteLedger { warnings: Default::default(), site: site.into(), rows: vec![] })
     }
 
     async fn archive(&self, _: Option<&str>) -> Result<Archive, ApiError> {

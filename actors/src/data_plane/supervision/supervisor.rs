@@ -1,66 +1,39 @@
-//! Runs actors that can fail and restart alone.
+//! Runs actors that can fail and restart alone. Ractor runs them, and reports their failures to the actor that each is
+//! linked to. That one decides only how long the pause before the restart is.
 //!
 //! Invariants
 //! 1. The tasks that a child spawns end with its run, and a panic in any of them ends the run.
-//! 2. A child's [`Address`] and the messages in its [`Mailbox`] outlast a restart.
+//! 2. The reference that [`Supervisor::spawn`] returns outlasts a restart. Messages wait there during the pause. Those
+//!    that the child had got when it failed are lost.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
+    panic::AssertUnwindSafe,
     pin::{Pin, pin},
     sync::Arc,
-    task::Poll,
 };
 
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use millpond_core::time::Span;
 use millpond_env::{Env, Spawner, StdRng};
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, Message, SupervisionEvent};
 use rand::RngExt;
-use tokio::sync::{mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::oneshot;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Branch;
 use crate::monitoring::health::HealthState;
 
-/// A supervised actor. Its fields outlast a panic, so state that a panic can leave half changed belongs inside `run`.
+/// The reason with which a child stops when its work is done for good.
+const DONE: &str = "done";
+
+/// A supervised actor. Each run starts from a clone, so state that a panic can leave half changed belongs in its `State`.
 #[async_trait]
-pub trait Child: Send + 'static {
-    /// Returns only when the work is done for good. Tasks spawned with `env` belong to this run.
-    async fn run(&mut self, env: Env);
-
-    /// Called after a panic, before the pause.
-    async fn panicked(&mut self) {}
-}
-
-#[async_trait]
-impl<F: FnMut() -> Run + Send + 'static, Run: Future<Output = ()> + Send> Child for F {
-    async fn run(&mut self, _: Env) {
-        self().await;
-    }
-}
-
-pub type Mailbox<M> = mpsc::UnboundedReceiver<M>;
-
-#[derive(Debug)]
-pub struct Address<M>(mpsc::UnboundedSender<M>);
-
-pub fn mailbox<M>() -> (Address<M>, Mailbox<M>) {
-    let (sender, mailbox) = mpsc::unbounded_channel();
-    (Address(sender), mailbox)
-}
-
-impl<M> Address<M> {
-    /// The message is dropped if the child has ended for good.
-    pub fn cast(&self, message: M) {
-        let _ = self.0.send(message);
-    }
-}
-
-impl<M> Clone for Address<M> {
-    fn clone(&self) -> Address<M> {
-        Address(self.0.clone())
-    }
+pub trait Child: Actor<Arguments = Run> + Clone {
+    /// Called after a failure, before the pause.
+    async fn failed(&self) {}
 }
 
 /// Restarts children after growing pauses, counts their panics, and names them in health. One per node; cheap to clone.
@@ -77,21 +50,37 @@ impl Supervisor {
         Supervisor { jitter: Arc::new(Mutex::new(env.rng("supervisor"))), env, health, panics }
     }
 
-    /// Runs a child until it returns or `stop` is cancelled. The result resolves when the child has been dropped.
-    pub fn spawn(
+    /// Runs a child until `stop` is cancelled.
+    ///
+    /// # Panics
+    /// Never: ractor refuses only an actor whose name is taken, and these have none.
+    pub fn spawn<C: Child>(&self, branch: Branch, name: &str, stop: &CancellationToken, child: C) -> ActorRef<C::Msg> {
+        let parent = Parent { supervisor: self.clone(), branch, name: name.to_owned(), child };
+        let (parent, _) = ActorRuntime::spawn_instant(None, parent, ()).expect("an actor without a name starts");
+        let supervisor = self.clone();
+        let name = name.to_owned();
+        let stop = stop.clone();
+        let cell = parent.get_cell();
+        self.env.spawn(async move {
+            stop.run_until_cancelled(cell.wait(None)).await;
+            cell.kill();
+            supervisor.works(branch, &name);
+        });
+        parent
+    }
+
+    /// Runs an actor that gets no messages, until it returns or `stop` is cancelled. The result resolves when the work has
+    /// been dropped.
+    pub fn spawn_work(
         &self,
         branch: Branch,
         name: &str,
         stop: &CancellationToken,
-        child: impl Child,
+        work: impl Work,
     ) -> oneshot::Receiver<()> {
-        let (supervisor, name, stop) = (self.clone(), name.to_owned(), stop.clone());
         let (running, ended) = oneshot::channel();
-        self.env.spawn(async move {
-            stop.run_until_cancelled(supervisor.supervise(branch, &name, child)).await;
-            supervisor.works(branch, &name);
-            drop(running);
-        });
+        let work = Owned { work: Box::new(work), _running: running };
+        self.spawn(branch, name, stop, Worker(Arc::new(work.into())));
         ended
     }
 
@@ -114,60 +103,221 @@ impl Supervisor {
         let random = self.jitter.lock().random();
         self.health.outages.lock().failed(self.env.now(), (branch, name.to_owned()), is_panic, random)
     }
+}
 
-    async fn supervise(&self, branch: Branch, name: &str, mut child: impl Child) {
+/// Supervises one child, and passes its messages on.
+struct Parent<C> {
+    supervisor: Supervisor,
+    branch: Branch,
+    name: String,
+    child: C,
+}
+
+struct Running<M> {
+    child: ActorRef<M>,
+    /// The message of a panic in one of its tasks.
+    task_failure: Arc<Mutex<Option<String>>>,
+}
+
+impl<C: Child> Parent<C> {
+    async fn start(&self, me: &ActorRef<C::Msg>) -> Running<C::Msg> {
         loop {
-            let (panics, mut panicked) = mailbox();
-            let scope = Scope { env: self.env.clone(), branch, ended: CancellationToken::new(), panics };
-            let tasks = scope.ended.clone().drop_guard();
-            let env = Env { spawner: Arc::new(scope.clone()), ..self.env.clone() };
-            scope.run(child.run(env)).await;
-            drop(tasks);
-            let Ok(why) = panicked.try_recv() else { return };
-            tracing::error!(branch = branch.name(), name, why, "actor failed; restarting it");
-            self.panics.with_label_values(&[branch.name()]).inc();
-            let pause = self.failed(branch, name, true);
-            child.panicked().await;
-            self.env.sleep(pause).await;
+            let task_failure = Arc::<Mutex<Option<String>>>::default();
+            let run = Run { env: self.supervisor.env.clone(), branch: self.branch, task_failure: task_failure.clone() };
+            match me.spawn_linked(None, self.child.clone(), run).await {
+                Ok((child, _)) => return Running { child, task_failure },
+                Err(error) => self.pause(&error.to_string()).await,
+            }
         }
+    }
+
+    async fn pause(&self, why: &str) {
+        let Parent { supervisor, branch, name, child } = self;
+        tracing::error!(branch = branch.name(), name, why, "actor failed; restarting it");
+        supervisor.panics.with_label_values(&[branch.name()]).inc();
+        let pause = supervisor.failed(*branch, name, true);
+        child.failed().await;
+        supervisor.env.sleep(pause).await;
     }
 }
 
-/// The tasks of one run of a child.
-#[derive(Clone, Debug)]
-struct Scope {
+#[async_trait]
+impl<C: Child> Actor for Parent<C> {
+    type Msg = C::Msg;
+    type State = Running<C::Msg>;
+    type Arguments = ();
+
+    async fn pre_start(&self, me: ActorRef<C::Msg>, (): ()) -> Result<Self::State, ActorProcessingErr> {
+        Ok(self.start(&me).await)
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<C::Msg>,
+        message: C::Msg,
+        running: &mut Self::State,
+    ) -> Result<(), ActorProcessingErr> {
+        let _ = running.child.send_message(message);
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        me: ActorRef<C::Msg>,
+        event: SupervisionEvent,
+        running: &mut Self::State,
+    ) -> Result<(), ActorProcessingErr> {
+        let why = match event {
+            SupervisionEvent::ActorTerminated(_, _, Some(reason)) if reason == DONE => {
+                me.stop(None);
+                return Ok(());
+            }
+            SupervisionEvent::ActorTerminated(_, state, reason) => {
+                drop(state);
+                running.task_failure.lock().take().or(reason).unwrap_or_default()
+            }
+            SupervisionEvent::ActorFailed(_, error) => error.to_string(),
+            _ => return Ok(()),
+        };
+        self.pause(&why).await;
+        *running = self.start(&me).await;
+        Ok(())
+    }
+}
+
+/// What a child gets at each start.
+pub struct Run {
     env: Env,
     branch: Branch,
-    ended: CancellationToken,
-    panics: Address<String>,
+    task_failure: Arc<Mutex<Option<String>>>,
+}
+
+/// One run of a child, which keeps it in its state.
+pub struct Scope {
+    /// The tasks that are spawned with it end when the scope is dropped.
+    pub env: Env,
+    branch: Branch,
+    _tasks: DropGuard,
+}
+
+impl Run {
+    pub fn enter(self, actor: ActorCell) -> Scope {
+        let ended = CancellationToken::new();
+        let env = self.env.clone();
+        let branch = self.branch;
+        let tasks = Tasks { run: Arc::new(self), actor, ended: ended.clone() };
+        Scope { env: Env { spawner: Arc::new(tasks), ..env }, branch, _tasks: ended.drop_guard() }
+    }
 }
 
 impl Scope {
-    async fn run(&self, task: impl Future<Output = ()>) {
-        let mut task = pin!(task);
-        let caught = std::future::poll_fn(|context| {
-            let polled = catch_unwind(AssertUnwindSafe(|| {
-                self.env.trace.panic_point(self.branch.name());
-                task.as_mut().poll(context)
-            }));
-            polled.unwrap_or_else(|panic| {
-                let why = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-                self.panics.cast(why.unwrap_or_default().to_owned());
-                self.ended.cancel();
-                Poll::Ready(())
-            })
+    /// Sends an actor a message after each `period`, until the run ends.
+    pub fn send_every<M: Message>(&self, period: Span, actor: ActorRef<M>, message: fn() -> M) {
+        let env = self.env.clone();
+        self.env.spawn(async move {
+            loop {
+                env.sleep(period).await;
+                let _ = actor.cast(message());
+            }
         });
-        tokio::select! {
-            biased;
-            () = self.ended.cancelled() => {}
-            () = caught => {}
-        }
+    }
+
+    /// Call it once for each message. A simulation may reorder tasks here, or make the actor panic.
+    pub async fn turn(&self) {
+        self.env.schedule_point().await;
+        self.env.trace.panic_point(self.branch.name());
     }
 }
 
-impl Spawner for Scope {
+/// A simulation may make the task panic whenever it is polled.
+async fn with_panic_points(env: &Env, branch: Branch, task: impl Future<Output = ()>) {
+    let mut task = pin!(task);
+    let polled = std::future::poll_fn(|context| {
+        env.trace.panic_point(branch.name());
+        task.as_mut().poll(context)
+    });
+    polled.await;
+}
+
+#[derive(Clone)]
+struct Tasks {
+    run: Arc<Run>,
+    actor: ActorCell,
+    ended: CancellationToken,
+}
+
+impl std::fmt::Debug for Tasks {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the tasks of a {}", self.run.branch.name())
+    }
+}
+
+impl Spawner for Tasks {
     fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        let scope = self.clone();
-        self.env.spawn(async move { scope.run(task).await });
+        let Tasks { run, actor, ended } = self.clone();
+        self.run.env.spawn(async move {
+            let task = AssertUnwindSafe(with_panic_points(&run.env, run.branch, task)).catch_unwind();
+            let outcome = tokio::select! {
+                biased;
+                () = ended.cancelled() => return,
+                outcome = task => outcome,
+            };
+            let Err(panic) = outcome else { return };
+            let why = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+            *run.task_failure.lock() = why.map(str::to_owned);
+            actor.kill();
+        });
+    }
+}
+
+/// The work of an actor that gets no messages, such as a source. Its fields outlast a panic, so state that a panic can
+/// leave half changed belongs inside `run`.
+#[async_trait]
+pub trait Work: Send + 'static {
+    /// Returns only when the work is done for good. Tasks spawned with `env` belong to this run.
+    async fn run(&mut self, env: Env);
+
+    /// Called after a panic, before the pause.
+    async fn panicked(&mut self) {}
+}
+
+#[async_trait]
+impl<F: FnMut() -> Running + Send + 'static, Running: Future<Output = ()> + Send> Work for F {
+    async fn run(&mut self, _: Env) {
+        self().await;
+    }
+}
+
+#[derive(Clone)]
+struct Worker(Arc<tokio::sync::Mutex<Owned>>);
+
+struct Owned {
+    work: Box<dyn Work>,
+    /// Dropped after the work.
+    _running: oneshot::Sender<()>,
+}
+
+#[async_trait]
+impl Actor for Worker {
+    type Msg = ();
+    type State = Scope;
+    type Arguments = Run;
+
+    async fn pre_start(&self, me: ActorRef<()>, run: Run) -> Result<Scope, ActorProcessingErr> {
+        Ok(run.enter(me.get_cell()))
+    }
+
+    async fn post_start(&self, me: ActorRef<()>, scope: &mut Scope) -> Result<(), ActorProcessingErr> {
+        let mut owned = self.0.lock().await;
+        with_panic_points(&scope.env, scope.branch, owned.work.run(scope.env.clone())).await;
+        me.stop(Some(DONE.to_owned()));
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Child for Worker {
+    async fn failed(&self) {
+        self.0.lock().await.work.panicked().await;
     }
 }

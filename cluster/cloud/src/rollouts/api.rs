@@ -44,11 +44,12 @@ impl RolloutApi for Cloud {
 
 impl Cloud {
     /// Makes a change on top of what the peers have, and returns when those that respond have it.
-    async fn shared<T>(&self, change: impl Future<Output = T>) -> T {
-        self.fetch().await;
-        let outcome = change.await;
-        self.ask_peers::<()>(crate::peers::Ask::Fetch).await;
-        outcome
+    async fn shared<T>(&self, change: impl Future<Output = Result<T, ApiError>>) -> Result<T, ApiError> {
+        self.fetch().await?;
+        let outcome = change.await?;
+        // The others fetch it when they are back.
+        let _ = self.peers().ask(crate::peers::FETCH, &()).await;
+        Ok(outcome)
     }
 }
 

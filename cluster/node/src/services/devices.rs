@@ -1,15 +1,15 @@
 //! The devices of the node, its site and, on a cloud node, the sites.
 
 use async_trait::async_trait;
-use millpond_api::{
-    devices::{Deleted, Device, DeviceApi, DeviceQuery},
-    peers::PATIENCE,
-};
+use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery};
 use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
 use millpond_proto::shared::QUARANTINE;
-use millpond_query::{ApiError, Json, warnings::Listed};
+use millpond_query::{
+    ApiError, Json,
+    warnings::{Listed, Warnings},
+};
 
-use super::{Asked, SUBJECT, is_of_another};
+use super::{RELEASE, is_of_another};
 use crate::{config::entries::Entry, services::Combined};
 
 #[async_trait]
@@ -57,12 +57,17 @@ impl DeviceApi for Combined {
         self.plane.quarantine_here(device, on).await?;
         self.site.share([(entry.key(), on.then(|| entry.text()))].into(), Default::default()).await?;
         self.configuration.refresh().await;
+        let mut warnings = Warnings::default();
         if !on {
-            self.peers().ask::<()>(SUBJECT, &Asked::Release(device.into()), PATIENCE).await;
+            warnings = self.peers().ask(RELEASE, &device.to_owned()).await?.warnings("the releases from quarantine");
         }
         // Its home node may not have applied the entry yet.
         let mut found = self.device(device).await?;
         found.0.insert("quarantined".into(), on.into());
+        warnings.add(Warnings::in_json(&found.0.clone().into()));
+        if !warnings.is_empty() {
+            found.0.insert("warnings".into(), serde_json::json!(warnings));
+        }
         Ok(found)
     }
 }

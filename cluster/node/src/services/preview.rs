@@ -3,32 +3,19 @@
 use std::ops::ControlFlow;
 
 use millpond_actors::journal::{read::unreadable, replica::Replica};
-use millpond_api::{
-    peers::{Answers, Peer},
-    rules::{Preview, PreviewedAlert},
-};
-use millpond_core::{
-    block::Decoder,
-    definitions::{DefinitionKind, DefinitionSet},
-    record::{Class, RecordKind, Track},
-    rule::{Condition, RuleSpec, Trial},
-    time::{Span, Timestamp},
-    window::decode_panes,
-};
+use millpond_api::rules::{Preview, PreviewedAlert};
+use millpond_core::{block::Decoder, definitions::{DefinitionKind, DefinitionSet}, record::{Class, RecordKind, Track}, rule::{Condition, RuleSpec, Trial}, time::Timestamp, window::decode_panes};
 use millpond_proto::replication::JournalId;
 use millpond_query::{ApiError, warnings::Warnings};
 use millpond_store::Reader;
 use serde::{Deserialize, Serialize};
 
-use super::{Asked, Combined, SUBJECT};
+use super::{Combined, PREVIEW};
 
 /// Maximum number of events that are read, which takes some seconds.
 const EVENTS_MAX: u64 = 50_000_000;
 /// The name of a rule without one.
 const UNNAMED: &str = "preview";
-
-/// How long a peer may take.
-const PATIENCE: Span = Span::from_secs(60);
 
 /// A rule, and the range of time in which it is tried.
 #[derive(Clone, Serialize, Deserialize)]
@@ -50,22 +37,12 @@ impl Combined {
             None => Default::default(),
         };
         let trying = Trying { text: text.to_owned(), start, end, writers };
-        let question = Asked::Preview(trying.clone());
-        let (here, answers) = tokio::join!(
-            self.preview_here(trying.clone()),
-            self.peers().ask::<Vec<(JournalId, Preview)>>(SUBJECT, &question, PATIENCE)
-        );
-        let is_awaited =
-            |(peer, _): &(Peer, ApiError)| trying.writers.iter().any(|writer| writer.origin == peer.origin);
-        let Answers { given, missing } = answers;
-        warnings.add(
-            Answers::<()> { given: Vec::new(), missing: missing.into_iter().filter(is_awaited).collect() }
-                .warnings("the events")
-                .iter()
-                .cloned(),
-        );
+        let (here, answers) = tokio::join!(self.preview_here(trying.clone()), self.peers().ask(PREVIEW, &trying));
+        let mut answers = answers?;
+        answers.missing.retain(|(peer, _)| trying.writers.iter().any(|writer| writer.origin == peer.origin));
+        warnings.add(answers.warnings("the events"));
         let mut parts: Vec<(JournalId, Preview)> =
-            here?.into_iter().chain(given.into_iter().flat_map(|(_, parts)| parts)).collect();
+            here?.into_iter().chain(answers.given.into_iter().flat_map(|(_, parts)| parts)).collect();
         parts.sort_by_key(|(journal_id, part)| (*journal_id, std::cmp::Reverse(part.events)));
         parts.dedup_by_key(|(journal_id, _)| *journal_id);
         let (events, truncated) =

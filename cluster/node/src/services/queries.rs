@@ -39,26 +39,23 @@ impl QueryApi for Combined {
     }
 
     /// Names from the schemas, from the stored events, and from the sites of a cloud.
-    async fn metric_names(&self, tenant: Option<&str>) -> Result<Vec<String>, ApiError> {
-        Ok(self.metric_units(tenant).await?.into_keys().collect())
-    }
-
-    async fn metric_units(&self, tenant: Option<&str>) -> Result<MetricUnits, ApiError> {
+    async fn metric_units(&self, tenant: Option<&str>) -> Result<(MetricUnits, Warnings), ApiError> {
         let mut units = match &self.cloud {
             Some(cloud) => cloud.metric_units(tenant.unwrap_or(DEFAULT_TENANT)).await?,
             None => MetricUnits::new(),
         };
+        let mut warnings = Warnings::default();
         if is_of_another(tenant) {
-            return Ok(units);
+            return Ok((units, warnings));
         }
         query::join_units(&mut units, self.plane.read(metric_units).await?);
         if let Some(site) = self.with_peers() {
-            query::join_units(&mut units, site.metric_units().await?);
+            query::join_units(&mut units, site.metric_units(&mut warnings).await?);
         }
         for (name, metric) in self.plane.settings.now().schemas.iter().flat_map(|schema| &schema.metrics) {
             units.entry(name.clone()).or_default().extend(metric.unit.clone());
         }
-        Ok(units)
+        Ok((units, warnings))
     }
 
     async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {

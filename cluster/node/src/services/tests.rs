@@ -273,3 +273,14 @@ async fn an_unknown_name_is_reported_with_the_one_that_was_meant() {
     );
     node.close().await;
 }
+
+#[test]
+fn every_call_has_its_released_bytes() {
+    let mut golden =
+        millpond_api::calls::golden::Golden::new(include_str!("../../../../tests/golden/calls/services.tsv"));
+    golden.check(super::PREVIEW);
+    golden.check(super::RELEASE);
+    golden.check(crate::configuration::FILES);
+    let all = [super::handlers().names(), crate::configuration::handlers().names()].concat();
+    assert_eq!(golden.problems(&all), [""; 0]);
+}

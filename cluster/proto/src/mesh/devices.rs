@@ -81,6 +81,21 @@ impl<R: RngExt> MeshCore<R> {
         self.twins.saved(device, change, stored);
     }
 
+    /// Merges a peer's row of a reported state. Returns the row to write, unless the device is deleted.
+    pub fn merge_reported(&mut self, device: &str, state: &twins::Reported) -> Option<Vec<u8>> {
+        if self.documents.is_deleted(device) {
+            return None;
+        }
+        self.twins.merge_row(device, state)
+    }
+
+    /// The device was deleted since it reported the state that this node has.
+    pub fn forget_reported(&mut self, device: String, effects: &mut Vec<Effect>) {
+        self.twins.forget(&device);
+        self.twins.touch(device.clone());
+        effects.push(Effect::DeleteTwin(device));
+    }
+
     /// Retains deltas where the devices subscribe or publish.
     pub(super) fn tick_twins(&mut self, effects: &mut Vec<Effect>) {
         let rows = self.twins.next_rows();

@@ -27,6 +27,9 @@ impl<R: RngExt> MeshCore<R> {
             has_peers: self.has_peers || self.roster.iter().next().is_some(),
             live: is_current.then(|| self.up_to_date(live).collect()),
             is_outnumbered,
+            lacks_definitions: !self.is_in_step(time)
+                || !self.definitions.is_settled()
+                || !self.definitions.problems().is_empty(),
         }
     }
 

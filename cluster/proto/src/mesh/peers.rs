@@ -41,6 +41,7 @@ impl<R: RngExt> MeshCore<R> {
             copies: self.copies.get(&self.me.origin).copied(),
             has_duties: true,
             reads_columns: true,
+            has_births: true,
             shares_broker: self.shares_broker,
         };
         effects.push(Effect::Send { to: peer, class: Class::Alert, message: Message::Hello(hello) });

@@ -189,7 +189,7 @@ impl Masking {
         let mut left = Alert { facts: Default::default(), ..alert };
         // People may have written the device's name or a value into it.
         if let Some(acknowledged) = &mut left.acknowledged {
-            acknowledged.note = None;
+            acknowledged.remove_notes();
         }
         match act {
             Act::Keep => {}

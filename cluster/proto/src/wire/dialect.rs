@@ -96,6 +96,7 @@ mod tests {
             has_duties: true,
             shares_broker: true,
             reads_columns: true,
+            has_births: true,
         };
         let held = Held { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, ranges: vec![(1, 2)], floor: 0 };
         let stored =

@@ -23,6 +23,7 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         has_duties: false,
         shares_broker: false,
         reads_columns: false,
+        has_births: false,
     };
     let held =
         Held { origin: origin(1), incarnation, track: Track::Results, ranges: vec![(1, 7), (9, u64::MAX)], floor: 3 };

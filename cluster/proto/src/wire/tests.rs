@@ -64,6 +64,7 @@ fn message() -> impl Strategy<Value = Message> {
         has_duties: version % 2 == 0,
         shares_broker: version % 3 == 0,
         reads_columns: version % 5 == 0,
+        has_births: version % 7 == 0,
         version,
         oldest,
         incarnation: Incarnation(incarnation),

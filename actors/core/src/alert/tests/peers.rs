@@ -9,7 +9,7 @@ fn view(me: u8, live: &[u8]) -> Arc<SiteView> {
         name: format!("node-{me}"),
         has_peers: true,
         live,
-        is_outnumbered: false,
+        ..SiteView::default()
     })
 }
 
@@ -61,8 +61,8 @@ fn notes_of_both_sides_of_a_partition_stay() {
     nodes[1].note(s(11), &id, "anna", "on my way", &mut Vec::new()).expect("it fires");
     nodes[2].note(s(12), &id, "ben", "line stopped", &mut Vec::new()).expect("it fires");
     meet(&mut nodes, 13);
-    let Acknowledged { by, note, .. } = only(&nodes[0]).acknowledged.expect("it is acknowledged");
-    assert_eq!((by.as_str(), note.as_deref()), ("anna", Some("on my way\nben: line stopped")));
+    let acknowledged = only(&nodes[0]).acknowledged.expect("it is acknowledged");
+    assert_eq!((acknowledged.by.as_str(), acknowledged.note()), ("anna", Some("on my way\nben: line stopped")));
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
-        Arc, Weak,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -14,6 +14,7 @@ use std::{
 use millpond_core::{ids::Origin, record};
 use millpond_env::Mono;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::{
     AGAIN, MessageId, PATIENCE, PROMPT, Peer, Pulse, REQUEST_BYTES, Site,
@@ -163,11 +164,13 @@ impl Site {
         if late.is_empty() {
             return true;
         }
-        let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return false };
-        broker.write_held(late.iter().map(|(session, ..)| session));
+        self.overdue.carriers.lock().extend(late.iter().map(|(session, ..)| session.clone()));
+        self.overdue.has_more.notify_one();
         for (_, progress, first, last) in late {
             let is_over = || has_arrived(progress, *last) || progress.written.load(Ordering::Acquire) >= *last;
-            progress.has_written.until(is_over).await;
+            if self.stopped.run_until_cancelled(progress.has_written.until(is_over)).await.is_none() {
+                return false;
+            }
             if !has_arrived(progress, *last) && progress.failed.load(Ordering::Acquire) >= *first {
                 return false;
             }
@@ -177,7 +180,23 @@ impl Site {
     }
 }
 
+/// The carriers whose held messages have not arrived in time, and wait to be written.
+#[derive(Default)]
+pub(super) struct Overdue {
+    carriers: Mutex<Vec<Arc<Session>>>,
+    has_more: Notify,
+}
+
 impl Broker {
+    pub(super) async fn write_overdue(self: Arc<Self>) {
+        let Some(site) = &self.site else { return };
+        loop {
+            site.overdue.has_more.notified().await;
+            let carriers = std::mem::take(&mut *site.overdue.carriers.lock());
+            self.write_held(carriers.iter());
+        }
+    }
+
     /// Waits a short time for the messages that are in carriers now. What their publishers send next to another node
     /// must not overtake them. Skips those for the client `except`.
     pub(super) async fn flush_carriers(&self, site: &Site, except: Option<&ClientKey>) {

@@ -270,10 +270,10 @@ fn alert() -> Alert {
         resolved: None,
         resolved_by: None,
         cleared: None,
-        acknowledged: Some(Acknowledged {
-            at: Timestamp(0),
-            by: "anna".into(),
-            note: Some("press-1 waits for a part".into()),
+        acknowledged: Some({
+            let mut acknowledged = Acknowledged::new("anna", Timestamp(0));
+            acknowledged.add_note(Timestamp(0), "anna", "press-1 waits for a part");
+            acknowledged
         }),
         metric: "badge".into(),
         value: 81.26,

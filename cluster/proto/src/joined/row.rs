@@ -1,0 +1,116 @@
+//! The kinds of rows, and a row as it is sent.
+
+use bytes::Bytes;
+use millpond_core::{limits::STATE_KEY_BYTES_MAX, record};
+use serde::{Deserialize, Serialize};
+
+use super::{BUCKETS, Births};
+use crate::RangeSet;
+
+/// In the order in which they are sent. The numbers are those on the wire and on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::VariantArray)]
+#[repr(u8)]
+pub enum Kind {
+    Mute = 1,
+    Mark = 2,
+    Notification = 3,
+    Receiver = 4,
+    Alert = 5,
+    Command = 6,
+    Note = 7,
+    /// The ended births of one series.
+    Ended = 8,
+    Reported = 9,
+}
+
+impl Kind {
+    pub const ALL: &[Kind] = <Kind as strum::VariantArray>::VARIANTS;
+
+    pub fn numbered(number: u8) -> Option<Kind> {
+        Kind::ALL.iter().copied().find(|kind| *kind as u8 == number)
+    }
+
+    /// Whether version 0.3 knows it.
+    pub fn is_released(self) -> bool {
+        self <= Kind::Note
+    }
+
+    /// Whether its rows have births. An old row of the other kinds is harmless: it says itself when it is over.
+    pub fn can_end(self) -> bool {
+        matches!(self, Kind::Notification | Kind::Alert | Kind::Command | Kind::Reported)
+    }
+
+    /// A device can come back, and a node may hear of its deletion only after its new reports. So only the node at which
+    /// it is deleted ends its state.
+    pub(super) fn ends_when_deleted(self) -> bool {
+        self != Kind::Reported
+    }
+
+    /// Whether peers get a change at once. Reports reach them as records; their rows only fill in what is missing.
+    pub(super) fn is_prompt(self) -> bool {
+        self != Kind::Reported
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Key {
+    pub kind: Kind,
+    pub bytes: Bytes,
+}
+
+impl Key {
+    pub(super) fn of_series(series: u64) -> Key {
+        Key { kind: Kind::Ended, bytes: Bytes::copy_from_slice(&series.to_be_bytes()) }
+    }
+
+    pub(super) fn bucket(&self) -> usize {
+        (self.hash_with(b"") % BUCKETS as u64) as usize
+    }
+
+    /// All versions must compute the same. A notification never changes, but each node stamps its copy.
+    pub(super) fn hash_with(&self, value: &[u8]) -> u64 {
+        let value = if self.kind == Kind::Notification { b"" } else { value };
+        hash([self.kind as u8].iter().chain(&self.bytes).chain(value).copied())
+    }
+}
+
+/// 64-bit FNV-1a with a final mix.
+pub(super) fn hash(bytes: impl Iterator<Item = u8>) -> u64 {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, step);
+    (hash ^ hash >> 32).wrapping_mul(0xff51_afd7_ed55_8ccd).rotate_left(32)
+}
+
+/// The series and the numbers, if this is a row of the kind [`Kind::Ended`].
+pub(super) fn ended_in(key: &Key, value: &[u8]) -> Option<(u64, RangeSet)> {
+    if key.kind != Kind::Ended {
+        return None;
+    }
+    let series = u64::from_be_bytes(key.bytes[..].try_into().ok()?);
+    Some((series, record::decode(value).ok()?))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    kind: u8,
+    key: Bytes,
+    pub value: Bytes,
+    /// Earlier releases send none.
+    #[serde(default, skip_serializing_if = "Births::is_empty")]
+    pub(super) births: Births,
+}
+
+impl Row {
+    pub fn new(key: Key, value: Bytes, births: Births) -> Row {
+        Row { kind: key.kind as u8, key: key.bytes, value, births }
+    }
+
+    /// `None` for a kind of a later version, and for a key that cannot be stored with its births.
+    pub fn key(&self) -> Option<Key> {
+        /// The prefix of a row of births is shorter.
+        const PREFIX_BYTES_MAX: usize = 16;
+        let kind = Kind::numbered(self.kind)?;
+        let fits = (1..=STATE_KEY_BYTES_MAX - PREFIX_BYTES_MAX).contains(&self.key.len());
+        fits.then(|| Key { kind, bytes: self.key.clone() })
+    }
+}
