@@ -133,6 +133,46 @@ fn what_a_site_acknowledged_arrives_in_the_cloud() {
     [north, above].into_iter().for_each(Node::terminate);
 }
 
+#[test]
+fn both_nodes_of_a_cloud_list_the_panes_of_a_site_alike() {
+    let folder = folder();
+    let plain = write(folder.path(), "cloud.toml", "");
+    let first_data = folder.path().join("cloud");
+    let first = cloud(&first_data, &plain, &["site.listen=127.0.0.1:0", "node.name=first"]);
+    let token = run(Command::new(MILLPOND).args(["node", "invite", "--data"]).arg(&first_data));
+    let place = Place::join_with(token.trim(), "second");
+    let start_second = || cloud(&place.data(), &plain, &["site.listen=127.0.0.1:0", "node.name=second"]);
+    let second = start_second();
+    has_members(&first, 2);
+
+    let (mill, north) = Place::found("mill", "north", &write(folder.path(), "edge.toml", EDGE), &[]);
+    assert_eq!(north.post("/v1/telemetry", "application/x-ndjson", &events("press-1", 0, 50)), Some(200));
+    connect(std::slice::from_ref(&mill), &first, &first_data);
+    let panes = |node: &Node| {
+        let listed = node.try_get("/v1/windows/ten?site=mill")?;
+        listed["panes"].as_array().filter(|panes| panes.len() == 5).cloned()
+    };
+    let expected = north.wait_for("the panes", |node| {
+        node.get("/v1/windows/ten")["panes"].as_array().filter(|panes| panes.len() == 5).cloned()
+    });
+    let at_first = first.wait_for("the mill's panes", panes);
+    assert_eq!(at_first[0]["metrics"], expected[0]["metrics"]);
+    assert_eq!(second.wait_for("the mill's panes", panes), at_first);
+
+    // The second node has them by itself, also after a restart.
+    let windows = place.data().join("sites/mill/windows");
+    second.wait_for("the definitions of the windows", |_| windows.exists().then_some(()));
+    let query = "/v1/query?device_id=press-1&metric=temperature&start=1760000000000&end=1760001000000&site=mill";
+    second.wait_for("the copies", |node| (node.try_get(query)?["points"].as_array()?.len() == 50).then_some(()));
+    north.terminate();
+    first.terminate();
+    assert_eq!(second.wait_for("the mill's panes", panes), at_first);
+    let sites = second.get("/v1/cloud/sites");
+    assert_eq!(sites["warnings"][0]["node"], "first", "{sites}");
+    second.terminate();
+    assert_eq!(start_second().wait_for("the mill's panes", panes), at_first);
+}
+
 /// A site of two nodes, which reach the cloud over one line.
 struct Plant {
     name: &'static str,

@@ -3,6 +3,7 @@
 
 mod audit;
 mod care;
+mod checkpoints;
 mod clients;
 mod cloud;
 mod commands;

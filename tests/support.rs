@@ -78,6 +78,13 @@ impl Node {
         serde_json::from_str(&body).expect("JSON")
     }
 
+    /// `None` unless the status is 200.
+    pub fn try_get(&self, path: &str) -> Option<Value> {
+        let mut response = agent().get(format!("http://{}{path}", self.http)).call().expect("an answer");
+        let body = response.body_mut().read_to_string().expect("a body");
+        (response.status() == 200).then(|| serde_json::from_str(&body).expect("JSON"))
+    }
+
     /// The sum of a metric over its labels; 0 when it was never counted.
     pub fn metric(&self, name: &str) -> f64 {
         let mut response = agent().get(format!("http://{}/metrics", self.http)).call().expect("an answer");

@@ -48,8 +48,6 @@ pub enum Circumstance {
     LongResend,
     /// A member of a shared subscription has changed its node.
     MemberMoved,
-    /// The time has leapt.
-    Leap,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -89,9 +87,6 @@ impl Circumstance {
             if spec.subscription == Subscription::Shared && logins.any(|pair| pair[0].node != pair[1].node) {
                 all.insert(Circumstance::MemberMoved);
             }
-        }
-        if scenario.leap.is_some() {
-            all.insert(Circumstance::Leap);
         }
         let is_unnumbered =
             |device: &&Device| scenario.fleets.iter().any(|fleet| fleet.unnumbered && fleet.name == device.fleet);

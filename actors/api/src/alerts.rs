@@ -61,7 +61,7 @@ pub struct Alert {
     /// Alerts of the same rule and key since the last notification, this one included.
     pub repeats: u32,
     pub resolved: Option<i64>,
-    /// The login that resolved it, unless its condition ended.
+    /// The login that resolved it, `removed rule` or `ended earlier`. `null` when its condition ended.
     pub resolved_by: Option<String>,
     pub rule: String,
     pub severity: Severity,

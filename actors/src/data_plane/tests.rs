@@ -27,7 +27,7 @@ use millpond_env::{
 };
 use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder};
 use millpond_query::{ApiError, Json, Query, QueryAggregate, QueryAnswer};
-use millpond_store::Append;
+use millpond_store::{Append, RowKind};
 use prometheus::Registry;
 use serde_json::json;
 use tokio::sync::oneshot;
@@ -194,6 +194,20 @@ async fn a_journal_that_fails_before_the_start_is_complete_ends_the_node() {
     opened.journal.kill_and_wait(None).await.expect("the journal ends");
     let mut node = opened.start(Arc::new(NoSubscribers)).await.expect("the other actors start");
     assert_eq!(node.ended.try_recv().as_deref(), Ok("Journal failed during the start"));
+}
+
+#[tokio::test]
+async fn a_row_that_cannot_be_read_shows_in_health() {
+    let memory = Memory::default();
+    let node = start(&memory, 1).await;
+    let garbled = RowKind::Alert.put(b"4gk4ewt6he6492v2hzedzmywf1", Bytes::from_static(b"\xc1"));
+    assert!(node.writer.write(Class::State, Vec::new(), vec![garbled]).await);
+    node.stop().await;
+    let node = start(&memory, 1).await;
+    let health = node.health().await;
+    assert_eq!(health.status, "degraded");
+    assert!(health.reasons.iter().any(|reason| reason.contains("cannot be read")), "{:?}", health.reasons);
+    node.stop().await;
 }
 
 #[tokio::test]

@@ -7,7 +7,11 @@ use std::collections::BTreeMap;
 
 use millpond_api::calls::{Call, Handlers};
 use millpond_cluster::sites::read_copy;
-use millpond_core::{ids::{Origin, Seq}, record::Track, time::Span};
+use millpond_core::{
+    ids::{Origin, Seq},
+    record::Track,
+    time::Span,
+};
 use millpond_env::Mono;
 use millpond_proto::{
     identity::is_file_name,

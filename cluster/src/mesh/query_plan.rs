@@ -165,12 +165,16 @@ impl MeshApi {
         })
     }
 
-    /// The metrics of the replicas and of the peers. Adds a warning for each peer that does not respond.
+    /// The metrics of the replicas and of the peers. Adds a warning for each peer that does not respond and may have
+    /// events that no replica has.
     pub fn metric_units<'a>(&'a self, warnings: &'a mut Warnings) -> Boxed<'a, Result<MetricUnits, ApiError>> {
         Box::pin(async move {
             let mut units = self.units_here(false).await?;
-            let answers = self.ask_all(Since::Always, METRICS, &All {}).await?;
-            warnings.add(answers.warnings("the newest names of metrics"));
+            let mut answers = self.ask_all(Since::Always, METRICS, &All {}).await?;
+            let responded = answers.given.iter().map(|(peer, _)| peer.origin).collect();
+            let absent = self.read(move |mesh| mesh.core.absent_nodes(&responded)).await?;
+            answers.missing.retain(|(peer, _)| absent.iter().any(|(node, may_have_more)| *node == peer.origin && *may_have_more));
+            warnings.add(answers.warnings("some metrics"));
             answers.given.into_iter().for_each(|(_, more)| query::join_units(&mut units, more));
             Ok(units)
         })

@@ -42,6 +42,11 @@ fn a_node_remembers_the_sinks_of_a_lost_peer_across_a_restart() {
 }
 
 #[test]
+fn an_alert_that_has_ended_and_is_forgotten_does_not_fire_again() {
+    check(include_str!("../../regressions/alert_returns.toml"), &[Bug::RaiseForgottenAlerts]);
+}
+
+#[test]
 #[ignore = "slow: a long simulation"]
 fn devices_that_move_and_full_disks_keep_their_promises() {
     for scenario in [

@@ -4,10 +4,7 @@ use async_trait::async_trait;
 use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery};
 use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
 use millpond_proto::shared::QUARANTINE;
-use millpond_query::{
-    ApiError, Json,
-    warnings::{Listed, Warnings},
-};
+use millpond_query::{ApiError, Json, warnings::{Listed, Warnings, Warning, Missing}};
 
 use super::{RELEASE, is_of_another};
 use crate::{config::entries::Entry, services::Combined};
@@ -59,7 +56,10 @@ impl DeviceApi for Combined {
         self.configuration.refresh().await;
         let mut warnings = Warnings::default();
         if !on {
-            warnings = self.peers().ask(RELEASE, &device.to_owned()).await?.warnings("the releases from quarantine");
+            for (peer, why) in self.peers().ask(RELEASE, &device.to_owned()).await?.missing {
+                let message = format!("{} may still quarantine {device}, so release it again later: {why}", peer.name);
+                warnings.add([Warning::new(peer.name, Missing::DeviceState, message)]);
+            }
         }
         // Its home node may not have applied the entry yet.
         let mut found = self.device(device).await?;

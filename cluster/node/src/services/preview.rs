@@ -4,7 +4,14 @@ use std::ops::ControlFlow;
 
 use millpond_actors::journal::{read::unreadable, replica::Replica};
 use millpond_api::rules::{Preview, PreviewedAlert};
-use millpond_core::{block::Decoder, definitions::{DefinitionKind, DefinitionSet}, record::{Class, RecordKind, Track}, rule::{Condition, RuleSpec, Trial}, time::Timestamp, window::decode_panes};
+use millpond_core::{
+    block::Decoder,
+    definitions::{DefinitionKind, DefinitionSet},
+    record::{Class, RecordKind, Track},
+    rule::{Condition, RuleSpec, Trial},
+    time::Timestamp,
+    window::decode_panes,
+};
 use millpond_proto::replication::JournalId;
 use millpond_query::{ApiError, warnings::Warnings};
 use millpond_store::Reader;

@@ -53,6 +53,30 @@ fn an_alert_ends_at_another_node_than_it_began() {
 }
 
 #[test]
+fn an_alert_that_the_site_has_ended_and_forgotten_is_closed_without_a_notification() {
+    let [mut restored, ..] = site();
+    handle(&mut restored, 10, signal("a", Firing, 5, 5));
+    let id = only(&restored).id.clone();
+    let mut out = Vec::new();
+    restored.ended_earlier(s(3_000_000), &id, &mut out);
+    assert_eq!(told(&out), ["merged a"]);
+    assert_eq!(only(&restored).state, AlertState::Resolved);
+    assert_eq!(only(&restored).resolved_by.as_deref(), Some("ended earlier"));
+}
+
+#[test]
+fn the_alert_of_an_unknown_rule_ends_only_when_the_node_has_all_definitions() {
+    let [mut before, ..] = site();
+    handle(&mut before, 10, signal("a", Firing, 5, 5));
+    let mut node = Alerts::new(&[], AlertSettings::default());
+    node.load(table(&before));
+    node.set_site(Arc::new(SiteView { lacks_definitions: true, ..(*view(0, &[0, 1, 2])).clone() }));
+    assert_eq!(tick(&mut node, 3600).0, [""; 0]);
+    node.set_site(view(0, &[0, 1, 2]));
+    assert_eq!(tick(&mut node, 3601).0, ["resolved a", "RESOLVED A"]);
+}
+
+#[test]
 fn notes_of_both_sides_of_a_partition_stay() {
     let mut nodes = site();
     handle(&mut nodes[0], 10, signal("a", Firing, 5, 5));
