@@ -52,7 +52,11 @@ pub enum RowKind {
     Promise,
     Receiver,
     Reported,
+    /// A retained MQTT message.
+    Retained,
     Schema,
+    /// A part of an MQTT session.
+    Session,
     /// The last record that became final while a peer was away.
     Settled,
     /// How far the sinks of peers have come.
@@ -92,7 +96,9 @@ impl RowKind {
             RowKind::Promise => (Table::Meta, b"promise/"),
             RowKind::Receiver => (Table::Meta, b"receiver/"),
             RowKind::Reported => (Table::Twins, b""),
+            RowKind::Retained => (Table::Retained, b""),
             RowKind::Schema => (Table::Meta, b"schema/"),
+            RowKind::Session => (Table::Sessions, b""),
             RowKind::Settled => (Table::Meta, b"settled"),
             RowKind::SinkCursors => (Table::Meta, b"forwarded"),
             RowKind::Untold => (Table::Meta, b"untold/"),
@@ -115,6 +121,11 @@ impl RowKind {
     /// The key without its prefix. `None` for a row of another kind.
     pub fn key_in(self, table: Table, whole_key: &[u8]) -> Option<&[u8]> {
         whole_key.strip_prefix(self.place().1).filter(|_| table == self.table())
+    }
+
+    /// Counts a row that its owner could not decode.
+    pub fn report_unreadable(self, reader: &Reader, key: &[u8], value: &[u8]) {
+        reader.shared.unreadable.lock().add(self, key, value);
     }
 
     /// A row that is not decoded.
@@ -209,7 +220,7 @@ impl<T: Serialize + DeserializeOwned> Rows<T> {
     pub fn decode(&self, reader: &Reader, key: &[u8], value: &[u8]) -> Option<T> {
         let decoded = record::decode(value);
         if decoded.is_err() {
-            reader.shared.unreadable.lock().add(self.kind, key, value);
+            self.kind.report_unreadable(reader, key, value);
         }
         decoded.ok()
     }

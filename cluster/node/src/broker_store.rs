@@ -11,7 +11,7 @@ use millpond_gateway::broker::{
     Row, Store, Written,
     store::{BrokerTable, Page},
 };
-use millpond_store::{Put, Reader, Table};
+use millpond_store::{Put, Reader, RowKind};
 
 pub struct BrokerStore {
     env: Env,
@@ -30,7 +30,7 @@ impl BrokerStore {
 #[async_trait]
 impl Store for BrokerStore {
     fn write(&self, rows: Vec<Row>) -> Written {
-        let put = |Row { table, key, value }| Put { table: table_of(table), key, value };
+        let put = |Row { table, key, value }| Put { table: kind_of(table).table(), key, value };
         Box::pin(self.writer.write(Class::State, Vec::new(), rows.into_iter().map(put).collect()))
     }
 
@@ -38,7 +38,7 @@ impl Store for BrokerStore {
         let reader = self.reader.clone();
         let read = move || {
             let (mut rows, mut size) = (Vec::new(), 0);
-            let found = reader.range(table_of(table), &from, |key, value| {
+            let found = reader.range(kind_of(table).table(), &from, |key, value| {
                 size += key.len() + value.len();
                 rows.push((key.to_vec(), value));
                 if size < bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -52,14 +52,18 @@ impl Store for BrokerStore {
         self.env.unblock(read).await.flatten()
     }
 
+    fn report_unreadable(&self, table: BrokerTable, key: &[u8], value: &[u8]) {
+        kind_of(table).report_unreadable(&self.reader, key, value);
+    }
+
     fn age_ms(&self) -> i64 {
         self.ages.stamp_ms()
     }
 }
 
-fn table_of(table: BrokerTable) -> Table {
+fn kind_of(table: BrokerTable) -> RowKind {
     match table {
-        BrokerTable::Retained => Table::Retained,
-        BrokerTable::Sessions => Table::Sessions,
+        BrokerTable::Retained => RowKind::Retained,
+        BrokerTable::Sessions => RowKind::Session,
     }
 }

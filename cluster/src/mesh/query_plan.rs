@@ -173,7 +173,9 @@ impl MeshApi {
             let mut answers = self.ask_all(Since::Always, METRICS, &All {}).await?;
             let responded = answers.given.iter().map(|(peer, _)| peer.origin).collect();
             let absent = self.read(move |mesh| mesh.core.absent_nodes(&responded)).await?;
-            answers.missing.retain(|(peer, _)| absent.iter().any(|(node, may_have_more)| *node == peer.origin && *may_have_more));
+            answers
+                .missing
+                .retain(|(peer, _)| absent.iter().any(|(node, may_have_more)| *node == peer.origin && *may_have_more));
             warnings.add(answers.warnings("some metrics"));
             answers.given.into_iter().for_each(|(_, more)| query::join_units(&mut units, more));
             Ok(units)

@@ -342,7 +342,7 @@ impl Broker {
             for (key, value) in &rows {
                 match read_key(key) {
                     Some((number, Part::Message(position))) if number == session.key => {
-                        messages.push((position, storage.read_message(value)));
+                        messages.push((position, storage.read_message(BrokerTable::Sessions, key, value)));
                     }
                     _ => is_end = true,
                 }

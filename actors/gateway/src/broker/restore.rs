@@ -24,6 +24,8 @@ pub(super) struct RestoredSession {
     pub session: Session,
     /// The names of its messages, if it comes from another node.
     pub queued: Vec<super::site::MessageId>,
+    /// One of its rows could not be decoded.
+    is_damaged: bool,
 }
 
 impl RestoredSession {
@@ -33,22 +35,30 @@ impl RestoredSession {
             head: None,
             session: Session::new(key, Arc::from(""), Arc::from("")),
             queued: Vec::new(),
+            is_damaged: false,
         }
     }
 
-    pub fn add(&mut self, part: Part<'_>, value: &Bytes) {
+    /// Returns whether the value could be decoded.
+    pub fn add(&mut self, part: Part<'_>, value: &Bytes) -> bool {
         let mut outbox = self.session.outbox.lock();
-        match part {
-            Part::Head => self.head = record::decode(value).ok(),
+        let decoded = match part {
+            Part::Head => record::decode(value).map(|head| self.head = Some(head)),
             Part::Subscription(filter) => {
-                if let Ok(subscription) = record::decode(value) {
-                    outbox.filters.insert(filter.into(), subscription);
-                }
+                record::decode(value).map(|subscription| _ = outbox.filters.insert(filter.into(), subscription))
             }
-            Part::Received(id) => drop(outbox.received.insert(id)),
-            Part::Message(position) => outbox.queue.restore(position, (!value.is_empty()).then_some(value.len())),
-            Part::Seen => outbox.seen = record::decode(value).unwrap_or_default(),
-        }
+            Part::Seen => record::decode(value).map(|seen| outbox.seen = seen),
+            Part::Received(id) => {
+                outbox.received.insert(id);
+                Ok(())
+            }
+            Part::Message(position) => {
+                outbox.queue.restore(position, (!value.is_empty()).then_some(value.len()));
+                Ok(())
+            }
+        };
+        self.is_damaged |= decoded.is_err();
+        decoded.is_ok()
     }
 }
 
@@ -77,7 +87,9 @@ impl Broker {
                 if found.as_ref().is_none_or(|found| found.key != number) {
                     found.take().into_iter().for_each(|found| self.restore(&storage, found));
                 }
-                found.get_or_insert_with(|| RestoredSession::new(number)).add(part, value);
+                if !found.get_or_insert_with(|| RestoredSession::new(number)).add(part, value) {
+                    storage.store.report_unreadable(BrokerTable::Sessions, key, value);
+                }
             }),
         )
         .await;
@@ -96,9 +108,13 @@ impl Broker {
         self.counts.not_retained.inc_by(u64::from(!is_kept));
     }
 
-    fn restore(&self, storage: &Storage, RestoredSession { key, head, session, .. }: RestoredSession) {
+    fn restore(&self, storage: &Storage, RestoredSession { key, head, session, is_damaged, .. }: RestoredSession) {
         let mut sessions = self.sessions.lock();
         sessions.began = sessions.began.max(key.0);
+        // Its rows stay, because a later version may be able to read them.
+        if head.is_none() && is_damaged {
+            return;
+        }
         // Only the rows of a session that has ended have no head.
         let Some(head) = head.filter(|head| head.at.is_none() || self.site.is_some()) else {
             return sessions.ended.push((key, true));

@@ -391,7 +391,8 @@ impl Broker {
                 let Some((last, _)) = own.last() else { break };
                 from = [last, &[0][..]].concat();
                 let messages = own.iter().filter(|(key, _)| matches!(read_key(key), Some((_, Part::Message(_)))));
-                let messages = messages.filter_map(|(_, value)| storage.read_message(value));
+                let messages =
+                    messages.filter_map(|(key, value)| storage.read_message(BrokerTable::Sessions, key, value));
                 if passes_on {
                     self.left.lock().extend(messages.filter(|message| message.group.is_some()));
                 }

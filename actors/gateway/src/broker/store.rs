@@ -21,7 +21,7 @@ use bytes::Bytes;
 use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
 use millpond_core::{ids::Origin, record, time::Span};
 use millpond_env::{Env, Mono};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     Message, Outgoing, SessionKey, Will,
@@ -61,6 +61,9 @@ pub trait Store: Send + Sync + 'static {
     /// Rows from key `from` on, in the order of their keys: at least one if there is any, and about `bytes` at most.
     /// `None` when they cannot be read.
     async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Option<Page>;
+
+    /// A row could not be decoded. Health shows that until the row is replaced or deleted.
+    fn report_unreadable(&self, table: BrokerTable, key: &[u8], value: &[u8]);
 
     /// Milliseconds on a clock that continues after a restart and does not follow jumps of the wall clock.
     fn age_ms(&self) -> i64;
@@ -118,9 +121,17 @@ impl Storage {
         }
     }
 
-    /// `None` when the value is not a message.
-    pub fn read_message(&self, value: &[u8]) -> Option<Outgoing> {
-        record::decode(value).ok().map(|saved| self.outgoing(saved, 0))
+    /// Reports a row that cannot be decoded.
+    pub fn decode<T: DeserializeOwned>(&self, table: BrokerTable, key: &[u8], value: &[u8]) -> Option<T> {
+        record::decode(value).inspect_err(|_| self.store.report_unreadable(table, key, value)).ok()
+    }
+
+    /// `None` when the value is empty, or not a message.
+    pub fn read_message(&self, table: BrokerTable, key: &[u8], value: &[u8]) -> Option<Outgoing> {
+        if value.is_empty() {
+            return None;
+        }
+        self.decode(table, key, value).map(|saved| self.outgoing(saved, 0))
     }
 
     /// `behind_ms` is how far the clock of the store that saved it is behind this one's.
@@ -155,7 +166,7 @@ impl Storage {
                 let topic = std::str::from_utf8(key).ok()?;
                 Some(Arc::new(Message::new(topic, value.slice(1..), *qos, true)))
             }
-            _ => self.read_message(value).map(|outgoing| outgoing.message),
+            _ => self.read_message(BrokerTable::Retained, key, value).map(|outgoing| outgoing.message),
         }
     }
 }

@@ -4,7 +4,10 @@ use async_trait::async_trait;
 use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery};
 use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
 use millpond_proto::shared::QUARANTINE;
-use millpond_query::{ApiError, Json, warnings::{Listed, Warnings, Warning, Missing}};
+use millpond_query::{
+    ApiError, Json,
+    warnings::{Listed, Missing, Warning, Warnings},
+};
 
 use super::{RELEASE, is_of_another};
 use crate::{config::entries::Entry, services::Combined};

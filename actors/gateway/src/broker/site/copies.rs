@@ -49,7 +49,7 @@ impl Copies {
     pub async fn open(&self, storage: &Storage) {
         let page = storage.store.read(BrokerTable::Sessions, vec![OTHER, 0], REQUEST_BYTES).await.unwrap_or_default();
         let rows = page.iter().take_while(|(key, _)| key.starts_with(&[OTHER, 0]));
-        let all = rows.filter_map(|(_, value)| record::decode::<Held>(value).ok());
+        let all = rows.filter_map(|(key, value)| storage.decode::<Held>(BrokerTable::Sessions, key, value));
         self.complete.lock().extend(all.map(|held| (held.node, held)));
     }
 

@@ -92,6 +92,10 @@ impl Store for Mirrored {
         self.1.read(table, from, bytes).await
     }
 
+    fn report_unreadable(&self, table: BrokerTable, key: &[u8], value: &[u8]) {
+        self.1.report_unreadable(table, key, value);
+    }
+
     fn age_ms(&self) -> i64 {
         self.1.age_ms()
     }

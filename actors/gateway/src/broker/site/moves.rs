@@ -206,7 +206,7 @@ impl Broker {
 
     /// All rows but the head are written. `copy` is the generation from which they were taken over.
     fn arrive(&self, storage: &Storage, arriving: RestoredSession, copy: Option<u64>) -> Option<Arc<Session>> {
-        let RestoredSession { key, head, session, queued } = arriving;
+        let RestoredSession { key, head, session, queued, .. } = arriving;
         let mut sessions = self.sessions.lock();
         let me = self.site.as_ref()?.me;
         // An old copy may have sessions that have ended since.

@@ -18,6 +18,7 @@ pub(crate) struct MemoryStore(Arc<Mutex<Memory>>);
 struct Memory {
     rows: BTreeMap<(BrokerTable, Vec<u8>), Bytes>,
     refuses: bool,
+    unreadable: Vec<BrokerTable>,
     age_ms: i64,
 }
 
@@ -71,6 +72,10 @@ impl Store for MemoryStore {
             fits
         });
         Some(fitting.map(|((_, key), value)| (key.clone(), value.clone())).collect())
+    }
+
+    fn report_unreadable(&self, table: BrokerTable, _: &[u8], _: &[u8]) {
+        self.0.lock().unreadable.push(table);
     }
 
     fn age_ms(&self) -> i64 {
@@ -150,6 +155,21 @@ async fn thousands_of_messages_wait_for_a_client_through_restarts() {
     attach(&broker, "historian", true, 0);
     broker.purge().await;
     assert_eq!(store.len(), 0);
+}
+
+#[tokio::test]
+async fn rows_that_cannot_be_decoded_are_reported_and_kept() {
+    let store = MemoryStore::default();
+    let broker = start(&store).await;
+    let mut client = attach(&broker, "historian", false, 3600);
+    assert_eq!(client.stored.take().expect("it is written").await, Ok(true));
+    drop(broker);
+    let garbled = Bytes::from_static(b"\xc1");
+    store.0.lock().rows.values_mut().for_each(|value| *value = garbled.clone());
+    store.0.lock().rows.insert((BrokerTable::Retained, b"a/b".to_vec()), garbled);
+    start(&store).await.purge().await;
+    assert_eq!(store.0.lock().unreadable, [BrokerTable::Retained, BrokerTable::Sessions]);
+    assert_eq!(store.len(), 2);
 }
 
 #[tokio::test]
