@@ -36,6 +36,8 @@ impl Store for Sessions {
         Some(self.0.lock().range(from..).map(|(key, value)| (key.clone(), value.clone())).collect())
     }
 
+    fn report_unreadable(&self, _: BrokerTable, _: &[u8], _: &[u8]) {}
+
     fn age_ms(&self) -> i64 {
         0
     }
