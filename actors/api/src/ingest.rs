@@ -24,6 +24,8 @@ pub struct Submission {
     /// The sender, if it resends all of the above until it is acknowledged. `None` when part of it would not be resent
     /// (QoS 0).
     pub keeper: Option<Keeper>,
+    /// The node has polled all of the above, so it acknowledges it to no one. The receipt does not wait for copies.
+    pub is_polled: bool,
     /// The spans that caused the input.
     pub traces: Vec<TraceContext>,
 }

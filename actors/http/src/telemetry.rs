@@ -189,6 +189,7 @@ async fn submit(
         credit: Some(received.credit),
         receipt,
         keeper: Some(line.keeper()),
+        is_polled: false,
         traces: received.trace.into_iter().collect(),
     });
     match server.env.timeout(RECEIPT_WAIT, told).await {

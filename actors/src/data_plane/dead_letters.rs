@@ -121,6 +121,7 @@ impl DataPlaneHandle {
             credit: self.ingress.listeners().take(letter.payload.len()).await,
             receipt,
             keeper: None,
+            is_polled: false,
             traces: Vec::new(),
         });
         match answer.await {

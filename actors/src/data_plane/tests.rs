@@ -94,6 +94,12 @@ async fn start(memory: &Memory, shards: usize) -> DataPlane {
 
 /// One reading per second of each device, in one submission.
 pub(crate) async fn publish(node: &DataPlane, devices: &[&str], seconds: std::ops::Range<i64>) -> Receipt {
+    let (submission, receipt) = submission(devices, seconds);
+    node.submit(Submission { credit: node.credit(1000).await, ..submission });
+    receipt.await.expect("a receipt")
+}
+
+fn submission(devices: &[&str], seconds: std::ops::Range<i64>) -> (Submission, oneshot::Receiver<Receipt>) {
     let mut rows = BatchBuilder::default();
     for device in devices {
         for second in seconds.clone() {
@@ -105,17 +111,18 @@ pub(crate) async fn publish(node: &DataPlane, devices: &[&str], seconds: std::op
         }
     }
     let (receipt, answer) = oneshot::channel();
-    node.submit(Submission {
+    let submission = Submission {
         batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
         dead_letters: Vec::new(),
         source: Source { login: "test".into(), listener: "test", sender: None },
         received: BASE.saturating_add(Span::from_secs(100_000)),
-        credit: node.credit(1000).await,
+        credit: None,
         receipt,
         keeper: None,
+        is_polled: false,
         traces: Vec::new(),
-    });
-    answer.await.expect("a receipt")
+    };
+    (submission, answer)
 }
 
 fn stored(accepted: u64, duplicates: u64) -> Receipt {
@@ -194,6 +201,21 @@ async fn a_journal_that_fails_before_the_start_is_complete_ends_the_node() {
     opened.journal.kill_and_wait(None).await.expect("the journal ends");
     let mut node = opened.start(Arc::new(NoSubscribers)).await.expect("the other actors start");
     assert_eq!(node.ended.try_recv().as_deref(), Ok("Journal failed during the start"));
+}
+
+#[tokio::test]
+async fn polled_readings_do_not_wait_for_copies() {
+    let node = start(&Memory::default(), 1).await;
+    node.acks.set(crate::settings::Ack::Site);
+    let (sent, mut of_sent) = submission(&["press"], 0..1);
+    node.submit(sent);
+    let (polled, of_polled) = submission(&["meter"], 0..1);
+    node.submit(Submission { is_polled: true, ..polled });
+    assert_eq!(of_polled.await, Ok(stored(1, 0)));
+    assert!(of_sent.try_recv().is_err());
+    node.acks.confirm(node.progress.head());
+    assert_eq!(of_sent.await, Ok(stored(1, 0)));
+    node.stop().await;
 }
 
 #[tokio::test]
@@ -355,6 +377,7 @@ async fn dead_letters_are_replayed_when_they_pass() {
         credit: None,
         receipt,
         keeper: None,
+        is_polled: false,
         traces: Vec::new(),
     });
     assert_eq!(answer.await, Ok(Receipt::Stored { accepted: 0, duplicates: 0, rejected: 1 }));

@@ -39,7 +39,7 @@ impl PendingAcks {
     /// A part of a submission whose records end at `through` is on this node's disk. Reports it to the ticket,
     /// immediately or when the site has the records too.
     pub(crate) fn stored(&self, through: Seq, ticket: Arc<Ticket>, counts: Counts) {
-        if self.awaits_site.load(Ordering::Acquire) {
+        if self.awaits_site.load(Ordering::Acquire) && !ticket.is_polled {
             let mut waiting = self.waiting.lock();
             if waiting.confirmed < through {
                 waiting.tickets.push_back((through, ticket, counts));

@@ -320,6 +320,7 @@ mod tests {
             credit: None,
             receipt,
             keeper: line.map(ConnectionGuard::keeper),
+            is_polled: false,
             traces: Vec::new(),
         };
         (submission, told)

@@ -24,6 +24,8 @@ use crate::pipeline::{
 /// Tracks a submission until all its parts are on disk. Its receipt is sent when the last reference is dropped.
 #[derive(Debug)]
 pub struct Ticket {
+    /// See [`Submission::is_polled`].
+    pub is_polled: bool,
     receipt: Mutex<Option<oneshot::Sender<Receipt>>>,
     accepted: AtomicU64,
     duplicates: AtomicU64,
@@ -35,8 +37,9 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    fn new(receipt: oneshot::Sender<Receipt>, credit: Option<Credit>, parts: u64) -> Ticket {
+    fn new(receipt: oneshot::Sender<Receipt>, credit: Option<Credit>, parts: u64, is_polled: bool) -> Ticket {
         Ticket {
+            is_polled,
             receipt: Mutex::new(Some(receipt)),
             accepted: AtomicU64::new(0),
             duplicates: AtomicU64::new(0),
@@ -180,7 +183,8 @@ pub fn shard_of(device: &str, shards: usize) -> usize {
 }
 
 fn hand_over(plane: &Pipeline, submission: Submission) {
-    let Submission { batches, dead_letters, source, received, credit, receipt, keeper: _, mut traces } = submission;
+    let Submission { batches, dead_letters, source, received, credit, receipt, keeper: _, is_polled, mut traces } =
+        submission;
     let shards = plane.shards.len();
     let mut parts: Vec<Vec<Inbound>> = (0..shards).map(|_| Vec::new()).collect();
     for inbound in batches {
@@ -189,7 +193,7 @@ fn hand_over(plane: &Pipeline, submission: Submission) {
     // Dead letters and traces go to the first shard that has a part of the submission, or to shard 0.
     let first = parts.iter().position(|part| !part.is_empty()).unwrap_or(0);
     let used = parts.iter().enumerate().filter(|(index, part)| *index == first || !part.is_empty()).count();
-    let ticket = Arc::new(Ticket::new(receipt, credit, used as u64));
+    let ticket = Arc::new(Ticket::new(receipt, credit, used as u64, is_polled));
     let mut dead_letters = Some(dead_letters);
     for (index, batches) in parts.into_iter().enumerate() {
         if batches.is_empty() && index != first {

@@ -405,6 +405,7 @@ impl Parts {
             connectors.stop().await;
         }
         drop((self.firmware, self.tasks));
+        tracing::debug!("closing the listeners");
         if let Some(listeners) = self.listeners {
             listeners.close().await;
         }
@@ -413,6 +414,7 @@ impl Parts {
             trail.close().await;
         }
         let tracer = plane.tracer.clone();
+        tracing::debug!("stopping the data plane");
         plane.stop().await;
         if let Some(tracer) = tracer {
             tracer.stop().await;
@@ -420,6 +422,7 @@ impl Parts {
         if let Some(cloud) = self.cloud {
             cloud.stop().await;
         }
+        tracing::debug!("leaving the site");
         if let Some(mesh) = self.mesh {
             mesh.stop().await;
         }

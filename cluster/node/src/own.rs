@@ -54,6 +54,7 @@ pub async fn report(
             credit: None,
             receipt,
             keeper: None,
+            is_polled: false,
             traces: Vec::new(),
         });
         before = now;

@@ -56,6 +56,7 @@ pub(crate) async fn publish(node: &Node, devices: &[&str], seconds: std::ops::Ra
         credit: node.services.ingest.credit(1000).await,
         receipt,
         keeper: None,
+        is_polled: false,
         traces: Vec::new(),
     });
     answer.await.expect("a receipt")

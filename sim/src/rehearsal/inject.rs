@@ -80,8 +80,14 @@ impl Rehearsal {
             }
             Fault::Restart { down, .. } => {
                 if let Some(at) = at.filter(|at| self.nodes[*at].phase() == Phase::Up) {
-                    self.downtime.insert(at, down.0);
-                    self.nodes[at].stop(&mut self.world);
+                    // A paused node runs again now, and may end by itself before it gets the signal.
+                    self.world.resume(self.nodes[at].host);
+                    if matches!(self.nodes[at].phase(), Phase::Ended(_)) {
+                        self.look_at(self.nodes[at].host);
+                    } else {
+                        self.downtime.insert(at, down.0);
+                        self.nodes[at].stop(&mut self.world);
+                    }
                 }
             }
             Fault::Partition { whom, only, .. } => {

@@ -41,6 +41,7 @@ pub struct Intake {
     pub rejected: u64,
     /// The slot of the poll whose values are submitted next.
     pub slot: Option<Slot>,
+    is_polled: bool,
 }
 
 impl Intake {
@@ -58,6 +59,7 @@ impl Intake {
             events: node.metrics.source_events.with_label_values(&[name]),
             rejected: 0,
             slot: None,
+            is_polled: false,
         }
     }
 
@@ -66,6 +68,11 @@ impl Intake {
         let intake = Intake::new(node, protocol, name);
         intake.watch(name, true);
         intake
+    }
+
+    /// For a source that gets no acknowledgements. It goes on while the site cannot make copies.
+    pub fn polling(self) -> Intake {
+        Intake { is_polled: true, ..self }
     }
 
     /// Sets whether the values of a device become stale when the source is down.
@@ -86,7 +93,7 @@ impl Intake {
             (account.devices.clone(), account.kind)
         };
         // The marks are nothing that the source has delivered.
-        let mut intake = Intake { account: Arc::default(), ..Intake::new(node, kind, name) };
+        let mut intake = Intake { account: Arc::default(), ..Intake::new(node, kind, name).polling() };
         for device in devices {
             intake.readings(&device, &stored::as_stale(stored::newest(node, &device).await?, |_| true));
             intake.submit().await?;
@@ -233,6 +240,7 @@ impl Intake {
                 credit,
                 receipt,
                 keeper: None,
+                is_polled: self.is_polled,
                 traces: Vec::new(),
             });
             self.unconfirmed.push_back((outcome, letters));

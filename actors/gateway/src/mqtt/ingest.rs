@@ -139,7 +139,20 @@ impl Ingest {
         self.malformed += dead_letters.len() as u64;
         let (receipt, told) = oneshot::channel();
         let batches = decoder.finish();
-        (Submission { batches, dead_letters, source: source.clone(), received, credit, receipt, keeper, traces }, told)
+        (
+            Submission {
+                batches,
+                dead_letters,
+                source: source.clone(),
+                received,
+                credit,
+                receipt,
+                keeper,
+                is_polled: false,
+                traces,
+            },
+            told,
+        )
     }
 }
 

@@ -92,6 +92,7 @@ async fn send(node: &Node, payload: &'static str) {
         credit: None,
         receipt,
         keeper: None,
+        is_polled: false,
         traces: Vec::new(),
     });
     answer.await.expect("a receipt");

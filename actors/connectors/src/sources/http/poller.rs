@@ -32,7 +32,7 @@ impl Connector for Poller {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (env, settings) = (&self.node.env, &self.settings);
         let mut intake =
-            Intake::new(&self.node, if self.is_prometheus { "prometheus" } else { "http" }, &settings.name);
+            Intake::new(&self.node, if self.is_prometheus { "prometheus" } else { "http" }, &settings.name).polling();
         intake.watch(&settings.name, !settings.many_devices);
         let address =
             Address { device: (!settings.many_devices).then(|| settings.name.as_str().into()), ..Address::default() };

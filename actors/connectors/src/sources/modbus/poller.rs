@@ -208,7 +208,7 @@ impl Modbus {
 impl Connector for Modbus {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (env, name) = (&self.node.env.clone(), &self.device.settings.name.clone());
-        let mut intake = Intake::of_device(&self.node, "modbus", name);
+        let mut intake = Intake::of_device(&self.node, "modbus", name).polling();
         if self.is_silent {
             self.probe().await?;
         }

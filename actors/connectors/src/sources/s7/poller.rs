@@ -30,7 +30,7 @@ impl Connector for S7 {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let S7(node, settings) = self;
         let (mut intake, mut rhythm) =
-            (Intake::of_device(node, "s7", &settings.name), Rhythm::new(node, [settings.every]));
+            (Intake::of_device(node, "s7", &settings.name).polling(), Rhythm::new(node, [settings.every]));
         let mut connection = Connection::open(&node.env, settings).await?;
         let mut all =
             join(settings.variables.iter().map(Located::of).collect::<Result<_>>()?, connection.range_bytes_max());

@@ -64,6 +64,7 @@ async fn send(node: &Node, readings: &[(&str, i64, Value<'_>, Quality)]) {
         credit: None,
         receipt,
         keeper: None,
+        is_polled: false,
         traces: Vec::new(),
     });
     assert!(matches!(answer.await, Ok(Receipt::Stored { rejected: 0, .. })));
