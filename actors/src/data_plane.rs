@@ -178,18 +178,19 @@ impl OpenJournal {
     }
 
     /// Recovers again with the definitions of the site, so that windows and alerts never run with only those of the file.
+    /// `has_other_plant` tells that the plant in the settings is no longer that of the file.
     ///
     /// # Errors
     /// When the journal cannot be read.
-    pub async fn define(&mut self, definitions: DefinitionSet) -> Result<(), StartError> {
+    pub async fn define(&mut self, definitions: DefinitionSet, has_other_plant: bool) -> Result<(), StartError> {
         let settings = self.args.settings.with_definitions(definitions);
-        if self.args.settings.has_definitions_of(&settings) {
+        self.has_site_definitions = !self.args.settings.has_definitions_of(&settings);
+        if !self.has_site_definitions && !has_other_plant {
             return Ok(());
         }
         self.args.settings = Arc::new(settings);
         self.args.current.define(&self.args.settings);
         self.recovered = root::recover(&self.args, None, Some(&self.journal)).await.map_err(tree)?;
-        self.has_site_definitions = true;
         Ok(())
     }
 

@@ -218,9 +218,11 @@ impl Node {
         // Incompatible changes of schemas are not in effect.
         let file = Config { schemas: journal.settings().now().schemas.clone(), ..config.clone() };
         let mut standing = Standing::find(env, config, &journal, found.map(|(identity, _)| identity)).await;
-        if let Ok(Standing { definitions, carried, .. }) = &standing {
+        if let Ok(Standing { merged: Merged { config, .. }, definitions, carried, .. }) = &standing {
+            // The recovery needs the computed metrics, and its alerts must reach the site's receivers.
+            journal.settings().configure(config.receivers(), config.ingest.time_zone.clone(), config.plant.clone());
             let (all, _) = carried.on_top_of(file.definitions()).with_fitting(&definitions::named(definitions));
-            if let Err(error) = journal.define(all).await {
+            if let Err(error) = journal.define(all, config.plant != file.plant).await {
                 standing = Err(error.into());
             }
         }
@@ -230,8 +232,6 @@ impl Node {
             let me = JournalId { origin: journal.opened.origin, incarnation: journal.opened.incarnation };
             let has_peers = mesh::has_peers(&config.site, identity, known, me);
             journal.site().begin(has_peers, matches!(options.role, Role::Cloud { .. }));
-            // Before the data plane runs, so that alerts of the recovery reach the site's receivers.
-            journal.settings().configure(config.receivers(), config.ingest.time_zone.clone(), config.plant.clone());
         }
         broker.share(env, journal.opened.origin, &config.mqtt.local_topics);
         broker.open(env.clone(), Arc::new(BrokerStore::of(env, &journal)), config.mqtt.stored_max()).await;
