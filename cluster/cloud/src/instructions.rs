@@ -147,7 +147,8 @@ impl Cloud {
             if let Some(report) = report.take().filter(|report| record::encode(report).len() <= REPORT_BYTES_MAX) {
                 self.inner.presence.lock().report(site, report, env.wall().as_millis());
             }
-            let (woken, mut waiting) = (polls.notified(), self.inner.mesh.commands(&queue, OPEN_MAX).await?.commands);
+            let woken = polls.notified();
+            let mut waiting = self.inner.mesh.commands(&queue, OPEN_MAX).await?.commands;
             if planted::is(Bug::NewestInstructionFirst) {
                 waiting.reverse();
             }

@@ -67,7 +67,8 @@ impl AlertRelay {
 
     /// Publishes the alerts in a run of a peer. They are on that peer's disk.
     pub fn publish(&mut self, context: &Context, core: &Core, run: &Run) {
-        let (journal_id, oldest) = (RunKey::of(run).journal_id, context.env.wall().saturating_sub(AGE_MAX));
+        let journal_id = RunKey::of(run).journal_id;
+        let oldest = context.env.wall().saturating_sub(AGE_MAX);
         for record in run.records.iter().filter(|record| record.kind == RecordKind::Alerts) {
             let published = &mut self.published;
             if record.hlc.wall_ms() < oldest.as_millis() || published.contains(&(journal_id, record.seq)) {

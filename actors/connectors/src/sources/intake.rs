@@ -70,7 +70,7 @@ impl Intake {
         intake
     }
 
-    /// For a source that gets no acknowledgements. It goes on while the site cannot make copies.
+    /// For a source that gets no acknowledgements. It continues while the site cannot make copies.
     pub fn polling(self) -> Intake {
         Intake { is_polled: true, ..self }
     }
