@@ -45,9 +45,16 @@ const expect = (condition, message) => {
   if (!condition) throw new Error(message);
 };
 
-/** The values that the chart draws after an action. */
-async function drawnAfter(action) {
-  const [response] = await Promise.all([page.waitForResponse(/\/v1\/query.*metric=temperature/), action()]);
+const DAY_MS = 86_400_000;
+
+/** The values that the chart draws after an action that selects so many days. Queries of the range before may still end. */
+async function drawnAfter(action, least, most) {
+  const isSelected = (url) => {
+    const { pathname, searchParams: asked } = new URL(url);
+    const days = (asked.get('end') - asked.get('start')) / DAY_MS;
+    return pathname === '/v1/query' && asked.get('metric') === 'temperature' && days > least && days < most;
+  };
+  const [response] = await Promise.all([page.waitForResponse((response) => isSelected(response.url())), action()]);
   return (await response.json()).points;
 }
 
@@ -77,8 +84,9 @@ const steps = {
   },
   'dragging zooms into 90 days, and a range button returns': async () => {
     await page.locator('[data-metric=temperature]').click();
-    const days = (points) => (points.at(-1)[0] - points[0][0]) / 86_400_000;
-    expect(days(await drawnAfter(() => button('90 d').click())) > 85, 'the chart does not cover 90 days');
+    const days = (points) => (points.at(-1)[0] - points[0][0]) / DAY_MS;
+    const covered = days(await drawnAfter(() => button('90 d').click(), 89, 91));
+    expect(covered > 85, `the chart covers ${covered} of 90 days`);
     const chart = page.getByRole('figure', { name: 'temperature of press-1' });
     await chart.getByText('Mean').waitFor();
     const box = await chart.locator('.u-over').boundingBox();
@@ -86,7 +94,7 @@ const steps = {
     await page.mouse.move(box.x + box.width * 0.5, y);
     await page.mouse.down();
     await page.mouse.move(box.x + box.width * 0.9, y, { steps: 5 });
-    const zoomed = days(await drawnAfter(() => page.mouse.up()));
+    const zoomed = days(await drawnAfter(() => page.mouse.up(), 1, 89));
     expect(zoomed > 30 && zoomed < 40, `the selection has ${zoomed} days`);
     await page.waitForURL(/from=\d+&to=\d+/);
     await button('15 min').click();
