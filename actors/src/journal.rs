@@ -17,6 +17,7 @@ pub mod progress;
 pub mod read;
 pub mod repair;
 pub mod replica;
+pub mod resends;
 pub mod saved;
 pub mod schemas;
 pub mod sealing;

@@ -160,6 +160,17 @@ pub enum Ack {
     #[default]
     Local,
     Site,
+    Auto,
+}
+
+impl Ack {
+    pub fn name(self) -> &'static str {
+        match self {
+            Ack::Local => "local",
+            Ack::Site => "site",
+            Ack::Auto => "auto",
+        }
+    }
 }
 
 /// The journal and its use of memory and disk.

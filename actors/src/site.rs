@@ -4,7 +4,7 @@ pub mod logbook;
 pub mod rows;
 
 use std::sync::{
-    Arc,
+    Arc, OnceLock, Weak,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -20,7 +20,7 @@ use millpond_store::{Opened, ReadError, Reader};
 use parking_lot::{Mutex, RwLock};
 
 use self::rows::SharedRows;
-use crate::journal::replica::Replica;
+use crate::{ingest::handover::Homes, journal::replica::Replica};
 
 /// An older view shows that the node has stalled. Its peers may have taken it for down.
 pub const VIEW_AGE_MAX: Span = Span::from_secs(2);
@@ -39,6 +39,8 @@ pub struct Site {
     replicas: Mutex<Option<Vec<Replica>>>,
     /// Panes that peers need, but that are not journaled.
     open_panes: Mutex<Vec<Pane>>,
+    /// The mesh, which has a reference to the data plane.
+    homes: OnceLock<Weak<dyn Homes>>,
     pub rows: SharedRows,
 }
 
@@ -52,6 +54,7 @@ impl Site {
             away: RwLock::default(),
             replicas: Mutex::default(),
             open_panes: Mutex::default(),
+            homes: OnceLock::new(),
             rows: SharedRows::open(env, reader)?,
         })
     }
@@ -88,6 +91,15 @@ impl Site {
 
     pub(crate) fn is_away(&self, device: &str) -> bool {
         self.away.read().contains(&device_hash(device))
+    }
+
+    pub(crate) fn set_homes(&self, homes: &Arc<dyn Homes>) {
+        self.homes.get_or_init(|| Arc::downgrade(homes));
+    }
+
+    /// `None` for a node without peers.
+    pub(crate) fn homes(&self) -> Option<Arc<dyn Homes>> {
+        self.homes.get().filter(|_| self.view().has_peers)?.upgrade()
     }
 
     pub fn set_replicas(&self, replicas: Vec<Replica>) {

@@ -19,7 +19,9 @@
 //! 3. The ranges that a replica reports as stored are on disk.
 
 mod actor;
+mod aggregates;
 mod alerts;
+mod allotted;
 mod alone;
 mod api;
 mod authority;
@@ -35,6 +37,7 @@ mod duties;
 mod effects;
 mod entries;
 mod failover;
+mod history;
 mod journal_writer;
 mod links;
 mod members;
@@ -51,6 +54,7 @@ mod query_plan;
 pub(crate) mod record_reader;
 pub mod replicas;
 mod replication;
+mod resends;
 mod restored;
 mod roster;
 mod rows;

@@ -25,7 +25,8 @@ pub struct SiteSettings {
     pub advertise: Option<String>,
     /// Nodes from which this one gets the addresses of its peers, as `host:port`. `mdns` stands for all nodes that
     /// announce themselves on the local network, and announces this one too. The node also remembers every peer it has
-    /// connected to. Default: empty.
+    /// connected to. A node that starts with seeds on an empty disk accepts nothing until it has joined a site. Default:
+    /// empty.
     pub seeds: Vec<String>,
     /// Names of the nodes that get the key of the site's authority, with which they can invite, renew and revoke. A node
     /// that has the key keeps it. Default: empty, which means the first three, and the next one when one is removed.
@@ -36,12 +37,17 @@ pub struct SiteSettings {
     #[schemars(range(max = 8))]
     pub replicas: u32,
     /// When the node acknowledges events: `local`, when they are on its own disk; `site`, when they are also on the
-    /// disks of `replicas` other nodes. With `site`, a node that cannot reach that many peers acknowledges nothing
-    /// until it can. Default: `local`.
-    pub ack: Ack,
-    /// Maximum size in bytes of the replica of one other node's events; beyond it the oldest are deleted. At least
-    /// 1048576 (1 MiB). Default: 1073741824 (1 GiB).
-    pub replica_max_bytes: u64,
+    /// disks of `replicas` other nodes; `auto`, like `site`, but after four seconds without a peer the node continues
+    /// without it, and copies the events later. With `site`, a node that cannot reach that many peers acknowledges nothing
+    /// until it can, or until they are removed. Default: `auto`, and `local` for a node that has founded or joined its site
+    /// with version 0.3 or earlier.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ack: Option<Ack>,
+    /// Maximum size in bytes of the replica of one other node's events; beyond it the oldest are deleted, and health says
+    /// so. At least 16384. Default: unset, which means all that the other node keeps, as far as the disk has room. For
+    /// the records of another site it means 1073741824 (1 GiB).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replica_max_bytes: Option<u64>,
     /// While nodes are missing, a node forwards its events to sinks and to the archive after ten seconds if it reaches a
     /// majority of its site, and otherwise after this time. Events that a device sent to both sides of a longer
     /// partition can reach a sink twice. Default: `5m`.
@@ -65,10 +71,10 @@ impl SiteSettings {
     /// The seed that stands for all nodes on the local network.
     pub const MDNS: &str = "mdns";
 
-    /// Limits for a replica of another node's journal: the same as for this node's own, except for events.
-    pub fn retention(&self, own: &RetentionSettings) -> Retention {
+    /// Limits for a replica of a journal of another site: the same as for this node's own, except for events.
+    pub fn retention_of_other_sites(&self, own: &RetentionSettings) -> Retention {
         let mut retention = retention_of(own);
-        retention.rules[Class::Raw as usize].max_bytes = self.replica_max_bytes;
+        retention.rules[Class::Raw as usize].max_bytes = self.replica_max_bytes.unwrap_or(1 << 30);
         retention
     }
 }
@@ -81,8 +87,8 @@ impl Default for SiteSettings {
             seeds: Vec::new(),
             authorities: Vec::new(),
             replicas: 1,
-            ack: Ack::Local,
-            replica_max_bytes: 1 << 30,
+            ack: None,
+            replica_max_bytes: None,
             forward_alone_after: Span::from_secs(300),
             paths: Vec::new(),
             alert_dscp: None,

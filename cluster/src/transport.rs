@@ -30,7 +30,7 @@ mod site_link;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -46,7 +46,7 @@ use millpond_core::{
 };
 use millpond_env::{Env, Marks};
 pub use millpond_proto::wire::Dialect;
-use millpond_proto::{identity::Subject, paths::Paths, wire};
+use millpond_proto::{identity::Subject, wire};
 use parking_lot::Mutex;
 use quinn::{ClientConfig, ConnectError, Connecting, Connection, Endpoint, Incoming, VarInt};
 use rand::RngExt;
@@ -175,7 +175,7 @@ pub(crate) struct Shared {
     /// Has the marks for alerts, if there are any.
     express: Option<Endpoint>,
     sockets: Vec<Arc<Dormant>>,
-    paths: Paths,
+    network: Network,
     provider: Arc<CryptoProvider>,
     events: mpsc::Sender<Event>,
     boot: u64,
@@ -209,6 +209,11 @@ impl Transport {
     pub async fn open(env: &Env, options: Options) -> Result<(Transport, mpsc::Receiver<Event>), OpenError> {
         let opened = Transport::dormant(env, options, Network::default())?;
         opened.0.wake().await.map(|()| opened)
+    }
+
+    /// See [`Network::dead_paths`].
+    pub fn dead_paths(&self, peers: &[(Origin, SocketAddr)]) -> Vec<(Origin, IpAddr)> {
+        self.shared.network.dead_paths(peers)
     }
 
     /// A transport with redundant networks or marks, which has no port until [`wake`](Self::wake) is called.
@@ -250,7 +255,7 @@ impl Transport {
             endpoint,
             express,
             sockets,
-            paths: network.paths,
+            network,
             provider,
             events,
             boot: env.rng("link/boot").random(),
@@ -420,7 +425,7 @@ impl Shared {
     }
 
     fn connect(&self, addr: SocketAddr) -> Result<Connecting, ConnectError> {
-        let (client, addr) = (self.state.lock().client.clone(), self.paths.canonical(addr));
+        let (client, addr) = (self.state.lock().client.clone(), self.network.paths.canonical(addr));
         self.endpoint.connect_with(client, addr, &handshake::name_of(addr))
     }
 

@@ -80,7 +80,6 @@ use crate::{
     verdict::Verdicts,
 };
 pub use expected::store_failures;
-pub use faults::{acknowledges_alone, lacks_peers_since};
 use journal::Journal;
 use panes::Panes;
 pub use places::places_of;
@@ -212,6 +211,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
                 Promise::Converges
                 | Promise::SurvivorsContinue
                 | Promise::NoSilentGaps
+                | Promise::HistoryHasCopies
                 | Promise::LikeOneNode
                 | Promise::LedgerCloses
                 | Promise::NobodyImpersonates

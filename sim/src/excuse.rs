@@ -24,6 +24,7 @@ pub enum Excuse {
     NotCopiedYet,
     EditNotShared,
     TooManyDisksLost,
+    NoRoomForCopy,
     LostBeforeComparison,
     ResentWhileApart,
     ForwardedByTwo,
@@ -75,6 +76,7 @@ impl Excuse {
             Excuse::NotCopiedYet => failover("the node's own disk is enough, and it replicates the event afterwards"),
             Excuse::EditNotShared => site("edits, acknowledgements of alerts and mutes that no peer had yet"),
             Excuse::TooManyDisksLost => site("more than `replicas` disks are lost before the copies are made again"),
+            Excuse::NoRoomForCopy => site("history for whose copy there was no room"),
             Excuse::LostBeforeComparison => {
                 site("the node that stored an event first is lost before the two have compared it")
             }

@@ -5,16 +5,11 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    checks,
     evidence::Evidence,
     promise::Broken,
     report::Report,
-    scenario::{Fault, Injection, Subscription},
-    witness::Device,
+    scenario::{Injection, Subscription},
 };
-
-/// How many of a device's latest events without `seq` a node recognizes when they come again.
-const RECOGNIZED: usize = 64;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -36,16 +31,6 @@ pub struct KnownFinding {
 pub enum Circumstance {
     /// A fault has hit a node with peers, or the connections of its devices.
     SiteFault,
-    /// The same in a site with `ack = "site"`.
-    SiteFaultWithSiteAck,
-    /// A site with `ack = "site"` has fewer peers left than `replicas`.
-    TooFewPeers,
-    /// A node with peers has lost its disk.
-    DiskLost,
-    /// A node with peers was restored from a backup.
-    BackupRestored,
-    /// A device without `seq` has waited for more than 64 acknowledgements.
-    LongResend,
     /// A member of a shared subscription has changed its node.
     MemberMoved,
 }
@@ -67,34 +52,15 @@ impl Circumstance {
         for Injection { fault, .. } in &evidence.injections {
             let fleet = scenario.fleets.iter().find(|fleet| fault.fleet() == Some(&fleet.name));
             let node = fault.node().or(fleet.map(|fleet| &*fleet.node));
-            let Some(node) = node.filter(|node| has_peers(node)) else { continue };
-            all.insert(Circumstance::SiteFault);
-            if !checks::acknowledges_alone(evidence, node) {
-                all.insert(Circumstance::SiteFaultWithSiteAck);
+            if node.is_some_and(has_peers) {
+                all.insert(Circumstance::SiteFault);
             }
-            if matches!(fault, Fault::Wipe { .. } | Fault::Destroy { .. }) {
-                all.insert(Circumstance::DiskLost);
-            }
-            if matches!(fault, Fault::Wipe { before: Some(_), .. }) {
-                all.insert(Circumstance::BackupRestored);
-            }
-        }
-        if evidence.nodes.iter().any(|node| checks::lacks_peers_since(evidence, &node.name).is_some()) {
-            all.insert(Circumstance::TooFewPeers);
         }
         for (spec, chat) in scenario.subscribers.iter().zip(&evidence.witness.chats) {
             let mut logins = chat.subscribers.iter().flat_map(|member| member.logins.windows(2));
             if spec.subscription == Subscription::Shared && logins.any(|pair| pair[0].node != pair[1].node) {
                 all.insert(Circumstance::MemberMoved);
             }
-        }
-        let is_unnumbered =
-            |device: &&Device| scenario.fleets.iter().any(|fleet| fleet.unnumbered && fleet.name == device.fleet);
-        let has_waited = |device: &Device| {
-            device.readings.windows(RECOGNIZED + 1).any(|run| run[0].acked > run[RECOGNIZED].measured)
-        };
-        if evidence.witness.devices.iter().filter(is_unnumbered).any(has_waited) {
-            all.insert(Circumstance::LongResend);
         }
         all
     }

@@ -51,6 +51,7 @@ pub enum Promise {
     InstructionsArrive,
     StatusIsTrue,
     Recovers,
+    HistoryHasCopies,
 }
 
 impl Promise {
@@ -195,6 +196,10 @@ impl Promise {
                 "within `recovers_within` after the faults end, every remaining node is ready, is linked with its peers \
                  and reports no trouble except a node that stays dead; devices have all their acknowledgements; and \
                  sinks and uplinks deliver"
+            }
+            Promise::HistoryHasCopies => {
+                "in the end every event that a site keeps is on `replicas` + 1 nodes, or health says that there is no room, \
+                 and only then; after a loss, each response that lacks an acknowledged reading has `warnings`"
             }
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \

@@ -6,6 +6,7 @@
 mod faults;
 mod workloads;
 
+use millpond_actors::settings::Ack;
 use millpond_core::time::Span;
 use millpond_node::config::Config;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -33,6 +34,8 @@ pub struct Given<'a> {
 /// What was drawn so far.
 struct Plant<'a> {
     rng: StdRng,
+    /// For the settings of copies.
+    of_copies: StdRng,
     given: Option<Given<'a>>,
     duration_s: i64,
     nodes: Vec<&'static str>,
@@ -53,6 +56,7 @@ pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
     let mut plant = Plant {
         duration_s: rng.random_range(40..=100),
         rng,
+        of_copies: StdRng::from_seed(seed_of(seed, "copies")),
         given,
         nodes: NODES[..nodes].to_vec(),
         clouds: CLOUD_NODES[..clouds].to_vec(),
@@ -97,11 +101,20 @@ impl Plant<'_> {
         let peers = self.nodes.len() - 1;
         let replicas = self.pick(&[1, 1, 1, 2]).min(peers.max(1)) as i64;
         let ack = if peers > 0 && self.chance(0.5) { "site" } else { "local" };
+        let ack = if peers > 0 && self.of_copies.random_bool(0.4) { "auto" } else { ack };
         let forward_alone_after = self.pick(&["20s", "1m"]);
         let checkpoint = self.pick(&["2s", "10s", "1m"]);
         let shards = self.pick(&[1, 1, 2]);
+        let mut site = toml! {
+            replicas = replicas
+            ack = ack
+            forward_alone_after = forward_alone_after
+        };
+        if self.of_copies.random_bool(0.2) {
+            site.insert("replica_max_bytes".into(), self.of_copies.random_range(16_384..40_000).into());
+        }
         self.config = toml! {
-            site = { replicas = replicas, ack = ack, forward_alone_after = forward_alone_after }
+            site = site
             checkpoint = { every = checkpoint }
             node = { shards = shards }
         };
@@ -111,6 +124,18 @@ impl Plant<'_> {
                 retention = { raw = { max_bytes = 1_048_576, max_age = max_age, floor_bytes = 4096 } }
             });
         }
+    }
+
+    /// Whether the site acknowledges nothing while one of its nodes is down.
+    fn needs_all_nodes(&self) -> bool {
+        let (waits, replicas) = match self.given {
+            Some(Given { config, .. }) => (config.site.ack == Some(Ack::Site), i64::from(config.site.replicas)),
+            None => {
+                let site = &self.config["site"];
+                (site["ack"].as_str() == Some("site"), site["replicas"].as_integer().unwrap_or_default())
+            }
+        };
+        waits && replicas + 1 >= self.nodes.len() as i64
     }
 
     fn draw_nodes(&mut self) {

@@ -116,7 +116,9 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role, invites: bool) ->
             edge => edge?,
         },
     };
-    out(edge::ready_line(&edge, &config) + "\n")?;
+    if let Err(error) = out(edge::ready_line(&edge, &config) + "\n") {
+        tracing::warn!(%error, "standard output cannot be written");
+    }
     let (Addresses { mqtt, http, .. }, incarnation) = (&edge.addresses, edge.plane.opened.incarnation.0);
     tracing::info!(node = %config.node.name, %mqtt, %http, incarnation, "ready");
     if invites && let Err(error) = Invitation::default().issue(&config.node.data, Guests::Site).await {

@@ -74,10 +74,14 @@ enum What {
     },
     /// Remove a node that is down from the site, and revoke it
     ///
-    /// Its records stay in the replicas. Sinks no longer wait for those that no other node has.
+    /// Its records stay in the replicas. If some have no copy on a node that is up, the command names them and removes
+    /// nothing. Start the nodes that are down, or accept the loss with --force.
     Remove {
         /// Name or origin of the node, as `millpond node list` prints it
         node: String,
+        /// Remove it although history is lost. Queries continue to warn of the gap
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         remote: Remote,
     },
@@ -123,7 +127,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             );
             eprintln!("Next: start the node. It finds its peers automatically.");
         }
-        What::Remove { node, remote } => remove(&remote, &node).await?,
+        What::Remove { node, force, remote } => remove(&remote, &node, force).await?,
         What::Leave { place } => leave(&place.data)?,
         What::Revoke { origin, place } => revoke(&place.data, origin)?,
         What::Show { json, place } => show(&place.data, json)?,
@@ -137,9 +141,26 @@ pub async fn join(data: &Path, token: &Token, name: String) -> anyhow::Result<No
     identity::accept(&env, &identity::provider(), token, &newcomer).await.map_err(|error| enrol_told(error, token))
 }
 
-async fn remove(remote: &Remote, node: &str) -> anyhow::Result<()> {
-    let removed = remote.ask("DELETE", &format!("/v1/site/members/{}", escape(node)), None).await?;
-    eprintln!("{} is removed from the site, and revoked.", table::show(&removed["name"]));
+async fn remove(remote: &Remote, node: &str, force: bool) -> anyhow::Result<()> {
+    let path = format!("/v1/site/members/{}", escape(node));
+    let losses = |removal: &serde_json::Value| {
+        Vec::from_iter(removal["loses"].as_array().into_iter().flatten().map(|loss| table::show(&loss["message"])))
+    };
+    // A node of an earlier version would ignore `dry_run`. Its list of members has no `ack`.
+    if !force && remote.get("/v1/site/members").await?["ack"].is_string() {
+        let losses = losses(&remote.ask("DELETE", &format!("{path}?dry_run=true"), None).await?);
+        if !losses.is_empty() {
+            let told = UserError::new(format!("removing {node} would lose history: {}", losses.join("; ")));
+            return Err(told.hint("start the nodes that are down, or accept the loss with --force").into());
+        }
+    }
+    let removed = remote.ask("DELETE", &path, None).await?;
+    let name = table::show(&removed["name"]);
+    eprintln!("{name} is removed from the site, and revoked.");
+    losses(&removed).iter().for_each(|loss| eprintln!("warning: {loss}"));
+    if removed["may_lose_more"] == true {
+        eprintln!("If {name} acknowledged events after its peers last heard of it, those are only on its disk.");
+    }
     if remote.json { out(format!("{removed}\n")) } else { Ok(()) }
 }
 

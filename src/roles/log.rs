@@ -68,6 +68,8 @@ pub fn start(settings: &LogSettings) -> anyhow::Result<()> {
         None => EnvFilter::new(format!("{},opcua=off", settings.level.name())),
     };
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // A line that cannot be written is lost. Reporting that on stderr would end the program.
+    let subscriber = subscriber.log_internal_errors(false);
     let subscriber =
         subscriber.with_ansi(crate::commands::styled() && !os::stderr_is_journal()).map_fmt_fields(Escaped);
     let begun: Result<(), TryInitError> = match (settings.format, os::stderr_is_journal()) {

@@ -131,6 +131,7 @@ fn take(offers: &[Offer], choice: u8) {
         track: Track::Raw,
         first: Seq(1),
         last: Seq(u64::MAX),
+        age_h: 0,
         records: Vec::new(),
     }
     .is_sound();

@@ -55,8 +55,12 @@ impl Machine {
     /// A state machine with one linked peer.
     fn new() -> Machine {
         let me = JournalId { origin: ME, incarnation: Incarnation(1) };
-        let replication =
-            Replication::new(Settings { me, replicas: 1, is_awaited: true, seed: 0 }, Seq(10), [Seq(9), Seq(10)], []);
+        let replication = Replication::new(
+            Settings { me, replicas: 1, is_awaited: true, continues_alone: false, seed: 0 },
+            Seq(10),
+            [Seq(9), Seq(10)],
+            [],
+        );
         let mut machine = Machine { replication, now: 1 };
         machine.handle(Input::Members(vec![ME, PEER, Origin([3; 16])]));
         machine.handle(Input::PeerUp(PEER));

@@ -51,6 +51,8 @@ pub struct BrokerPeers {
     pub replicas: usize,
     /// How many must have a message before it is acknowledged.
     pub copies: usize,
+    /// A message waits for them only a few seconds.
+    pub continues_alone: bool,
 }
 
 /// The broker as one of those of a site.

@@ -103,6 +103,8 @@ pub enum Refusal {
     Stopping,
     /// The shard failed while it held the submission.
     Failed,
+    /// See [`IngestApi::has_lost_its_site`].
+    NoSite,
 }
 
 /// Where listeners and sources bring events.
@@ -116,6 +118,11 @@ pub trait IngestApi: Send + Sync {
     async fn credit_for(&self, claimant: Claimant<'_>, bytes: usize) -> Option<OwnedSemaphorePermit>;
 
     fn is_critical(&self, device: &str) -> bool;
+
+    /// Whether the node is configured as a member of a site, but has no identity in it. It then accepts nothing.
+    fn has_lost_its_site(&self) -> bool {
+        false
+    }
 
     /// How the node's devices write names, times and numbers, for the decoders.
     fn conventions(&self) -> Arc<Conventions>;

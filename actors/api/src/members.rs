@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use millpond_core::ids::Origin;
-use millpond_query::ApiError;
+use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -10,8 +10,8 @@ use serde::Serialize;
 pub trait MemberApi: Send + Sync {
     async fn members(&self) -> Result<Members, ApiError>;
 
-    /// Revokes a node that is down, by its name or origin.
-    async fn remove_member(&self, node: &str) -> Result<Member, ApiError>;
+    /// Revokes a node that is down, by its name or origin. A dry run only tells what that would lose.
+    async fn remove_member(&self, node: &str, is_dry_run: bool) -> Result<Removal, ApiError>;
 
     async fn ledger(&self) -> Result<Ledger, ApiError>;
 }
@@ -20,6 +20,21 @@ pub trait MemberApi: Send + Sync {
 pub struct Members {
     pub site: String,
     pub members: Vec<Member>,
+    /// When the responding node acknowledges events: `local`, `site` or `auto`.
+    pub ack: &'static str,
+}
+
+/// A node that is removed.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Removal {
+    #[serde(flatten)]
+    pub member: Member,
+    /// What the other nodes that respond do not have. It stays in the warnings of queries.
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub loses: Warnings,
+    /// The node may have acknowledged events of which no other one has heard.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub may_lose_more: bool,
 }
 
 /// A node of the site.

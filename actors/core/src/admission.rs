@@ -15,14 +15,17 @@
 //!      that moment are compared with the numbers accepted before it.
 //!    - *Numbered by the device, timed by the node*: an event is a duplicate when number and content equal those of one
 //!      of the last 32 such events, and the sender may have resent it (`resend.rs`).
-//!    - *Only timed by the device*: the same with time and content, and the last 64 such events.
+//!    - *Only timed by the device*: the same with time and content, and all such events.
 //!    - Neither: never a duplicate.
+//!
+//!    Of the events that the device has timed, the gate remembers the last 64, or 16 ranges of numbers. Earlier ones are
+//!    looked up by the caller (`stored.rs`).
 //!
 //! # Invariants
 //! 1. A rejected event or a duplicate changes nothing that a later decision depends on. In particular, a time in the
 //!    future does not change a device's newest time.
-//! 2. In doubt an event is accepted: when the memory for earlier events overflows, it forgets some, so that duplicates
-//!    may be accepted, but new events are never rejected as duplicates.
+//! 2. In doubt an event is accepted: when the memory for earlier events overflows, it forgets some. It then names
+//!    the events that may be duplicates ([`Admitted::doubted`]), but never rejects new ones.
 //! 3. `undo` of the last `admit` restores every number and set. `undo` of an earlier one makes the events of its batch
 //!    unknown again. A device that was registered stays, because other parts may use its index.
 //!
@@ -54,6 +57,7 @@ mod resend;
 mod saved;
 mod seen;
 mod spec;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -64,6 +68,7 @@ use names::Names;
 pub use policy::{OnFuture, Policy, UnknownDevices};
 pub use resend::{Dedup, Sender};
 use seen::{Ring, Seen};
+pub use stored::{Doubts, Stored, identity};
 
 /// A device as the gate knows it.
 #[derive(Clone, Debug, PartialEq)]
@@ -206,17 +211,24 @@ impl Gate {
 
     /// Checks every row of `batch`, fills in missing times, and remembers the accepted events.
     pub fn admit(&mut self, received: Timestamp, batch: &mut Batch, out: &mut Admitted) {
-        self.admit_from(None, received, batch, out);
+        self.admit_from((None, &Stored::default()), received, batch, out);
     }
 
-    /// The same for a batch from a connection. Without a `sender`, any of its events may have been stored before.
-    pub fn admit_from(&mut self, sender: Option<&Sender>, received: Timestamp, batch: &mut Batch, out: &mut Admitted) {
+    /// The same for a batch from a connection, with what was looked up for it. Without a sender, any of its events may have
+    /// been stored before.
+    pub fn admit_from(
+        &mut self,
+        from: (Option<&Sender>, &Stored),
+        received: Timestamp,
+        batch: &mut Batch,
+        out: &mut Admitted,
+    ) {
         out.clear();
         self.turns.begin(out);
         self.resolve(received, batch, out);
         self.check_times(received, batch, out);
         self.check_content(batch, out);
-        dedup::admit(self, sender, received, batch, out);
+        dedup::admit(self, from, received, batch, out);
     }
 
     /// Sets the dates that it may be, by which the times of the next events are checked.
@@ -228,6 +240,14 @@ impl Gate {
     /// `admitted` must be unchanged since `admit`. When several batches failed, undo the last one first.
     pub fn undo(&mut self, batch: &Batch, admitted: &Admitted) {
         dedup::undo(self, batch, admitted);
+    }
+
+    /// Undoes an admission and restores the batch, so that it can be admitted again.
+    pub fn take_back(&mut self, batch: &mut Batch, admitted: &Admitted) {
+        self.undo(batch, admitted);
+        if admitted.altered {
+            batch.times.copy_from_slice(&admitted.said);
+        }
     }
 
     /// Remembers a committed batch after a restart, and returns its devices. Never rejects events.

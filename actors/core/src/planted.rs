@@ -129,6 +129,10 @@ pub enum Bug {
     AwaitOldConfirmation,
     /// Saves the first cursor of a peer's sink no sooner than later ones.
     SaveFirstCursorLate,
+    /// Takes the records that a replica has deleted for copies.
+    HideShortage,
+    /// Takes what the replicas of a removed node have deleted for deleted by its retention.
+    ForgetLosses,
     /// Stores a peer's row that has ended in the site.
     AdmitEndedRows,
     /// Raises an alert again whose record it reads a second time, although it has ended and was forgotten.

@@ -127,6 +127,17 @@ impl RangeSet {
         self.range_of(1).map_or(0, |(_, end)| end)
     }
 
+    /// The smallest number.
+    pub fn first(&self) -> Option<u64> {
+        self.ranges.first_key_value().map(|(first, _)| *first)
+    }
+
+    /// The numbers that are not in another set.
+    #[must_use]
+    pub fn without(&self, other: &RangeSet) -> RangeSet {
+        self.iter().flat_map(|(first, last)| other.gaps(first, last)).collect()
+    }
+
     /// The largest number; 0 when the set is empty.
     pub fn last(&self) -> u64 {
         self.ranges.last_key_value().map_or(0, |(_, end)| *end)

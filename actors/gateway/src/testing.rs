@@ -22,7 +22,7 @@ use millpond_api::{
     },
     ingest::IngestApi,
     journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi},
-    members::{Ledger, Member, MemberApi, Members},
+    members::{Ledger, MemberApi, Members, Removal},
     notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
     other_sites::{OtherSiteApi, Question, Uplinks},
     overview::{Activity, Health, StatusApi},
@@ -444,7 +444,7 @@ impl RegistryApi for Unavailable {
 
 #[async_trait]
 impl MemberApi for Unavailable {
-    async fn remove_member(&self, _: &str) -> Result<Member, ApiError> {
+    async fn remove_member(&self, _: &str, _: bool) -> Result<Removal, ApiError> {
         Err(ApiError::Unavailable)
     }
 

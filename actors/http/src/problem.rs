@@ -37,6 +37,7 @@ pub enum Code {
     NotConfirmed,
     ShareReached,
     NeedsTooMuch,
+    LostSite,
 }
 
 /// One problem. Its title is also the title of its page in `docs/errors/`.
@@ -174,6 +175,12 @@ impl Code {
                 "the request needs more memory than a limit allows",
                 "request or store less, or raise the key that the error names",
             ),
+            Code::LostSite => (
+                "MP0225",
+                503,
+                "the node has `site.seeds`, but belongs to no site",
+                "send to another node, and let this one join its site again",
+            ),
         };
         Entry { code, status, title, hint }
     }
@@ -243,6 +250,7 @@ impl Problem {
             Refusal::DiskFailed => Code::DiskFailed,
             Refusal::Stopping => Code::Unavailable,
             Refusal::Failed => Code::ShardFailed,
+            Refusal::NoSite => Code::LostSite,
         })
     }
 }

@@ -53,7 +53,7 @@ use crate::{
         shard::{ShardMsg, core::ShardCore},
         window::WindowMsg,
     },
-    settings::Current,
+    settings::{Ack, Current},
     site::Site,
 };
 
@@ -177,7 +177,8 @@ impl DataPlaneHandle {
 
     /// The node has opened its port for peers. From now on it compares events with them, and acknowledges as `site.ack` says.
     pub fn expect_peers(&self) {
-        self.settings.now().membership.iter().for_each(|membership| self.acks.set(membership.ack));
+        self.settings.now().membership.iter().for_each(|membership| self.acks.wait(membership.ack != Ack::Local));
+        self.health.set_lost_site(false);
         self.progress.end_alone();
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::ingest::{Claimant, IngestApi, Submission};
+use millpond_api::ingest::{Claimant, IngestApi, Receipt, Refusal, Submission};
 use millpond_payload::Conventions;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -16,6 +16,7 @@ use crate::{
 impl DataPlaneHandle {
     /// The same data plane with the mesh: devices that come from other nodes pass the handover.
     pub fn in_site(&self, homes: Arc<dyn Homes>) -> DataPlaneHandle {
+        self.site.set_homes(&homes);
         DataPlaneHandle { homes: Some(homes), ..self.clone() }
     }
 }
@@ -39,7 +40,15 @@ impl IngestApi for DataPlaneHandle {
         self.settings.importances().is_critical(device)
     }
 
+    fn has_lost_its_site(&self) -> bool {
+        self.health.has_lost_its_site()
+    }
+
     fn submit(&self, mut submission: Submission) {
+        if self.has_lost_its_site() {
+            let _ = submission.receipt.send(Receipt::Refused(Refusal::NoSite));
+            return;
+        }
         if let Some(tracer) = &self.tracer {
             tracer.receive(&mut submission);
         }

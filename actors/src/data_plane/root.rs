@@ -354,6 +354,7 @@ impl State {
                 generation,
                 core,
                 journal: self.journal.clone(),
+                reader: args.reader.clone(),
                 windows: windows.clone(),
                 alerts: alerts.clone(),
                 alerted: alerted.clone(),

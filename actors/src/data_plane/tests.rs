@@ -206,7 +206,7 @@ async fn a_journal_that_fails_before_the_start_is_complete_ends_the_node() {
 #[tokio::test]
 async fn polled_readings_do_not_wait_for_copies() {
     let node = start(&Memory::default(), 1).await;
-    node.acks.set(crate::settings::Ack::Site);
+    node.acks.wait(true);
     let (sent, mut of_sent) = submission(&["press"], 0..1);
     node.submit(sent);
     let (polled, of_polled) = submission(&["meter"], 0..1);

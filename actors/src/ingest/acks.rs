@@ -1,4 +1,4 @@
-//! Holds acknowledgements back until the mesh confirms that the site has the records (`ack = "site"`).
+//! Holds acknowledgements back until the mesh confirms that the site has the records (`ack = "site"` and `"auto"`).
 
 use std::{
     collections::VecDeque,
@@ -23,17 +23,20 @@ pub struct PendingAcks {
 struct Waiting {
     /// The required number of other nodes has all records up to this one.
     confirmed: Seq,
+    /// No acknowledgement waits for the records up to this one. It is higher while the node continues without its peers.
+    released: Seq,
     /// Tickets that wait for the record with this number to be confirmed.
     tickets: VecDeque<(Seq, Arc<Ticket>, Counts)>,
 }
 
 impl PendingAcks {
     pub(crate) fn new(ack: Ack) -> PendingAcks {
-        PendingAcks { awaits_site: (ack == Ack::Site).into(), waiting: Mutex::default() }
+        PendingAcks { awaits_site: (ack != Ack::Local).into(), waiting: Mutex::default() }
     }
 
-    pub(crate) fn set(&self, ack: Ack) {
-        self.awaits_site.store(ack == Ack::Site, Ordering::Release);
+    /// Whether later submissions wait for the site.
+    pub fn wait(&self, awaits_site: bool) {
+        self.awaits_site.store(awaits_site, Ordering::Release);
     }
 
     /// A part of a submission whose records end at `through` is on this node's disk. Reports it to the ticket,
@@ -41,7 +44,7 @@ impl PendingAcks {
     pub(crate) fn stored(&self, through: Seq, ticket: Arc<Ticket>, counts: Counts) {
         if self.awaits_site.load(Ordering::Acquire) && !ticket.is_polled {
             let mut waiting = self.waiting.lock();
-            if waiting.confirmed < through {
+            if waiting.released < through {
                 waiting.tickets.push_back((through, ticket, counts));
                 return;
             }
@@ -51,9 +54,17 @@ impl PendingAcks {
 
     /// Reports that the required number of other nodes has all records up to `head`.
     pub fn confirm(&self, head: Seq) {
+        let mut waiting = self.waiting.lock();
+        waiting.confirmed = waiting.confirmed.max(head);
+        drop(waiting);
+        self.release(head);
+    }
+
+    /// Acknowledges the records up to `head`.
+    pub fn release(&self, head: Seq) {
         let done: VecDeque<(Seq, Arc<Ticket>, Counts)> = {
             let mut waiting = self.waiting.lock();
-            waiting.confirmed = waiting.confirmed.max(head);
+            waiting.released = waiting.released.max(head);
             // Each shard reports its tickets in the order of the journal, but the shards are not synchronized.
             let (done, left) =
                 std::mem::take(&mut waiting.tickets).into_iter().partition(|(through, ..)| *through <= head);
@@ -66,6 +77,11 @@ impl PendingAcks {
     /// The required number of other nodes has all records up to this one.
     pub fn confirmed(&self) -> Seq {
         self.waiting.lock().confirmed
+    }
+
+    /// The events up to this record count as stored. `None` when the node's own disk is enough.
+    pub fn released(&self) -> Option<Seq> {
+        self.awaits_site.load(Ordering::Acquire).then(|| self.waiting.lock().released)
     }
 
     /// Number of submissions that wait for the site's confirmation.

@@ -30,7 +30,7 @@ use std::{
 use async_trait::async_trait;
 use millpond_api::ingest::Submission;
 use millpond_core::{
-    admission::Known,
+    admission::{Doubts, Known},
     ids::device_hash,
     map::{FixedMap, FixedSet},
     record::{self, Class, Home, Homecoming, RecordKind},
@@ -66,6 +66,9 @@ pub trait Homes: Send + Sync {
     /// Requests what the former home nodes of these devices know about them. Waits at most `timeout` for a node that
     /// cannot be reached or does not know yet.
     async fn arrive(&self, devices: &[String], timeout: Span) -> Arrived;
+
+    /// Those of these events that replicas and peers have, by their [`identity`](millpond_core::admission::identity).
+    async fn find_stored(&self, doubts: &Doubts) -> Vec<u64>;
 
     /// A client of this device subscribed to, or unsubscribed from, the messages for the device.
     fn listens(&self, device: &str, on: bool);

@@ -51,6 +51,7 @@ struct Journal {
 struct File {
     reader: Reader,
     sealer: Mutex<Sealer>,
+    policy: Arc<Mutex<Policy>>,
     writer: Weak<dyn Send + Sync>,
     commit: Box<dyn Fn(&Change) -> Result<bool, CommitError> + Send + Sync>,
 }
@@ -75,17 +76,19 @@ impl Sealing {
         sealing
     }
 
-    /// Seals a journal for as long as its writer exists.
+    /// Seals a journal for as long as its writer exists. Its limits can be changed through the result.
     pub fn add<W: Send + 'static>(
         &self,
         writer: &Arc<Mutex<W>>,
         reader: Reader,
         policy: Policy,
         seal: fn(&mut W, &Change) -> Result<bool, CommitError>,
-    ) {
+    ) -> Arc<Mutex<Policy>> {
+        let shared = Arc::new(Mutex::new(policy));
         let (weak, now) = (Arc::downgrade(writer), self.env.now());
         let file = Arc::new(File {
             sealer: Mutex::new(Sealer::new(reader.clone(), policy)),
+            policy: shared.clone(),
             reader,
             writer: weak.clone(),
             commit: Box::new(move |change| weak.upgrade().map_or(Ok(false), |writer| seal(&mut writer.lock(), change))),
@@ -99,6 +102,7 @@ impl Sealing {
             paused_until: now,
             retry_at,
         });
+        shared
     }
 
     /// Seals and merges all that the journals have now.
@@ -152,7 +156,7 @@ impl Sealing {
     /// Returns whether something was committed.
     async fn change(&self, file: &Arc<File>, urge: Urge) -> Result<bool, ApiError> {
         let (reading, writing) = (file.clone(), file.clone());
-        let prepared = self.env.unblock(move || reading.sealer.lock().prepare(urge)).await;
+        let prepared = self.env.unblock(move || reading.prepare(urge)).await;
         let Some(change) = prepared.ok_or(ApiError::Unavailable)?.map_err(unreadable)? else { return Ok(false) };
         let (kind, damage) = (change.kind(), change.damage());
         let committed = self.env.unblock(move || (writing.commit)(&change)).await.ok_or(ApiError::Unavailable)?;
@@ -162,6 +166,14 @@ impl Sealing {
             damage.inspect(|damage| tracing::error!("{damage} (MP0402)"));
         }
         Ok(is_committed)
+    }
+}
+
+impl File {
+    fn prepare(&self, urge: Urge) -> Result<Option<Change>, ReadError> {
+        let mut sealer = self.sealer.lock();
+        sealer.set_policy(*self.policy.lock());
+        sealer.prepare(urge)
     }
 }
 

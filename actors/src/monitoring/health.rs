@@ -1,5 +1,7 @@
 //! Health means progress: a journal that has work but makes no progress is unhealthy, even if its actor is running.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use millpond_api::overview::Health;
 use millpond_core::{
     planted::{self, Bug},
@@ -16,11 +18,16 @@ const STALLED_AFTER: Span = Span::from_secs(10);
 /// A rebuild of the data plane may take this long before the node is not ready.
 const BRIEF: Span = Span::from_secs(1);
 
+/// What a node says that has `site.seeds`, but has started without an identity.
+pub const LOST_SITE: &str = "the node has `site.seeds` but belongs to no site, and accepts nothing (MP0225): if it has lost \
+    its disk, run `millpond node remove` and `millpond node invite` at a peer, and `millpond node join` here";
+
 /// The node's progress. Its actors write it, and `/healthz` reads it.
 #[derive(Debug)]
 pub struct HealthState {
     beats: Mutex<State>,
     pub(crate) outages: Mutex<Outages>,
+    has_lost_its_site: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -49,7 +56,7 @@ impl HealthState {
             site_problems: Vec::new(),
             is_held_up: false,
         };
-        HealthState { beats: Mutex::new(beats), outages: Mutex::default() }
+        HealthState { beats: Mutex::new(beats), outages: Mutex::default(), has_lost_its_site: AtomicBool::new(false) }
     }
 
     /// Reports that the journal made progress or had nothing to do.
@@ -74,6 +81,14 @@ impl HealthState {
     /// Reports what is wrong in the site. None of it makes the node fail, because a restart would not help.
     pub fn set_site_problems(&self, problems: Vec<String>, is_held_up: bool) {
         self.with(|beats| (beats.site_problems, beats.is_held_up) = (problems, is_held_up));
+    }
+
+    pub fn set_lost_site(&self, is_lost: bool) {
+        self.has_lost_its_site.store(is_lost, Ordering::Release);
+    }
+
+    pub fn has_lost_its_site(&self) -> bool {
+        self.has_lost_its_site.load(Ordering::Acquire)
     }
 
     pub fn set_room(&self, room: Room) {
@@ -106,6 +121,9 @@ impl HealthState {
                     Span::from_secs(now.since(beats.beat).0 / 1_000_000_000)
                 ));
             }
+            if self.has_lost_its_site() {
+                reasons.push(LOST_SITE.into());
+            }
             if beats.rebuilding.is_some() {
                 reasons.push("the data plane is being rebuilt from the journal".into());
             }
@@ -124,7 +142,8 @@ impl HealthState {
                 (false, true) => "ok",
                 (false, false) => "degraded",
             };
-            let is_held_up = beats.is_held_up || beats.rebuilding.is_some_and(|from| now >= from);
+            let is_held_up =
+                beats.is_held_up || self.has_lost_its_site() || beats.rebuilding.is_some_and(|from| now >= from);
             let ready = planted::is(Bug::AlwaysReady)
                 || !failing && !is_held_up && !matches!(beats.room, Room::Refusing { .. });
             Health { status, ready, reasons }

@@ -212,6 +212,7 @@ impl OpenSpan {
                 .end(if rejected > 0 { Err("events became dead letters") } else { Ok(()) }),
             Receipt::Refused(Refusal::Full) => self.end(Err("the disk is full")),
             Receipt::Refused(Refusal::DiskFailed) => self.end(Err("the disk reports errors")),
+            Receipt::Refused(Refusal::NoSite) => self.end(Err("the node belongs to no site")),
             Receipt::Refused(Refusal::Stopping) => self.end(Err("the node is stopping")),
             Receipt::Refused(Refusal::Failed) => self.end(Err("the shard failed")),
         }

@@ -5,15 +5,17 @@
 //! are open or were not journaled yet are published with its name in [`Pane::of`]. When the node is back, it publishes
 //! the same or newer ones itself.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 use millpond_core::{
     admission::Known,
     ids::Seq,
+    record::{Class, RecordKind},
     rule::{Phase, Signal},
-    window::{Pane, Whose, WindowEffect},
+    time::Timestamp,
+    window::{Pane, Whose, WindowEffect, decode_panes},
 };
-use millpond_store::{Append, Reader};
+use millpond_store::{Append, ReadError, Reader};
 
 use super::{
     firing::pane_record,
@@ -29,6 +31,8 @@ pub struct Recovered {
     /// The accepted events of each of its devices, in the form that
     /// [`Gate::learn`](millpond_core::admission::Gate::learn) takes.
     pub devices: BTreeMap<String, Known>,
+    /// When it last accepted an event of each.
+    pub last_seen: BTreeMap<String, Timestamp>,
     /// What its rules on events have raised and ended since its checkpoint. It may have failed before it told that.
     pub signals: Vec<Signal>,
     /// Number of replayed records and events.
@@ -37,7 +41,8 @@ pub struct Recovered {
 }
 
 /// The replica has all records of events from `first` on, up to some point. If records between the last checkpoint and
-/// `first` are missing, the panes would be incomplete, so none are returned. The devices are always returned.
+/// `first` are missing, the panes can be incomplete. Then only those are returned that have more events than the ones
+/// which the node has published.
 ///
 /// # Errors
 /// When the replica cannot be read, or one of its records makes this node's windows fail too.
@@ -64,18 +69,41 @@ pub fn recover(settings: &Settings, copy: &Reader, of: Whose, first: Option<Seq>
             WindowEffect::Complete { windows, shares } => windows.panes(window.panes.spec(), shares).collect(),
             _ => Vec::new(),
         });
-        let all = fired.chain(window.panes.open()).filter(|_| is_complete);
-        panes.extend(all.map(|pane| Pane { of: Some(of), ..pane }));
+        panes.extend(fired.chain(window.panes.open()).map(|pane| Pane { of: Some(of), ..pane }));
+    }
+    if !is_complete {
+        keep_larger(&mut panes, copy, cursor)?;
     }
     let known = recovered
         .shards
         .iter()
         .flat_map(|core| core.gate.all_known().map(|(name, known)| (name, core.with_rules(known))));
+    let active = recovered.shards.iter().flat_map(|core| core.gate.devices()).filter(|device| device.accepted > 0);
+    let last_seen = active.map(|device| (device.name.to_owned(), device.last_seen)).collect();
     let (devices, mut signals) = (known.collect(), recovered.signals);
     signals.retain(|signal| {
         matches!(signal.phase, Phase::Firing | Phase::Cleared) && !site_panes::is_on_window(&settings, &signal.rule)
     });
-    Ok(Recovered { panes, devices, signals, records: recovered.records, events: recovered.events })
+    Ok(Recovered { panes, devices, last_seen, signals, records: recovered.records, events: recovered.events })
+}
+
+/// Removes the panes that add nothing to those in the journal after `cursor`, or to those that it has deleted.
+fn keep_larger(panes: &mut Vec<Pane>, copy: &Reader, cursor: Seq) -> Result<(), ReadError> {
+    if copy.floors()?[Class::Pane as usize] > cursor {
+        panes.clear();
+    }
+    let name = |pane: &Pane| (pane.window.clone(), pane.key.clone(), pane.start, pane.end);
+    let size = |pane: &Pane| pane.metrics.iter().map(|metric| metric.count).sum::<u64>();
+    let mut sizes: BTreeMap<_, u64> = panes.iter().map(|pane| (name(pane), 0)).collect();
+    copy.scan(Class::Pane, cursor.next(), |row| {
+        let published = (row.kind == RecordKind::Panes).then(|| decode_panes(row.payload).ok()).flatten();
+        for pane in published.iter().flatten().filter(|pane| pane.of.is_none()) {
+            sizes.entry(name(pane)).and_modify(|known| *known = size(pane));
+        }
+        ControlFlow::Continue(())
+    })?;
+    panes.retain(|pane| size(pane) > sizes[&name(pane)]);
+    Ok(())
 }
 
 /// The records that publish these panes in the journal of the node that took over.

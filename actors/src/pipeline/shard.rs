@@ -16,6 +16,7 @@
 
 pub mod core;
 mod crowd;
+mod doubted;
 pub mod gather;
 mod noisy;
 
@@ -29,7 +30,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::ingest::{Refusal, Source};
 use millpond_core::{
-    admission::{Admitted, Gate, Known},
+    admission::{Admitted, Gate, Known, Stored},
     age,
     batch::{Batch, DeviceRef},
     block,
@@ -46,12 +47,13 @@ use millpond_core::{
 };
 use millpond_env::{Env, Mono};
 use millpond_payload::{Inbound, tap::Tap};
-use millpond_store::Append;
+use millpond_store::{Append, Reader};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
 use self::{
     core::{Outputs, ShardCore, Trips},
+    doubted::Doubted,
     gather::{Counts, Gather, Piece},
     noisy::NoisyDevices,
 };
@@ -63,7 +65,7 @@ use crate::{
         credits::{Credit, Credits},
         ingress::Ticket,
     },
-    journal::{JournalMsg, Unit, Verdict, Work, ages::Ages},
+    journal::{JournalMsg, Unit, Verdict, Work, ages::Ages, resends, search::Journal},
     monitoring::metrics::ShardMetrics,
     settings::Settings,
     site::Site,
@@ -91,6 +93,8 @@ pub struct Part {
 
 pub enum ShardMsg {
     Events(Part),
+    /// What the journals have of the events in doubt.
+    Found(Stored),
     /// Sent by the shard to itself, after everything received before has been added to the unit.
     Flush,
     /// The unit with this number was held long enough.
@@ -128,6 +132,7 @@ pub struct Arguments {
     pub generation: u64,
     pub core: ShardCore,
     pub journal: ActorRef<JournalMsg>,
+    pub reader: Reader,
     pub windows: Vec<ActorRef<WindowMsg>>,
     pub alerts: ActorRef<AlertMsg>,
     pub alerted: Alerted,
@@ -144,6 +149,7 @@ pub struct State {
     importances: Importances,
     sampler: Sampler,
     noisy: NoisyDevices,
+    doubted: Doubted,
     gather: Gather,
     flush_sent: bool,
     /// Until then the journal would let a small unit wait, and later events would miss its commit.
@@ -188,6 +194,7 @@ impl Actor for Shard {
             importances,
             noisy: NoisyDevices::new(clocks.0, args.metrics.noisy.clone()),
             args,
+            doubted: Doubted::default(),
             gather: Gather::default(),
             flush_sent: false,
             holds_until: Mono(0),
@@ -208,18 +215,16 @@ impl Actor for Shard {
         state.args.env.schedule_point().await;
         match msg {
             ShardMsg::Events(part) => {
-                let is_critical = state.is_critical(&part);
-                if is_critical {
-                    // Other events must not get the reserves of critical ones.
-                    state.flush();
-                    state.gather.is_urgent = true;
+                state.receive(part, &mut Stored::default(), &me)?;
+                state.look_up(&me);
+            }
+            ShardMsg::Found(mut stored) => {
+                for part in state.doubted.release() {
+                    state.receive(part, &mut stored, &me)?;
                 }
-                state.events(part)?;
-                if is_critical || state.gather.bytes >= GATHER_BYTES_MAX {
+                state.look_up(&me);
+                if !state.drains.is_empty() {
                     state.flush();
-                } else if !state.flush_sent {
-                    state.flush_sent = true;
-                    let _ = me.cast(ShardMsg::Flush);
                 }
             }
             ShardMsg::Flush => {
@@ -258,7 +263,7 @@ impl Actor for Shard {
                 let mut out = state.args.core.outputs();
                 let clocks = state.read_clocks();
                 // A device whose events wait for the disk is delayed, not idle.
-                if state.in_flight.is_empty() && state.gather.is_empty() {
+                if state.in_flight.is_empty() && state.gather.is_empty() && state.doubted.is_empty() {
                     state.applied_until = clocks.1;
                 }
                 let site = &state.args.site;
@@ -269,7 +274,7 @@ impl Actor for Shard {
                 state.noisy.tick(clocks.0, &state.args.core.gate);
             }
         }
-        if state.in_flight.is_empty() {
+        if state.in_flight.is_empty() && state.doubted.is_empty() {
             state.drains.drain(..).for_each(|reply| _ = reply.send(()));
         }
         Ok(())
@@ -302,25 +307,87 @@ impl State {
             && part.batches.iter().any(|inbound| is_critical(&inbound.batch))
     }
 
-    fn events(&mut self, part: Part) -> Result<(), ActorProcessingErr> {
+    fn receive(&mut self, part: Part, stored: &mut Stored, me: &ActorRef<ShardMsg>) -> Result<(), ActorProcessingErr> {
+        if self.doubted.holds(&part) {
+            self.doubted.hold(part, Vec::new());
+            return Ok(());
+        }
+        let is_critical = self.is_critical(&part);
+        if is_critical {
+            // Other events must not get the reserves of critical ones.
+            self.flush();
+        }
+        let Some((part, admissions)) = self.admit(part, stored)? else { return Ok(()) };
+        self.gather.is_urgent |= is_critical;
+        self.events(part, admissions);
+        if is_critical || self.gather.bytes >= GATHER_BYTES_MAX {
+            self.flush();
+        } else if !self.flush_sent {
+            self.flush_sent = true;
+            let _ = me.cast(ShardMsg::Flush);
+        }
+        Ok(())
+    }
+
+    /// Passes the batches of a part through the gate. `None` when the part waits, because some events must be looked up.
+    fn admit(
+        &mut self,
+        mut part: Part,
+        stored: &mut Stored,
+    ) -> Result<Option<(Part, Vec<Admitted>)>, ActorProcessingErr> {
+        self.args.core.gate.set_dates(self.args.ages.dates());
+        let (mut admissions, mut doubted) = (Vec::with_capacity(part.batches.len()), Vec::new());
+        for at in 0..part.batches.len() {
+            let (core, batch) = (&mut self.args.core, &mut part.batches[at].batch);
+            let from = (part.source.sender.as_ref(), &*stored);
+            let mut admitted = Admitted::default();
+            if catch_unwind(AssertUnwindSafe(|| core.admit(from, part.received, batch, &mut admitted))).is_err() {
+                let Inbound { batch, block } = part.batches.swap_remove(at);
+                self.set_aside(batch, block, &part.source, part.received);
+                return Err("the gate panicked on a batch".into());
+            }
+            doubted.extend(admitted.doubted.iter().map(|run| batch.device(&batch.runs()[*run]).to_owned()));
+            admissions.push(admitted);
+        }
+        let admitted = part.batches.iter_mut().zip(&admissions);
+        if !doubted.is_empty() {
+            admitted.rev().for_each(|(inbound, admitted)| self.args.core.gate.take_back(&mut inbound.batch, admitted));
+            self.doubted.hold(part, doubted);
+            return Ok(None);
+        }
+        if !stored.asked().is_empty() {
+            admitted.for_each(|(inbound, admitted)| stored.add_admitted(&inbound.batch, admitted));
+        }
+        Ok(Some((part, admissions)))
+    }
+
+    /// Searches the events in doubt among those in memory, in the journal, and in the rest of the site.
+    fn look_up(&mut self, me: &ActorRef<ShardMsg>) {
+        let Some(doubts) = self.doubted.begin() else { return };
+        let mut stored = Stored::new(doubts.clone());
+        for (batch, admitted) in self.in_flight.iter().flat_map(|unit| &unit.admissions).chain(&self.gather.admissions)
+        {
+            stored.add_admitted(batch, admitted);
+        }
+        let (journal, plant) = (Journal::whole(self.args.reader.clone()), self.args.settings.plant.now());
+        let (env, homes, me) = (self.args.env.clone(), self.args.site.homes(), me.clone());
+        self.args.env.spawn(async move {
+            stored.add(env.unblock(move || resends::find_in(&[journal], &doubts, &plant)).await.unwrap_or_default());
+            if let Some(homes) = homes {
+                stored.add(homes.find_stored(stored.asked()).await);
+            }
+            let _ = me.cast(ShardMsg::Found(stored));
+        });
+    }
+
+    /// Adds a checked part to the current unit.
+    fn events(&mut self, part: Part, admissions: Vec<Admitted>) {
         let Part { batches, dead_letters, source, received, ticket, traces } = part;
         let mut counts = Counts { rejected: dead_letters.len() as u64, ..Counts::default() };
         self.gather.bytes += dead_letters.iter().map(|letter| letter.payload.len()).sum::<usize>();
         self.args.metrics.rejected(&dead_letters);
         self.gather.dead_letters.extend(dead_letters);
-        self.args.core.gate.set_dates(self.args.ages.dates());
-        for inbound in batches {
-            let Inbound { mut batch, block } = inbound;
-            let core = &mut self.args.core;
-            let mut admitted = Admitted::default();
-            if catch_unwind(AssertUnwindSafe(|| {
-                core.admit(source.sender.as_ref(), received, &mut batch, &mut admitted)
-            }))
-            .is_err()
-            {
-                self.set_aside(batch, block, &source, received);
-                return Err("the gate panicked on a batch".into());
-            }
+        for (Inbound { batch, block }, admitted) in batches.into_iter().zip(admissions) {
             counts.accepted += u64::from(admitted.accepted);
             counts.duplicates += u64::from(admitted.duplicates);
             counts.rejected += u64::from(admitted.rejected);
@@ -333,7 +400,6 @@ impl State {
         self.gather.tickets.push((ticket, counts));
         let in_journal: usize = self.in_flight.iter().map(|unit| unit.tickets.len()).sum();
         self.crowd.arrived(counts.accepted, self.gather.tickets.len() + in_journal + self.args.acks.unconfirmed());
-        Ok(())
     }
 
     /// Adds the rows of a checked batch to the current unit. Returns the number of values that sampling skipped.
@@ -615,7 +681,7 @@ impl State {
             .or_else(|| catch_unwind(AssertUnwindSafe(|| block::encoded(&batch))).ok());
         let trips = Trips::of(self.args.env.trace.as_ref());
         let mut devices = recovery::culprits(&self.args.settings, &trips, &batch, |core, alone| {
-            core.admit(source.sender.as_ref(), received, alone, &mut Admitted::default());
+            core.admit((source.sender.as_ref(), &Stored::default()), received, alone, &mut Admitted::default());
         });
         if devices.is_empty() {
             devices = batch.runs().iter().map(|run| batch.device(run).to_owned()).collect();

@@ -1,7 +1,8 @@
 //! The coverage of a replica. It is updated in the transactions that add and delete its records.
 //!
 //! A covered number was requested once: either the record was replicated, or its origin no longer had it. It stays
-//! covered when retention deletes the record; otherwise it would be fetched again and again.
+//! covered when retention deletes the record; otherwise it would be fetched again and again. Only a replica that
+//! has got more room reclaims such numbers.
 
 use millpond_core::{
     ids::Seq,
@@ -54,6 +55,13 @@ impl Held {
     pub(crate) fn give_up(&mut self, range: &DropRange) {
         let floor = &mut self.floors[range.class as usize];
         *floor = Seq(range.last).max(*floor);
+    }
+
+    /// Lowers the floor of events.
+    pub(crate) fn reclaim(&mut self, to: Seq) {
+        let floor = &mut self.floors[Class::Raw as usize];
+        self.tracks[Track::Raw as usize].remove(to.next().0, floor.0);
+        *floor = to.min(*floor);
     }
 
     /// The largest number that is covered.

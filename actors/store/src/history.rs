@@ -13,17 +13,19 @@
 //! | `segment`, `restore`, `rollup` | what each contains |
 //! | `stored`, `tiers`, `catalog` | where they are in the file |
 //! | `plan`, `sealer` | what is sealed, merged or rolled up next |
+//! | `copies` | the rollups that a replica cannot compute, because their records are deleted |
 //! | `search`, `events`, `newest`, `excluded` | reading |
 //!
 //! # Invariants
 //! 1. A segment is written in the transaction that removes what it replaces. So a record is in exactly one value.
 //! 2. A segment contains every record of events between its first and its last one. A replica seals no gap.
-//! 3. A rollup has whole segments, and no two rollups of a tier have the same one.
+//! 3. No two rollups of a tier have the same record.
 //! 4. For any time, a search reads a record from one place: its value, or one rollup.
 //! 5. Every piece has a checksum, which is verified before the piece is used.
 
 pub(crate) mod catalog;
 mod columns;
+mod copies;
 mod events;
 pub(crate) mod excluded;
 mod newest;
@@ -42,6 +44,7 @@ pub(crate) mod tiers;
 
 pub use self::{
     catalog::{Reach, Sealed},
+    copies::{Copying, Listing, Source, Wanted},
     plan::{Policy, Urge},
     sealer::{Change, Sealer},
     search::{Coarse, Search, Steps},

@@ -71,6 +71,7 @@ pub use options::{DeadLetterLimits, Options};
 pub use reader::{ReadError, Reader};
 pub use repair::{RepairError, Repaired, Rescued, repair, rescue};
 pub use replica::{ReplicaCommit, ReplicaCommitted, ReplicaRun, ReplicaStore};
+pub use salvage::is_blank;
 pub use scrub::{Checked, Hole, Position};
 pub use state::{RowKind, Rows};
 pub use store::{Opened, Store};

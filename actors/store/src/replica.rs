@@ -14,7 +14,7 @@ use crate::{
     device::OpenDevice,
     file::{File, FileState, OpenError, OpenedFile},
     held::Held,
-    history::Change,
+    history::{Change, Copying},
     options::Options,
     reader::Reader,
     scrub::{self, Hole},
@@ -37,10 +37,14 @@ pub struct ReplicaCommit {
     pub runs: Vec<ReplicaRun>,
     /// State of the origin. Applied in this order, so that the last one of a key counts.
     pub puts: Vec<Put>,
-    /// Deletes records by age and quota, oldest first. The age counts from when a record was replicated.
+    /// Deletes records by age and quota, oldest first.
     pub retain: Option<Retention>,
-    /// Records from here on are not deleted by [`retain`](Self::retain).
-    pub keep_from: Option<Seq>,
+    /// By class, records from here on are not deleted by [`retain`](Self::retain).
+    pub keep_from: Option<[Seq; 4]>,
+    /// Deletes events and their aggregates beyond this size, whatever `keep_from` is.
+    pub raw_bytes_max: Option<u64>,
+    /// The deleted records of events after this one are wanted again, and are no longer covered.
+    pub reclaim: Option<Seq>,
     /// Deletes records first because the disk is full.
     pub shed: Option<Shed>,
     /// This node's wall clock in milliseconds since 1970.
@@ -55,6 +59,8 @@ pub struct ReplicaRun {
     pub last: Seq,
     /// In the order of their numbers, possibly with gaps. If the devices are unknown, they are read from the blocks.
     pub records: Vec<(Seq, Append)>,
+    /// How old the records are already.
+    pub age_ms: i64,
 }
 
 /// The transaction is on stable storage.
@@ -131,6 +137,13 @@ impl ReplicaStore {
     /// Commits what a [`Sealer`](crate::history::Sealer) has prepared. `false` when it is outdated, and nothing changed.
     pub fn seal(&mut self, change: &Change) -> Result<bool, CommitError> {
         change.commit(&mut self.file)
+    }
+
+    /// Commits a step of copying the aggregates of another file.
+    pub fn copy(&mut self, step: &Copying) -> Result<(), CommitError> {
+        self.file.commit(None, |_, _, _| Ok(Vec::new()), |txn, _, _| step.write(txn), 0)?;
+        self.file.reader().caches().forget_exclusions();
+        Ok(())
     }
 
     /// Fills a hole that [`Reader::check`] has found, with the records of a good copy if it needs them.

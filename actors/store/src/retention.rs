@@ -65,18 +65,18 @@ pub(crate) fn receipt(range: &DropRange, hlc: Hlc) -> Append {
     Append { hlc, ..Append::new(RecordKind::DropRange, range.encode()) }
 }
 
-/// Deletes values that exceed the maximum age or size. Records from `keep_from` on, which are those of the present
-/// commit, stay.
+/// Deletes values that exceed the maximum age or size. By class, the records from `keep_from` on stay.
 pub(crate) fn retain(
     txn: &WriteTransaction,
     usage: &mut Usage,
     retention: &Retention,
     now_ms: i64,
-    keep_from: Seq,
+    keep_from: [Seq; 4],
     receipts: &mut Receipts,
 ) -> Result<(), Fault> {
     for class in Class::ALL {
         let rule = retention.rules[class as usize];
+        let keep_from = keep_from[class as usize];
         let too_old = now_ms.saturating_sub(rule.max_age_ms);
         let held = *usage.class(class);
         if held.values > 0 && held.oldest_ms < too_old {
@@ -148,7 +148,7 @@ fn drop_oldest(
         left.values = left.values.saturating_sub(1);
         left.bytes = left.bytes.saturating_sub(u64::from(row.bytes));
         last_key = first.0;
-        segments.extend(row.facts().map(|_| (first.0, row.max_time.0)));
+        segments.extend(row.facts().map(|_| ((first.0, row.last.0), row.max_time.0)));
     }
     let Some(range) = range else { return Ok(()) };
     (left.first_seq, left.oldest_ms) = next.unwrap_or_default();

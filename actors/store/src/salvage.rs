@@ -22,6 +22,18 @@ pub(crate) fn clear_unfinished(device: &dyn BlockDevice) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether a file is empty or has lost its content: its first bytes are zero, and it contains no value.
+///
+/// # Errors
+/// When it cannot be read.
+pub fn is_blank(file: &crate::OpenDevice) -> Result<bool, crate::OpenError> {
+    let check = || {
+        let device = file()?;
+        Ok(device.len()? == 0 || is_unfinished(device.as_ref())?)
+    };
+    check().map_err(crate::OpenError::Device)
+}
+
 /// Whether redb started to create the file and did not finish: it is small, its first bytes are zero, and it contains
 /// no value.
 pub(crate) fn is_unfinished(device: &dyn BlockDevice) -> io::Result<bool> {

@@ -38,6 +38,8 @@ pub enum RowKind {
     /// The births of shared rows that have ended.
     Ended,
     Firmware,
+    /// In a replica: what is known of its journal.
+    JournalInfo,
     /// What peers have reported about the events of a device.
     Learnt,
     /// That a notification has left the outbox.
@@ -85,6 +87,7 @@ impl RowKind {
             RowKind::DocumentsOf => (Table::Meta, b"documents of"),
             RowKind::Ended => (Table::Meta, b"ended/"),
             RowKind::Firmware => (Table::Firmware, b""),
+            RowKind::JournalInfo => (Table::Meta, b"journal info"),
             RowKind::Learnt => (Table::Meta, b"learnt/"),
             RowKind::Mark => (Table::Meta, b"told/"),
             RowKind::MemberAddress => (Table::Meta, b"peer/"),

@@ -132,7 +132,7 @@ pub(crate) fn write(
         entries::dead_letters(txn, usage, &commit.dead_letters, &commit.forget_dead_letters, limits)?;
     let mut receipts = Receipts::default();
     if let Some(retention) = &commit.retain {
-        retention::retain(txn, usage, retention, commit.now_ms, first, &mut receipts)?;
+        retention::retain(txn, usage, retention, commit.now_ms, [first; 4], &mut receipts)?;
     }
     let (dropped, receipt_bytes) = receipts.write(txn, usage, author, receipt_hlc(commit))?;
     let (records, bytes) = (commit.records.len() as u64, bytes + receipt_bytes);

@@ -335,7 +335,7 @@ impl State {
             runs: runs.into_iter().map(replicas::replica_run).collect(),
             puts,
             retain: retains.then(|| ages.spare(self.cloud.retention)),
-            keep_from: Some(entry.intake.archived().next()),
+            keep_from: Some([entry.intake.archived().next(); 4]),
             now_ms: ages.stamp_ms(),
             ..ReplicaCommit::default()
         };
@@ -457,7 +457,7 @@ impl State {
         let mut retention = Retention::default();
         // Deletes every record, whatever its timestamp.
         retention.rules[Class::Raw as usize].max_age_ms = i64::MIN + 1;
-        let (retain, keep_from, now_ms) = (Some(retention), Some(through.next()), self.cloud.ages.stamp_ms());
+        let (retain, keep_from, now_ms) = (Some(retention), Some([through.next(); 4]), self.cloud.ages.stamp_ms());
         let commit = ReplicaCommit { retain, keep_from, now_ms, ..ReplicaCommit::default() };
         let replica = open.replica.clone();
         self.cloud.write(journal_id, move || {

@@ -27,21 +27,14 @@ use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 use millpond_actors::{
     DataPlane, DataPlaneHandle, OpenJournal, StartError,
     audit::Trail,
-    monitoring::traces::Tracer,
+    monitoring::{health::LOST_SITE, traces::Tracer},
     settings::{Membership, Settings},
 };
 use millpond_api::{Services, peers::PeerApi};
 use millpond_cloud::{Cloud, CloudError};
-use millpond_cluster::{
-    identity::{IdentityError, NodeIdentity},
-    mesh::{self, MeshError, MeshHandle},
-    rehearsal::RehearsalOptions,
-    rescue,
-    sites::{self, SiteReplicas},
-    succession::{Succession, Unfinished},
-};
+use millpond_cluster::{identity::IdentityError, mesh::{self, MeshError, MeshHandle}, rehearsal::RehearsalOptions, rescue, sites::{self, SiteReplicas}, succession::{Succession, Unfinished}};
 use millpond_connectors::{Connectors, models::Runtime};
-use millpond_core::{ids::Incarnation, problem::SpecProblem};
+use millpond_core::problem::SpecProblem;
 use millpond_env::{Disk, Env, catalog::Register};
 use millpond_gateway::{
     auth::{Auth, UserSettings},
@@ -62,7 +55,7 @@ use self::{
     configuration::{Configuration, Merged},
     listeners::OpenListeners,
     services::{Combined, Status},
-    standing::{Standing, enrolled},
+    standing::{Found, Standing},
 };
 use crate::{backup::Backups, broker_store::BrokerStore, config::Config};
 
@@ -172,17 +165,18 @@ impl Node {
             (proxies.http, proxies.https) = (url.clone(), url.clone());
         }
         Box::pin(async move {
-            let disk = env.disk.clone();
+            let (disk, site) = (env.disk.clone(), config.site.clone());
             let found = env.unblock(move || {
                 millpond_cluster::identity::finish_joining(disk.as_ref())?;
                 let was_checked = rescue::finish(&disk)?;
                 if let Some(succession) = Succession::pending(disk.as_ref()).map_err(Unfinished::from)? {
                     succession.finish(&disk)?;
                 }
-                Ok::<_, OpenError>((enrolled(disk.as_ref())?, was_checked))
+                Ok::<_, OpenError>((Found::on(&disk, &site)?, was_checked))
             });
-            let (found, was_checked) = found.await.unwrap_or(Ok((None, false)))?;
-            let has_replicas = found.is_some() && config.site.replicas > 0;
+            let (found, was_checked) =
+                found.await.ok_or_else(|| StartError::Tree("the start was interrupted".into()))??;
+            let has_replicas = found.enrolled.is_some() && config.site.replicas > 0;
             let started = Node::start(&env, &config, options, found).await;
             if has_replicas && !was_checked && started.as_ref().is_err_and(OpenError::may_be_damage) {
                 let disk = env.disk.clone();
@@ -198,7 +192,7 @@ impl Node {
         env: &Env,
         config: &Config,
         options: Options,
-        found: Option<(NodeIdentity, Incarnation)>,
+        Found { enrolled: found, ack, has_lost_its_site }: Found,
     ) -> Result<Node, OpenError> {
         if found.is_none() && matches!(options.role, Role::Cloud { .. }) {
             return Err(OpenError::NotEnrolled);
@@ -208,7 +202,7 @@ impl Node {
         broker.register(&registry)?;
         let membership = Membership {
             site: found.as_ref().map_or(&config.node.name, |(identity, _)| &identity.site).clone(),
-            ack: config.site.ack,
+            ack,
             replicas: config.site.replicas,
             enrolled: found.as_ref().map(|(identity, founds)| (identity.origin, *founds)),
         };
@@ -237,6 +231,10 @@ impl Node {
         broker.open(env.clone(), Arc::new(BrokerStore::of(env, &journal)), config.mqtt.stored_max()).await;
         let broker = Arc::new(broker);
         let (plane, mut parts) = (journal.start(broker.clone()).await?, Parts::default());
+        if has_lost_its_site {
+            tracing::error!("{LOST_SITE}");
+            plane.health.set_lost_site(true);
+        }
         let users = admin.iter().map(|token| admin::user(token)).collect();
         match async { parts.start(&plane, file, options, standing?, broker, users).await }.await {
             Ok((services, addresses)) => Ok(Node { services, addresses, plane, parts }),
@@ -436,7 +434,8 @@ async fn open_replicas(
     is_cloud: bool,
 ) -> Result<Arc<SiteReplicas>, MeshError> {
     let sealing = (!is_cloud).then(|| plane.sealing.clone());
-    let (env, ages, retention) = (plane.env.clone(), plane.ages.clone(), config.site.retention(&config.retention));
+    let (env, ages, retention) =
+        (plane.env.clone(), plane.ages.clone(), config.site.retention_of_other_sites(&config.retention));
     let opened = plane.env.unblock(move || SiteReplicas::open(env, ages, retention, sealing)).await;
     opened.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into())).map(Arc::new).map_err(MeshError::Replicas)
 }

@@ -1,13 +1,16 @@
 //! What a starting node finds on its disk about its site: who it is, and what the site has configured.
 
-use millpond_actors::{OpenJournal, STORE_FILE, StartError};
+use millpond_actors::{LOG_FILE, OpenJournal, STORE_FILE, StartError, device, settings::Ack};
 use millpond_cluster::{
     identity::{self, IdentityError, Known, Newcomer, NodeIdentity, files},
-    mesh::{MeshError, Stored},
+    mesh::{self, MeshError, Stored},
+    settings::SiteSettings,
 };
 use millpond_core::ids::Incarnation;
 use millpond_env::{Disk, Env};
 use millpond_proto::definitions::Texts;
+use millpond_store::is_blank;
+use std::sync::Arc;
 
 use crate::{
     OpenError,
@@ -82,14 +85,55 @@ fn alone(env: &Env, newcomer: &Newcomer) -> Result<(NodeIdentity, bool), Identit
     }
 }
 
-/// The node's identity, and the first incarnation for a new store, in case this start creates one. It is higher than
-/// that of any store that the node has lost, so that no sequence number is reused. `None` for a node that is alone.
-pub fn enrolled(disk: &dyn Disk) -> Result<Option<(NodeIdentity, Incarnation)>, IdentityError> {
-    if files::is_alone(disk)? && !files::expects_others(disk) {
-        return Ok(None);
+/// What a node finds before it opens its journal.
+pub struct Found {
+    /// The node's identity, and the first incarnation for a new store, in case this start creates one. It is higher than
+    /// that of any store that the node has lost, so that no sequence number is reused. `None` for a node that is alone.
+    pub enrolled: Option<(NodeIdentity, Incarnation)>,
+    pub ack: Ack,
+    /// The configuration names peers, but the disk knows nothing of them.
+    pub has_lost_its_site: bool,
+}
+
+impl Found {
+    /// Blocks.
+    pub fn on(disk: &Arc<dyn Disk>, site: &SiteSettings) -> Result<Found, OpenError> {
+        let has = |name: &str| disk.list("").is_ok_and(|names| names.iter().any(|found| found == name));
+        let is_alone = files::is_alone(disk.as_ref())? && !files::expects_others(disk.as_ref());
+        let identity = if is_alone { None } else { NodeIdentity::load(disk.as_ref())? };
+        // The log is created after the journal, so this one was complete once.
+        if has(STORE_FILE) && has(LOG_FILE) && is_blank(&device(disk, STORE_FILE)).map_err(StartError::Store)? {
+            set_aside(disk.as_ref(), identity.is_some() && site.replicas > 0)?;
+        }
+
+        let has_replicas = disk.list(mesh::FOLDER).is_ok_and(|names| !names.is_empty());
+        let is_empty = !files::is_enrolled(disk.as_ref())? && (!has(STORE_FILE) || has_replicas);
+        let was_lost = files::is_lost(disk.as_ref())?;
+        let has_lost_its_site = identity.is_none() && !site.seeds.is_empty() && (is_empty || was_lost);
+        if has_lost_its_site != was_lost {
+            files::set_lost(disk.as_ref(), has_lost_its_site)?;
+        }
+
+        let default = if files::prefers_auto(disk.as_ref())? { Ack::Auto } else { Ack::Local };
+        let mut found = Found { enrolled: None, ack: site.ack.unwrap_or(default), has_lost_its_site };
+        if let Some(identity) = identity {
+            let disk = disk.as_ref();
+            let stores = if has(STORE_FILE) { files::incarnation(disk)? } else { files::raise_incarnation(disk)? };
+            found.enrolled = Some((identity, Incarnation::first_of(u16::try_from(stores.0).unwrap_or(u16::MAX))));
+        }
+        Ok(found)
     }
-    let Some(identity) = NodeIdentity::load(disk)? else { return Ok(None) };
-    let has_store = disk.list("").is_ok_and(|names| names.iter().any(|name| name == STORE_FILE));
-    let stores = if has_store { files::incarnation(disk)? } else { files::raise_incarnation(disk)? };
-    Ok(Some((identity, Incarnation::first_of(u16::try_from(stores.0).unwrap_or(u16::MAX)))))
+}
+
+/// A node whose peers have its records continues as with a new disk. Another one does not start without its history.
+fn set_aside(disk: &dyn Disk, may_have_replicas: bool) -> Result<(), OpenError> {
+    if !may_have_replicas || files::load_known(disk)?.members.len() < 2 {
+        let detail = "it has only zeros; restore a backup, or delete the file to start without its records".to_owned();
+        return Err(StartError::Store(millpond_store::OpenError::Corrupt { detail }).into());
+    }
+    tracing::error!("the journal has only zeros (MP0402); fetching its records from the peers");
+    let failed = |error| StartError::Store(millpond_store::OpenError::Device(error));
+    // In this order, so that the next start does not take the journal for one that was never created.
+    disk.remove(STORE_FILE).and_then(|()| disk.remove(LOG_FILE)).map_err(failed)?;
+    Ok(())
 }

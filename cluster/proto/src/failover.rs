@@ -19,7 +19,7 @@ use millpond_core::{
     admission::Known,
     ids::{Origin, Seq},
     rule::Remains,
-    time::{Mono, Span},
+    time::{Mono, Span, Timestamp},
     window::Pane,
 };
 
@@ -38,6 +38,8 @@ pub struct Recovered {
     pub panes: Vec<Pane>,
     /// The known events of each device.
     pub devices: BTreeMap<String, Known>,
+    /// When the node last accepted one.
+    pub last_seen: BTreeMap<String, Timestamp>,
 }
 
 /// A replica to recover from. Report the result with [`Failover::recovered`].
@@ -131,6 +133,14 @@ impl Failover {
         recovered.devices.get(device).map_or(Remains::Unknown, |known| Remains::Rules(known.rules.as_ref()))
     }
 
+    /// The devices in a replica, each with the time at which its last event was accepted, and its newest time.
+    pub fn activity(&self, journal_id: JournalId) -> impl Iterator<Item = (&str, Timestamp, Timestamp)> {
+        self.all.get(&journal_id).and_then(|journal| journal.recovered.as_ref()).into_iter().flat_map(|recovered| {
+            let newest = |device: &String| recovered.devices.get(device).map(|known| Timestamp(known.last_time));
+            recovered.last_seen.iter().filter_map(move |(device, seen)| Some((device.as_str(), *seen, newest(device)?)))
+        })
+    }
+
     /// The panes to publish. Each is returned once.
     pub fn publish(&mut self, journal_id: JournalId) -> Vec<Pane> {
         let Some(journal) = self.all.get_mut(&journal_id) else { return Vec::new() };
@@ -179,7 +189,7 @@ mod tests {
 
     fn recovered(panes: Vec<Pane>) -> Option<Recovered> {
         let known = Known { device: "press".to_owned(), seen: vec![(1, 9)], ..Known::default() };
-        Some(Recovered { panes, devices: [("press".to_owned(), known)].into() })
+        Some(Recovered { panes, devices: [("press".to_owned(), known)].into(), ..Recovered::default() })
     }
 
     #[test]

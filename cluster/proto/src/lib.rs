@@ -22,6 +22,7 @@ pub mod placement;
 pub mod promises;
 pub mod ranges;
 pub mod replication;
+pub mod room;
 pub mod roster;
 pub mod shared;
 pub mod sites;

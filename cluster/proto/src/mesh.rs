@@ -24,6 +24,7 @@ mod duties;
 mod edits;
 mod effect;
 mod entries;
+mod history;
 mod members;
 mod outlook;
 mod peers;
@@ -105,6 +106,8 @@ pub struct Settings {
     pub has_peers: bool,
     /// How many other nodes have an event before this one acknowledges it.
     pub copies: u8,
+    /// It waits for them only while they are there. Its peers can then rely on no copy.
+    pub continues_alone: bool,
     /// The number of other nodes that store each event.
     pub replicas: usize,
     /// After this time, a node without a majority forwards its events although peers are missing.
@@ -234,6 +237,8 @@ pub enum Input {
     },
     /// A damaged replica was replaced by an empty one.
     Discarded(JournalId),
+    /// Something about what journals and replicas keep.
+    History(replication::Input),
     /// The last record that this node's journal has in common with the peer's replica; `None` when they do not differ.
     Compared {
         with: Origin,
@@ -278,6 +283,10 @@ pub struct MeshCore<R> {
     has_peers: bool,
     /// [`Settings::copies`] of this node, and of the peers that it has met since its start.
     copies: BTreeMap<Origin, u8>,
+    /// When peers were last told what this node knows of journals.
+    described: Mono,
+    /// A peer has found since the start that this node was not restored from an earlier state of its disk.
+    has_compared: bool,
     started: Mono,
     /// Every node that is up has had time to be heard of.
     has_met: bool,
@@ -316,7 +325,7 @@ impl<R: RngExt> MeshCore<R> {
     /// Starts with what is on disk. Then pass the records of the journal ([`Input::Own`]) and of each replica
     /// ([`Input::ReplicaOpened`], [`Input::Replica`]).
     pub fn new(now: Mono, settings: Settings, saved: Saved, mut rng: R) -> MeshCore<R> {
-        let Settings { me, boots, name, links, has_seeds, shares_broker, replicas, .. } = settings;
+        let Settings { me, boots, name, links, has_seeds, shares_broker, replicas, continues_alone, .. } = settings;
         let boot = (u64::from(me.incarnation.0) << 32) | u64::from(boots);
         let member = Member::new(me.origin, links.addr, boot, &name);
         let documents = Documents::new(me.origin, settings.document_life, saved.documents);
@@ -329,14 +338,16 @@ impl<R: RngExt> MeshCore<R> {
             has_seeds,
             shares_broker,
             has_peers: settings.has_peers,
-            copies: BTreeMap::from([(me.origin, settings.copies)]),
+            copies: BTreeMap::from([(me.origin, if continues_alone { 0 } else { settings.copies })]),
+            described: now,
+            has_compared: false,
             started: now,
             has_met: false,
             roster: Roster::new(&saved.members),
             links: Links::new(now, links, saved.members.iter().map(|member| (member.origin, member.addr)).collect()),
             membership: Membership::new(member, rng, membership::Config::default()),
             replication: Replication::new(
-                replication::Settings { me, replicas, is_awaited: settings.copies > 0, seed },
+                replication::Settings { me, replicas, is_awaited: settings.copies > 0, continues_alone, seed },
                 saved.head,
                 saved.last,
                 saved.replicas,
@@ -414,6 +425,7 @@ impl<R: RngExt> MeshCore<R> {
                 self.replicate(time, replication::Input::Dropped { journal_id, track, floor }, effects);
             }
             Input::Discarded(journal_id) => self.replicate(time, replication::Input::Discarded(journal_id), effects),
+            Input::History(input) => self.replicate(time, input, effects),
             Input::Compared { with, link, common } => self.compared(time, with, link, common, effects),
 
             Input::Recovered { journal_id, events, recovered } => {
@@ -447,6 +459,7 @@ impl<R: RngExt> MeshCore<R> {
         self.member(time, membership::Input::Tick, effects);
         let silent = self.links.silent(time.now).into_iter();
         effects.extend(silent.map(|peer| Effect::Close { peer, why: "nothing arrives on the link" }));
+        self.review_history(time, effects);
         self.replicate(time, replication::Input::Tick, effects);
         if self.links.dial_due(time.now) {
             if self.links.resolve_due(time.now) {

@@ -4,8 +4,11 @@
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use ipnet::IpNet;
+use std::collections::BTreeMap;
 
 const PATHS_MAX: usize = 4;
+/// A network is dead when the others have brought so many datagrams since its last one.
+const MISSED_MAX: u32 = 20;
 
 /// This node's address in each network. Empty without redundant networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,6 +61,29 @@ impl Paths {
     }
 }
 
+/// Finds the networks that bring nothing from a peer while others do.
+#[derive(Debug, Default)]
+pub struct Silences(BTreeMap<IpAddr, [u32; PATHS_MAX]>);
+
+impl Silences {
+    /// Only these peers are watched, by their [canonical](Paths::canonical) addresses.
+    pub fn watch(&mut self, peers: &[IpAddr]) {
+        self.0.retain(|peer, _| peers.contains(peer));
+        peers.iter().for_each(|peer| _ = self.0.entry(*peer).or_default());
+    }
+
+    /// A datagram has arrived in the network with this number.
+    pub fn heard(&mut self, peer: IpAddr, number: usize) {
+        let Some(missed) = self.0.get_mut(&peer) else { return };
+        missed.iter_mut().for_each(|missed| *missed = missed.saturating_add(1));
+        missed[number] = 0;
+    }
+
+    pub fn is_dead(&self, peer: IpAddr, number: usize) -> bool {
+        self.0.get(&peer).is_some_and(|missed| missed[number] >= MISSED_MAX)
+    }
+}
+
 fn host(path: &IpNet, ip: IpAddr) -> u128 {
     bits(ip) & bits(path.hostmask())
 }
@@ -75,6 +101,21 @@ mod tests {
 
     fn parse(text: &str) -> Result<Paths, String> {
         Paths::parse(&text.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_network_is_dead_while_only_the_other_one_brings_datagrams() {
+        let (peer, stranger) = (IpAddr::from([10, 1, 0, 6]), IpAddr::from([10, 1, 0, 7]));
+        let mut silences = Silences::default();
+        silences.watch(&[peer]);
+        for _ in 0..MISSED_MAX {
+            assert!(!silences.is_dead(peer, 1));
+            silences.heard(peer, 0);
+            silences.heard(stranger, 0);
+        }
+        assert!(silences.is_dead(peer, 1) && !silences.is_dead(peer, 0) && !silences.is_dead(stranger, 1));
+        silences.heard(peer, 1);
+        assert!(!silences.is_dead(peer, 1));
     }
 
     #[test]

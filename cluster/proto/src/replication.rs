@@ -12,6 +12,8 @@
 //! - **Pull.** All nodes announce what they have ([`Held`]): when a link comes up, soon after a fetch, a little later
 //!   after pushed runs, and from time to time in full. A node fetches what it needs and another one has, in slices:
 //!   results newest first, raw events oldest first.
+//! - A holder without room for the whole journal keeps its newest records, and the next node that has room becomes a
+//!   further holder ([`history`]).
 //! - When the holders change, the new ones fetch from the old ones, which keep what they have. A journal whose node is
 //!   down gets one more holder. A node with a new store fetches the journals of its earlier ones.
 //!
@@ -22,7 +24,7 @@
 //!    because a peer that was away may have lost its data. It never waits for records that were confirmed before.
 //! 3. No record is fetched again while a fetch of it is running, or while it waits for the disk.
 //! 4. Nothing is announced or acknowledged before [`Input::Persisted`] has reported it.
-//! 5. Records below a floor (deleted by retention) are neither offered nor fetched.
+//! 5. Records below a floor (deleted by retention) are neither offered nor fetched, until the replica reclaims them.
 //! 6. Everything has a limit: running fetches, pushed runs, and the journals and ranges that are stored per peer.
 //! 7. A peer gets no records of this node's journal, and its confirmations do not count, before its replica was
 //!    compared with the journal. After a restore, the same numbers stand for other records there
@@ -37,8 +39,8 @@ use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     planted::{self, Bug},
     ranges::RangeSet,
-    record::Track,
-    time::Mono,
+    record::{Class, Track},
+    time::{Mono, Timestamp},
 };
 use rand::{SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
@@ -48,6 +50,7 @@ use crate::wire::{Held, Run, Stored};
 mod announce;
 mod confirm;
 mod coverage;
+pub mod history;
 mod holders;
 mod ledger;
 pub mod limits;
@@ -60,8 +63,10 @@ mod replicas;
 mod tests;
 
 pub use coverage::Coverage;
+use history::{Described, JournalInfo, Kept, Room};
 pub use ledger::LedgerRow;
 use peer::Peer;
+pub use redundancy::Shortage;
 use repair::Fetching;
 pub use replicas::Copied;
 use replicas::Replicas;
@@ -123,6 +128,18 @@ pub enum Input {
     NotPersisted(RunKey),
     /// Retention has deleted records of a replica up to `floor`.
     Dropped { journal_id: JournalId, track: Track, floor: Seq },
+    /// Some of them were deleted because of their age.
+    Aged { journal_id: JournalId, class: Class, last: Seq },
+    /// A replica has lowered the floor of its events, as [`Replication::reclaimable`] advises.
+    Reclaimed { journal_id: JournalId, floor: Seq },
+    /// What a replica on disk has stored about its journal.
+    Remembered { journal_id: JournalId, info: JournalInfo },
+    /// A peer, which writes to this journal, has sent [`Message::Journals`](crate::wire::Message::Journals).
+    Described { by: JournalId, all: Vec<Described> },
+    /// What this node's journal keeps, and the room for its replicas. `today` is a date that can be trusted.
+    Measured { kept: Kept, rooms: BTreeMap<JournalId, Room>, today: Timestamp },
+    /// How many other members the site has. `is_reduced`: it has removed one.
+    Peers { count: usize, is_reduced: bool },
     /// A replica was replaced by an empty one. Its records are fetched again.
     Discarded(JournalId),
     /// A peer has sent [`Message::Stored`](crate::wire::Message::Stored).
@@ -170,6 +187,8 @@ pub enum Effect {
     /// Acknowledgements that wait for the site can be sent. Records from before the start are replicated too,
     /// but not waited for.
     Confirmed { head: Seq },
+    /// Acknowledgements up to `head` can be sent without that, because the node continues without some peers.
+    Released { head: Seq },
     /// Compare the peer's replica of this node's journal with the journal. If they do not differ, pass
     /// [`Input::Compared`]. Otherwise this node was restored from an earlier state of its disk, and must continue with
     /// another incarnation.
@@ -199,6 +218,8 @@ pub struct Settings {
     pub replicas: usize,
     /// Whether acknowledgements of devices wait for [`Effect::Confirmed`].
     pub is_awaited: bool,
+    /// They wait only a few seconds for peers that are missing or store nothing.
+    pub continues_alone: bool,
     /// For the jitter of retries.
     pub seed: u64,
 }
@@ -220,6 +241,13 @@ pub struct Replication {
     fetches: BTreeMap<FetchId, Fetching>,
     next_fetch: FetchId,
     confirmed: Seq,
+    /// No acknowledgement waits for the records up to here.
+    released: Seq,
+    awaited: confirm::Awaited,
+    /// Of this node's journal; `None` until it is measured.
+    kept: Option<Kept>,
+    infos: BTreeMap<JournalId, JournalInfo>,
+    rooms: BTreeMap<JournalId, Room>,
     /// The newest incarnation of this node that other nodes know.
     newest: Incarnation,
     /// Nothing is fetched before this time, because a write to the disk has failed.
@@ -243,6 +271,11 @@ impl Replication {
             fetches: BTreeMap::new(),
             next_fetch: FetchId(1),
             confirmed: head,
+            released: head,
+            awaited: confirm::Awaited::new(settings.replicas),
+            kept: None,
+            infos: BTreeMap::new(),
+            rooms: BTreeMap::new(),
             newest: settings.me.incarnation,
             rests_until: Mono(0),
             jitter: StdRng::seed_from_u64(settings.seed),
@@ -273,6 +306,7 @@ impl Replication {
             }
             Input::Heard { from, held } => {
                 self.heard(now, from, held, effects);
+                self.note_heard(from);
                 self.confirm(effects);
                 self.repair(now, effects);
             }
@@ -283,6 +317,23 @@ impl Replication {
                 self.rests_until = now.after(limits::DISK_PAUSE);
             }
             Input::Dropped { journal_id, track, floor } => self.copies.raise_floor(journal_id, track, floor),
+            Input::Aged { journal_id, class, last } => self.aged(journal_id, class, last),
+            Input::Reclaimed { journal_id, floor } => {
+                self.copies.reclaim(journal_id, floor);
+                self.peers.values_mut().for_each(|peer| peer.announce_all_at = now);
+            }
+            Input::Remembered { journal_id, info } => _ = self.infos.entry(journal_id).or_insert(info),
+            Input::Described { by, all } => self.hear_described(by, all),
+            Input::Measured { kept, rooms, today } => {
+                self.kept = Some(kept);
+                self.rooms = rooms;
+                self.expire(today, kept.limits.map_or(i64::MAX, |limits| limits[Class::Raw as usize].max_age_ms));
+            }
+            Input::Peers { count, is_reduced } => {
+                self.awaited.possible = self.settings.replicas.min(count);
+                self.awaited.wanted = if is_reduced { self.awaited.possible } else { self.settings.replicas };
+                self.confirm(effects);
+            }
             Input::Discarded(journal_id) => {
                 self.copies.discard(journal_id);
                 self.peers.values_mut().for_each(|peer| peer.announce_all_at = now);
@@ -307,6 +358,7 @@ impl Replication {
             }
             Input::Tick => {
                 self.watch_pushes(now);
+                self.confirm(effects);
                 self.catch_up(now, effects);
                 self.announce_due(now, effects);
                 self.repair(now, effects);

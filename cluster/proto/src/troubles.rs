@@ -22,10 +22,16 @@ pub enum Kind {
     TooFewPeers,
     /// Enough are connected, but they store nothing.
     StalledPeers,
+    /// The node acknowledges without some copies, until its peers store them again.
+    Alone,
     NodeDown,
     /// A node that is up has no link to this one.
     NoLink,
+    /// One of the redundant networks brings nothing from a peer.
+    NetworkDown,
     TooFewCopies,
+    /// Old events have too few copies, and will not get more.
+    NoRoom,
     /// Events do not become final.
     HeldBack,
     Certificate,
@@ -44,6 +50,9 @@ impl Kind {
         match self {
             Kind::NodeDown => Some(("millpond-node-down", Span::from_secs(30))),
             Kind::TooFewCopies => Some(("millpond-too-few-copies", Span::from_secs(60))),
+            Kind::Alone => Some(("millpond-acknowledging-alone", Span::from_secs(30))),
+            Kind::NetworkDown => Some(("millpond-network-down", Span::from_secs(30))),
+            Kind::NoRoom => Some(("millpond-no-room-for-copies", Span::from_secs(60))),
             Kind::Certificate => Some(("millpond-certificate", Span::ZERO)),
             Kind::Damage => Some(("millpond-data-damaged", Span::from_secs(30))),
             Kind::TooFewPeers | Kind::StalledPeers | Kind::NoLink | Kind::HeldBack => None,
@@ -57,9 +66,11 @@ impl Kind {
 
     fn shown_after(self) -> Span {
         match self {
-            Kind::TooFewCopies => Span::from_secs(2),
-            Kind::StalledPeers | Kind::NoLink => Span::from_secs(5),
-            Kind::TooFewPeers | Kind::NodeDown | Kind::HeldBack | Kind::Certificate | Kind::Damage => Span::ZERO,
+            Kind::TooFewCopies | Kind::NoRoom => Span::from_secs(2),
+            Kind::StalledPeers | Kind::NoLink | Kind::NetworkDown => Span::from_secs(5),
+            Kind::TooFewPeers | Kind::Alone | Kind::NodeDown | Kind::HeldBack | Kind::Certificate | Kind::Damage => {
+                Span::ZERO
+            }
         }
     }
 }

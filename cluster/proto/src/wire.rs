@@ -25,7 +25,11 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub use self::dialect::Dialect;
 use crate::{
-    duties, forwarding, identity::Known, lineage::Stamp, replication::JournalId, roster::Listed,
+    duties, forwarding,
+    identity::Known,
+    lineage::Stamp,
+    replication::{JournalId, history::Described},
+    roster::Listed,
     shared::sealing::Secret,
 };
 
@@ -89,6 +93,8 @@ pub enum Message {
     Duties(duties::Report),
     /// How far sinks have come.
     Cursors(Vec<forwarding::Cursor>),
+    /// What the sender knows of journals besides their records. Only for peers with [`Hello::keeps_history`].
+    Journals(Vec<Described>),
     /// The sender shuts down.
     Bye,
 }
@@ -119,6 +125,9 @@ pub struct Hello {
     /// Its shared rows have births, and reported states are among them.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_births: bool,
+    /// It describes journals, serves their aggregates, and looks up resent events.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub keeps_history: bool,
 }
 
 /// The records of one track of a journal that a node has, as ranges of sequence numbers, ascending, with gaps between
@@ -145,6 +154,13 @@ pub struct Run {
     pub last: Seq,
     /// In the order of their sequence numbers.
     pub records: Vec<Record>,
+    /// In a response to a peer: how many hours old the records are at least, so that a new copy is deleted with the others.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub age_h: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

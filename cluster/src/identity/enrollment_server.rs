@@ -143,6 +143,7 @@ fn create_site(
         let sealing_keys = before.sealing_keys.iter().copied().chain([identity.sealing_key()]).collect();
         files::save_known(disk, &Known { sealing_keys, authorities: [origin].into(), ..before.clone() }, &before)?;
         files::set_alone(disk, is_alone)?;
+        files::prefer_auto(disk)?;
         let (authority, revoked) = (authority.certificate(), &BTreeSet::new());
         files::save_membership(
             disk,
@@ -268,6 +269,7 @@ pub fn finish_joining(disk: &dyn Disk) -> Result<(), IdentityError> {
         &record::decode::<(_, _, Vec<_>)>(&joining)
     {
         files::dissolve(disk)?;
+        files::prefer_auto(disk)?;
         files::save_membership(
             disk,
             &Membership { certificate, authority, revoked, incarnation: *incarnation, first_seeds },

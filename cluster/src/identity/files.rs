@@ -14,6 +14,8 @@
 //! trusted/NAME.revoked  the nodes that its authority has revoked, with its signature (MessagePack)
 //! trusted/NAME.shared   a hash of NAME.toml as it was when it last equaled the site's entry
 //! alone           empty; exists until a node that has founded its site by itself opens its port for peers
+//! ack_auto        empty; `site.ack` is `auto` unless it is set. Identities of version 0.3 and earlier lack it
+//! lost            empty; the node started with `site.seeds` and without an identity
 //! members         origin, public key and name of each node that was ever admitted, one per line
 //! authorities     origins of those that have got the key of the authority, one per line
 //! sealing.keys    the keys with which they seal shared entries, in hexadecimal, one per line
@@ -58,6 +60,8 @@ const MEMBERS: &str = "identity/members";
 const INVITES: &str = "identity/invites";
 const JOINING: &str = "identity/joining";
 const ALONE: &str = "identity/alone";
+const ACK_AUTO: &str = "identity/ack_auto";
+const LOST: &str = "identity/lost";
 const AUTHORITIES: &str = "identity/authorities";
 const SEALING_KEYS: &str = "identity/sealing.keys";
 
@@ -176,6 +180,42 @@ pub fn is_alone(disk: &dyn Disk) -> Result<bool, IdentityError> {
 /// When the directory cannot be written.
 pub fn set_alone(disk: &dyn Disk, is_alone: bool) -> Result<(), IdentityError> {
     if is_alone { disk.write(ALONE, b"").map_err(failed(ALONE)) } else { remove(disk, &[ALONE]) }
+}
+
+/// Whether the node has an identity. Blocks.
+///
+/// # Errors
+/// When the directory cannot be read.
+pub fn is_enrolled(disk: &dyn Disk) -> Result<bool, IdentityError> {
+    Ok(read(disk, NODE)?.is_some())
+}
+
+/// Whether `site.ack` is `auto` by default. Blocks.
+///
+/// # Errors
+/// When the directory cannot be read.
+pub fn prefers_auto(disk: &dyn Disk) -> Result<bool, IdentityError> {
+    Ok(read(disk, ACK_AUTO)?.is_some() || !is_enrolled(disk)?)
+}
+
+pub(super) fn prefer_auto(disk: &dyn Disk) -> Result<(), IdentityError> {
+    disk.write(ACK_AUTO, b"").map_err(failed(ACK_AUTO))
+}
+
+/// Whether the node has started with seeds and without an identity. Blocks.
+///
+/// # Errors
+/// When the directory cannot be read.
+pub fn is_lost(disk: &dyn Disk) -> Result<bool, IdentityError> {
+    Ok(read(disk, LOST)?.is_some())
+}
+
+/// Blocks.
+///
+/// # Errors
+/// When the directory cannot be written.
+pub fn set_lost(disk: &dyn Disk, is_lost: bool) -> Result<(), IdentityError> {
+    if is_lost { disk.write(LOST, b"").map_err(failed(LOST)) } else { remove(disk, &[LOST]) }
 }
 
 /// Whether the operator has invited a node or a site, or has trusted one. Blocks.

@@ -4,7 +4,7 @@ use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
-use millpond_actors::{DataPlaneHandle, journal::replica::Replica};
+use millpond_actors::{DataPlaneHandle, journal::replica::Replica, retention_of};
 use millpond_api::{Publisher, broker::SiteBroker, peers::Peer};
 use millpond_core::{definitions::DefinitionSet, ids::Seq, record::Track, time::Span};
 use millpond_env::{Env, StdRng};
@@ -23,6 +23,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::{
     MeshError,
+    aggregates::Aggregates,
     alerts::AlertRelay,
     api::{Arrivals, MeshApi},
     authority::AuthorityState,
@@ -32,6 +33,7 @@ use super::{
     documents::PendingEdits,
     duties::SavedCursors,
     entries::Published,
+    history::History,
     journal_writer::{JournalQueues, Then},
     links::Connections,
     metrics::MeshMetrics,
@@ -151,6 +153,8 @@ pub(crate) struct Mesh {
     pub(super) credentials: Credentials,
     pub(super) journal: JournalQueues,
     pub(super) replicas: Replicas,
+    pub(super) history: History,
+    pub(super) aggregates: Aggregates,
     pub(super) repairs: Repairs,
     pub(super) restart: Restart,
     pub(super) outlook: Outlook,
@@ -209,7 +213,7 @@ impl Mesh {
         let tell = Arc::new(move |done| {
             let _ = to.cast(MeshMsg::Replica(done));
         });
-        let retention = config.retention(&node.settings.now().retention);
+        let retention = retention_of(&node.settings.now().retention);
         let sites = Sites::new(&node, me, transport.clone(), actor.clone(), sites)?;
         let metrics = MeshMetrics::new(&node.registry)?;
         let published = Arc::<Published>::default();
@@ -232,6 +236,8 @@ impl Mesh {
             credentials: Credentials::new(&env, identity, provider, options.certificate_life, authority),
             journal: JournalQueues::new(&env, &node.writer, &actor),
             replicas: Replicas::new(env.clone(), node.ages.clone(), node.sealing.clone(), retention, tell),
+            history: History::default(),
+            aggregates: Aggregates::default(),
             repairs: Repairs::default(),
             restart: Restart::default(),
             outlook: Outlook::default(),
@@ -357,6 +363,10 @@ impl Mesh {
         self.input(Input::Tick);
         if !self.context.node.progress.is_alone() {
             self.deduplicate();
+            self.review_history();
+            // Where there is no peer to wait for, acknowledgements do not pass through the mesh.
+            let replication = self.core.replication();
+            self.context.node.acks.wait(replication.possible_peers().unwrap_or(replication.awaited_peers()) > 0);
         } else if let Ok((head, last)) = heads(&self.context.node.reader) {
             self.input(Input::Committed { head, last });
         }

@@ -58,8 +58,15 @@ impl AlertRelay {
                 return ControlFlow::Break(());
             }
             let (track, records) = (Track::Results, vec![record_of(&row)]);
-            let frame =
-                wire::encode(&Message::Run(Run { origin, incarnation, track, first: row.seq, last: row.seq, records }));
+            let frame = wire::encode(&Message::Run(Run {
+                origin,
+                incarnation,
+                track,
+                first: row.seq,
+                last: row.seq,
+                records,
+                age_h: 0,
+            }));
             links.iter().for_each(|link| link.send_ahead(frame.clone()));
             ControlFlow::Continue(())
         });

@@ -10,7 +10,10 @@ use millpond_actors::{
     journal::replica::Replica,
 };
 use millpond_api::{SiteApi, broker::SiteBroker, peers::Peer};
-use millpond_core::{admission::Known, time::Span};
+use millpond_core::{
+    admission::{Doubts, Known},
+    time::Span,
+};
 use millpond_env::Env;
 use millpond_proto::mesh::{Arrival, Asked, Input, Time};
 use millpond_query::{ApiError, budget::Budgets};
@@ -171,6 +174,10 @@ impl Homes for MeshApi {
             self.env.sleep(AGAIN).await;
         }
         Arrived { homes: homes.unwrap_or_default(), unverified: wanted.len(), ..arrived }
+    }
+
+    async fn find_stored(&self, doubts: &Doubts) -> Vec<u64> {
+        self.find_in_site(doubts).await
     }
 
     fn listens(&self, device: &str, on: bool) {

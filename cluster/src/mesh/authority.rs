@@ -175,7 +175,7 @@ impl Mesh {
     }
 
     /// The member with this name or origin that is down. A new box may have the name of the one that it replaces.
-    fn dead_member(&self, node: &str) -> Result<Shown, ApiError> {
+    pub(super) fn dead_member(&self, node: &str) -> Result<Shown, ApiError> {
         let members = self.members().members;
         let named: Vec<&Shown> = members.iter().filter(|member| member.name == node || member.origin == node).collect();
         let is_removed = self.core.removed().any(|member| member.name == node || member.origin.to_string() == node);
@@ -218,14 +218,11 @@ impl MeshApi {
     }
 
     /// Returns when this node has the signed revocation.
-    pub(super) async fn remove_dead_member(&self, node: &str) -> Result<Shown, ApiError> {
-        let node = node.to_owned();
-        let member = self.read(move |mesh| mesh.dead_member(&node)).await??;
-        let origin = Origin::from_hex(&member.origin).ok_or(ApiError::Unavailable)?;
+    pub(super) async fn remove_for_good(&self, origin: Origin) -> Result<(), ApiError> {
         self.revoke(origin).await?;
         for _ in 0..POLLS {
             if self.read(move |mesh| mesh.credentials.is_signed(origin)).await? {
-                return Ok(member);
+                return Ok(());
             }
             self.env.sleep(POLL).await;
         }

@@ -56,6 +56,7 @@ impl Mesh {
             replicas: self.context.config.replicas as usize,
             // Separate brokers, such as those of earlier versions, keep no copies.
             copies: if separate.is_empty() { copies } else { copies.min(sharing.len()) },
+            continues_alone: self.core.replication().possible_peers().is_some(),
             reachable: sharing.into_iter().collect(),
         });
     }

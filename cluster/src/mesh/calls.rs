@@ -21,9 +21,9 @@ use millpond_query::{
 use super::{
     Mesh, MeshApi,
     actor::Context,
-    authority, broker, commands, devices, outlook, panes,
+    aggregates, authority, broker, commands, devices, outlook, panes,
     peer_requests::{concurrently, next_reply, respond},
-    promises, query_plan, rows, survey,
+    promises, query_plan, resends, rows, survey,
 };
 use crate::{
     sites,
@@ -32,7 +32,8 @@ use crate::{
 
 /// The calls that the mesh handles from its start.
 pub(super) fn handlers() -> Handlers<MeshApi> {
-    authority::handlers()
+    aggregates::handlers()
+        .and(authority::handlers())
         .and(broker::handlers())
         .and(commands::handlers())
         .and(devices::handlers())
@@ -40,6 +41,7 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
         .and(panes::handlers())
         .and(promises::handlers())
         .and(query_plan::handlers())
+        .and(resends::handlers())
         .and(rows::handlers())
         .and(survey::handlers())
         .and(sites::handlers(|api| &api.sites))

@@ -145,7 +145,10 @@ impl MeshApi {
         if self.node.progress.is_alone() {
             return Ok(true);
         }
-        Ok(self.node.site.rows.spread(self.read(|mesh| mesh.core.copies_of_commands()).await?, COPIES_TIMEOUT).await)
+        let awaited =
+            |mesh: &Mesh| (mesh.core.copies_of_commands(), mesh.core.replication().possible_peers().is_some());
+        let (copies, continues_alone) = self.read(awaited).await?;
+        Ok(self.node.site.rows.spread(copies, COPIES_TIMEOUT).await || continues_alone)
     }
 }
 

@@ -22,6 +22,7 @@ use super::{
     api::MeshApi,
     calls::{self, Since},
     journal_writer::{Job, Reply},
+    peer_requests::concurrently,
     survey::warning,
 };
 use crate::transport::Link;
@@ -38,6 +39,10 @@ pub(super) enum Wanted {
     One {
         device: String,
     },
+    /// A device of a node that is down or has lost its disk.
+    Orphan {
+        orphan: String,
+    },
     Page {
         after: Option<String>,
         limit: usize,
@@ -50,8 +55,12 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
     Handlers::<MeshApi>::default().on(DEVICES, async |api, _, wanted| match wanted {
         Wanted::One { device } => Ok(vec![api.node.device_here(&device).await?]),
         Wanted::Page { after, limit, only } => {
-            api.node.devices_here(DeviceQuery { after, only, tenant: None, limit: limit.min(DEVICES_MAX) }).await
+            let asked = DeviceQuery { after, only, tenant: None, limit: limit.min(DEVICES_MAX) };
+            let here = api.node.devices_here(asked.clone()).await?;
+            let orphans = api.read(move |mesh| mesh.orphaned_devices(&asked)).await?;
+            Ok(here.into_iter().chain(orphans).collect())
         }
+        Wanted::Orphan { orphan } => api.read(move |mesh| mesh.orphaned(|name| name == orphan).collect()).await,
     })
 }
 
@@ -72,9 +81,12 @@ impl MeshApi {
             // A node of an earlier version does not filter.
             here.extend(found.into_iter().map(json_of).filter(|device| asked.only.matches_json(device)));
         }
-        self.read(move |mesh| Listed {
-            items: mesh.list_devices(mesh.registered_devices(&asked), here, asked.limit),
-            warnings: mesh.device_warnings(&responded, |node| mesh.core.devices().count_at(node) > 0),
+        self.read(move |mesh| {
+            here.extend(mesh.orphaned_devices(&asked).into_iter().map(json_of));
+            Listed {
+                items: mesh.list_devices(mesh.registered_devices(&asked), here, asked.limit),
+                warnings: mesh.device_warnings(&responded, |node| mesh.core.devices().count_at(node) > 0),
+            }
         })
         .await
     }
@@ -91,8 +103,26 @@ impl MeshApi {
                 Err(_) => _ = responded.remove(&link.peer()),
             }
         }
+        if home.is_some_and(|home| home != self.me.origin && !responded.contains(&home))
+            || known.is_none() && home.is_some()
+        {
+            known = merged_lists(known.into_iter().chain(self.find_orphan(device).await?), 1).pop();
+        }
         let name = device.to_owned();
         self.read(move |mesh| mesh.one_device(&name, known, &responded)).await?
+    }
+
+    /// What the replicas of the site show of a device whose node is down or has lost its disk.
+    async fn find_orphan(&self, device: &str) -> Result<Vec<Json>, ApiError> {
+        let name = device.to_owned();
+        let look = move |mesh: &Mesh| {
+            let able = mesh.reachable().into_iter().filter(|link| mesh.core.keeps_history(link.peer()));
+            (Vec::from_iter(mesh.orphaned(|orphan| orphan == name)), Vec::from_iter(able))
+        };
+        let (here, links) = self.read(look).await?;
+        let wanted = Wanted::Orphan { orphan: device.to_owned() };
+        let there = concurrently(&self.env, links, |link| calls::ask(&self.env, &link, DEVICES, &wanted)).await;
+        Ok(here.into_iter().chain(there.into_iter().flatten().flatten()).map(json_of).collect())
     }
 }
 
@@ -199,6 +229,23 @@ impl Mesh {
         }
         let answer = edited.map(|()| Deleted { device_id: device.to_owned(), deleted: true });
         self.answer_when_saved((Kind::Registry, device), answer, reply);
+    }
+
+    /// When devices last sent to a node that is down or has lost its disk, as far as the replicas here show.
+    fn orphaned(&self, is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = Device> {
+        self.core.orphaned_activity().filter(move |(name, ..)| is_wanted(name)).map(|(name, seen, newest)| {
+            let mut fields = self.device_fields(name);
+            fields.insert("last_seen".into(), seen.as_millis().into());
+            fields.insert("last_time".into(), newest.as_millis().into());
+            Device(fields)
+        })
+    }
+
+    fn orphaned_devices(&self, DeviceQuery { after, only, limit, .. }: &DeviceQuery) -> Vec<Device> {
+        let later = self.orphaned(|name| name > after.as_deref().unwrap_or_default());
+        let matching = later.map(json_of).filter(|device| only.matches_json(device));
+        let first = merged_lists(matching, *limit).into_iter();
+        first.filter_map(|device| serde_json::from_value(device).ok()).collect()
     }
 
     /// The devices of the registry, and those of absent nodes.

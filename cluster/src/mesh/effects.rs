@@ -69,6 +69,7 @@ impl Mesh {
                 self.succeed(common.unwrap_or(self.context.node.progress.head()), newest);
             }
             Effect::Confirmed { head } => self.context.node.acks.confirm(head),
+            Effect::Released { head } => self.context.node.acks.release(head),
             Effect::Ignored => self.context.metrics.ignored.inc(),
             Effect::Malformed => self.context.metrics.malformed.inc(),
 

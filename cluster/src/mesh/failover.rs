@@ -32,7 +32,7 @@ impl Mesh {
             let recovered = match recovered.await.flatten() {
                 Some(Ok(recovered)) => {
                     env.spawn(repeat(node, recovered.signals));
-                    Some(Recovered { panes: recovered.panes, devices: recovered.devices })
+                    Some(Recovered { panes: recovered.panes, devices: recovered.devices, last_seen: recovered.last_seen })
                 }
                 Some(Err(error)) => {
                     tracing::warn!(origin = %journal_id.origin, %error, "the windows of a failed node could not be recovered");

@@ -195,6 +195,7 @@ pub(super) fn network(config: &SiteSettings, registry: &dyn Register) -> prometh
         paths: Paths::parse(&config.paths).unwrap_or_default(),
         received: Some(metrics::path_datagrams(registry)?),
         alert_marks: Marks { dscp: config.alert_dscp, priority: config.alert_priority },
+        silences: Default::default(),
     })
 }
 

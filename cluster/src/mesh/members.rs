@@ -2,13 +2,15 @@
 
 use async_trait::async_trait;
 use millpond_api::members::{
-    Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress,
+    Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress, Removal,
 };
+use millpond_core::{ids::Origin, time::Timestamp};
 use millpond_proto::{
     membership::Health,
     replication::{self, JournalId},
 };
-use millpond_query::ApiError;
+use millpond_query::{ApiError, warnings::Missing};
+use std::collections::BTreeSet;
 
 use super::{actor::Mesh, api::MeshApi};
 use crate::transport::Link;
@@ -19,8 +21,21 @@ impl MemberApi for MeshApi {
         self.call(|mesh, reply| drop(reply.send(Ok(mesh.members())))).await
     }
 
-    async fn remove_member(&self, node: &str) -> Result<Member, ApiError> {
-        self.remove_dead_member(node).await
+    async fn remove_member(&self, node: &str, is_dry_run: bool) -> Result<Removal, ApiError> {
+        let node = node.to_owned();
+        let member = self.read(move |mesh| mesh.dead_member(&node)).await??;
+        let origin = Origin::from_hex(&member.origin).ok_or(ApiError::Unavailable)?;
+        let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
+        let judge = move |mesh: &Mesh| Removal {
+            member,
+            loses: mesh.warnings(&mesh.core.losses_without(&survey, origin), Missing::Events, Timestamp::MIN),
+            may_lose_more: !mesh.core.has_always_waited(origin),
+        };
+        let removal = self.read(judge).await?;
+        if !is_dry_run {
+            self.remove_for_good(origin).await?;
+        }
+        Ok(removal)
     }
 
     async fn ledger(&self) -> Result<Ledger, ApiError> {
@@ -70,7 +85,12 @@ impl Mesh {
                 }
             },
         );
-        Members { site: self.credentials.identity().site.clone(), members: std::iter::once(me).chain(others).collect() }
+        let ack = self.context.node.settings.now().membership.as_ref().map(|membership| membership.ack);
+        Members {
+            site: self.credentials.identity().site.clone(),
+            members: std::iter::once(me).chain(others).collect(),
+            ack: ack.unwrap_or_default().name(),
+        }
     }
 
     pub(super) fn ledger(&self) -> Ledger {

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, pin::Pin};
 
 use bytes::Bytes;
-use millpond_actors::{DataPlaneHandle, settings::Ack};
+use millpond_actors::DataPlaneHandle;
 use millpond_core::{
     admission::Known,
     ids::Origin,
@@ -108,18 +108,23 @@ impl Mesh {
             }
             Seen::Here => {
                 let known = self.context.node.known(devices);
-                let (DataPlaneHandle { progress, acks, .. }, ack) =
-                    (self.context.node.clone(), self.context.config.ack);
+                let DataPlaneHandle { progress, acks, .. } = self.context.node.clone();
+                // Without its peers no node acknowledges anything, and waiting would only make the other one store it all.
+                let (linked, _) = self.core.replication().confirming_peers();
+                let can_confirm = linked >= self.core.replication().awaited_peers();
                 let first_new = self.context.node.opened.next_seq;
                 self.context.env.spawn(async move {
                     let Ok(known) = known.await else { return respond(replies, Reply::Busy { retry_ms: 100 }).await };
-                    if ack == Ack::Site {
+                    if can_confirm {
                         // The other node will acknowledge events that this response lists as known, so they must be
                         // replicated first. Peers confirm only the records since the start.
                         let head = progress.head();
                         let is_awaited = head >= first_new || planted::is(Bug::AwaitOldConfirmation);
                         let begun = env.now();
-                        while is_awaited && acks.confirmed() < head && env.now().since(begun) < SETTLE {
+                        while is_awaited
+                            && acks.released().is_some_and(|released| released < head)
+                            && env.now().since(begun) < SETTLE
+                        {
                             env.sleep(POLL).await;
                         }
                     }

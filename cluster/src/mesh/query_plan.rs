@@ -11,7 +11,7 @@ use millpond_actors::journal::{
     units::metric_units,
 };
 use millpond_api::calls::{Call, CallError, Handlers};
-use millpond_core::{ids::Origin, record::Track, time::Span};
+use millpond_core::{ids::Origin, time::Span};
 use millpond_env::{Boxed, Env};
 use millpond_proto::{
     RangeSet,
@@ -268,7 +268,7 @@ impl Mesh {
         let journal_id = JournalId { origin: parts.first()?.0, incarnation: *incarnation };
         let reader = self.replicas.reader(journal_id)?.clone();
         let without = ranges.iter().copied().collect::<RangeSet>().gaps(0, u64::MAX).into_iter().collect();
-        let has_them = self.core.replication().has_replicated(journal_id, Track::Raw, ranges);
+        let has_them = self.core.replication().can_read(journal_id, ranges);
         has_them.then(|| vec![Journal { reader, without }])
     }
 }

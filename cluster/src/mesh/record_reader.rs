@@ -1,6 +1,6 @@
 //! Reads records from a journal or a replica.
 
-use std::ops::ControlFlow;
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -48,11 +48,59 @@ pub fn read(
     Ok(())
 }
 
+/// The same with the age of each run. `age_of` turns the time at which a record was written into hours.
+///
+/// # Errors
+/// When the journal cannot be read.
+pub(super) fn read_with_ages(
+    reader: &Reader,
+    source: Source,
+    (mut first, last): (Seq, Seq),
+    age_of: impl Fn(i64) -> u32,
+    mut each: impl FnMut(Run) -> ControlFlow<()>,
+) -> Result<(), ReadError> {
+    while first <= last {
+        let mut written = BTreeMap::new();
+        let mut run = read_noting(reader, source, (first, last), RUN_BYTES_MAX, |row| {
+            _ = written.insert(row.seq, row.written_ms)
+        })?;
+        first = run.last.next();
+        let records = std::mem::take(&mut run.records);
+        let ages: Vec<u32> = records.iter().map(|record| age_of(written[&record.seq])).collect();
+        let mut part = run.clone();
+        for (record, age_h) in records.into_iter().zip(ages) {
+            if age_h != part.age_h && !part.records.is_empty() {
+                let rest = Run { first: record.seq, ..run.clone() };
+                let older = Run { last: Seq(record.seq.0 - 1), ..std::mem::replace(&mut part, rest) };
+                if each(older).is_break() {
+                    return Ok(());
+                }
+            }
+            part.age_h = age_h;
+            part.records.push(record);
+        }
+        if each(part).is_break() {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Reads the first of these runs, with at most `bytes_max` bytes, or one record.
 ///
 /// # Errors
 /// When the journal cannot be read.
 pub fn read_one(reader: &Reader, source: Source, first: Seq, last: Seq, bytes_max: usize) -> Result<Run, ReadError> {
+    read_noting(reader, source, (first, last), bytes_max, |_| {})
+}
+
+fn read_noting(
+    reader: &Reader,
+    source: Source,
+    (first, last): (Seq, Seq),
+    bytes_max: usize,
+    mut note: impl FnMut(&RecordRef<'_>),
+) -> Result<Run, ReadError> {
     let classes = Class::ALL.into_iter().filter(|class| class.track() == source.track);
     let (mut records, mut end): (Vec<Record>, Seq) = (Vec::new(), last);
     for class in classes {
@@ -74,6 +122,7 @@ pub fn read_one(reader: &Reader, source: Source, first: Seq, last: Seq, bytes_ma
                 return ControlFlow::Break(());
             }
             bytes += record.payload.len();
+            note(&row);
             records.push(record);
             ControlFlow::Continue(())
         })?;
@@ -81,7 +130,7 @@ pub fn read_one(reader: &Reader, source: Source, first: Seq, last: Seq, bytes_ma
     records.retain(|record| record.seq <= end);
     records.sort_by_key(|record| record.seq);
     let JournalId { origin, incarnation } = source.journal_id;
-    Ok(Run { origin, incarnation, track: source.track, first, last: end, records })
+    Ok(Run { origin, incarnation, track: source.track, first, last: end, records, age_h: 0 })
 }
 
 /// The last record of the journal, and the last record of each track.

@@ -1,7 +1,11 @@
 //! The replicas of other nodes' journals that this node stores. Each has its own file and worker, so that a slow commit
 //! does not delay the other replicas.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, Weak},
+};
 
 use bytes::Bytes;
 use millpond_actors::{
@@ -12,22 +16,23 @@ use millpond_actors::{
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     limits::STATE_KEY_BYTES_MAX,
-    record::{Class, Track},
+    record::{Class, DropReason, Track},
+    time::{Mono, Span},
 };
 use millpond_env::{Disk, Env, Worker};
 use millpond_proto::{
     RangeSet,
     mesh::{Input, StateRecord},
-    replication::{Copied, JournalId, RunKey},
+    replication::{self, Copied, JournalId, RunKey, history::JournalInfo},
     wire::{self, Checkpoint, Run},
 };
 use millpond_store::{
-    Append, CommitError, OpenDevice, OpenError, Options, Put, Reader, ReplicaCommit, ReplicaCommitted, ReplicaRun,
-    ReplicaStore, Retention, Table, history::Policy,
+    Append, CommitError, OpenDevice, OpenError, Options, Put, ReadError, Reader, ReplicaCommit, ReplicaCommitted,
+    ReplicaRun, ReplicaStore, Retention, RetentionRule, RowKind, Rows, Table, Usage, history::Policy,
 };
 use parking_lot::Mutex;
 
-use super::{actor::Mesh, record_reader::state_records};
+use super::{actor::Mesh, allotted::Share, record_reader::state_records};
 
 /// The folder of the replicas on a node's disk.
 pub const FOLDER: &str = "replicas";
@@ -35,6 +40,23 @@ pub const FOLDER: &str = "replicas";
 const CHECKPOINT: [Table; 4] = [Table::Checkpoints, Table::Alerts, Table::Devices, Table::Meta];
 /// Page cache of one replica.
 pub(crate) const CACHE_BYTES: usize = 2 << 20;
+
+pub(super) const HOUR_MS: i64 = 3_600_000;
+const INFO: Rows<JournalInfo> = Rows::new(RowKind::JournalInfo);
+/// A replica that gets no records is written at most this often, and at least that often: aggregates expire too.
+const IDLE_COMMITS: (Span, Span) = (Span::from_secs(30), Span::from_secs(86_400));
+
+/// What a replica deletes.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub retention: Retention,
+    /// By class, the records from here on stay in spite of that.
+    pub keep_from: Option<[Seq; 4]>,
+    /// The limits by which segments are cut.
+    pub sealing: RetentionRule,
+    /// The room for events. It applies when more arrive.
+    pub raw_bytes_max: u64,
+}
 
 /// A result of a worker.
 #[derive(Debug)]
@@ -49,6 +71,7 @@ pub enum Done {
     Stored {
         journal_id: JournalId,
         runs: Vec<RunKey>,
+        reclaimed: Option<Seq>,
         result: Result<ReplicaCommitted, CommitError>,
     },
 }
@@ -60,12 +83,25 @@ pub struct Open {
     pub reader: Reader,
     /// The records that were on disk when it was opened.
     pub copied: Vec<Copied>,
+    share: Share,
 }
 
 impl Open {
-    pub(crate) fn keep_sealed(&self, sealing: &Sealing, retention: &Retention) {
+    pub(crate) fn keep_sealed(&self, sealing: &Sealing, retention: &Retention) -> Arc<Mutex<Policy>> {
         let policy = Policy { retention: retention.rules[Class::Raw as usize], keeps_aggregates: true };
-        sealing.add(&self.replica, self.reader.clone(), policy, ReplicaStore::seal);
+        sealing.add(&self.replica, self.reader.clone(), policy, ReplicaStore::seal)
+    }
+
+    /// What the replica has stored about its journal. One that an earlier version wrote shows only its own deletions.
+    fn info(&self) -> Result<JournalInfo, ReadError> {
+        if let Some(info) = INFO.get(&self.reader, b"")? {
+            return Ok(info);
+        }
+        let (usage, floors) = (self.reader.stats()?, self.reader.floors()?);
+        let is_aged = |class: Class| usage.class(class).dropped_for(DropReason::Quota).records == 0;
+        let mut info = JournalInfo::default();
+        info.kept.deleted = Class::ALL.map(|class| if is_aged(class) { floors[class as usize].0 } else { 0 });
+        Ok(info)
     }
 
     fn has_events(&self) -> bool {
@@ -77,6 +113,7 @@ pub struct Replicas {
     env: Env,
     ages: Arc<Ages>,
     sealing: Arc<Sealing>,
+    /// That of the node's own journal.
     retention: Retention,
     tell: Arc<dyn Fn(Done) + Send + Sync>,
     all: BTreeMap<JournalId, Replica>,
@@ -84,8 +121,17 @@ pub struct Replicas {
 
 struct Replica {
     worker: Box<dyn Worker>,
-    open: Option<(Arc<Mutex<ReplicaStore>>, Reader)>,
+    open: Option<Open>,
+    policy: Option<Arc<Mutex<Policy>>>,
+    /// Until they are known, it deletes nothing.
+    limits: Option<Limits>,
     busy: bool,
+    committed_at: Mono,
+    /// The next commit does not wait for records.
+    is_due: bool,
+    /// What it knows of its journal, and whether that is on disk.
+    info: Option<(JournalInfo, bool)>,
+    reclaim: Option<Seq>,
     runs: Vec<Run>,
     puts: Vec<Put>,
     /// The newest checkpoint received. It is written when the replica has all records up to the checkpoint's cursor.
@@ -128,23 +174,65 @@ impl Replicas {
         let worker = self.env.blocking.worker("copy");
         let (disk, tell) = (self.env.disk.clone(), self.tell.clone());
         worker.run(Box::new(move || tell(Done::Opened { journal_id, result: open_shared(&disk, journal_id) })));
-        self.all.insert(journal_id, Replica::new(worker, None));
+        self.all.insert(journal_id, Replica::new(worker, self.env.now()));
     }
 
     /// Adds a replica that was found at the start.
     pub fn take(&mut self, journal_id: JournalId, open: Open) {
-        open.keep_sealed(&self.sealing, &self.retention);
-        let worker = self.env.blocking.worker("copy");
-        self.all.insert(journal_id, Replica::new(worker, Some((open.replica, open.reader))));
+        self.all.insert(journal_id, Replica::new(self.env.blocking.worker("copy"), self.env.now()));
+        self.opened(journal_id, open);
     }
 
     /// Marks a replica as open.
     pub fn opened(&mut self, journal_id: JournalId, open: Open) {
-        open.keep_sealed(&self.sealing, &self.retention);
         if let Some(copy) = self.all.get_mut(&journal_id) {
-            copy.open = Some((open.replica, open.reader));
+            copy.policy = Some(open.keep_sealed(&self.sealing, &self.retention));
+            copy.open = Some(open);
+            copy.info = None;
         }
         self.work(journal_id);
+    }
+
+    /// Sets the limits of a replica, and the length to which its file may grow.
+    pub fn limit(&mut self, journal_id: JournalId, limits: Limits, file_bytes: u64) {
+        let Some(copy) = self.all.get_mut(&journal_id) else { return };
+        copy.limits = Some(limits);
+        copy.open.iter().for_each(|open| open.share.set(file_bytes));
+        let retention =
+            RetentionRule { max_bytes: limits.sealing.max_bytes.min(limits.raw_bytes_max), ..limits.sealing };
+        copy.policy.iter().for_each(|policy| policy.lock().retention = retention);
+    }
+
+    /// Stores what is known of the journal, deletes what has expired, and reclaims the events after a record. Without
+    /// this, a replica that gets no records would never change.
+    pub fn maintain(&mut self, journal_id: JournalId, usage: &Usage, info: Option<&JournalInfo>, reclaim: Option<Seq>) {
+        let Some(copy) = self.all.get_mut(&journal_id) else { return };
+        if let Some(info) = info.filter(|info| copy.info.as_ref().is_none_or(|(known, _)| known != *info)) {
+            // What is known of a journal without a writer may be all that is left of it.
+            copy.is_due |= info.unheard.is_some();
+            copy.info = Some((info.clone(), false));
+        }
+        let retention = self.ages.spare(copy.limits.map(|limits| limits.retention).unwrap_or_default());
+        let now_ms = self.ages.stamp_ms();
+        let has_expired = usage
+            .classes
+            .iter()
+            .zip(retention.rules)
+            .any(|(class, rule)| class.values > 0 && class.oldest_ms < now_ms.saturating_sub(rule.max_age_ms));
+        let has_work = has_expired || copy.info.as_ref().is_some_and(|(_, is_saved)| !is_saved);
+        let pause = if has_work { IDLE_COMMITS.0 } else { IDLE_COMMITS.1 };
+        copy.is_due |= reclaim.is_some() || self.env.now().since(copy.committed_at) >= pause;
+        copy.reclaim = copy.reclaim.or(reclaim);
+        self.work(journal_id);
+    }
+
+    /// The writer of a replica, and the limits for its aggregates.
+    pub fn for_aggregates(&self, journal_id: JournalId) -> Option<(Weak<Mutex<ReplicaStore>>, RetentionRule)> {
+        let copy = self.all.get(&journal_id)?;
+        let Limits { retention, raw_bytes_max, .. } = copy.limits?;
+        let rule = retention.rules[Class::Raw as usize];
+        let rule = RetentionRule { max_bytes: rule.max_bytes.min(raw_bytes_max), ..rule };
+        Some((Arc::downgrade(&copy.open.as_ref()?.replica), rule))
     }
 
     /// Removes a replica that could not be opened, and returns the runs that waited for it.
@@ -153,23 +241,23 @@ impl Replicas {
     }
 
     pub fn readers(&self) -> impl Iterator<Item = (JournalId, &Reader)> {
-        self.all.iter().filter_map(|(journal_id, copy)| copy.open.as_ref().map(|(_, reader)| (*journal_id, reader)))
+        self.all.iter().filter_map(|(journal_id, copy)| copy.open.as_ref().map(|open| (*journal_id, &open.reader)))
     }
 
     pub fn reader(&self, journal_id: JournalId) -> Option<&Reader> {
-        self.all.get(&journal_id)?.open.as_ref().map(|(_, reader)| reader)
+        self.all.get(&journal_id)?.open.as_ref().map(|open| &open.reader)
     }
 
     /// What fills the holes of a replica.
     pub fn fill(&self, journal_id: JournalId) -> Option<Fill> {
-        let replica = self.all.get(&journal_id)?.open.as_ref()?.0.clone();
+        let replica = self.all.get(&journal_id)?.open.as_ref()?.replica.clone();
         Some(Arc::new(move |hole, records| replica.lock().fill(hole, records)))
     }
 
     /// Starts to replace a damaged replica by an empty one. Returns whether it was open.
     pub fn discard(&mut self, journal_id: JournalId) -> bool {
         let Some(copy) = self.all.get_mut(&journal_id) else { return false };
-        let Some((replica, _)) = copy.open.take() else { return false };
+        let Some(Open { replica, .. }) = copy.open.take() else { return false };
         copy.puts.clear();
         let (disk, tell) = (self.env.disk.clone(), self.tell.clone());
         copy.worker.run(Box::new(move || {
@@ -202,44 +290,67 @@ impl Replicas {
     }
 
     /// Called after a commit, whether it succeeded or failed.
-    pub fn done(&mut self, journal_id: JournalId) {
+    pub fn done(&mut self, journal_id: JournalId, is_stored: bool) {
         if let Some(copy) = self.all.get_mut(&journal_id) {
             copy.busy = false;
+            copy.info.iter_mut().for_each(|(_, is_saved)| *is_saved &= is_stored);
         }
         self.work(journal_id);
     }
 
     fn work(&mut self, journal_id: JournalId) {
         let Some(copy) = self.all.get_mut(&journal_id) else { return };
-        let Some((replica, _)) = copy.open.clone() else { return };
+        let Some(replica) = copy.open.as_ref().map(|open| open.replica.clone()) else { return };
         if copy.busy {
             return;
         }
         copy.take_checkpoint(&replica);
-        if copy.runs.is_empty() && copy.puts.is_empty() {
+        if !std::mem::take(&mut copy.is_due) && copy.runs.is_empty() && copy.puts.is_empty() {
             return;
         }
         copy.busy = true;
+        copy.committed_at = self.env.now();
+        if let Some((info, is_saved @ false)) = &mut copy.info {
+            copy.puts.push(INFO.put(b"", info));
+            *is_saved = true;
+        }
         let runs = std::mem::take(&mut copy.runs);
         let keys: Vec<RunKey> = runs.iter().map(RunKey::of).collect();
+        let grows = keys.iter().any(|run| run.track == Track::Raw);
         let commit = ReplicaCommit {
             runs: runs.into_iter().map(replica_run).collect(),
             puts: std::mem::take(&mut copy.puts),
-            retain: Some(self.ages.spare(self.retention)),
+            retain: copy.limits.map(|limits| self.ages.spare(limits.retention)),
+            keep_from: copy.limits.and_then(|limits| limits.keep_from),
+            raw_bytes_max: copy.limits.map(|limits| limits.raw_bytes_max).filter(|_| grows),
+            reclaim: copy.reclaim.take(),
             now_ms: self.ages.stamp_ms(),
             ..ReplicaCommit::default()
         };
         let tell = self.tell.clone();
         copy.worker.run(Box::new(move || {
             let result = replica.lock().commit(&commit);
-            tell(Done::Stored { journal_id, runs: keys, result });
+            tell(Done::Stored { journal_id, runs: keys, reclaimed: commit.reclaim, result });
         }));
     }
 }
 
 impl Replica {
-    fn new(worker: Box<dyn Worker>, open: Option<(Arc<Mutex<ReplicaStore>>, Reader)>) -> Replica {
-        Replica { worker, open, busy: false, runs: Vec::new(), puts: Vec::new(), checkpoint: None }
+    fn new(worker: Box<dyn Worker>, now: Mono) -> Replica {
+        Replica {
+            worker,
+            open: None,
+            policy: None,
+            limits: None,
+            busy: false,
+            committed_at: now,
+            is_due: false,
+            info: None,
+            reclaim: None,
+            runs: Vec::new(),
+            puts: Vec::new(),
+            checkpoint: None,
+        }
     }
 
     /// A checkpoint is useful only with all records before its cursor. Otherwise it is unknown which of the missing
@@ -248,7 +359,13 @@ impl Replica {
         let Some(checkpoint) = &self.checkpoint else { return };
         let complete = {
             let replica = replica.lock();
-            Track::ALL.into_iter().all(|track| prefix(replica.held().track(track).iter()) >= checkpoint.cursor.0)
+            // A copy of a replica does not cover what that one had deleted.
+            let deleted = self.info.as_ref().map_or([0; 4], |(info, _)| info.kept.deleted);
+            Track::ALL.into_iter().all(|track| {
+                let classes = Class::ALL.into_iter().filter(|class| class.track() == track);
+                let deleted = classes.map(|class| deleted[class as usize]).max().unwrap_or(0);
+                replica.held().track(track).covers(deleted.saturating_add(1), checkpoint.cursor.0)
+            })
         };
         if !complete {
             return;
@@ -265,11 +382,6 @@ fn puts_of(checkpoint: Checkpoint) -> impl Iterator<Item = Put> {
         let fits = (1..=STATE_KEY_BYTES_MAX).contains(&key.len());
         fits.then(|| Put { table, key: key.to_vec(), value: Some(value) })
     })
-}
-
-/// The last sequence number before the first gap.
-fn prefix(mut ranges: impl Iterator<Item = (u64, u64)>) -> u64 {
-    ranges.next().filter(|(first, _)| *first <= 1).map_or(0, |(_, last)| last)
 }
 
 /// The records of a journal that this node has. The sharing policy is not applied yet.
@@ -289,6 +401,10 @@ impl Mesh {
     pub(super) fn replica_found(&mut self, journal_id: JournalId, open: Open) {
         let records = state_records(&open.reader, Seq(1), StateRecord::REPLICA);
         self.input(Input::ReplicaOpened { journal_id, has_events: open.has_events() });
+        match open.info() {
+            Ok(info) => self.input(Input::History(replication::Input::Remembered { journal_id, info })),
+            Err(error) => tracing::warn!(origin = %journal_id.origin, %error, "a replica could not be read"),
+        }
         self.replicas.take(journal_id, open);
         match records {
             Ok((records, _)) => self.input(Input::Replica { journal_id, records }),
@@ -313,14 +429,21 @@ impl Mesh {
                 }
             }
             Done::Discarded(journal_id) => self.input(Input::Discarded(journal_id)),
-            Done::Stored { journal_id, runs, result } => {
+            Done::Stored { journal_id, runs, reclaimed, result } => {
                 let is_stored = result.is_ok();
+                if let Some(floor) = reclaimed.filter(|_| is_stored) {
+                    self.input(Input::History(replication::Input::Reclaimed { journal_id, floor }));
+                }
                 runs.into_iter().for_each(|run| self.input(Input::Stored { run, is_stored }));
                 match result {
                     Ok(committed) => {
                         for range in committed.dropped {
                             let (track, floor) = (range.class.track(), Seq(range.last));
                             self.input(Input::Dropped { journal_id, track, floor });
+                            if range.reason == DropReason::Age {
+                                let aged = replication::Input::Aged { journal_id, class: range.class, last: floor };
+                                self.input(Input::History(aged));
+                            }
                         }
                     }
                     Err(error) => {
@@ -332,7 +455,7 @@ impl Mesh {
                         }
                     }
                 }
-                self.replicas.done(journal_id);
+                self.replicas.done(journal_id, is_stored);
             }
         }
     }
@@ -368,6 +491,7 @@ pub fn replica_run(run: Run) -> ReplicaRun {
         first: run.first,
         last: run.last,
         records: run.records.into_iter().map(append).collect(),
+        age_ms: i64::from(run.age_h) * HOUR_MS,
     }
 }
 
@@ -375,12 +499,12 @@ pub fn replica_run(run: Run) -> ReplicaRun {
 ///
 /// # Errors
 /// When the journal cannot be read.
-pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, millpond_store::ReadError> {
+pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, ReadError> {
     let mut rows = Vec::new();
     for table in CHECKPOINT.into_iter().filter(|table| *table != Table::Alerts) {
         reader.range(table, b"", |key, value| {
             // Peers have the shared rows already.
-            if !is_shared(table, key) {
+            if !is_shared(table, key) && INFO.kind.key_in(table, key).is_none() {
                 rows.push((table as u8, Bytes::copy_from_slice(key), value));
             }
             std::ops::ControlFlow::Continue(())
@@ -393,12 +517,11 @@ pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, millp
 fn open_shared(disk: &Arc<dyn Disk>, journal_id: JournalId) -> Result<Open, OpenError> {
     let path = path_of(journal_id);
     let open = || {
-        let (disk, path) = (disk.clone(), path.clone());
-        open_at(
-            Box::new(move || disk.open(&path)),
-            Options { cache_bytes: CACHE_BYTES, ..Options::default() },
-            journal_id,
-        )
+        let (disk, path, share) = (disk.clone(), path.clone(), Share::default());
+        let of_file = share.clone();
+        let device = Box::new(move || Ok(of_file.around(disk.open(&path)?)));
+        let open = open_at(device, Options { cache_bytes: CACHE_BYTES, ..Options::default() }, journal_id)?;
+        Ok(Open { share, ..open })
     };
     match open() {
         Err(OpenError::Corrupt { detail }) => {
@@ -421,7 +544,7 @@ pub(crate) fn open_at(device: OpenDevice, options: Options, journal_id: JournalI
     let copied = |track| Copied { journal_id, track, covered: held.track(track).clone(), floor: held.floor(track) };
     let copied = Track::ALL.into_iter().map(copied).collect();
     let reader = replica.reader();
-    Ok(Open { replica: Arc::new(Mutex::new(replica)), reader, copied })
+    Ok(Open { replica: Arc::new(Mutex::new(replica)), reader, copied, share: Share::default() })
 }
 
 /// The path of a replica's file.

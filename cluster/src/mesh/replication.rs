@@ -2,6 +2,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
+use millpond_actors::journal::ages::Ages;
 use millpond_core::{
     ids::{Origin, Seq},
     planted::{self, Bug},
@@ -20,7 +21,7 @@ use super::{
     actor::Mesh,
     peer::PeerMsg,
     record_reader::{self, Source},
-    replicas,
+    replicas::{self, HOUR_MS},
 };
 use crate::transport::{Link, Replies};
 
@@ -65,8 +66,9 @@ impl Mesh {
         let source = Source { journal_id, track, version: hello.version, reads_columns: hello.reads_columns };
         let ranges = self.core.replication().offered(journal_id, track, first, last);
         let permits = self.repairs.0.clone();
-        let reader = self.reader_of(journal_id);
-        self.connections.cast(from, PeerMsg::Serve(Repair { permits, reader, source, ranges, bytes_max, replies }));
+        let (reader, ages) = (self.reader_of(journal_id), self.context.node.ages.clone());
+        self.connections
+            .cast(from, PeerMsg::Serve(Repair { permits, reader, ages, source, ranges, bytes_max, replies }));
     }
 
     /// This node's journal, or its replica of another one.
@@ -181,6 +183,7 @@ pub(super) async fn fetch(
 pub(super) struct Repair {
     permits: Arc<Semaphore>,
     reader: Option<Reader>,
+    ages: Arc<Ages>,
     source: Source,
     /// Without missing records, because a run claims to be complete.
     ranges: Vec<(u64, u64)>,
@@ -190,7 +193,7 @@ pub(super) struct Repair {
 
 impl Repair {
     pub async fn serve(self, env: Env) {
-        let Repair { permits, reader, source, ranges, bytes_max, mut replies } = self;
+        let Repair { permits, reader, ages, source, ranges, bytes_max, mut replies } = self;
         let Some(reader) = reader.filter(|_| !ranges.is_empty()) else {
             let _ = replies.send(wire::encode(&Reply::Unknown)).await;
             return replies.finish();
@@ -199,8 +202,10 @@ impl Repair {
         let mut left = bytes_max.clamp(RUN_BYTES_MAX as u64, BYTES_MAX);
         let frames = env.unblock(move || {
             let mut frames = Vec::new();
+            let now_ms = ages.stamp_ms() - ages.unproven().as_millis();
+            let age_of = |written_ms: i64| u32::try_from(now_ms.saturating_sub(written_ms) / HOUR_MS).unwrap_or(0);
             for (first, last) in ranges {
-                record_reader::read(&reader, source, Seq(first), Seq(last), |run| {
+                record_reader::read_with_ages(&reader, source, (Seq(first), Seq(last)), age_of, |run| {
                     left = left.saturating_sub(run.bytes() as u64);
                     frames.push(wire::encode(&Reply::Run(run)));
                     if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

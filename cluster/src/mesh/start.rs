@@ -26,6 +26,7 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
     let patterns = |names: &[String]| names.iter().map(|name| Pattern::new(name)).collect();
     let configured = node.settings.now();
     let device_types = configured.device_types.iter().map(|kind| (kind.name.clone(), patterns(&kind.devices)));
+    let ack = configured.membership.as_ref().map_or(Ack::Local, |membership| membership.ack);
     Settings {
         me,
         boots: node.opened.boots,
@@ -40,7 +41,8 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
         shares_broker: args.broker.is_shared(),
         has_seeds: !config.seeds.is_empty(),
         has_peers: has_peers(config, identity, &args.known, me),
-        copies: if config.ack == Ack::Site { u8::try_from(config.replicas).unwrap_or(u8::MAX) } else { 0 },
+        copies: if ack == Ack::Local { 0 } else { u8::try_from(config.replicas).unwrap_or(u8::MAX) },
+        continues_alone: ack == Ack::Auto,
         replicas: config.replicas as usize,
         forward_alone_after: config.forward_alone_after,
         device_types: device_types.collect(),

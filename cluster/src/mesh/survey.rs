@@ -238,7 +238,7 @@ pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
     let (after, before, why) = match cause {
         Cause::Unreachable { after_ms } => (after_ms, None, "it does not respond"),
         Cause::NoCopy { before_ms } => (None, before_ms, "no node that responds can read all its records"),
-        Cause::Deleted { before_ms } => (None, before_ms, "its replicas have deleted them"),
+        Cause::Deleted { before_ms } => (None, before_ms, "its replicas had no room for them"),
         Cause::Isolated => {
             let message =
                 format!("{} of other nodes may be missing: {node} has not reached its site yet", noun(missing));
@@ -255,6 +255,11 @@ pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
 fn describe(reader: &Reader, coverage: &mut Coverage) -> Result<(), ReadError> {
     let (usage, newest) = (reader.stats()?, coverage.events.iter().rev().take(HELD_RANGES_MAX));
     let firsts = newest.clone().filter(|(first, _)| *first > 1).map(|(first, _)| (Class::Raw, Seq(*first)));
+    let raw = usage.class(Class::Raw);
+    let oldest = (raw.values > 0).then_some(raw.first_seq);
+    let aggregated = reader.sealed()?.hours.map(|hours| hours.first);
+    coverage.reach = oldest.into_iter().chain(aggregated).min().map(|reach| reach.0);
+    let firsts = firsts.chain(oldest.map(|oldest| (Class::Raw, oldest)));
     for (class, from) in Class::ALL.map(|class| (class, usage.class(class).last_seq)).into_iter().chain(firsts) {
         coverage.times.extend(reader.stamp_from(class, from)?.map(|(seq, hlc)| (seq.0, hlc.wall_ms())));
     }

@@ -40,10 +40,16 @@ impl Mesh {
     pub(super) fn report_troubles(&mut self) {
         let (time, node) = (self.context.time(), &self.context.node);
         let (renewal, damage) = (self.credentials.renewal(time.wall), self.reports.damage.clone());
-        let condition = self.core.condition(
-            time,
-            &Facts { settled: node.progress.settled(), renewal, damage, is_alone: node.progress.is_alone() },
-        );
+        let facts = Facts {
+            settled: node.progress.settled(),
+            renewal,
+            damage,
+            is_alone: node.progress.is_alone(),
+            copied_since: self.history.copied_since(),
+            without_aggregates: self.aggregates.without_room().collect(),
+            dead_paths: self.context.transport.dead_paths(&self.connections.addresses()),
+        };
+        let condition = self.core.condition(time, &facts);
         self.context.metrics.show(&condition);
         let shown = || condition.troubles.iter().filter(|trouble| trouble.level >= Level::Health);
         let is_held_up = shown().any(|trouble| trouble.kind.stops_acknowledgements());

@@ -91,7 +91,7 @@ impl SiteReplicas {
             Options { cache_bytes: 0, ballast_bytes: 64 << 10, quick_repair_above: 4 << 20, ..Options::default() }
         };
         let open = replicas::open_at(self.files.device(path_of(site, journal_id)), options, journal_id)?;
-        self.sealing.iter().for_each(|sealing| open.keep_sealed(sealing, &self.retention));
+        self.sealing.iter().for_each(|sealing| drop(open.keep_sealed(sealing, &self.retention)));
         Ok(open)
     }
 

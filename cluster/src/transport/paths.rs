@@ -11,8 +11,10 @@ use std::{
     task::{Context, Poll},
 };
 
+use millpond_core::ids::Origin;
 use millpond_env::{Datagrams, Env, Marks};
-use millpond_proto::paths::Paths;
+use millpond_proto::paths::{Paths, Silences};
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec};
 
 /// How a node uses its networks.
@@ -22,6 +24,24 @@ pub struct Network {
     /// Counts received datagrams, by this node's address in the network.
     pub received: Option<IntCounterVec>,
     pub alert_marks: Marks,
+    pub silences: Arc<Mutex<Silences>>,
+}
+
+impl Network {
+    /// Those of the linked peers from which a network brings nothing, each with this node's address in it.
+    pub fn dead_paths(&self, peers: &[(Origin, SocketAddr)]) -> Vec<(Origin, IpAddr)> {
+        let within = peers.iter().filter(|(_, addr)| self.paths.of(*addr).is_some());
+        let (peers, hosts): (Vec<Origin>, Vec<IpAddr>) =
+            within.map(|(peer, addr)| (*peer, self.paths.canonical(*addr).ip())).unzip();
+        let mut silences = self.silences.lock();
+        silences.watch(&hosts);
+        let mut dead = Vec::new();
+        for (number, own) in self.paths.own().enumerate() {
+            let silent = peers.iter().zip(&hosts).filter(|(_, host)| silences.is_dead(**host, number));
+            dead.extend(silent.map(|(peer, _)| (*peer, own)));
+        }
+        dead
+    }
 }
 
 /// Each network has its own socket, because datagrams for an unreachable one can fill a socket's buffer.
@@ -33,6 +53,7 @@ struct Redundant {
     /// Positions in `sockets`, by network.
     of_paths: Vec<usize>,
     received: Vec<IntCounter>,
+    silences: Arc<Mutex<Silences>>,
     /// Sockets take turns at being read first.
     turn: AtomicUsize,
 }
@@ -52,7 +73,14 @@ pub(super) async fn bind(
     let of_paths = paths.own().map(|ip| more.iter().position(|other| *other == ip).map_or(0, |at| at + 1)).collect();
     let counters = |all: &IntCounterVec| paths.own().map(|ip| all.with_label_values(&[ip.to_string()])).collect();
     let received = network.received.as_ref().map(counters).unwrap_or_default();
-    Ok(Arc::new(Redundant { paths, sockets, of_paths, received, turn: AtomicUsize::new(0) }))
+    Ok(Arc::new(Redundant {
+        paths,
+        sockets,
+        of_paths,
+        received,
+        silences: network.silences.clone(),
+        turn: AtomicUsize::new(0),
+    }))
 }
 
 impl Datagrams for Redundant {
@@ -72,8 +100,12 @@ impl Datagrams for Redundant {
         let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
         for socket in self.sockets[first..].iter().chain(&self.sockets[..first]) {
             if let Poll::Ready((len, from)) = socket.poll_receive(cx, into)? {
-                self.paths.of(from).and_then(|number| self.received.get(number)).inspect(|counter| counter.inc());
-                return Poll::Ready(Ok((len, self.paths.canonical(from))));
+                let peer = self.paths.canonical(from);
+                if let Some(number) = self.paths.of(from) {
+                    self.received.get(number).inspect(|counter| counter.inc());
+                    self.silences.lock().heard(peer.ip(), number);
+                }
+                return Poll::Ready(Ok((len, peer)));
             }
         }
         Poll::Pending

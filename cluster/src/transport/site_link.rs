@@ -263,7 +263,7 @@ async fn call_at(shared: &Shared, site: &str, addr: SocketAddr) -> Result<SiteLi
     let other =
         shared.state.lock().others.iter().find(|other| other.trusted.site == site).map(|other| other.client.clone());
     let client = other.ok_or("the site is not trusted")?;
-    let addr = shared.paths.canonical(addr);
+    let addr = shared.network.paths.canonical(addr);
     let connecting = shared.endpoint.connect_with(client, addr, &handshake::name_of(addr));
     let connecting = connecting.map_err(|error| error.to_string())?;
     let connected = shared.env.timeout(MEETING, connecting).await.map_err(|_| "no response".to_owned())?;

@@ -28,8 +28,7 @@ impl FaultPeriods {
         let injections = evidence.injections.iter().filter(|injection| concerns(&injection.fault));
         let periods = injections.map(faults::period);
         let mut all: Vec<(u64, u64)> = periods.map(|(from, to)| (from.0, to.0 + restart + RECOVERY_NS)).collect();
-        // That is for `recovers` to report.
-        all.extend(faults::lacks_peers_since(evidence, &node.name).map(|since| (since.0, u64::MAX)));
+        all.extend(faults::without_enough_peers(evidence, &node.name).map(|(from, to)| (from.0, to.0 + RECOVERY_NS)));
         let starts = mates.iter().flat_map(|mate| &mate.up);
         all.extend(starts.map(|(begin, _)| (begin.0.saturating_sub(restart), begin.0 + RECOVERY_NS)));
         if refusals {

@@ -46,7 +46,7 @@ pub fn polls_continue(node: &NodeEvidence, journal: &Journal, evidence: &Evidenc
             }
             said.compared(1);
             if next.is_none_or(|(_, sent)| sent.measured > to) {
-                let excused = faults::lost_with_disk(evidence, &node.name, to);
+                let excused = faults::event_lost_with_disk(evidence, &node.name, to);
                 gaps.add_unless(excused, || format!("{} from {} to {}", source.name, at(from), at(to)));
             }
         }
@@ -90,7 +90,7 @@ pub fn arrive(
         let device = &witness.devices[number as usize];
         let example = |text: String| Example::about(Subject::event(&device.name, seq), text);
         let acked = device.readings.get((seq as usize).wrapping_sub(1)).map(|sent| sent.acked);
-        let lost_with_disk = || faults::lost_with_disk(evidence, witness.node_at(device, acked?), acked?);
+        let lost_with_disk = || faults::event_lost_with_disk(evidence, witness.node_at(device, acked?), acked?);
         for (sink, lost) in node.config.sinks.iter().zip(&mut lost) {
             let is_kept = |key| undelivered(&sink.name).any(|of| of.refused.contains::<String>(key));
             let keys = witness.forwarded.get(&sink.target).and_then(|keys| keys.get(&(number, seq)));

@@ -1,7 +1,10 @@
 //! Finds the fault that touched an item, so that a checker can excuse that item and no other.
 
 use millpond_actors::settings::Ack;
+use millpond_core::record::{Class, DropReason};
+use millpond_store::ReplicaStore;
 
+use super::tally::true_time;
 use crate::{
     evidence::Evidence,
     excuse::{Excuse, Excused},
@@ -107,19 +110,35 @@ pub fn replicas(evidence: &Evidence, node: &str) -> usize {
     mate.map_or(0, |mate| mate.config.site.replicas as usize).min(peers.count())
 }
 
-pub fn acknowledges_alone(evidence: &Evidence, node: &str) -> bool {
+pub fn ack_of(evidence: &Evidence, node: &str) -> Ack {
     let mate = evidence.nodes.iter().find(|mate| evidence.are_mates(&mate.name, node));
-    mate.is_none_or(|mate| mate.config.site.ack == Ack::Local)
+    mate.and_then(|mate| mate.config.site.ack).unwrap_or_default()
 }
 
-/// Since when a node has too few peers left to acknowledge anything.
-pub fn lacks_peers_since(evidence: &Evidence, node: &str) -> Option<Instant> {
+/// Whether a node may have acknowledged something without its peers shortly before a `fault`. With `auto` that takes
+/// another one.
+pub fn acknowledges_alone(evidence: &Evidence, node: &str, acked: Instant, fault: &Injection) -> bool {
+    let is_missed = |other: &Injection| {
+        let (begin, end) = period(other);
+        let is_over = end.after(LINKS_NS) < acked && !matches!(other.fault, Fault::Destroy { .. });
+        other != fault && begin <= acked && !is_over && is_in_site(evidence, node, &other.fault)
+    };
+    match ack_of(evidence, node) {
+        Ack::Local => true,
+        Ack::Site => false,
+        Ack::Auto => evidence.injections.iter().any(is_missed),
+    }
+}
+
+/// When a node with `ack = "site"` has too few peers to acknowledge anything: from the loss of one until its removal.
+pub fn without_enough_peers(evidence: &Evidence, node: &str) -> Option<Period> {
     let peers = evidence.nodes.iter().filter(|peer| peer.name != node && evidence.are_mates(&peer.name, node));
-    if acknowledges_alone(evidence, node) || peers.count() >= replicas(evidence, node) {
+    if ack_of(evidence, node) != Ack::Site || peers.count() >= replicas(evidence, node) {
         return None;
     }
-    let losses = disk_losses(evidence, node);
-    losses.iter().find(|loss| matches!(loss.fault, Fault::Destroy { .. })).map(|loss| Instant(loss.at_ns))
+    let loss = disk_losses(evidence, node).into_iter().find(|loss| matches!(loss.fault, Fault::Destroy { .. }))?;
+    let removed = evidence.witness.removed.get(loss.fault.node()?).copied();
+    Some((Instant(loss.at_ns), removed.unwrap_or(evidence.ended.1)))
 }
 
 /// When what a node has written at some time is at its peers: after the first stretch without a fault of the site.
@@ -143,10 +162,29 @@ pub fn copied_by(evidence: &Evidence, node: &str, written: Instant, except: &Inj
 /// The excuse for the loss of what a node has acknowledged at some time.
 pub fn lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> Option<Excused> {
     let (loss, is_uncopied) = loss_of(evidence, node, acked)?;
-    if is_uncopied && acknowledges_alone(evidence, node) {
+    if is_uncopied && acknowledges_alone(evidence, node, acked, loss) {
         return Some(Excuse::NotCopiedYet.by(loss.fault.name()));
     }
     too_many_disks_lost(evidence, node, acked)
+}
+
+/// The same for an event, which a replica may have had no room for.
+pub fn event_lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> Option<Excused> {
+    lost_with_disk(evidence, node, acked).or_else(|| without_room(evidence, node, acked))
+}
+
+/// The excuse for an event that is older than all that a replica at `site.replica_max_bytes` has.
+pub fn without_room(evidence: &Evidence, node: &str, acked: Instant) -> Option<Excused> {
+    let (loss, _) = loss_of(evidence, node, acked)?;
+    let mates = evidence.nodes.iter().filter(|mate| evidence.are_mates(&mate.name, node));
+    let mut limited = mates.filter(|mate| mate.config.site.replica_max_bytes.is_some());
+    let has_deleted = |replica: &ReplicaStore| {
+        let raw = *replica.usage().class(Class::Raw);
+        let is_older = raw.values == 0 || true_time(acked).as_millis() <= raw.oldest_ms + (LINKS_NS / 1_000_000) as i64;
+        raw.dropped_for(DropReason::Quota).records > 0 && is_older
+    };
+    let is_deleted = limited.any(|mate| mate.copies.iter().flat_map(|copy| &copy.replica).any(has_deleted));
+    is_deleted.then(|| Excuse::NoRoomForCopy.by(loss.fault.name()))
 }
 
 /// The same for an edit, which a node acknowledges without its peers.

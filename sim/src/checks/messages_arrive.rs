@@ -167,7 +167,7 @@ impl<'a> Group<'a> {
             let nodes: BTreeSet<_> = others.map(|(node, _)| node).collect();
             if nodes.len() > faults::replicas(evidence, &spec.node) || partitions.iter().any(meets) {
                 group.gaps.push(Gap::of(injection, Excuse::SessionOutOfReach));
-            } else if faults::acknowledges_alone(evidence, &spec.node) {
+            } else if faults::acknowledges_alone(evidence, &spec.node, Instant(injection.at_ns), injection) {
                 group.gaps.push(Gap::of(injection, Excuse::LastMoments));
             }
             group.outages.push(outage);
@@ -316,7 +316,8 @@ impl<'a> Group<'a> {
         };
         let last_moments = || {
             let loss = faults::disk_losses(evidence, node).into_iter().find(is_last_moment)?;
-            faults::acknowledges_alone(evidence, node).then(|| Excuse::LastMoments.by(loss.fault.name()))
+            faults::acknowledges_alone(evidence, node, message.acked, loss)
+                .then(|| Excuse::LastMoments.by(loss.fault.name()))
         };
         too_many.or_else(session_lost).or_else(last_moments)
     }

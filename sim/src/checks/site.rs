@@ -8,6 +8,7 @@
 mod answers;
 pub(super) mod book;
 mod converges;
+mod copies;
 mod doubts;
 mod ledger;
 mod like_one_node;
@@ -86,6 +87,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             Promise::PanesAgree => found.panes_compared += panes::check(&site, &mut said),
             Promise::SurvivorsContinue => survivors::check(&site, &mut said),
             Promise::NoSilentGaps => answers::check(&site, &mut said),
+            Promise::HistoryHasCopies => copies::check(&site, &mut said),
             Promise::LikeOneNode => like_one_node::check(&site, &mut said),
             Promise::Converges => converges::check(&site, &mut said),
             Promise::LedgerCloses => ledger::closes(&site, &mut said),

@@ -115,7 +115,8 @@ impl Plant<'_> {
             }
             _ if self.nodes.len() == 1 => {}
             "join" => self.once("join", toml! { node = last }),
-            "destroy" => self.once("destroy", toml! { node = node }),
+            // Such a site stands still until the operator removes the node, as its health advises.
+            "destroy" if !self.needs_all_nodes() => self.once("destroy", toml! { node = node }),
             change => {
                 let keys = toml! {
                     node = node

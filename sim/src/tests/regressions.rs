@@ -47,6 +47,24 @@ fn an_alert_that_has_ended_and_is_forgotten_does_not_fire_again() {
 }
 
 #[test]
+fn history_without_a_copy_shows_in_health_and_after_its_loss_in_warnings() {
+    check(include_str!("../../regressions/no_room.toml"), &[Bug::HideShortage, Bug::ForgetLosses]);
+}
+
+#[test]
+fn a_site_that_is_reduced_to_one_node_acknowledges_like_one() {
+    check(include_str!("../../regressions/pair_reduced.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn long_resends_holes_and_restored_nodes_keep_their_promises() {
+    check(include_str!("../../regressions/long_resend.toml"), &[]);
+    check(include_str!("../../regressions/hole_in_replica.toml"), &[]);
+    check(include_str!("../../regressions/restored_alone.toml"), &[]);
+}
+
+#[test]
 #[ignore = "slow: a long simulation"]
 fn devices_that_move_and_full_disks_keep_their_promises() {
     for scenario in [

@@ -119,7 +119,7 @@ impl LightSite {
             }
             if first <= last {
                 let records = (first.0..=last.0).filter(|_| track == Track::Raw).map(|seq| self.record(seq)).collect();
-                let run = Run { origin, incarnation, track, first, last, records };
+                let run = Run { origin, incarnation, track, first, last, records, age_h: 0 };
                 let sent = Sent { run, passed: Vec::new(), traces: Vec::new(), summary: None };
                 out.send(wire::encode(&sent.into_delivery())).await?;
                 let Receipt::Stored(stored) = next(&mut receipts).await? else { bail!("refused") };

@@ -39,6 +39,7 @@ Err(error) => {
     // Both fail on a single node of an earlier version.
     if let Ok(members) = remote.get("/v1/site/members").await {
         table::items(&members).iter().for_each(|member| peer(member, report));
+        acknowledgements(&members, report);
     }
     if let Ok(uplinks) = remote.get("/v1/uplinks").await {
         table::items(&uplinks).iter().for_each(|found| uplink(found, report));
@@ -74,6 +75,16 @@ async fn topics(remote: &Remote, report: &mut Report) {
     let Some(first) = topics.first().and_then(|topic| topic["topic"].as_str()) else { return };
     let what = format!("messages on {} topics are not stored, for example on {first}", topics.len());
     report.find("topics", what, "The node acknowledges them, but no query or window has them.", "millpond topics");
+}
+
+/// Not a finding, because both other modes can be a deliberate choice.
+fn acknowledgements(members: &Value, report: &mut Report) {
+    let risk = match (members["ack"].as_str(), table::items(members).len()) {
+        (Some("local"), 2..) => "the newest acknowledged events are lost with this disk",
+        (Some("site"), 2) => "this node acknowledges nothing while its peer is down",
+        _ => return,
+    };
+    report.note("site.ack", format!("{risk}; `ack = \"auto\"` in [site] avoids that"));
 }
 
 fn peer(member: &Value, report: &mut Report) {

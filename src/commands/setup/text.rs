@@ -28,6 +28,10 @@ listen = "{host}:1883"
 [http]
 listen = "{host}:8080"
 
+# In a site with further nodes, an event is acknowledged when a peer has it too. Without a peer, the node continues alone after seconds.
+[site]
+ack = "auto"
+
 # Commands on this machine log in with the token in the file admin.token of the data directory.
 [[auth.users]]
 name = "{commands}"

@@ -31,6 +31,8 @@ pub struct Admitted {
     pub accepted: u32,
     pub duplicates: u32,
     pub rejected: u32,
+    /// The runs with events that were accepted in doubt, because they may be stored although the gate has forgotten them.
+    pub doubted: Vec<usize>,
     /// The original times of the batch, if some were changed.
     pub(super) said: Vec<Timestamp>,
     pub(super) undo: Vec<RunUndo>,
@@ -55,6 +57,7 @@ impl Admitted {
         self.rows = None;
         self.altered = false;
         (self.accepted, self.duplicates, self.rejected) = (0, 0, 0);
+        self.doubted.clear();
         self.said.clear();
         self.undo.clear();
         self.lost.clear();

@@ -3,7 +3,7 @@
 
 use crate::{
     batch::{Batch, Column, ColumnValues},
-    value::Quality,
+    value::{Quality, Value},
 };
 
 const A: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -14,10 +14,28 @@ const C: u64 = 0xa076_1d64_78bd_642f;
 pub fn hashes(batch: &Batch, out: &mut Vec<u64>) {
     values(batch, out);
     for (hash, &quality) in out.iter_mut().zip(&batch.quality) {
-        if quality != Quality::Good {
-            *hash = fold(*hash ^ A, B ^ quality as u64);
-        }
+        *hash = with_quality(*hash, quality);
     }
+}
+
+/// The same hash for a single event.
+pub(super) fn of_cells<'a>(cells: impl Iterator<Item = (&'a str, Value<'a>)>, quality: Quality) -> u64 {
+    let cell = |(metric, value): (&str, Value<'_>)| {
+        let bits = match value {
+            Value::F64(value) => value.to_bits(),
+            Value::I64(value) => value as u64,
+            Value::Bool(value) => u64::from(value),
+            Value::Text(text) => bytes(text.as_bytes()),
+            Value::Bytes(value) => bytes(value),
+        };
+        let name = bytes(metric.as_bytes());
+        fold(bits ^ name, name | 1)
+    };
+    with_quality(cells.map(cell).fold(0, u64::wrapping_add), quality)
+}
+
+fn with_quality(hash: u64, quality: Quality) -> u64 {
+    if quality == Quality::Good { hash } else { fold(hash ^ A, B ^ quality as u64) }
 }
 
 /// Writes a hash of the cells of each row into `out`. Every node computes the same hash for a row. It depends on the

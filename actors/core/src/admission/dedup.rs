@@ -1,6 +1,9 @@
 //! Detects duplicates, remembers accepted events, and undoes that.
 
-use super::{Admitted, Dedup, Gate, RowVerdict, Sender, Slot, content, seen::Seen};
+use super::{
+    Admitted, Dedup, Gate, RowVerdict, Sender, Slot, Stored, content,
+    seen::{Ring, Seen},
+};
 use crate::{
     batch::{Batch, DeviceRef, Run, UNTIMED},
     planted::{self, Bug},
@@ -29,7 +32,34 @@ impl RunUndo {
     }
 }
 
-pub(super) fn admit(gate: &mut Gate, sender: Option<&Sender>, received: Timestamp, batch: &Batch, out: &mut Admitted) {
+/// What the events of a run are compared with, besides the gate's memory of their device.
+struct Earlier<'a> {
+    sender: Option<&'a Sender>,
+    stored: &'a Stored,
+    device: &'a str,
+    /// The device's newest time before the run.
+    newest: Timestamp,
+    is_in_doubt: bool,
+}
+
+impl Earlier<'_> {
+    fn has(&mut self, time: Timestamp, seq: Option<u64>, content: u64) -> bool {
+        if time > self.newest {
+            return false;
+        }
+        let is_stored = self.stored.has(self.device, time, seq, content);
+        self.is_in_doubt |= is_stored.is_none();
+        is_stored == Some(true)
+    }
+}
+
+pub(super) fn admit(
+    gate: &mut Gate,
+    (sender, stored): (Option<&Sender>, &Stored),
+    received: Timestamp,
+    batch: &Batch,
+    out: &mut Admitted,
+) {
     let mut hashed = false;
     for (at, run) in batch.runs().iter().enumerate() {
         let index = out.devices[at].index as usize;
@@ -54,7 +84,12 @@ pub(super) fn admit(gate: &mut Gate, sender: Option<&Sender>, received: Timestam
             }
             undo.seen = (!batch.seqs.is_empty()).then(|| slot.seen.clone());
             let before = out.lost.len();
-            let counts = judge_rows(slot, (dedup, sender), &gate.hashes, batch, run, out);
+            let mut earlier =
+                Earlier { sender, stored, device: batch.device(run), newest: slot.last_time, is_in_doubt: false };
+            let counts = judge_rows(slot, (dedup, &mut earlier), &gate.hashes, batch, run, out);
+            if earlier.is_in_doubt {
+                out.doubted.push(at);
+            }
             undo.pushed = (out.lost.len() - before) as u32;
             out.duplicates += counts.duplicates;
             out.rejected += counts.rejected;
@@ -102,7 +137,7 @@ struct Counts {
 
 fn judge_rows(
     slot: &mut Slot,
-    (dedup, sender): (bool, Option<&Sender>),
+    (dedup, earlier): (bool, &mut Earlier<'_>),
     hashes: &[u64],
     batch: &Batch,
     run: &Run,
@@ -112,7 +147,7 @@ fn judge_rows(
     for row in run.rows() {
         if !out.is_accepted(row) {
             counts.rejected += 1;
-        } else if dedup && is_duplicate(slot, sender, hashes[row], batch, row, out) {
+        } else if dedup && is_duplicate(slot, earlier, hashes[row], batch, row, out) {
             counts.duplicates += 1;
             out.set(batch, row, RowVerdict::Duplicate);
         } else {
@@ -126,15 +161,19 @@ fn judge_rows(
 /// Applies the rules of the module above to a row, and remembers it when it is new.
 fn is_duplicate(
     slot: &mut Slot,
-    sender: Option<&Sender>,
+    earlier: &mut Earlier<'_>,
     hash: u64,
     batch: &Batch,
     row: usize,
     out: &mut Admitted,
 ) -> bool {
     let time = batch.times[row];
+    let sender = earlier.sender;
     match (batch.seq(row), out.said_otherwise(batch, row)) {
-        (Some(seq), None) => is_known_number(slot, seq, time),
+        (Some(seq), None) => {
+            slot.seen.may_have_forgotten(seq, time.0) && earlier.has(time, Some(seq), hash)
+                || is_known_number(slot, seq, time)
+        }
         (Some(seq), Some(_)) => {
             let key = content::with_seq(hash, seq);
             if is_resent(slot, sender, key, NUMBERED_BACK) {
@@ -145,7 +184,7 @@ fn is_duplicate(
             } else {
                 slot.seen.insert(seq);
             }
-            remember(slot, sender, key, out);
+            remember(slot, sender, (key, time), out);
             false
         }
         (None, Some(UNTIMED)) => false,
@@ -156,7 +195,11 @@ fn is_duplicate(
             if may_be_known && is_resent(slot, sender, key, usize::MAX) {
                 return true;
             }
-            remember(slot, sender, key, out);
+            let may_be_forgotten = |ring: &Ring| ring.may_have_forgotten(key, time, sender);
+            if said.is_none() && slot.ring.as_deref().is_some_and(may_be_forgotten) && earlier.has(time, None, hash) {
+                return true;
+            }
+            remember(slot, sender, (key, time), out);
             false
         }
     }
@@ -189,10 +232,11 @@ fn is_resent(slot: &mut Slot, sender: Option<&Sender>, key: u64, last: usize) ->
     }
 }
 
-fn remember(slot: &mut Slot, sender: Option<&Sender>, key: u64, out: &mut Admitted) {
+fn remember(slot: &mut Slot, sender: Option<&Sender>, (key, time): (u64, Timestamp), out: &mut Admitted) {
     let ring = slot.ring.get_or_insert_default();
     sender.into_iter().for_each(|sender| ring.turn_to(sender));
     out.lost.push(ring.push(key));
+    ring.timed(time);
 }
 
 /// Age of events in ms that were stored before they were sent.
@@ -301,7 +345,9 @@ pub(super) fn observe(gate: &mut Gate, received: Timestamp, batch: &Batch, devic
                     }
                     None => content::with_time(gate.hashes[row], time.0),
                 };
-                slot.ring.get_or_insert_default().push(key);
+                let ring = slot.ring.get_or_insert_default();
+                ring.push(key);
+                ring.timed(time);
             }
             slot.last_time = slot.last_time.max(time);
         }

@@ -69,7 +69,7 @@ impl Gate {
             let mut keys: Vec<u64> = older.iter().copied().filter(|key| !newer.contains(key)).collect();
             keys.extend(newer);
             let from = keys.len().saturating_sub(super::seen::RING_MAX);
-            slot.ring = Some(Box::new(Ring::of(keys.split_off(from))));
+            slot.ring = Some(Box::new(Ring::of(keys.split_off(from), slot.last_time)));
         }
     }
 }

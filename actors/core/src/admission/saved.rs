@@ -64,7 +64,7 @@ pub(super) fn load(gate: &mut Gate, bytes: &[u8]) -> Result<(), LoadError> {
             last_seen: Timestamp(last_seen),
             accepted: counts[0],
             seen: seen(&ranges, previous),
-            ring: (!ring.is_empty()).then(|| Box::new(Ring::of(ring))),
+            ring: (!ring.is_empty()).then(|| Box::new(Ring::of(ring, Timestamp(last_time)))),
             skew_ms,
             device_type: gate.type_of(&name),
             quarantined,

@@ -1,6 +1,7 @@
 //! Remembers which events of a device were accepted.
 
 use super::Sender;
+use crate::time::Timestamp;
 
 /// Accepted sequence numbers, as ranges: a device that leaves no gaps has one range.
 ///
@@ -65,6 +66,13 @@ impl Seen {
     pub(super) fn contains(&self, seq: u64) -> bool {
         (self.low <= seq && seq <= self.high)
             || self.more.as_ref().is_some_and(|more| more.lower.iter().any(|&(low, high)| low <= seq && seq <= high))
+    }
+
+    /// Whether the range with this number may have been forgotten. `time` is that of its event.
+    pub(super) fn may_have_forgotten(&self, seq: u64, time: i64) -> bool {
+        let seen = self.previous().filter(|previous| time <= previous.until).map_or(self, |previous| &previous.seen);
+        // Ranges can have been joined since then.
+        seen.more.as_ref().is_some_and(|more| more.lower.len() >= RANGES_MAX / 2 && seq < more.lower[0].0)
     }
 
     /// Accepts `first..=last` when they follow the highest number without a gap, or are the first.
@@ -154,14 +162,56 @@ pub(super) struct Ring {
     sender: Option<Sender>,
     /// One bit for each key: its sender has received the acknowledgement.
     settled: u64,
+    times: Times,
 }
 
 pub(super) const RING_MAX: usize = 64;
 
+/// Upper limits for the times of a device's events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Times {
+    newest: Timestamp,
+    /// Of the events that have left the ring, or will before the next mark.
+    forgotten: Timestamp,
+    /// `newest` at the last mark, and the number of events since. A mark is set after every half of a ring.
+    mark: Timestamp,
+    since_mark: usize,
+    /// Of the events of earlier senders that may be resent.
+    unsettled: Timestamp,
+}
+
+impl Default for Times {
+    fn default() -> Times {
+        let never = Timestamp::MIN;
+        Times { newest: never, forgotten: never, mark: never, since_mark: 0, unsettled: never }
+    }
+}
+
 impl Ring {
-    /// `keys` are ordered from the oldest to the newest.
-    pub(super) fn of(keys: Vec<u64>) -> Ring {
-        Ring { keys: keys.into_iter().take(RING_MAX).collect(), ..Ring::default() }
+    /// `keys` are ordered from the oldest to the newest. No event of the device is later than `newest`.
+    pub(super) fn of(keys: Vec<u64>, newest: Timestamp) -> Ring {
+        let forgotten = if keys.len() >= RING_MAX / 2 { newest } else { Timestamp::MIN };
+        let times = Times { newest, forgotten, mark: newest, ..Times::default() };
+        Ring { keys: keys.into_iter().take(RING_MAX).collect(), times, ..Ring::default() }
+    }
+
+    /// Notes the time of the event whose key was just pushed.
+    pub(super) fn timed(&mut self, time: Timestamp) {
+        let times = &mut self.times;
+        times.newest = times.newest.max(time);
+        times.since_mark += 1;
+        if times.since_mark == RING_MAX / 2 {
+            times.forgotten = times.mark;
+            times.mark = times.newest;
+            times.since_mark = 0;
+        }
+    }
+
+    /// Whether an event may be the resend of one that has left the ring. The ring must be turned to its sender.
+    pub(super) fn may_have_forgotten(&self, key: u64, time: Timestamp, sender: Option<&Sender>) -> bool {
+        time <= self.times.forgotten
+            && (sender.is_none() || time <= self.times.unsettled)
+            && !self.contains(key, usize::MAX)
     }
 
     pub(super) fn keys(&self) -> Vec<u64> {
@@ -192,6 +242,8 @@ impl Ring {
         }
         if self.sender.as_ref().is_some_and(Sender::is_settled) {
             self.settled |= self.newest(0, self.own as usize).fold(0, |all, at| all | 1 << at);
+        } else {
+            self.times.unsettled = self.times.newest;
         }
         (self.sender, self.own) = (Some(sender.clone()), 0);
     }
@@ -235,7 +287,7 @@ impl Ring {
         let mut keys = self.keys();
         if let Some(at) = keys.iter().rposition(|&known| known == key) {
             keys.remove(at);
-            *self = Ring::of(keys);
+            *self = Ring { keys, times: self.times, ..Ring::default() };
         }
     }
 

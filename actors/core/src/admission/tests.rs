@@ -305,7 +305,7 @@ fn events_that_look_the_same_are_new_unless_their_sender_was_lost() {
         let mut admit = |sender: &Sender| {
             let rows = [event("p", -1, None, 1.0), event("q", None, 1, 1.0)];
             let (mut batch, mut out) = (batch(&rows), Admitted::default());
-            gate.admit_from(Some(sender), NOW, &mut batch, &mut out);
+            gate.admit_from((Some(sender), &Stored::default()), NOW, &mut batch, &mut out);
             letters(&out, rows.len())
         };
         let first = [admit(&settled), admit(&settled)];
@@ -315,6 +315,91 @@ fn events_that_look_the_same_are_new_unless_their_sender_was_lost() {
     check(Dedup::Resent, ["aa", "aa", "aa", "dd"]);
     check(Dedup::Always, ["aa", "dd", "dd", "dd"]);
     check(Dedup::Never, ["aa", "aa", "aa", "aa"]);
+}
+
+/// Admits events as a shard does: it looks up those in doubt among the batches that are `stored`.
+fn admit_with(gate: &mut Gate, sender: &Sender, events: &[Event], stored: &mut Vec<(Batch, Admitted)>) -> Admitted {
+    let (mut batch, mut out) = (batch(events), Admitted::default());
+    gate.admit_from((Some(sender), &Stored::default()), NOW, &mut batch, &mut out);
+    let doubted = out.doubted.clone();
+    if !doubted.is_empty() {
+        gate.take_back(&mut batch, &out);
+        let mut doubts = Doubts::default();
+        doubts.add(&batch, |_| true);
+        let mut found = Stored::new(doubts);
+        stored.iter().for_each(|(batch, admitted)| found.add_admitted(batch, admitted));
+        gate.admit_from((Some(sender), &found), NOW, &mut batch, &mut out);
+        assert_eq!(out.doubted, [0; 0]);
+    }
+    stored.push((batch, out.clone()));
+    Admitted { doubted, ..out }
+}
+
+proptest! {
+    #[test]
+    fn a_resend_of_any_length_counts_once(
+        (sent, from, more) in (1i64..400).prop_flat_map(|sent| (Just(sent), 0..sent, 0i64..100)),
+        at_once in 1usize..300,
+        step in proptest::option::of(1u64..3),
+        is_restarted: bool,
+    ) {
+        let (mut gate, mut stored) = (gate(Policy::default()), Vec::new());
+        let events = |range: std::ops::Range<i64>| {
+            Vec::from_iter(range.map(|at| event("p", at - 1000, step.map(|step| at as u64 * step), 1.0)))
+        };
+        let mut accepted = 0;
+        for range in [0..sent, from..sent + more] {
+            if is_restarted {
+                gate.load(&gate.save()).unwrap();
+            }
+            let sender = Sender::default();
+            for some in events(range).chunks(at_once) {
+                accepted += admit_with(&mut gate, &sender, some, &mut stored).accepted;
+            }
+        }
+        prop_assert_eq!(i64::from(accepted), sent + more);
+    }
+}
+
+#[test]
+fn a_steady_sender_causes_no_lookups() {
+    let (mut gate, mut stored, sender) = (gate(Policy::default()), Vec::new(), Sender::default());
+    for second in [-5, -4, -9] {
+        for tag in 0..200 {
+            let out = admit_with(&mut gate, &sender, &[event("p", second, None, f64::from(tag))], &mut stored);
+            assert!(out.accepted == 1 && out.doubted.is_empty(), "tag {tag} of second {second}");
+        }
+    }
+}
+
+#[test]
+fn a_stored_event_has_the_identity_that_the_gate_gives_its_resend() {
+    let cells =
+        [("force", Value::F64(1.5)), ("n", Value::I64(-2)), ("on", Value::Bool(true)), ("job", Value::Text("A-7"))];
+    let mut builder = BatchBuilder::default();
+    builder.begin("p");
+    builder.time(NOW);
+    for (metric, value) in cells {
+        assert!(builder.cell(metric, value));
+    }
+    builder.end();
+    let (batch, mut doubts, mut hashes) = (builder.finish().swap_remove(0), Doubts::default(), Vec::new());
+    doubts.add(&batch, |_| true);
+    content::hashes(&batch, &mut hashes);
+
+    let cells = [&cells[..], &[("computed", Value::F64(3.0))]].concat();
+    let found = crate::readings::Event {
+        device: "p",
+        time: NOW,
+        seq: None,
+        quality: Default::default(),
+        cells: &cells,
+        order: 0,
+    };
+    let mut stored = Stored::new(doubts);
+    stored.add([identity(&found, |metric| metric != "computed")]);
+    assert_eq!(stored.has("p", NOW, None, hashes[0]), Some(true));
+    assert_eq!(stored.has("p", NOW, None, hashes[0] + 1), Some(false));
 }
 
 #[test]

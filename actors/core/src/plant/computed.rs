@@ -157,6 +157,11 @@ impl Computer {
 }
 
 impl Plant {
+    pub fn is_computed(&self, device: &str, metric: &str) -> bool {
+        let mut formulas = self.formulas.iter().filter(|formula| *formula.metric == *metric);
+        formulas.any(|formula| formula.devices.iter().any(|pattern| pattern.matches(device)))
+    }
+
     /// Stored events without their computed metrics, to compare them with events that a device sends again.
     pub fn as_sent<'a>(&self, stored: &'a Batch) -> Cow<'a, Batch> {
         let mut sent = Cow::Borrowed(stored);

@@ -74,6 +74,8 @@ const PATIENCE: Span = Span::from_secs(5);
 const AGAIN: Span = Span::from_millis(100);
 /// Approximate maximum size of a request.
 const REQUEST_BYTES: usize = 256 << 10;
+/// How long a node that continues alone waits for the copies of a message.
+const ALONE_AFTER: Span = Span::from_secs(4);
 
 /// A reading of the site's hybrid clock, and the node that took it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -226,15 +228,25 @@ impl Site {
     /// must not be.
     pub async fn passed(&self, write: Option<u64>, passing: Passing) -> bool {
         if let Some(write) = write {
-            self.mirror.safe(write).await;
+            self.with_copies(self.mirror.safe(write)).await;
         }
         if let Some(news) = passing.news {
             self.told(news).await;
             let have_it = || self.peers.lock().values().filter(|peer| peer.feed.has_confirmed(news)).count();
-            self.until(|| have_it() >= self.copies()).await;
+            self.with_copies(self.until(|| have_it() >= self.copies())).await;
         }
         self.carried(&passing).await;
         self.written(&passing).await
+    }
+
+    /// Waits for the copies of peers. With `ack = "auto"`, one that stores nothing does not stop the node.
+    async fn with_copies(&self, copied: impl Future<Output = ()>) {
+        let continues_alone = self.view.lock().as_ref().is_some_and(|view| view.continues_alone);
+        if continues_alone {
+            let _ = self.env.timeout(ALONE_AFTER, copied).await;
+        } else {
+            copied.await;
+        }
     }
 
     /// Runs a task until `ended` is cancelled.

@@ -218,6 +218,9 @@ async fn admit(server: &Server, connect: Connect, caller: &Caller) -> Result<(Ad
     if connect.properties.has(id::AUTH_METHOD) {
         return Err(refused(Reason::BadAuthenticationMethod));
     }
+    if server.node.ingest.has_lost_its_site() {
+        return Err(refused(Reason::ServerUnavailable));
+    }
     let named = !connect.client_id.is_empty();
     if !named && version != Version::V5 && !connect.clean_start {
         return Err(refused(Reason::BadClientId));

@@ -614,6 +614,7 @@ fn reason_of(verdict: &Receipt) -> Reason {
         Receipt::Stored { .. } => Reason::Success,
         Receipt::Refused(Refusal::Full) => Reason::QuotaExceeded,
         Receipt::Refused(Refusal::Stopping) => Reason::ServerShuttingDown,
+        Receipt::Refused(Refusal::NoSite) => Reason::ServerUnavailable,
         Receipt::Refused(Refusal::Failed | Refusal::DiskFailed) => Reason::Unspecified,
     }
 }

@@ -1,9 +1,18 @@
 //! Routes: the nodes of a site, and which records each of them has.
 
+use serde::Deserialize;
+
+use super::param;
 use crate::{
     Access::{Admin, Viewer},
     Route, endpoint,
 };
+
+#[derive(Deserialize)]
+struct Removing {
+    #[serde(default)]
+    dry_run: bool,
+}
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -19,8 +28,12 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/site/members/{node}",
             Admin,
             "Removes a node that is down from the site, by its name or origin, and revokes it.",
-            |call| async move { Ok(call.site().remove_member(call.path("node")).await?) },
-        ),
+            |call| async move {
+                let Removing { dry_run } = call.params()?;
+                Ok(call.site().remove_member(call.path("node"), dry_run).await?)
+            },
+        )
+        .params(const { &[param("dry_run", "true only returns what the removal would lose.")] }),
         endpoint(
             "get",
             "/v1/site/duties",

@@ -3,17 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::{
-    SiteApi,
-    cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlQuery},
-    commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
-    definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
-    devices::{Device, Fields, RegistryApi, Revocation},
-    members::{Ledger, Member, MemberApi, Members},
-    other_sites::{OtherSiteApi, Question, Uplinks},
-    rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
-    twins::{Reported, Twin, TwinApi},
-};
+use millpond_api::{SiteApi, cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlQuery}, commands::{CommandApi, CommandStatus, Commands, NewCommand, Status}, definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved}, devices::{Device, Fields, RegistryApi, Revocation}, members::{Ledger, MemberApi, Members, Removal}, other_sites::{OtherSiteApi, Question, Uplinks}, rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts}, twins::{Reported, Twin, TwinApi}};
 use millpond_query::{ApiError, Json, sql::SqlAnswer};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -101,13 +91,13 @@ impl RegistryApi for MemorySite {
 
 #[async_trait]
 impl MemberApi for MemorySite {
-    async fn remove_member(&self, _: &str) -> Result<Member, ApiError> {
+    async fn remove_member(&self, _: &str, _: bool) -> Result<Removal, ApiError> {
         Err(ApiError::Unavailable)
     }
 
     async fn members(&self) -> Result<Members, ApiError> {
         self.called("members".into());
-        Ok(Members { site: "mill".into(), members: vec![] })
+        Ok(Members { site: "mill".into(), members: vec![], ack: "auto" })
     }
 
     async fn ledger(&self) -> Result<Ledger, ApiError> {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use millpond_core::{
-    admission::{Admitted, Gate, Known, Sender},
+    admission::{Admitted, Gate, Known, Sender, Stored},
     batch::{Batch, DeviceRef},
     expr::Expr,
     identity,
@@ -94,13 +94,19 @@ impl ShardCore {
     }
 
     /// Checks a received batch.
-    pub fn admit(&mut self, sender: Option<&Sender>, received: Timestamp, batch: &mut Batch, out: &mut Admitted) {
+    pub fn admit(
+        &mut self,
+        from: (Option<&Sender>, &Stored),
+        received: Timestamp,
+        batch: &mut Batch,
+        out: &mut Admitted,
+    ) {
         let quarantined =
             |device: &str| self.gate.find(device).is_some_and(|index| self.gate.device(index).quarantined);
         if !self.trips.gate.as_deref().is_some_and(quarantined) {
             trip(&self.trips.gate, batch);
         }
-        self.gate.admit_from(sender, received, batch, out);
+        self.gate.admit_from(from, received, batch, out);
     }
 
     /// The batch with its computed metrics; `None` when it has none.

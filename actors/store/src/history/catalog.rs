@@ -66,6 +66,13 @@ pub(crate) struct Caches {
     pub damaged_rollups: BTreeSet<u64>,
 }
 
+impl Caches {
+    /// The next search reads all exclusions again.
+    pub fn forget_exclusions(&mut self) {
+        self.excluded = Excluded::default();
+    }
+}
+
 /// How much of a journal is sealed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sealed {
@@ -77,6 +84,8 @@ pub struct Sealed {
     pub earliest: Option<Timestamp>,
     pub minutes: Option<Reach>,
     pub hours: Option<Reach>,
+    /// Some aggregates are of events that are deleted.
+    pub has_only_copies: bool,
 }
 
 /// The aggregates of one resolution.
@@ -87,6 +96,8 @@ pub struct Reach {
     pub bytes: u64,
     pub events: u64,
     pub earliest: Timestamp,
+    /// The first record that they have.
+    pub first: Seq,
 }
 
 /// Makes readers list the segments and rollups again, and keeps releases out that do not know them.
@@ -113,6 +124,7 @@ impl Reader {
                 resolution: Span(rollups.clone().next_back()?.length),
                 bytes: rollups.clone().map(|rollup| rollup.bytes).sum(),
                 events: rollups.clone().map(|rollup| rollup.events).sum(),
+                first: Seq(rollups.clone().next()?.first()),
                 earliest: Timestamp(rollups.map(|rollup| rollup.times.0).min()?),
             })
         };
@@ -126,6 +138,7 @@ impl Reader {
             earliest: catalog.segments.iter().map(|segment| Timestamp(segment.times.0)).chain(oldest).min(),
             minutes: reach(Tier::Minutes),
             hours: reach(Tier::Hours),
+            has_only_copies: catalog.tiers.rollups.iter().any(|rollup| rollup.is_only_copy),
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
+use bytes::Bytes;
 use millpond_core::{
     exclusions::Exclusions,
     ids::Seq,
@@ -53,7 +54,11 @@ fn listed(payload: &[u8]) -> Vec<LeftOut> {
 
 /// Keeps a record of exclusions that is about to be deleted, because events can be kept for longer.
 pub(crate) fn keep(txn: &WriteTransaction, record: &RecordRef<'_>) -> Result<(), Fault> {
-    entries::replace(txn, Table::History, &key(record.seq.0), Some(record.payload)).map(drop)
+    keep_payload(txn, record.seq, record.payload)
+}
+
+pub(super) fn keep_payload(txn: &WriteTransaction, record: Seq, payload: &[u8]) -> Result<(), Fault> {
+    entries::replace(txn, Table::History, &key(record.0), Some(payload)).map(drop)
 }
 
 /// All events up to record `last` are deleted.
@@ -74,6 +79,22 @@ impl Reader {
             ControlFlow::Continue(())
         })?;
         reader.left_out_in_journal(from, each).map(drop)
+    }
+
+    /// The records of exclusions before a number, with their payloads. They may have been deleted from the journal.
+    pub fn exclusions_before(&self, end: Seq) -> Result<Vec<(Seq, Bytes)>, ReadError> {
+        let (reader, mut found) = (self.snapshot()?, BTreeMap::new());
+        reader.range(Table::History, &key(0), |key, payload| {
+            found.extend(key[1..].try_into().map(|record| (Seq(u64::from_be_bytes(record)), payload)));
+            ControlFlow::Continue(())
+        })?;
+        reader.scan(Class::State, Seq(0), |row| {
+            if row.kind == RecordKind::LeftOut {
+                found.insert(row.seq, Bytes::copy_from_slice(row.payload));
+            }
+            if row.seq < end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        Ok(found.into_iter().filter(|(record, _)| *record < end).collect())
     }
 
     /// The excluded events of the records from `from` on.

@@ -76,7 +76,7 @@ pub(super) enum Job<'a> {
 pub(super) fn next<'a>(catalog: &'a Catalog, policy: &Policy, urge: Urge, skipped: &RangeSet) -> Option<Job<'a>> {
     let state = |segment: &Segment| match skipped.contains(segment.first) {
         true => [true; 2],
-        false => catalog.tiers.rolled.each_ref().map(|rolled| tiers::has(rolled, segment.first)),
+        false => catalog.tiers.rolled.each_ref().map(|rolled| tiers::covers(rolled, segment.first, segment.last)),
     };
     let combined = [Tier::Hours, Tier::Minutes].into_iter().find_map(|tier| combine(catalog, tier, policy));
     let mut groups = catalog.segments.chunk_by(|a, b| a.last + 1 == b.from && state(a) == state(b));

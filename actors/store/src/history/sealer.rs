@@ -76,6 +76,10 @@ impl Sealer {
         Sealer { reader, policy, skipped: Default::default() }
     }
 
+    pub fn set_policy(&mut self, policy: Policy) {
+        self.policy = policy;
+    }
+
     /// Tries again what could not be read, because it may be repaired.
     pub fn retry(&mut self) {
         self.skipped = Default::default();
@@ -210,17 +214,20 @@ fn merge(reader: &Reader, segments: &[Segment]) -> Result<What, Fault> {
 }
 
 fn roll_up(search: &Search<'_>, tier: Tier, segments: &[Segment]) -> Result<What, Fault> {
+    // A rollup that was copied from another file can end within a segment.
+    let copied = search.catalog.tiers.records(tier);
+    let search = &Search { without: &copied, ..search.clone() };
     let inputs = segments.iter().map(|of| Input::open(search, Source::Segment(of))).collect::<Result<Vec<_>, _>>()?;
     let length = if tier == Tier::Hours { Some(HOUR) } else { rollup::minutes_for(&inputs)? };
     let parts = segments.iter().map(|segment| Rollup {
         id: 0,
         length: length.unwrap_or_default(),
-        records: vec![(segment.from, segment.last)],
+        records: copied.gaps(segment.from, segment.last),
         times: segment.times,
         written_ms: (segment.facts.oldest_ms, segment.newest_ms),
         bytes: 0,
         events: segment.events,
-        exclusions: search.excluded.count(&[(segment.from, segment.last)]),
+        exclusions: search.excluded.count(&copied.gaps(segment.from, segment.last)),
         is_only_copy: false,
     });
     let content = length.map(|length| rollup::build(&inputs, length)).transpose()?;

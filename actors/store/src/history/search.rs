@@ -48,6 +48,7 @@ pub struct Steps {
 pub type Coarse = (Span, Timestamp, Timestamp);
 
 /// Reads the events of one commit.
+#[derive(Clone)]
 pub struct Search<'a> {
     pub(super) reader: Reader,
     pub(super) catalog: Arc<Catalog>,
@@ -83,6 +84,12 @@ impl Search<'_> {
     #[must_use]
     pub fn backward(self, is_backward: bool) -> Self {
         Search { is_backward, ..self }
+    }
+
+    /// Also finds the events that count in another journal.
+    #[must_use]
+    pub fn with_excluded(self) -> Self {
+        Search { excluded: Excluded::default(), ..self }
     }
 
     /// Finds the readings of a metric, or with `steps` also aggregates in their place.

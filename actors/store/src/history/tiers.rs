@@ -70,10 +70,15 @@ impl Rollup {
     pub fn first(&self) -> u64 {
         self.records.first().map_or(0, |(first, _)| *first)
     }
+
+    pub fn overlaps(&self, first: u64, last: u64) -> bool {
+        self.records.iter().any(|range| range.0 <= last && first <= range.1)
+    }
 }
 
-pub(super) fn has(ranges: &[(u64, u64)], record: u64) -> bool {
-    ranges.iter().any(|(first, last)| (*first..=*last).contains(&record))
+/// Whether one of the ranges has all records from `first` to `last`.
+pub(super) fn covers(ranges: &[(u64, u64)], first: u64, last: u64) -> bool {
+    ranges.iter().any(|range| range.0 <= first && last <= range.1)
 }
 
 pub(super) fn piece_key(id: u64, number: u32) -> Vec<u8> {
@@ -99,6 +104,11 @@ fn entry<T: DeserializeOwned + Default>(txn: &WriteTransaction, key: &[u8]) -> R
 impl Tiers {
     pub(super) fn of(&self, tier: Tier) -> impl DoubleEndedIterator<Item = &Rollup> + Clone {
         self.rollups.iter().filter(move |rollup| rollup.tier() == tier)
+    }
+
+    /// The records that the rollups of a tier have.
+    pub(super) fn records(&self, tier: Tier) -> RangeSet {
+        self.of(tier).flat_map(|rollup| rollup.records.iter().copied()).collect()
     }
 
     pub(super) fn change(
@@ -191,12 +201,12 @@ pub(crate) fn limit(txn: &WriteTransaction, too_old_ms: i64, bytes_max: u64) -> 
     Ok(bytes)
 }
 
-/// Segments were deleted: the first record and the latest event time of each.
-pub(crate) fn segments_deleted(txn: &WriteTransaction, segments: &[(u64, i64)]) -> Result<(), Fault> {
+/// Segments were deleted: the first and the last record, and the latest event time of each.
+pub(crate) fn segments_deleted(txn: &WriteTransaction, segments: &[((u64, u64), i64)]) -> Result<(), Fault> {
     Tiers::change(txn, |tiers| {
-        for &(first, latest) in segments {
+        for &((first, last), latest) in segments {
             let mut finest = None;
-            for rollup in tiers.rollups.iter_mut().filter(|rollup| has(&rollup.records, first)) {
+            for rollup in tiers.rollups.iter_mut().filter(|rollup| rollup.overlaps(first, last)) {
                 rollup.is_only_copy = true;
                 finest = finest.max(Some(rollup.tier() as usize));
             }
@@ -211,7 +221,7 @@ pub(crate) fn segments_deleted(txn: &WriteTransaction, segments: &[(u64, i64)]) 
 
 /// The records from `first` to `last` are no longer those that were rolled up.
 pub(crate) fn records_replaced(txn: &WriteTransaction, first: u64, last: u64) -> Result<(), Fault> {
-    let is_hit = |rollup: &Rollup| rollup.records.iter().any(|range| range.0 <= last && first <= range.1);
+    let is_hit = |rollup: &Rollup| rollup.overlaps(first, last);
     if !entry::<Tiers>(txn, &LIST)?.rollups.iter().any(is_hit) {
         return Ok(());
     }

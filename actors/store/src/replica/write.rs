@@ -6,13 +6,13 @@ use millpond_core::{
     block,
     ids::Seq,
     limits::RECORD_BYTES_MAX,
-    record::{DropRange, DropReason, RecordKind},
+    record::{Class, DropRange, DropReason, RecordKind},
 };
 use redb::WriteTransaction;
 
 use super::{ReplicaCommit, ReplicaCommitted, ReplicaRun};
 use crate::{
-    commit::Append,
+    commit::{Append, Retention},
     entries,
     fault::Fault,
     file::State,
@@ -57,7 +57,11 @@ pub(super) fn write(
     let before = held(state)?.clone();
     let mut now = before.clone();
     let mut committed = ReplicaCommitted { covered: Vec::new(), records: 0, bytes: 0, dropped: Vec::new() };
+    if let Some(floor) = commit.reclaim {
+        now.reclaim(floor);
+    }
     for run in &commit.runs {
+        let author = Author { written_ms: author.written_ms.saturating_sub(run.age_ms), ..author };
         for (first, last) in now.track(run.track).gaps(run.first.0, run.last.0) {
             let part = part_of(run, first, last, &now, &mut state.usage);
             let part: Vec<(Seq, &Append)> = part.iter().map(|(seq, append)| (*seq, append.as_ref())).collect();
@@ -69,19 +73,19 @@ pub(super) fn write(
     }
     state.usage.next_seq = now.last().next();
     entries::apply(txn, &commit.puts)?;
-    if let Some(retention) = &commit.retain {
-        let mut receipts = Receipts::default();
-        retention::retain(
-            txn,
-            &mut state.usage,
-            retention,
-            commit.now_ms,
-            commit.keep_from.unwrap_or(Seq(u64::MAX)),
-            &mut receipts,
-        )?;
-        committed.dropped = receipts.into_fresh();
-        committed.dropped.iter().for_each(|range| now.give_up(range));
+    let mut receipts = Receipts::default();
+    let none = [Seq(u64::MAX); 4];
+    if let Some(limits) = &commit.retain {
+        let keep_from = commit.keep_from.unwrap_or(none);
+        retention::retain(txn, &mut state.usage, limits, commit.now_ms, keep_from, &mut receipts)?;
     }
+    if let Some(max_bytes) = commit.raw_bytes_max {
+        let mut limits = Retention::default();
+        limits.rules[Class::Raw as usize].max_bytes = max_bytes;
+        retention::retain(txn, &mut state.usage, &limits, commit.now_ms, none, &mut receipts)?;
+    }
+    committed.dropped = receipts.into_fresh();
+    committed.dropped.iter().for_each(|range| now.give_up(range));
     now.save(txn, &before)?;
     state.held = Some(now);
     Ok(committed)

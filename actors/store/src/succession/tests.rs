@@ -87,8 +87,13 @@ fn a_journal_becomes_a_copy_that_ends_with_the_last_common_record() {
         assert_eq!(copy.held().offered(track).iter().collect::<Vec<_>>(), [(1, 13)]);
     }
     // Records that other nodes still have can be added.
-    let run =
-        crate::ReplicaRun { track: Track::Raw, first: Seq(14), last: Seq(14), records: vec![(Seq(14), event(140))] };
+    let run = crate::ReplicaRun {
+        track: Track::Raw,
+        first: Seq(14),
+        last: Seq(14),
+        records: vec![(Seq(14), event(140))],
+        age_ms: 0,
+    };
     copy.commit(&ReplicaCommit { runs: vec![run], ..ReplicaCommit::default() }).unwrap();
     assert_eq!(payloads(&copy.reader(), Class::Raw)[&14], "event 140");
     drop(copy);

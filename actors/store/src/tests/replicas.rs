@@ -45,7 +45,7 @@ fn journal(dice: &mut Dice, records: u64, sizes: &[usize]) -> Journal {
 fn run_of(journal: &Journal, track: Track, first: u64, last: u64) -> ReplicaRun {
     let records = journal.range(first..=last).filter(|(_, append)| append.kind.class().track() == track);
     let records = records.map(|(seq, append)| (Seq(*seq), append.clone())).collect();
-    ReplicaRun { track, first: Seq(first), last: Seq(last), records }
+    ReplicaRun { track, first: Seq(first), last: Seq(last), records, age_ms: 0 }
 }
 
 fn some_run(dice: &mut Dice, journal: &Journal, records: u64) -> ReplicaRun {
@@ -399,7 +399,8 @@ fn a_run_that_is_not_what_it_says_is_refused() {
     let disk = Disk::default();
     let (mut copy, _) = open_copy(&disk);
     let pane = || append(RecordKind::Panes, "p");
-    let run = |track, first, last, records| ReplicaRun { track, first: Seq(first), last: Seq(last), records };
+    let run =
+        |track, first, last, records| ReplicaRun { track, first: Seq(first), last: Seq(last), records, age_ms: 0 };
     for bad in [
         run(Track::Results, 0, 3, vec![]),
         run(Track::Results, 4, 3, vec![]),

@@ -109,7 +109,13 @@ fn a_rescued_journal_becomes_a_replica_that_lacks_only_the_damaged_records() {
     crate::retire(fresh.opener(), rescued.head, &rescued.missing).expect("retired");
     let (mut replica, _) = ReplicaStore::open(fresh.opener(), small_options(), ORIGIN, Incarnation(1)).expect("opened");
     assert_eq!(replica.held().track(Track::Raw).gaps(1, 60), [(31, 32)]);
-    let runs = vec![ReplicaRun { track: Track::Raw, first: Seq(31), last: Seq(32), records: records[30..32].to_vec() }];
+    let runs = vec![ReplicaRun {
+        track: Track::Raw,
+        first: Seq(31),
+        last: Seq(32),
+        records: records[30..32].to_vec(),
+        age_ms: 0,
+    }];
     replica.commit(&ReplicaCommit { runs, ..ReplicaCommit::default() }).expect("committed");
     assert_eq!(everything(&replica.reader()), whole);
 }

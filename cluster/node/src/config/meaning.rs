@@ -157,12 +157,12 @@ fn site(config: &Config, found: &mut Vec<SpecProblem>) {
         }
         Ok(_) => {}
     }
-    if site.replicas == 0 && site.ack == Ack::Site {
+    if site.replicas == 0 && site.ack == Some(Ack::Site) {
         let message = "`ack = \"site\"` needs at least one replica";
         found.push(SpecProblem::new("site.replicas", message).hint("use 1 or more, or `ack = \"local\"`"));
     }
-    if site.replica_max_bytes < 1 << 20 {
-        found.push(SpecProblem::new("site.replica_max_bytes", "must be at least 1048576 (1 MiB)"));
+    if site.replica_max_bytes.is_some_and(|bytes| bytes < 16 << 10) {
+        found.push(SpecProblem::new("site.replica_max_bytes", "must be at least 16384"));
     }
 }
 

@@ -130,6 +130,10 @@ pub enum Effect {
     Confirmed {
         head: Seq,
     },
+    /// Acknowledgements up to `head` wait no longer.
+    Released {
+        head: Seq,
+    },
     /// A run was dropped, because it was already stored or not requested.
     Ignored,
     /// A peer has sent something that is not valid.

@@ -45,7 +45,7 @@ impl<R: RngExt> MeshCore<R> {
 
     /// How many peers must have a command before it counts as accepted. Those of earlier versions cannot store it.
     pub fn copies_of_commands(&self) -> usize {
-        let copies = self.copies.get(&self.me.origin).copied().map_or(0, usize::from);
+        let copies = self.replication.awaited_peers();
         if self.outdated_peers().next().is_some() { copies.min(self.sharing_peers().len()) } else { copies }
     }
 

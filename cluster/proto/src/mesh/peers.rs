@@ -12,7 +12,7 @@ use crate::{
     documents,
     links::{Greeting, LinkId},
     membership::{self, Health, MEMBERS_MAX},
-    replication,
+    replication::{self, JournalId},
     roster::{self, Listed},
     wire::{self, Hello, Message},
 };
@@ -42,6 +42,7 @@ impl<R: RngExt> MeshCore<R> {
             has_duties: true,
             reads_columns: true,
             has_births: true,
+            keeps_history: true,
             shares_broker: self.shares_broker,
         };
         effects.push(Effect::Send { to: peer, class: Class::Alert, message: Message::Hello(hello) });
@@ -63,6 +64,7 @@ impl<R: RngExt> MeshCore<R> {
 
     pub(super) fn stop(&mut self, time: Time, effects: &mut Vec<Effect>) {
         self.send_cursors(effects);
+        self.describe(effects);
         self.member(time, membership::Input::LeftInGoodOrder, effects);
         let peers = self.links.peers().map(|(peer, _)| peer);
         effects.extend(peers.map(|to| Effect::Send { to, class: Class::Alert, message: Message::Bye }));
@@ -127,6 +129,12 @@ impl<R: RngExt> MeshCore<R> {
             Message::Authority(key) => effects.push(Effect::TakeAuthority(key)),
             Message::Duties(report) => self.duties_reported(from, report, effects),
             Message::Cursors(cursors) => self.forwarding.heard(from, cursors),
+            Message::Journals(all) => {
+                if let Some(incarnation) = self.incarnation_of(from) {
+                    let by = JournalId { origin: from, incarnation };
+                    self.replicate(time, replication::Input::Described { by, all }, effects);
+                }
+            }
             Message::Bye => self.member(time, membership::Input::Left(from), effects),
         }
     }

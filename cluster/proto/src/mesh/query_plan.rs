@@ -14,6 +14,8 @@
 //! 2. A number that is known to exist, and may be that of a record of events, is read or is part of a [`Gap`].
 //! 3. A node that does not respond may have accepted events of which no other node knows. That is a gap too, unless
 //!    fewer nodes are missing than have each acknowledged event.
+//! 4. A gap stays when its node is removed, until retention would have deleted its events
+//!    ([`history`](crate::replication::history)).
 //!
 //! Times are those of the journals' own clocks, and only limit a gap.
 
@@ -123,11 +125,34 @@ impl<R: RngExt> MeshCore<R> {
 
     /// Plans a query. A peer may not know yet that a node is revoked.
     pub fn plan_query(&self, survey: &Survey) -> QueryPlan {
-        let mut plan = survey.plan(self.me.origin, |origin| self.links.is_revoked(origin));
-        if self.is_isolated() {
+        let mut plan = self.plan_without(survey, None);
+        // A node cannot tell by itself that it was restored from a backup, and lacks its own later events.
+        let is_unverified = !self.has_compared && self.listed().next().is_some() && plan.gaps.is_empty();
+        if self.is_isolated() || is_unverified {
             plan.gaps.push(Gap { store: StoreId::of(self.me), cause: Cause::Isolated });
         }
         plan
+    }
+
+    /// What queries would lack for good if a node were removed.
+    pub fn losses_without(&self, survey: &Survey, node: Origin) -> Vec<Gap> {
+        let may_have = |store: StoreId| {
+            let mut infos = self.replication.infos().filter(|(journal_id, _)| StoreId::of(*journal_id) == store);
+            infos.any(|(_, info)| info.ended_ms.is_some() && info.unheard.iter().flatten().any(|other| *other == node))
+        };
+        let mut gaps = self.plan_without(survey, Some(node)).gaps;
+        gaps.retain(|gap| gap.store.origin == node || may_have(gap.store));
+        gaps
+    }
+
+    /// Whether every event that a node has acknowledged was on another one too.
+    pub fn has_always_waited(&self, node: Origin) -> bool {
+        self.copies.get(&node).or(self.copies.get(&self.me.origin)).is_some_and(|copies| *copies > 0)
+    }
+
+    fn plan_without(&self, survey: &Survey, removed: Option<Origin>) -> QueryPlan {
+        let is_revoked = |origin| self.links.is_revoked(origin) || Some(origin) == removed;
+        survey.plan(self.me.origin, self.replication.replicas(), is_revoked)
     }
 
     /// The nodes of whose `needed` records some are not in the replicas here.

@@ -5,6 +5,7 @@ use millpond_core::{
     ids::{Origin, Seq},
     planted::{self, Bug},
     record::{Class, Home, RecordKind, Track},
+    time::Timestamp,
 };
 use rand::RngExt;
 
@@ -36,6 +37,7 @@ impl<R: RngExt> MeshCore<R> {
             }
             replication::Effect::Fetch { id, from, run, bytes_max } => Effect::Fetch { id, from, run, bytes_max },
             replication::Effect::Confirmed { head } => Effect::Confirmed { head },
+            replication::Effect::Released { head } => Effect::Released { head },
             replication::Effect::Compare { with } => Effect::Compare { with },
             replication::Effect::Ignore(..) => Effect::Ignored,
             // Handled where the run arrives.
@@ -90,7 +92,9 @@ impl<R: RngExt> MeshCore<R> {
         }
         let newest = self.replication.newest_known();
         if common.is_none() && newest <= self.me.incarnation || planted::is(Bug::NumbersAgainAfterRestore) {
-            return self.replicate(time, replication::Input::Compared(with), effects);
+            self.has_compared = true;
+            self.replicate(time, replication::Input::Compared(with), effects);
+            return self.describe(effects);
         }
         effects.push(Effect::Succeed { common, newest });
     }
@@ -169,6 +173,13 @@ impl<R: RngExt> MeshCore<R> {
     /// The abandoned journals of a node with events here.
     pub(super) fn orphans(&self, origin: Origin) -> Vec<JournalId> {
         self.failover.held(origin).filter(|journal_id| self.is_abandoned(*journal_id)).collect()
+    }
+
+    /// When devices last sent to nodes that are down or have lost their disks, as far as the replicas here show: the time
+    /// of receipt and that of the event.
+    pub fn orphaned_activity(&self) -> impl Iterator<Item = (&str, Timestamp, Timestamp)> {
+        let orphans = self.failover.origins().into_iter().flat_map(|origin| self.orphans(origin));
+        orphans.flat_map(|journal_id| self.failover.activity(journal_id))
     }
 
     /// The records of a track of a journal that this node has.

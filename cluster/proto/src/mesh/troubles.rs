@@ -1,15 +1,18 @@
 //! Finds what is wrong in the site, as far as this node can see.
 
+use core::net::IpAddr;
 use millpond_core::{
     ids::{Origin, Seq},
     time::{Span, Timestamp},
 };
 use rand::RngExt;
+use std::collections::BTreeMap;
 
 use super::{MeshCore, Time};
 use crate::{
     membership::Health,
     placement,
+    replication::{JournalId, Shortage},
     troubles::{Finding, Kind, Trouble},
 };
 
@@ -27,6 +30,12 @@ pub struct Facts {
     pub damage: Vec<String>,
     /// The node has not opened its port for peers, and acknowledges without them.
     pub is_alone: bool,
+    /// For a [`Shortage`](crate::replication::Shortage): when the first record after it was written.
+    pub copied_since: BTreeMap<JournalId, Timestamp>,
+    /// The replicas here that have no room for all aggregates.
+    pub without_aggregates: Vec<JournalId>,
+    /// Peers from which a redundant network brings nothing, with this node's address in it.
+    pub dead_paths: Vec<(Origin, IpAddr)>,
 }
 
 /// How the site is.
@@ -53,6 +62,15 @@ impl<R: RngExt> MeshCore<R> {
             let name = self.name_of(*origin);
             let text = format!("{records} records of {name} have fewer copies than `site.replicas` requires");
             found.push((Kind::TooFewCopies, *origin, self.has_met.then_some(text)));
+        }
+
+        found.extend(self.without_room(facts).into_iter().map(|(origin, text)| (Kind::NoRoom, origin, Some(text))));
+        if let Some((_, network)) = facts.dead_paths.first() {
+            let peers = facts.dead_paths.iter().filter(|(_, of)| of == network).map(|(peer, _)| self.name_of(*peer));
+            let (name, peers) = (&self.name, Vec::from_iter(peers).join(", "));
+            let text =
+                format!("{name} gets nothing from {peers} in the network of {network}: check its cables and switches");
+            found.push((Kind::NetworkDown, me, Some(text)));
         }
 
         let held_back = self.troubles.held_back(time.now, last, facts.settled);
@@ -86,8 +104,41 @@ impl<R: RngExt> MeshCore<R> {
         }
     }
 
+    /// The history that has too few copies because nodes have no room for it.
+    pub fn shortages(&self) -> Vec<Shortage> {
+        self.replication.shortages(self.listed().count() + 1)
+    }
+
+    fn without_room(&self, facts: &Facts) -> BTreeMap<Origin, String> {
+        const HINT: &str = "add disk space, raise `site.replica_max_bytes` if it is set, or keep less history";
+        let mut found = BTreeMap::new();
+        for journal_id in &facts.without_aggregates {
+            let (name, here) = (self.name_of(journal_id.origin), &self.name);
+            found.insert(journal_id.origin, format!("{here} has no room for the oldest aggregates of {name}: {HINT}"));
+        }
+        for Shortage { journal_id, at, .. } in self.shortages() {
+            let name = self.name_of(journal_id.origin);
+            let at = Vec::from_iter(at.into_iter().map(|node| self.name_of(node))).join(" and ");
+            let history = match facts.copied_since.get(&journal_id) {
+                Some(since) => format!("the history of {name} from before {since}"),
+                None => format!("the oldest history of {name}"),
+            };
+            found.insert(journal_id.origin, format!("{history} has too few copies, for lack of room at {at}: {HINT}"));
+        }
+        found
+    }
+
     fn why_unconfirmed(&self) -> Option<(Kind, String)> {
         let (needed, (linked, working)) = (self.replication.awaited_peers(), self.replication.confirming_peers());
+        if let Some(possible) = self.replication.possible_peers() {
+            let name = &self.name;
+            let text = || {
+                format!(
+                    "{name} acknowledges events that only {needed} of {possible} peers store, and copies them later"
+                )
+            };
+            return (needed < possible).then(|| (Kind::Alone, text()));
+        }
         let text =
             |what: String| format!("the node acknowledges nothing (MP0222): it needs {needed} peers, and {what}");
         if linked < needed {

@@ -9,7 +9,7 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{JournalId, Replication};
+use super::{JournalId, Replication, history::JournalInfo};
 
 /// What a node has and knows of a journal. Ranges are sequence numbers, first and last inclusive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +27,12 @@ pub struct Coverage {
     pub eventless: Vec<(u64, u64)>,
     /// When some records were committed, in epoch milliseconds by number. Only the replica's file shows them.
     pub times: Vec<(u64, i64)>,
+    /// The first record of events that the replica has, or has aggregates of. Only its file shows that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reach: Option<u64>,
+    /// Earlier versions do not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub info: Option<JournalInfo>,
 }
 
 impl Coverage {
@@ -39,6 +45,8 @@ impl Coverage {
             results: Vec::new(),
             eventless: Vec::new(),
             times: Vec::new(),
+            reach: None,
+            info: None,
         }
     }
 
@@ -69,6 +77,9 @@ impl Replication {
             let coverage = entry(&mut all, *journal_id);
             coverage.head = coverage.head.max(heard.covered.last());
         }
+        for (journal_id, info) in self.infos().filter(|(journal_id, _)| wanted(*journal_id)) {
+            entry(&mut all, journal_id).info = Some(info.clone());
+        }
         all.into_values().collect()
     }
 
@@ -89,6 +100,16 @@ impl Replication {
             let first = (*first).max(copy.map_or(0, |copy| copy.floor).saturating_add(1));
             first > *last || copy.is_some_and(|copy| copy.covered.covers(first, *last))
         })
+    }
+
+    /// Whether the replica on this node can answer for these events. Before its first record it has only aggregates.
+    pub fn can_read(&self, journal_id: JournalId, ranges: &[(u64, u64)]) -> bool {
+        let start = self.copies.one(journal_id, Track::Raw).and_then(|copy| copy.covered.first());
+        let from_start = |&(first, last): &(u64, u64)| match start.filter(|start| first == 1 && *start <= last) {
+            Some(start) => (start, last),
+            None => (first, last),
+        };
+        self.has_replicated(journal_id, Track::Raw, &Vec::from_iter(ranges.iter().map(from_start)))
     }
 
     /// The last record of each track of this node's journal (`Track as usize`); 0 for none.

@@ -1,7 +1,7 @@
 //! Which nodes store the events of a journal now.
 
 use millpond_core::{
-    ids::Origin,
+    ids::{Incarnation, Origin},
     planted::{self, Bug},
     record::Track,
 };
@@ -11,9 +11,24 @@ use crate::placement;
 
 impl Replication {
     /// The nodes that should store the raw records of an origin now, best first. An origin that has been down for some
-    /// time has one more, in place of its own journal.
+    /// time has one more, in place of its own journal. For each of them that lacks room there is one more that has.
     pub fn holders(&self, origin: Origin) -> Vec<Origin> {
-        placement::holders(origin, &self.alive, self.settings.replicas + usize::from(self.is_gone(origin)))
+        let mut holders = placement::holders(origin, &self.alive, usize::MAX);
+        let others = holders.split_off(holders.len().min(self.settings.replicas + usize::from(self.is_gone(origin))));
+        let lacking = holders.iter().filter(|holder| self.has_room_for(**holder, origin) == Some(false)).count();
+        holders
+            .extend(others.into_iter().filter(|other| self.has_room_for(*other, origin) == Some(true)).take(lacking));
+        holders
+    }
+
+    /// Whether a node could store all journals of an origin. `None` when that is not known.
+    fn has_room_for(&self, node: Origin, origin: Origin) -> Option<bool> {
+        let journal_id = |incarnation| JournalId { origin, incarnation: Incarnation(incarnation) };
+        let journals = journal_id(0)..=journal_id(u32::MAX);
+        if node == self.settings.me.origin {
+            return self.rooms.range(journals).filter_map(|(journal_id, _)| self.has_room(*journal_id)).min();
+        }
+        self.peers.get(&node)?.has_room.range(journals).map(|(_, has_room)| *has_room).min()
     }
 
     fn is_gone(&self, origin: Origin) -> bool {

@@ -34,6 +34,8 @@ pub const LIVE_GRACE: Span = Span::from_millis(1_000);
 pub const STALLED_AFTER: Span = Span::from_millis(1_000);
 /// After this time it is stalled in any case, and its pushes count as lost.
 pub const PUSH_LOST_AFTER: Span = Span::from_millis(10_000);
+/// A node that continues alone waits this long for a peer that is missing or stalled.
+pub const ALONE_AFTER: Span = Span::from_millis(3_000);
 /// When a node has been down for this long, its events get one more holder. A restart takes less.
 pub const COPY_AGAIN_AFTER: Span = Span::from_millis(10_000);
 /// Pause of all fetches after a run could not be stored.

@@ -13,6 +13,8 @@ pub(super) struct Peer {
     is_compared: bool,
     /// What it has announced since the link came up.
     pub held: BTreeMap<(JournalId, Track), Heard>,
+    /// Whether it could store all events of a journal. Earlier versions do not tell.
+    pub has_room: BTreeMap<JournalId, bool>,
     /// The pushes to it, by track.
     pub pushes: [Pushes; 2],
     /// How far the records of its own journal may be fetched, by track.
@@ -73,6 +75,7 @@ impl Peer {
             is_up: true,
             is_compared: false,
             held: BTreeMap::new(),
+            has_room: BTreeMap::new(),
             pushes: [Pushes::after(head), Pushes::after(head)],
             settled: [None; 2],
             changed: BTreeMap::new(),

@@ -63,6 +63,7 @@ impl Replication {
         journal_ids
             .into_iter()
             .filter(|journal_id| self.is_for_me(*journal_id, track) && !self.copies.is_full(*journal_id))
+            .filter(|journal_id| track != Track::Raw || self.rooms.get(journal_id).is_none_or(|room| !room.is_sealing))
             .collect()
     }
 

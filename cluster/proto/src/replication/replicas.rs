@@ -125,6 +125,13 @@ impl Replicas {
         }
     }
 
+    pub fn reclaim(&mut self, journal_id: JournalId, floor: Seq) {
+        if let Some(copy) = self.tracks.get_mut(&(journal_id, Track::Raw)) {
+            copy.covered.remove(floor.next().0, copy.floor);
+            copy.floor = copy.floor.min(floor.0);
+        }
+    }
+
     pub fn raise_floor(&mut self, journal_id: JournalId, track: Track, floor: Seq) {
         if let Some(copy) = self.tracks.get_mut(&(journal_id, track)) {
             copy.floor = copy.floor.max(floor.0);

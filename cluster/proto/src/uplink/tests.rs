@@ -120,6 +120,7 @@ fn results_are_packed_and_come_out_as_they_were() {
         first: Seq(1),
         last: Seq(9),
         records: (1..=9).map(record).collect(),
+        age_h: 0,
     };
     let sent = Sent { run: run(Track::Results), passed: vec![(10, 12)], traces: Vec::new(), summary: None };
     let Delivery::Packed(packed) = sent.clone().into_delivery() else { panic!("results are packed") };

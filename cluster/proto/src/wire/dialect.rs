@@ -80,7 +80,7 @@ mod tests {
 
     fn run() -> Run {
         let (first, last) = (Seq(1), Seq(9));
-        Run { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, first, last, records: Vec::new() }
+        Run { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, first, last, records: Vec::new(), age_h: 0 }
     }
 
     #[test]
@@ -97,6 +97,7 @@ mod tests {
             shares_broker: true,
             reads_columns: true,
             has_births: true,
+            keeps_history: true,
         };
         let held = Held { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, ranges: vec![(1, 2)], floor: 0 };
         let stored =

@@ -24,6 +24,7 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         shares_broker: false,
         reads_columns: false,
         has_births: false,
+        keeps_history: false,
     };
     let held =
         Held { origin: origin(1), incarnation, track: Track::Results, ranges: vec![(1, 7), (9, u64::MAX)], floor: 3 };
@@ -36,7 +37,8 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         max_time: Timestamp(1 << 60),
         payload: Bytes::from_static(b"\xc1MPB\x01"),
     };
-    let run = Run { origin: origin(1), incarnation, track, first: Seq(7), last: Seq(9), records: vec![record] };
+    let run =
+        Run { origin: origin(1), incarnation, track, first: Seq(7), last: Seq(9), records: vec![record], age_h: 0 };
     let stored = Stored { origin: origin(2), incarnation, track, first: Seq(7), last: Seq(9) };
     let rows = vec![(3, Bytes::from_static(b"current"), Bytes::from_static(b"state"))];
     let checkpoint = Checkpoint { origin: origin(1), incarnation, cursor: Seq(9), rows };

@@ -37,7 +37,7 @@ fn run() -> impl Strategy<Value = Run> {
     (journal_id(), track(), any::<u64>(), any::<u64>(), vec(record(), 0..5)).prop_map(
         |((origin, incarnation), track, first, last, records)| {
             let (first, last) = (Seq(first), Seq(last));
-            Run { origin, incarnation, track, first, last, records }
+            Run { origin, incarnation, track, first, last, records, age_h: 0 }
         },
     )
 }
@@ -65,6 +65,7 @@ fn message() -> impl Strategy<Value = Message> {
         shares_broker: version % 3 == 0,
         reads_columns: version % 5 == 0,
         has_births: version % 7 == 0,
+        keeps_history: version % 11 == 0,
         version,
         oldest,
         incarnation: Incarnation(incarnation),
@@ -239,7 +240,7 @@ fn a_run_with_a_record_that_no_journal_takes_is_not_sound() {
             payload: vec![0; bytes].into(),
         };
         let (origin, incarnation, track) = (Origin([1; 16]), Incarnation(2), Track::Raw);
-        Run { origin, incarnation, track, first: Seq(1), last: Seq(1), records: vec![record] }
+        Run { origin, incarnation, track, first: Seq(1), last: Seq(1), records: vec![record], age_h: 0 }
     };
     assert!(run(RECORD_BYTES_MAX).is_sound());
     assert!(!run(RECORD_BYTES_MAX + 1).is_sound());

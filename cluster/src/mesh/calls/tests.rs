@@ -6,6 +6,8 @@ use crate::mesh::other_sites;
 #[test]
 fn every_call_has_its_released_bytes() {
     let mut golden = Golden::new(include_str!("../../../../tests/golden/calls/mesh.tsv"));
+    golden.check(aggregates::LIST);
+    golden.check(aggregates::PART);
     golden.check(authority::REVOKE);
     golden.check(broker::BROKER);
     golden.check(commands::ACCEPT);
@@ -21,6 +23,7 @@ fn every_call_has_its_released_bytes() {
     golden.check(promises::PROMISE);
     golden.check(query_plan::QUERY);
     golden.check(query_plan::METRICS);
+    golden.check(resends::STORED);
     golden.check(rows::ROWS);
     golden.check(rows::COMPARE);
     golden.check(rows::LIST);

@@ -9,6 +9,7 @@ use super::Site;
 use crate::{
     checks::{
         calm::FaultPeriods,
+        faults,
         tally::{Example, Findings, Tally},
     },
     follow::Subject,
@@ -18,11 +19,16 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
     let witness = &site.evidence.witness;
     let (mut silent, mut needless) = (Tally::default(), Tally::default());
     // A lost disk may hold records that were not replicated yet, and responses continue to name them as missing.
-    let is_local = site.members.iter().any(|of| of.node.config.site.ack == Ack::Local);
+    let may_be_alone = faults::ack_of(site.evidence, site.any_node()) != Ack::Site;
+    let is_limited = site.members.iter().any(|of| of.node.config.site.replica_max_bytes.is_some());
+    let stays_dead = site.destroyed.iter().any(|lost| !witness.removed.contains_key(lost.name));
     let is_true = |warning: &str| {
         let names_destroyed =
             site.destroyed.iter().any(|lost| warning.starts_with(&format!("events of {} ", lost.name)));
-        is_local && (names_destroyed || !site.lost.is_empty() && warning.contains("can read all its"))
+        let is_of_lost = names_destroyed || !site.lost.is_empty() && !warning.contains("does not respond");
+        // A node that has started since the loss of its only peer cannot know whether it was restored.
+        let is_unverified = site.members.len() == 1 && stays_dead && warning.contains("has not reached its site");
+        (may_be_alone || is_limited) && is_of_lost || is_unverified
     };
     for member in &site.members {
         let (node, troubled) = (&member.node.name, FaultPeriods::of(member.node, site.evidence, true));

@@ -72,7 +72,9 @@ fn add(site: &Site<'_>, loss: &Injection, all: &mut Vec<Doubt>) {
     let fault = loss.fault.name();
     let may_be_uncopied = |written: Instant| {
         let is_recent = lost_at <= faults::copied_by(evidence, node, written, loss);
-        faults::takes(loss, written) && (is_recent || faults::too_many_disks_lost(evidence, node, written).is_some())
+        let is_lost =
+            faults::too_many_disks_lost(evidence, node, written).or(faults::without_room(evidence, node, written));
+        faults::takes(loss, written) && (is_recent || is_lost.is_some())
     };
     for (number, device) in (0..).zip(&witness.devices).filter(|(_, device)| site.has(&device.node)) {
         for (seq, sent) in (1..).zip(&device.readings).filter(|(_, sent)| sent.measured <= lost_at) {

@@ -228,8 +228,10 @@ fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
             if pollers(site, *device).any(could_poll) {
                 let name = &evidence.witness.devices[*device as usize].name;
                 let delayed = faults::delayed(evidence, site.any_node(), faults::widened((pair[0], pair[1]), LINKS_NS));
-                let lost =
-                    || site.names().find_map(|node| faults::lost_with_disk(evidence, node, pair[0].after(GAP_MAX_NS)));
+                let lost = || {
+                    site.names()
+                        .find_map(|node| faults::event_lost_with_disk(evidence, node, pair[0].after(GAP_MAX_NS)))
+                };
                 gaps.add_unless(delayed.or_else(lost), || format!("{name} from {} to {}", at(pair[0]), at(pair[1])));
             }
         }

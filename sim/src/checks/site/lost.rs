@@ -25,7 +25,8 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             acked += 1;
             let at = places(site, (number, seq));
             if at.is_empty() && !is_rejected(site, (number, seq)) {
-                let excused = faults::lost_with_disk(site.evidence, witness.node_at(device, sent.acked), sent.acked);
+                let excused =
+                    faults::event_lost_with_disk(site.evidence, witness.node_at(device, sent.acked), sent.acked);
                 missing.add_unless(excused, || describe(device, seq, sent));
                 if excused.is_none() && !site.members.iter().any(|member| is_old(member.node, site.evidence, sent)) {
                     young.add(|| describe(device, seq, sent));
@@ -68,7 +69,7 @@ fn is_rejected(site: &Site<'_>, reading: Reading) -> bool {
 /// A record of a lost journal was found in a replica. A node that acknowledges locally needs no replicas.
 fn has_enough_copies(site: &Site<'_>, journal_id: JournalId, record: u64) -> bool {
     let Some(member) = site.member_of(journal_id) else { return true };
-    if !site.journals.contains_key(&journal_id) || member.node.config.site.ack == Ack::Local {
+    if !site.journals.contains_key(&journal_id) || member.node.config.site.ack.unwrap_or_default() == Ack::Local {
         return true;
     }
     let copies = site.members.iter().filter_map(|other| other.copies.get(&journal_id));

@@ -8,6 +8,7 @@ use std::{
     ops::ControlFlow,
 };
 
+use millpond_actors::settings::Ack;
 use millpond_cluster::rehearsal::Dialect;
 use millpond_core::{
     alert::{Alert, AlertState},
@@ -32,6 +33,8 @@ use crate::{
 };
 
 const ACKNOWLEDGED_WITHIN_NS: u64 = 3_000_000_000;
+/// With `ack = "auto"`, whatever has happened to the peers.
+const ALONE_WITHIN_NS: u64 = 10_000_000_000;
 const FINAL_WITHIN_S: f64 = 15.0;
 /// After this time, two nodes that can reach each other have a link and have caught up.
 const LINKED_NS: u64 = 30_000_000_000;
@@ -53,7 +56,7 @@ fn is_plain(site: &Site<'_>) -> bool {
 
 /// Checks only devices that stay with their node. Those that move have their own timeouts.
 fn acknowledgements(site: &Site<'_>, said: &mut Findings) {
-    let (evidence, mut late) = (site.evidence, Tally::default());
+    let (evidence, mut late, mut stopped) = (site.evidence, Tally::default(), Tally::default());
     let is_prompt = |fleet: &&FleetSpec| {
         fleet.others.is_empty() && fleet.gather == Span::ZERO && fleet.mischief == MischiefSettings::default()
     };
@@ -68,10 +71,21 @@ fn acknowledgements(site: &Site<'_>, said: &mut Findings) {
                     since(RECOVERY_NS),
                     |fault| matches!(fault, Fault::Silence { fleet: silent, .. } if *silent == fleet.name),
                 );
-                let is_owed = is_held_back.is_none()
-                    && is_up(member, since(RECOVERY_NS))
-                    && !is_cut(site, &member.node.name, "floor", since(RECOVERY_NS))
-                    && peers(site, member, since(LINKED_NS)) >= member.node.config.site.replicas as usize;
+                let is_able = |(from, to): Period| {
+                    is_held_back.is_none()
+                        && is_up(member, (from, to))
+                        && !is_cut(site, &member.node.name, "floor", (from, to))
+                };
+                let has_peers = peers(site, member, since(LINKED_NS)) >= member.node.config.site.replicas as usize;
+                let is_owed = is_able(since(RECOVERY_NS)) && has_peers;
+                let until_alone = (since(RECOVERY_NS).0, sent.measured.after(ALONE_WITHIN_NS));
+                if member.node.config.site.ack == Some(Ack::Auto) && is_able(until_alone) && sent.acked > until_alone.1
+                {
+                    let own = |fault: &Fault| faults::slows(fault) && fault.node() == Some(&member.node.name);
+                    let excused =
+                        faults::during(evidence, until_alone, own).map(|slow| Excuse::Delayed.by(slow.fault.name()));
+                    stopped.add_unless(excused, || describe(device, seq, sent));
+                }
                 said.compared(u64::from(is_owed));
                 if is_owed && sent.acked > due {
                     let excused = faults::delayed(evidence, &member.node.name, since(RECOVERY_NS));
@@ -81,6 +95,7 @@ fn acknowledgements(site: &Site<'_>, said: &mut Findings) {
         }
     }
     said.tell(&late, "readings were not acknowledged within 3 s, although their node could reach enough peers");
+    said.tell(&stopped, "readings were not acknowledged within 10 s by a node that continues alone");
 }
 
 fn finality(site: &Site<'_>, said: &mut Findings) {
@@ -146,6 +161,8 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
 fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
     match rule {
         "millpond-firmware" => site.evidence.scenario.firmware.iter().any(|spec| spec.faulty),
+        // `history_has_copies` checks whether it is true.
+        "millpond-no-room-for-copies" => site.members.iter().any(|of| of.node.config.site.replica_max_bytes.is_some()),
         "millpond-sink-lost" => {
             let has_aged = site.deleted_until() > true_time(Instant(0));
             has_aged || !faults::disk_losses(site.evidence, site.any_node()).is_empty()

@@ -91,7 +91,7 @@ impl Pair {
         node.name = "west".to_owned();
         stage.evidence.nodes.push(node);
         for node in &mut stage.evidence.nodes {
-            node.config.site.ack = Ack::Site;
+            node.config.site.ack = Some(Ack::Site);
         }
         stage
     }
@@ -144,6 +144,7 @@ pub fn replica_at(journal_id: JournalId, records: Vec<(Seq, Append)>, last: Seq,
         track,
         first: Seq(1),
         last,
+        age_ms: 0,
         records: records.iter().filter(|(_, record)| record.kind.class().track() == track).cloned().collect(),
     });
     replica.commit(&ReplicaCommit { runs: runs.to_vec(), now_ms, ..ReplicaCommit::default() }).unwrap();
@@ -196,7 +197,7 @@ fn what_was_acknowledged_for_the_site_is_in_its_copies() {
         &said(&mut stage, Promise::NothingLost),
         "99 readings that were acknowledged for the site are not in as many",
     );
-    stage.evidence.nodes[EDGE].config.site.ack = Ack::Local;
+    stage.evidence.nodes[EDGE].config.site.ack = Some(Ack::Local);
     assert_eq!(said(&mut stage, Promise::NothingLost), [""; 0], "it promised less");
 }
 
@@ -211,7 +212,7 @@ fn a_journal_that_is_gone_stands_in_its_copies() {
     assert_eq!(said(&mut stage, Promise::NothingLost), [""; 0]);
     stage.evidence.nodes[WEST].copies.clear();
     check(&said(&mut stage, Promise::NothingLost), "99 of 400 readings");
-    stage.evidence.nodes[EDGE].config.site.ack = Ack::Local;
+    stage.evidence.nodes[EDGE].config.site.ack = Some(Ack::Local);
     check(&said(&mut stage, Promise::NothingLost), "99 of 400 readings");
     // The last 14 readings were acknowledged too late for a copy.
     stage.evidence.injections[0].at_ns = second(102).0;

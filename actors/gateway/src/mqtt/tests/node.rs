@@ -3,16 +3,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_api::{
-    Services, SiteApi,
-    commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
-    definitions::{Choice, ConflictApi, Conflicts, Resolved},
-    devices::{Device, Fields, RegistryApi, Revocation},
-    ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
-    members::{Ledger, Member, MemberApi, Members},
-    other_sites::{OtherSiteApi, Question, Uplinks},
-    twins::{Reported, Twin, TwinApi},
-};
+use millpond_api::{Services, SiteApi, commands::{CommandApi, CommandStatus, Commands, NewCommand, Status}, definitions::{Choice, ConflictApi, Conflicts, Resolved}, devices::{Device, Fields, RegistryApi, Revocation}, ingest::{Claimant, IngestApi, Receipt, Refusal, Submission}, members::{Ledger, MemberApi, Members, Removal}, other_sites::{OtherSiteApi, Question, Uplinks}, twins::{Reported, Twin, TwinApi}};
 use millpond_payload::Conventions;
 use millpond_query::{ApiError, Json};
 use parking_lot::Mutex;
@@ -180,7 +171,7 @@ impl RegistryApi for FakeSite {
 
 #[async_trait]
 impl MemberApi for FakeSite {
-    async fn remove_member(&self, _: &str) -> Result<Member, ApiError> {
+    async fn remove_member(&self, _: &str, _: bool) -> Result<Removal, ApiError> {
         Err(ApiError::Unavailable)
     }
 

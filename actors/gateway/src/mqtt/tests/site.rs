@@ -137,6 +137,6 @@ fn review(brokers: &[Arc<Broker>], links: &[Arc<Link>]) {
         let reachable: BTreeSet<Origin> = peers_of(node).map(origin).collect();
         let live: BTreeSet<Origin> = peers_of(node).flat_map(peers_of).chain(peers_of(node)).map(origin).collect();
         let (copies, live) = (reachable.len().min(1), (2 * live.len() > brokers.len()).then_some(live));
-        broker.clone().review(BrokerPeers { reachable, live, replicas: 1, copies });
+        broker.clone().review(BrokerPeers { reachable, live, replicas: 1, copies, continues_alone: false });
     }
 }

@@ -167,6 +167,7 @@ fn a_replica_seals_no_gap() {
         first: Seq(11 * at + 1),
         last: Seq(11 * at + 11),
         records: numbered(at..at + 1),
+        age_ms: 0,
     };
     for (commits, segments) in [(&[1, 3, 4][..], 2), (&[0, 2], 1)] {
         replica.commit(&ReplicaCommit { runs: commits.iter().map(run).collect(), ..Default::default() }).unwrap();

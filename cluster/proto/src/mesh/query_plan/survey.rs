@@ -72,9 +72,9 @@ pub enum Cause {
     Unreachable { after_ms: Option<i64> },
     /// Records exist that no responding node can read.
     NoCopy { before_ms: Option<i64> },
-    /// The replicas have deleted records that the node itself may still have.
+    /// The replicas have had no room for old records, or for their aggregates.
     Deleted { before_ms: Option<i64> },
-    /// This node does not know the other nodes of its site yet.
+    /// This node has not met the other nodes of its site yet.
     Isolated,
 }
 
@@ -88,10 +88,13 @@ struct Assigned {
     records: RangeSet,
     /// Responding nodes that may have more than is read.
     unread: BTreeSet<Origin>,
+    /// The first record that is read, or whose aggregates are.
+    reach: Option<u64>,
 }
 
 impl Survey {
-    pub(super) fn plan(&self, me: Origin, is_revoked: impl Fn(Origin) -> bool) -> QueryPlan {
+    /// `replicas` other nodes store each event.
+    pub(super) fn plan(&self, me: Origin, replicas: usize, is_revoked: impl Fn(Origin) -> bool) -> QueryPlan {
         let members = self.responses.values().flat_map(|holdings| &holdings.members).copied();
         let absent: BTreeSet<Origin> =
             members.filter(|origin| !self.responses.contains_key(origin) && !is_revoked(*origin)).collect();
@@ -107,7 +110,8 @@ impl Survey {
                 plan.reads.push(Read { store, node: store.origin, records: None });
             } else if !planted::is(Bug::QueryOnlyLinkedNodes) {
                 let assigned = self.assign(store, me);
-                plan.gaps.extend(self.gap(store, &assigned, &absent, &stores).map(|cause| Gap { store, cause }));
+                plan.gaps
+                    .extend(self.gap(store, &assigned, (&absent, replicas), &stores).map(|cause| Gap { store, cause }));
                 plan.reads.extend(in_order(assigned.reads));
             }
         }
@@ -161,10 +165,15 @@ impl Survey {
             let node = holdings.journal_id.origin;
             let more = |(first, last): &(u64, u64)| assigned.records.gaps(*first, *last);
             let ranges: Vec<(u64, u64)> = coverage.events.iter().flat_map(more).collect();
+            let is_oldest =
+                ranges.first().is_some_and(|(first, _)| assigned.records.first().is_none_or(|other| *first < other));
             if ranges.is_empty() || holdings.is_outdated && !assigned.reads.is_empty() {
                 continue;
             }
             assigned.records.merge(&set(&ranges));
+            if is_oldest {
+                assigned.reach = coverage.reach;
+            }
             if holdings.is_outdated {
                 // It may have more than it has announced, so no other replica can be added.
                 assigned.unread = self.coverages(store).filter_map(|other| fills(other, &assigned.records)).collect();
@@ -174,6 +183,11 @@ impl Survey {
             let records = Records { incarnation: coverage.journal_id.incarnation, ranges };
             assigned.reads.push(Read { store, node, records: Some(records) });
         }
+        // The replica with the oldest events also answers from its aggregates of those before.
+        let oldest = assigned.records.first().filter(|first| assigned.reach.is_some_and(|reach| reach < *first));
+        let ranges =
+            assigned.reads.iter_mut().flat_map(|read| &mut read.records).flat_map(|records| &mut records.ranges);
+        ranges.filter(|(first, _)| Some(*first) == oldest).for_each(|(first, _)| *first = 1);
         assigned
     }
 
@@ -182,7 +196,7 @@ impl Survey {
         &self,
         store: StoreId,
         assigned: &Assigned,
-        absent: &BTreeSet<Origin>,
+        (absent, replicas): (&BTreeSet<Origin>, usize),
         stores: &BTreeSet<StoreId>,
     ) -> Option<Cause> {
         let is_newest = !stores.iter().any(|other| other.origin == store.origin && other.founding > store.founding);
@@ -197,16 +211,22 @@ impl Survey {
         let deleted = coverages().map(|of| of.deleted).max().unwrap_or(0);
         let mut known = assigned.records.clone();
         coverages().for_each(|of| known.merge(&set(&of.eventless)));
-        if !still_exists {
-            known.insert(1, deleted);
-        }
+        let infos = || coverages().filter_map(|of| of.info.as_ref());
+        // Nodes of earlier versions do not know what the origin has deleted.
+        let retired =
+            infos().map(|info| info.kept.deleted_events()).max().unwrap_or(if still_exists { 0 } else { deleted });
+        known.insert(1, if planted::is(Bug::ForgetLosses) && !still_exists { deleted } else { retired });
         let mut head = last_event.unwrap_or_else(|| coverages().map(|of| of.head).max().unwrap_or(0));
         // Records after the last replicated one were not acknowledged, unless a holder has lost them with its disk.
         let is_lost = |other: &StoreId| {
             other.origin != store.origin && self.responses.contains_key(&other.origin) && self.writer(*other).is_none()
         };
-        if has_a_copy && !assigned.records.is_empty() && !stores.iter().any(is_lost) {
+        let has_waited = has_a_copy || !still_exists && infos().any(|info| info.waits);
+        if has_waited && !assigned.records.is_empty() && !stores.iter().any(is_lost) {
             head = head.min(assigned.records.last());
+        }
+        if last_event.is_none() {
+            head = infos().map(|info| info.acknowledged).fold(head, u64::max);
         }
         let last_missing = known.gaps(1, head).last().map(|(_, last)| *last);
 
@@ -215,9 +235,18 @@ impl Survey {
             let after_ms = times().map(|(_, ms)| *ms).max().filter(|_| last_missing.is_none());
             return Some(Cause::Unreachable { after_ms });
         }
-        let last_missing = last_missing?;
-        let before_ms = times().filter(|(seq, _)| *seq > last_missing).map(|(_, ms)| *ms).min();
-        Some(if last_missing <= deleted { Cause::Deleted { before_ms } } else { Cause::NoCopy { before_ms } })
+        let ended_ms = infos().filter_map(|info| info.ended_ms).max();
+        let unheard: BTreeSet<&Origin> = infos().flat_map(|info| info.unheard.iter().flatten()).collect();
+        let unheard = unheard.into_iter().filter(|node| !self.responses.contains_key(node)).count();
+        if !still_exists && unheard >= replicas.max(1) {
+            return Some(Cause::NoCopy { before_ms: ended_ms });
+        }
+        let aggregated = infos().map(|info| info.kept.aggregated).min().flatten();
+        let lacks_aggregates = aggregated.zip(assigned.reach).is_some_and(|(kept, read)| kept < read);
+        let last_missing = last_missing.or(lacks_aggregates.then_some(retired))?;
+        let before_ms = times().filter(|(seq, _)| *seq > last_missing).map(|(_, ms)| *ms).min().or(ended_ms);
+        let is_deleted = last_missing <= deleted.max(retired);
+        Some(if is_deleted { Cause::Deleted { before_ms } } else { Cause::NoCopy { before_ms } })
     }
 
     /// How many other nodes have an event before this node acknowledges it. If no responding node knows that, it is

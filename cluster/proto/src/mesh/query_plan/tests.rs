@@ -1,7 +1,10 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::RangeSet;
+use crate::{
+    RangeSet,
+    replication::history::{JournalInfo, Kept},
+};
 
 type Ranges<'a> = &'a [(u64, u64)];
 
@@ -43,7 +46,7 @@ fn of(survey: &mut Survey, number: u8) -> &mut Holdings {
 /// Node 1 reads these parts of node 3's first store (no range: all of it), and finds these gaps.
 #[track_caller]
 fn check(survey: &Survey, reads: &[(u8, Ranges<'_>)], gaps: &[(u8, Cause)]) {
-    let plan = survey.plan(node(1), |_| false);
+    let plan = survey.plan(node(1), 1, |_| false);
     let ranges = |read: &Read| read.records.clone().map(|records| records.ranges).unwrap_or_default();
     let found = plan.reads.iter().filter(|read| read.store == store(3)).map(|read| (read.node.0[0], ranges(read)));
     let expected = reads.iter().map(|(node, ranges)| (*node, ranges.to_vec()));
@@ -58,7 +61,7 @@ const NO_COPY: Cause = Cause::NoCopy { before_ms: None };
 fn each_node_searches_its_own_store() {
     let all = survey(0, [(1, vec![]), (2, vec![]), (3, vec![])]);
     let own = |number| Read { store: store(number), node: node(number), records: None };
-    assert_eq!(all.plan(node(1), |_| false), QueryPlan { reads: vec![own(1), own(2), own(3)], gaps: vec![] });
+    assert_eq!(all.plan(node(1), 1, |_| false), QueryPlan { reads: vec![own(1), own(2), own(3)], gaps: vec![] });
 }
 
 #[test]
@@ -106,7 +109,7 @@ fn records_on_their_way_are_no_gap_unless_a_holder_has_lost_its_disk() {
 #[test]
 fn a_revoked_node_has_no_more_than_its_replicas() {
     let survey = survey(0, [(1, vec![]), (2, vec![Coverage { deleted: 3, ..replica(&[(4, 9)], 9) }])]);
-    let plan = survey.plan(node(1), |origin| origin == node(3));
+    let plan = survey.plan(node(1), 1, |origin| origin == node(3));
     assert_eq!((plan.reads.len(), plan.reads[2].node, plan.gaps), (3, node(2), vec![]));
 }
 
@@ -115,6 +118,54 @@ fn a_dead_node_may_have_what_its_replica_has_deleted() {
     let newest = Coverage { deleted: 3, times: vec![(4, 400)], ..replica(&[(4, 9)], 9) };
     let gap = Cause::Deleted { before_ms: Some(400) };
     check(&survey(1, [(1, vec![newest]), (2, vec![])]), &[(1, &[(4, 9)])], &[(3, gap)]);
+}
+
+/// What node 1 reads of the removed node 3, and what it lacks.
+fn after_removal(responses: impl IntoIterator<Item = (u8, Vec<Coverage>)>) -> (Vec<(u64, u64)>, Vec<Cause>) {
+    let plan = survey(1, responses).plan(node(1), 1, |origin| origin == node(3));
+    let ranges = plan.reads.into_iter().filter_map(|read| read.records).flat_map(|records| records.ranges);
+    (ranges.collect(), plan.gaps.iter().filter(|gap| gap.store == store(3)).map(|gap| gap.cause).collect())
+}
+
+/// Its retention had deleted the events up to a record.
+fn info(deleted: u64) -> JournalInfo {
+    let kept = Kept { deleted: [0, 0, 0, deleted], ..Kept::default() };
+    JournalInfo { kept, waits: true, ended_ms: Some(999), ..JournalInfo::default() }
+}
+
+#[test]
+fn what_a_replica_had_no_room_for_is_a_gap_until_retention_would_have_deleted_it() {
+    let newest = |info| Coverage { deleted: 3, times: vec![(4, 400)], info: Some(info), ..replica(&[(4, 9)], 9) };
+    let gap = Cause::Deleted { before_ms: Some(400) };
+    assert_eq!(after_removal([(1, vec![newest(info(2))]), (2, vec![])]).1, [gap]);
+    assert_eq!(after_removal([(1, vec![newest(info(3))]), (2, vec![])]).1, []);
+}
+
+#[test]
+fn aggregates_of_deleted_events_are_read_or_are_a_gap() {
+    let mut info = info(3);
+    info.kept.aggregated = Some(1);
+    let from =
+        |reach| vec![Coverage { deleted: 3, reach: Some(reach), info: Some(info.clone()), ..replica(&[(4, 9)], 9) }];
+    assert_eq!(after_removal([(1, from(1)), (2, vec![])]), (vec![(1, 9)], vec![]));
+    let gap = Cause::Deleted { before_ms: Some(999) };
+    assert_eq!(after_removal([(1, from(4)), (2, vec![])]), (vec![(4, 9)], vec![gap]));
+}
+
+#[test]
+fn the_last_events_of_a_removed_node_may_be_at_a_holder_that_was_not_heard() {
+    let info = JournalInfo { unheard: Some([node(2)].into()), ..info(0) };
+    let nothing = || vec![Coverage { info: Some(info.clone()), ..replica(&[], 0) }];
+    assert_eq!(after_removal([(1, nothing())]).1, [Cause::NoCopy { before_ms: Some(999) }]);
+    assert_eq!(after_removal([(1, nothing()), (2, vec![replica(&[(1, 9)], 9)])]).1, []);
+}
+
+#[test]
+fn events_that_a_removed_node_had_acknowledged_alone_are_a_gap() {
+    let until =
+        |acknowledged| vec![Coverage { info: Some(JournalInfo { acknowledged, ..info(0) }), ..replica(&[(1, 9)], 12) }];
+    assert_eq!(after_removal([(1, until(9)), (2, vec![])]).1, []);
+    assert_eq!(after_removal([(1, until(11)), (2, vec![])]).1, [Cause::NoCopy { before_ms: Some(999) }]);
 }
 
 #[test]
@@ -166,7 +217,7 @@ proptest! {
     ) {
         let sets = replicas.map(|ranges| ranges.iter().map(|(first, more)| (*first, first + more)).collect::<RangeSet>());
         let coverage = |set: &RangeSet| vec![replica(&set.iter().collect::<Vec<_>>(), set.last())];
-        let plan = survey(1, [(1, coverage(&sets[0])), (2, coverage(&sets[1]))]).plan(node(1), |_| false);
+        let plan = survey(1, [(1, coverage(&sets[0])), (2, coverage(&sets[1]))]).plan(node(1), 1, |_| false);
         let read: Vec<(u64, u64)> = plan.reads.into_iter().filter_map(|read| read.records).flat_map(|of| of.ranges).collect();
         let all: RangeSet = sets.iter().flat_map(RangeSet::iter).collect();
         prop_assert_eq!(read.iter().map(|(first, last)| last - first + 1).sum::<u64>(), all.count());

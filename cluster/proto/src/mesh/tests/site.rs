@@ -215,6 +215,7 @@ impl Site {
             shares_broker: true,
             has_peers: true,
             copies: 1,
+            continues_alone: false,
             replicas: REPLICAS,
             forward_alone_after: Span::from_secs(300),
             device_types: vec![("machine".to_owned(), vec![Pattern::new("*")])],
@@ -511,7 +512,7 @@ impl Site {
             Some(replica) => replica.records.values().filter(wanted).cloned().collect(),
             None => disk.journal.iter().filter(wanted).cloned().collect(),
         };
-        Run { origin, incarnation, track, first, last, records }
+        Run { origin, incarnation, track, first, last, records, age_h: 0 }
     }
 
     /// What a replica says: the numbers of each device's events, and a pane if there are any.
@@ -529,7 +530,7 @@ impl Site {
         let known = |(device, seqs): (String, RangeSet)| {
             (device.clone(), Known { device, seen: seqs.iter().collect(), ..Known::default() })
         };
-        Recovered { panes, devices: seen.into_iter().map(known).collect() }
+        Recovered { panes, devices: seen.into_iter().map(known).collect(), ..Recovered::default() }
     }
 }
 

@@ -11,7 +11,9 @@ use crate::{
     wire::{Held, Stored},
 };
 
+mod alone;
 mod failures;
+mod history;
 
 /// The state machine of node 0 in a site of four nodes, and its clock.
 struct Bench {
@@ -37,7 +39,7 @@ fn held(of: JournalId, track: Track, ranges: &[(u64, u64)]) -> Held {
 
 impl Bench {
     fn new(replicas: usize) -> Bench {
-        let settings = Settings { me: journal_id(0), replicas, is_awaited: true, seed: 0 };
+        let settings = Settings { me: journal_id(0), replicas, is_awaited: true, continues_alone: false, seed: 0 };
         let machine = Replication::new(settings, Seq(0), [Seq(0); 2], []);
         let mut bench = Bench { machine, now: Mono(0) };
         bench.tell(Input::Members((0..4).map(node).collect()));
@@ -373,7 +375,7 @@ fn the_ledger_says_what_is_here_and_what_is_missing() {
 fn what_was_found_on_disk_is_not_fetched_again() {
     let covered: RangeSet = [(1, 50)].into_iter().collect();
     let copied = Copied { journal_id: journal_id(2), track: Track::Results, covered, floor: Seq(0) };
-    let settings = Settings { me: journal_id(0), replicas: 1, is_awaited: true, seed: 0 };
+    let settings = Settings { me: journal_id(0), replicas: 1, is_awaited: true, continues_alone: false, seed: 0 };
     let machine = Replication::new(settings, Seq(0), [Seq(0); 2], [copied]);
     let mut bench = Bench { machine, now: Mono(0) };
     bench.tell(Input::PeerUp(node(1)));

@@ -281,8 +281,12 @@ impl Site {
         });
         let (head, last) = ends(&node.journal);
         node.confirmed = head.0;
-        node.machine =
-            Some(Replication::new(Settings { me, replicas: REPLICAS, is_awaited: true, seed: 0 }, head, last, copies));
+        node.machine = Some(Replication::new(
+            Settings { me, replicas: REPLICAS, is_awaited: true, continues_alone: false, seed: 0 },
+            head,
+            last,
+            copies,
+        ));
         self.join();
         self.network.after(300, Event::Members);
     }
@@ -537,6 +541,7 @@ impl Site {
                     self.nodes[at].fetches.insert(id, (from, run));
                     self.send(at, number(from), Message::Ask(id, run));
                 }
+                Effect::Released { .. } => unreachable!("no node continues alone"),
                 Effect::Confirmed { head } => self.check_confirmed(at, head)?,
                 Effect::Compare { with } => {
                     let peer = number(with);

@@ -24,7 +24,7 @@ fn events(first: u64, last: u64, passed: &[u64]) -> Delivery {
     };
     let records = (first..=last).filter(|seq| !passed.contains(seq)).map(record).collect();
     let (JournalId { origin, incarnation }, first, last) = (JOURNAL, Seq(first), Seq(last));
-    let run = Run { origin, incarnation, track: Track::Raw, first, last, records };
+    let run = Run { origin, incarnation, track: Track::Raw, first, last, records, age_h: 0 };
     Delivery::Sent(Sent {
         run,
         passed: passed.iter().map(|seq| (*seq, *seq)).collect(),

@@ -80,7 +80,13 @@ fn the_events_of_a_node_that_stays_down_are_copied_again() {
 fn a_node_fetches_the_journal_of_its_lost_disk_but_not_that_of_before_a_repair() {
     let mine = |incarnation| JournalId { origin: node(0), incarnation };
     let (lost, repaired) = (Incarnation::first_of(1), Incarnation::first_of(2));
-    let settings = Settings { me: mine(Incarnation(repaired.0 + 1)), replicas: 1, is_awaited: true, seed: 0 };
+    let settings = Settings {
+        me: mine(Incarnation(repaired.0 + 1)),
+        replicas: 1,
+        is_awaited: true,
+        continues_alone: false,
+        seed: 0,
+    };
     let mut bench = Bench { machine: Replication::new(settings, Seq(0), [Seq(0); 2], []), now: Mono(0) };
     bench.tell(Input::PeerUp(node(1)));
     assert_eq!(bench.heard(1, held(mine(repaired), Track::Raw, &[(1, 9)])), []);

@@ -1,0 +1,93 @@
+//! Every event that a site keeps has its copies, or the site says that it has no room for them. What is lost stays in the
+//! warnings of queries.
+
+use millpond_core::record::Class;
+
+use super::{Member, Site, converges::is_settled, short};
+use crate::{
+    checks::{
+        faults,
+        nothing_lost::is_old,
+        stays_bounded::metric,
+        tally::{Example, Findings, Tally, at, true_time},
+    },
+    follow::Subject,
+    world::core::Instant,
+};
+
+/// Events that are deleted this shortly before the end may not show in health yet.
+const REPORTED_WITHIN_NS: u64 = 30_000_000_000;
+
+pub fn check(site: &Site<'_>, said: &mut Findings) {
+    if site.members.iter().all(|member| is_settled(site, member)) {
+        copies(site, said);
+    }
+    losses(site, said);
+}
+
+fn reports_no_room(member: &Member<'_>) -> bool {
+    let last = member.node.samples.iter().rfind(|sample| sample.up);
+    last.is_some_and(|sample| metric(sample, "millpond_site_troubles{kind=\"no_room\"}") > 0.0)
+}
+
+fn copies(site: &Site<'_>, said: &mut Findings) {
+    let Some(first) = site.members.first() else { return };
+    let wanted = site.replicas_of(first) + 1;
+    let until = true_time(Instant(site.evidence.stopped().0.saturating_sub(REPORTED_WITHIN_NS))).as_millis();
+    let (mut silent, mut is_any_short) = (Tally::default(), false);
+    for (journal_id, book) in site.books() {
+        let origin = site.journals.get(&journal_id).map(|(number, _)| &site.members[*number]);
+        let is_reported = origin.map_or_else(|| site.members.iter().any(reports_no_room), reports_no_room);
+        // Replicas delete a little later than their origin, and each at its own time.
+        let is_kept =
+            |seq: u64, said_ms: i64| !book.gave_up(Class::Raw, seq) && said_ms > site.deleted_until().as_millis();
+        for (seq, row) in book.records.iter().filter(|(_, row)| row.class == Class::Raw) {
+            let replicas = site.members.iter().filter_map(|member| member.copies.get(&journal_id));
+            let count =
+                usize::from(origin.is_some()) + replicas.filter(|copy| copy.book.records.contains_key(seq)).count();
+            is_any_short |= count < wanted;
+            if row.said_ms < until && is_kept(*seq, row.said_ms) {
+                said.compared(u64::from(wanted > 1));
+                if count < wanted && !is_reported {
+                    silent.add(|| format!("record {seq} of {}, on {count} of {wanted}", short(journal_id)));
+                }
+            }
+        }
+    }
+    said.tell(&silent, "records of events have too few copies, and health does not say that there is no room");
+    for member in site.members.iter().filter(|member| reports_no_room(member) && !is_any_short) {
+        said.say(format!(
+            "a node reports that there is no room, although all events have their copies: {}",
+            member.node.name
+        ));
+    }
+}
+
+/// Only a reading that no peer can have heard of may be lost without a warning.
+fn losses(site: &Site<'_>, said: &mut Findings) {
+    let (evidence, mut silent) = (site.evidence, Tally::default());
+    let has_deleted = site.books().any(|(_, book)| book.receipts.iter().any(|receipt| receipt.class == Class::Raw));
+    for query in evidence.witness.queries.iter().filter(|query| site.has(&query.node) && !has_deleted) {
+        let device = &evidence.witness.devices[query.device as usize];
+        let Some(readings) = &query.readings else { continue };
+        let is_there = |seq: u64| {
+            let reading = (query.device, seq);
+            readings.contains(seq)
+                || site.books().any(|(_, book)| book.readings.contains_key(&reading) || book.letters.contains(&reading))
+        };
+        let owed = (1..).zip(&device.readings).filter(|(_, sent)| sent.acked < query.asked);
+        let mut lost = owed.filter(|(seq, sent)| {
+            let node = evidence.witness.node_at(device, sent.acked);
+            !is_there(*seq)
+                && !site.members.iter().any(|member| is_old(member.node, evidence, sent))
+                && faults::lost_with_disk(evidence, node, sent.acked).is_none()
+        });
+        let Some((seq, _)) = lost.next() else { continue };
+        said.compared(1);
+        if query.claims_all() {
+            let text = format!("at {} after {}, {} from number {seq} on", query.node, at(query.asked), device.name);
+            silent.add(|| Example::about(Subject::event(&device.name, seq), text));
+        }
+    }
+    said.tell(&silent, "responses lacked lost readings and did not say so");
+}
