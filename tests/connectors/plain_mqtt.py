@@ -10,11 +10,15 @@ def text(content: str) -> bytes:
 
 
 class Client:
-    def __init__(self, port: int, name: str, subscribes: str | None = None) -> None:
+    def __init__(self, port: int, name: str, subscribes: str | None = None, password: str | None = None) -> None:
+        """With a `password`, the name is that of a user too."""
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = self.socket.makefile("rb")
-        self.send(0x10, text("MQTT") + b"\4\2\0\0" + text(name))
+        if password:
+            self.send(0x10, text("MQTT") + b"\4\xc2\0\0" + text(name) + text(name) + text(password))
+        else:
+            self.send(0x10, text("MQTT") + b"\4\2\0\0" + text(name))
         assert self.receive() == b"\0\0"
         if subscribes:
             self.send(0x82, b"\0\1" + text(subscribes) + b"\0")

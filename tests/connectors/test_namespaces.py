@@ -28,9 +28,11 @@ class Namespaces(Case):
                 before = site.north.metric(other)
                 site.north.send(range(path * 1000, path * 1000 + 1000))
                 assert site.north.metric(other) > before
+                until("the reason", lambda path=path: f"network of 10.{path}.0.1" in str(site.north.call("/healthz")))  # type: ignore[misc]
             mended = f'site_path_datagrams_total{{path="10.{path}.0.1"'
             before = site.north.metric(mended)
             until("the path", lambda mended=mended, before=before: site.north.metric(mended) > before)  # type: ignore[misc]
+        until("the end of the reason", lambda: site.north.call("/healthz")["status"] == "ok")
         # A node that starts while the first path is cut finds its peer, too.
         with site.cut(1):
             site.north.restart()

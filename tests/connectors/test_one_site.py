@@ -43,19 +43,27 @@ class Machine(Node):
         if words[0] == "cloud":
             places = [f"--set=node.data={self.data}"]
         self.starts = 0
-        command = [MILLPOND, *words, *places, *(f"--set={key}" for key in keys)]
+        self.sets = [f"--set={key}" for key in keys]
+        command = [MILLPOND, *words, *places, *self.sets]
         Process.__init__(self, case, command, port, stdout=case.enterContext(self.out.open("w")))
 
     def is_ready(self) -> bool:
-        return Process.is_ready(self) and any(line.startswith("ready") for line in self.out.read_text().splitlines())
+        return Process.is_ready(self) and sum(line.startswith("ready") for line in self.out.read_text().splitlines()) >= self.starts
+
+    def start_again(self) -> None:
+        """With the file that `setup` has written."""
+        self.command = [MILLPOND, "edge", "--config", str(self.config), *self.sets]
+        self.start()
 
 
 class Device(threading.Thread):
     """Publishes numbered events, each until a node acknowledges it. After a failure it turns to the next node."""
 
-    def __init__(self, nodes: list[Node]) -> None:
+    def __init__(self, nodes: list[Node], password: str | None = None) -> None:
         super().__init__(daemon=True)
         self.nodes, self.acknowledged, self.ended = nodes, 0, threading.Event()
+        self.password = password
+        self.acknowledged_at: list[int] = []
         self.start()
 
     def run(self) -> None:
@@ -67,12 +75,13 @@ class Device(threading.Thread):
                 return
 
     def publish(self, node: Node) -> None:
-        with contextlib.closing(Client(node.mqtt, "press")) as client:
+        with contextlib.closing(Client(node.mqtt, "press", password=self.password)) as client:
             while not self.ended.wait(0.1):
                 n = self.acknowledged + 1
                 client.publish("press", ts=START + n * 100, seq=n, n=n)
                 client.receive()
                 self.acknowledged = n
+                self.acknowledged_at.append(int(time.monotonic() * 1000))
 
     def goes_on(self) -> None:
         wanted = self.acknowledged + 20

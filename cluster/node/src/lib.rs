@@ -32,7 +32,14 @@ use millpond_actors::{
 };
 use millpond_api::{Services, peers::PeerApi};
 use millpond_cloud::{Cloud, CloudError};
-use millpond_cluster::{identity::IdentityError, mesh::{self, MeshError, MeshHandle}, rehearsal::RehearsalOptions, rescue, sites::{self, SiteReplicas}, succession::{Succession, Unfinished}};
+use millpond_cluster::{
+    identity::IdentityError,
+    mesh::{self, MeshError, MeshHandle},
+    rehearsal::RehearsalOptions,
+    rescue,
+    sites::{self, SiteReplicas},
+    succession::{Succession, Unfinished},
+};
 use millpond_connectors::{Connectors, models::Runtime};
 use millpond_core::problem::SpecProblem;
 use millpond_env::{Disk, Env, catalog::Register};

@@ -11,7 +11,10 @@ use millpond_core::{
     record::{Class, Track},
     time::{Mono, Span},
 };
-use millpond_proto::{replication::JournalId, wire::Checkpoint};
+use millpond_proto::{
+    replication::{JournalId, history::Kept},
+    wire::Checkpoint,
+};
 use millpond_query::ApiError;
 use millpond_store::{
     ReadError, Reader, ReplicaStore, RetentionRule, Table,
@@ -99,6 +102,7 @@ struct Attempts {
     /// `None` while one is running.
     next_at: Option<Mono>,
     lacks_room: bool,
+    has_failed: bool,
 }
 
 /// As long as this stays the same, there is nothing new to copy.
@@ -128,6 +132,18 @@ impl Aggregates {
 }
 
 impl Mesh {
+    /// By origin, the deleted records whose aggregates this node should have, and has not been able to copy yet.
+    pub(super) fn uncopied_aggregates(&self) -> Vec<(Origin, u64)> {
+        let replication = self.core.replication();
+        let is_copied = |journal_id| {
+            self.aggregates.0.get(&journal_id).is_some_and(|attempts| attempts.done.is_some() && !attempts.has_failed)
+        };
+        let uncopied =
+            replication.infos().filter(|(journal_id, _)| replication.is_holder(*journal_id) && !is_copied(*journal_id));
+        let records = |kept: &Kept| Some(kept.deleted_events().saturating_sub(kept.aggregated?) + 1);
+        uncopied.filter_map(|(journal_id, info)| Some((journal_id.origin, records(&info.kept)?))).collect()
+    }
+
     /// Begins an attempt if it is due. `has_only_copies`: the replica has aggregates of events that it has deleted.
     pub(super) fn copy_aggregates(&mut self, journal_id: JournalId, has_only_copies: bool) {
         let replication = self.core.replication();
@@ -166,6 +182,7 @@ impl Mesh {
             task.api.cast(move |mesh| {
                 let Some(attempts) = mesh.aggregates.0.get_mut(&journal_id) else { return };
                 attempts.next_at = Some(mesh.context.env.now().after(PAUSE));
+                attempts.has_failed = outcome.is_err();
                 match outcome {
                     Ok(lacks_room) => (attempts.done, attempts.lacks_room) = (Some(situation), lacks_room),
                     Err(error) => {

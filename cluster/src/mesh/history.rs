@@ -162,7 +162,10 @@ impl Mesh {
             let file = file_of(journal_id);
             let file_bytes = room::share(free, file.usage.file_bytes, &others);
             let on_disk = room::content_of(file_bytes).saturating_sub(file.result_bytes()).max(ROOM_MIN);
-            let bytes_max = on_disk.min(self.context.config.replica_max_bytes.unwrap_or(u64::MAX));
+            // An earlier journal of this node may have events for which its peers had no room.
+            let configured =
+                self.context.config.replica_max_bytes.filter(|_| journal_id.origin != self.context.me.origin);
+            let bytes_max = on_disk.min(configured.unwrap_or(u64::MAX));
             let unsealed_max = (bytes_max / 8).clamp(UNSEALED_BYTES_MIN, UNSEALED_BYTES_MAX);
             let is_sealed_there = info.kept.limits.is_some() && file.unsealed_bytes() / 2 > info.kept.unsealed_bytes;
             let is_sealing = is_sealed_there

@@ -47,6 +47,7 @@ impl Mesh {
             is_alone: node.progress.is_alone(),
             copied_since: self.history.copied_since(),
             without_aggregates: self.aggregates.without_room().collect(),
+            uncopied_aggregates: self.uncopied_aggregates(),
             dead_paths: self.context.transport.dead_paths(&self.connections.addresses()),
         };
         let condition = self.core.condition(time, &facts);

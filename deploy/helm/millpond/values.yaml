@@ -17,7 +17,7 @@ site:
     name = "per-minute"
     size = "1m"
   storage:
-    size: 10Gi # more than the limits in [retention] and site.replica_max_bytes together
+    size: 10Gi # more than the limits in [retention], for the node and for each replica
     class: "" # default: that of the cluster
   service:
     type: LoadBalancer

@@ -197,7 +197,7 @@ pub fn edit_lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> O
 }
 
 /// The loss of the disk on which a node has written something, and whether its peers may have lacked that then.
-fn loss_of<'a>(evidence: &'a Evidence, node: &str, written: Instant) -> Option<(&'a Injection, bool)> {
+pub fn loss_of<'a>(evidence: &'a Evidence, node: &str, written: Instant) -> Option<(&'a Injection, bool)> {
     let mut losses = disk_losses(evidence, node).into_iter();
     let loss = losses.find(|loss| loss.fault.node() == Some(node) && takes(loss, written))?;
     Some((loss, Instant(loss.at_ns) <= copied_by(evidence, node, written, loss)))

@@ -3,7 +3,17 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::{SiteApi, cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlQuery}, commands::{CommandApi, CommandStatus, Commands, NewCommand, Status}, definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved}, devices::{Device, Fields, RegistryApi, Revocation}, members::{Ledger, MemberApi, Members, Removal}, other_sites::{OtherSiteApi, Question, Uplinks}, rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts}, twins::{Reported, Twin, TwinApi}};
+use millpond_api::{
+    SiteApi,
+    cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlQuery},
+    commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
+    definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
+    devices::{Device, Fields, RegistryApi, Revocation},
+    members::{Ledger, MemberApi, Members, Removal},
+    other_sites::{OtherSiteApi, Question, Uplinks},
+    rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
+    twins::{Reported, Twin, TwinApi},
+};
 use millpond_query::{ApiError, Json, sql::SqlAnswer};
 use parking_lot::Mutex;
 use serde_json::{Value, json};

@@ -34,6 +34,8 @@ pub struct Facts {
     pub copied_since: BTreeMap<JournalId, Timestamp>,
     /// The replicas here that have no room for all aggregates.
     pub without_aggregates: Vec<JournalId>,
+    /// By origin, the deleted records whose aggregates this node has still to copy.
+    pub uncopied_aggregates: Vec<(Origin, u64)>,
     /// Peers from which a redundant network brings nothing, with this node's address in it.
     pub dead_paths: Vec<(Origin, IpAddr)>,
 }
@@ -57,7 +59,10 @@ impl<R: RngExt> MeshCore<R> {
         found.extend(self.listed().filter_map(|member| self.trouble_of(member.origin)));
 
         let due = self.troubles.due_for_copies(time.now, last);
-        let lacking = self.replication.lacking_copies(self.listed().count() + 1, due);
+        let mut lacking = self.replication.lacking_copies(self.listed().count() + 1, due);
+        for (origin, records) in &facts.uncopied_aggregates {
+            *lacking.entry(*origin).or_default() += records;
+        }
         for (origin, records) in &lacking {
             let name = self.name_of(*origin);
             let text = format!("{records} records of {name} have fewer copies than `site.replicas` requires");

@@ -24,11 +24,14 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         for (seq, sent) in (1..).zip(&device.readings).filter(|(_, sent)| sent.is_acked()) {
             acked += 1;
             let at = places(site, (number, seq));
-            if at.is_empty() && !is_rejected(site, (number, seq)) {
-                let excused =
-                    faults::event_lost_with_disk(site.evidence, witness.node_at(device, sent.acked), sent.acked);
+            let node = witness.node_at(device, sent.acked);
+            let is_old = site.members.iter().any(|member| is_old(member.node, site.evidence, sent));
+            // Only an origin writes receipts. The replicas of a lost journal age without them.
+            let has_aged_out = is_old && faults::loss_of(site.evidence, node, sent.acked).is_some();
+            if at.is_empty() && !is_rejected(site, (number, seq)) && !has_aged_out {
+                let excused = faults::event_lost_with_disk(site.evidence, node, sent.acked);
                 missing.add_unless(excused, || describe(device, seq, sent));
-                if excused.is_none() && !site.members.iter().any(|member| is_old(member.node, site.evidence, sent)) {
+                if excused.is_none() && !is_old {
                     young.add(|| describe(device, seq, sent));
                 }
             }

@@ -3,7 +3,16 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_api::{Services, SiteApi, commands::{CommandApi, CommandStatus, Commands, NewCommand, Status}, definitions::{Choice, ConflictApi, Conflicts, Resolved}, devices::{Device, Fields, RegistryApi, Revocation}, ingest::{Claimant, IngestApi, Receipt, Refusal, Submission}, members::{Ledger, MemberApi, Members, Removal}, other_sites::{OtherSiteApi, Question, Uplinks}, twins::{Reported, Twin, TwinApi}};
+use millpond_api::{
+    Services, SiteApi,
+    commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
+    definitions::{Choice, ConflictApi, Conflicts, Resolved},
+    devices::{Device, Fields, RegistryApi, Revocation},
+    ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
+    members::{Ledger, MemberApi, Members, Removal},
+    other_sites::{OtherSiteApi, Question, Uplinks},
+    twins::{Reported, Twin, TwinApi},
+};
 use millpond_payload::Conventions;
 use millpond_query::{ApiError, Json};
 use parking_lot::Mutex;
