@@ -73,7 +73,7 @@ impl Excuse {
         let failover = |words| Limit { page: "guides/failover.md", words };
         let mqtt = |words| Limit { page: "reference/mqtt.md", words };
         match self {
-            Excuse::NotCopiedYet => failover("the node's own disk is enough, and it replicates the event afterwards"),
+            Excuse::NotCopiedYet => site("events that a node has acknowledged without a peer"),
             Excuse::EditNotShared => site("edits, acknowledgements of alerts and mutes that no peer had yet"),
             Excuse::TooManyDisksLost => site("more than `replicas` disks are lost before the copies are made again"),
             Excuse::NoRoomForCopy => site("history for whose copy there was no room"),

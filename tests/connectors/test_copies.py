@@ -12,6 +12,8 @@ from support import MILLPOND, START, Case, Node, Process, free_port, request, ru
 from test_one_site import GAP_MS_MAX, Device, Machine, longest_gap, members, tickets
 
 EVENTS = 12_000
+# Limits are applied when something is stored.
+LAMP = {"device": "lamp", "on": True}
 SETUP = ["setup", "--yes", "--start"]
 
 
@@ -41,16 +43,16 @@ def reasons(node: Node) -> str:
 
 
 def shortage(node: Node) -> str:
-    """The reason that says so. A replica makes room only when more arrives."""
-    node.call("/v1/telemetry", {"device": "lamp", "on": True})
+    """The reasons, if one of them is a lack of room."""
+    node.call("/v1/telemetry", LAMP)
     return reasons(node) if "lack of room" in reasons(node) else ""
 
 
 def is_whole(node: Node, size: int) -> bool:
-    states = [member["state"] for member in members(node).values()]
+    states = [(member["state"], member["authority"]) for member in members(node).values()]
     is_fetching = any(row["wanted"] and row["missing"] for row in node.call("/v1/site/ledger")["rows"])
     is_healthy = node.call("/healthz")["status"] == "ok" and node.metric("site_records_lacking_copies") == 0
-    return states == ["up"] * size and not is_fetching and is_healthy
+    return states == [("up", True)] * size and not is_fetching and is_healthy
 
 
 def lose(node: Node, name: str, witness: Node) -> None:
@@ -129,7 +131,8 @@ class History(Pair):
         config = "retention.raw = { max_bytes = 1_500_000, floor_bytes = 0 }\n"
         north = Node(self, config, "north", in_site=True)
         fill(north)
-        until("deleted events", lambda: daily(north).get("summarized"))
+        until("deleted events", lambda: north.call("/v1/telemetry", LAMP) and daily(north).get("summarized"))
+        north.restart()
         before = daily(north)["points"]
         assert count(north) == EVENTS
         south = Node(self, config, "south", joins=north)
@@ -151,6 +154,7 @@ class History(Pair):
         until("the alert", lambda: ("millpond-no-room-for-copies", "north", "firing") in south.alerts())
         south.config.write_text("")
         south.restart()
+        until("the oldest events to be due", lambda: all(row["floor"] == 0 for row in south.call("/v1/site/ledger")["rows"]))
         until("the copies", lambda: is_whole(north, 2) and is_whole(south, 2))
         lose(north, "north", south)
         south.cli("node", "remove", "north")

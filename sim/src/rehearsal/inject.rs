@@ -49,6 +49,10 @@ impl Rehearsal {
                 self.power_off(at);
                 let backup = self.backups.remove(&number);
                 self.nodes[at].lost_disks += u32::from(backup.is_none());
+                // A scenario begins with its sites formed, so even a backup of its first moment is that of a member.
+                if backup.is_some() {
+                    self.admit(at);
+                }
                 if let Some(disk) = self.world.disk(host) {
                     disk.wipe();
                     backup.into_iter().for_each(|backup| disk.restore(backup));
@@ -223,12 +227,16 @@ impl Rehearsal {
         }
     }
 
-    /// The first node of the site admits another one.
     fn join(&mut self, at: usize) {
+        self.admit(at);
+        self.start(at);
+    }
+
+    /// The first node of the site admits another one.
+    fn admit(&mut self, at: usize) {
         let specs = &self.plan.scenario.nodes;
         let first = specs.iter().position(|spec| spec.site == specs[at].site && spec.name != specs[at].name);
         self.nodes[at].admitted_by = first.map(|first| SocketAddr::new(address(first as u8 + 1), SITE_PORT));
-        self.start(at);
     }
 
     /// An operator removes a destroyed node from its site.
