@@ -14,6 +14,7 @@ from test_one_site import GAP_MS_MAX, Device, Machine, longest_gap, members, tic
 EVENTS = 12_000
 # Limits are applied when something is stored.
 LAMP = {"device": "lamp", "on": True}
+OLDEST = f"/v1/query?device_id=press&metric=n&start={START - EVENTS * 60_000}&end={START}"
 SETUP = ["setup", "--yes", "--start"]
 
 
@@ -158,7 +159,8 @@ class History(Pair):
         until("the copies", lambda: is_whole(north, 2) and is_whole(south, 2))
         lose(north, "north", south)
         south.cli("node", "remove", "north")
-        assert count(south) == EVENTS and not daily(south).get("warnings") and not daily(south).get("summarized")
+        assert count(south) == EVENTS and not daily(south).get("warnings")
+        assert [n for _, n in south.call(f"{OLDEST}&limit=10")["points"]] == list(range(10))
 
     def test_a_loss_needs_force_and_is_not_forgotten(self) -> None:
         north, south = self.pair("site.replica_max_bytes = 500_000\n")
@@ -169,8 +171,7 @@ class History(Pair):
         assert "north" in members(south)
         south.cli("node", "remove", "north", "--force")
         south.restart()
-        oldest = f"/v1/query?device_id=press&metric=n&start={START - EVENTS * 60_000}&end={START}"
-        assert "north" in str(south.call(oldest)["warnings"])
+        assert "north" in str(south.call(OLDEST)["warnings"])
         later = int(time.time() * 1000) + 3_600_000
         assert not south.call(f"/v1/query?device_id=press&metric=n&start={later}&end={later + 1000}").get("warnings")
 

@@ -7,7 +7,9 @@ use crate::{
         tally::{Findings, Tally},
     },
     evidence::Evidence,
+    excuse::Excuse,
     promise::Promise,
+    world::core::Instant,
 };
 
 /// A command may be on its way again while its answer is acknowledged.
@@ -31,8 +33,16 @@ pub fn check(cloud: &str, evidence: &Evidence) -> Findings {
         let excused = taken.and_then(|(at, node)| faults::lost_with_disk(evidence, node, at));
         match command.arrivals.last() {
             None => lost.add_unless(excused, name),
-            Some((at, _)) if at.0 > command.answered.0.saturating_add(CROSSING_NS) => {
-                repeated.add_unless(excused, name)
+            Some((at, node)) if at.0 > command.answered.0.saturating_add(CROSSING_NS) => {
+                let answered_at = command.arrivals.iter().rfind(|(time, _)| *time <= command.answered);
+                let partition = answered_at.and_then(|(_, other)| {
+                    let apart = |time: Instant| {
+                        faults::during(evidence, (time, time), |fault| faults::parts(fault, node, other))
+                    };
+                    apart(command.answered).and(apart(*at))
+                });
+                let untold = partition.map(|partition| Excuse::CommandAgain.by(partition.fault.name()));
+                repeated.add_unless(excused.or(untold), name)
             }
             Some(_) => {}
         }

@@ -13,6 +13,7 @@ use crate::{
         tally::{Example, Findings, Tally},
     },
     follow::Subject,
+    witness::Sent,
 };
 
 pub fn check(site: &Site<'_>, said: &mut Findings) {
@@ -44,7 +45,11 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             };
             said.compared(1);
             let is_stored = |seq: &u64| site.books().any(|(_, book)| book.readings.contains_key(&(query.device, *seq)));
-            let owed = (1..).zip(&device.readings).filter(|(_, sent)| sent.acked < query.asked).map(|(seq, _)| seq);
+            // Replicas delete for age while their origin is away, which does so only with a later commit.
+            let max_age = member.node.config.retention.raw_max_age().0.max(0) as u64;
+            let is_owed =
+                |sent: &Sent| sent.acked < query.asked && query.answered.0.saturating_sub(sent.measured.0) < max_age;
+            let owed = (1..).zip(&device.readings).filter(|(_, sent)| is_owed(sent)).map(|(seq, _)| seq);
             let lacking: Vec<u64> = owed.filter(|seq| !readings.contains(*seq)).filter(is_stored).collect();
             if let Some(first) = lacking.first() {
                 let (name, count) = (&device.name, lacking.len());

@@ -32,6 +32,8 @@ pub struct JournalIndex {
     /// Readings by record that the node excludes from its windows, because another node has them too.
     pub left_out: BTreeSet<(u64, Reading)>,
     pub receipts: Vec<DropRange>,
+    /// When the last of them was written, by the origin's clock.
+    pub deleted_ms: i64,
     pub homes: Vec<Home>,
     pub late: Vec<LateEvent>,
     /// The number that the next record would get.
@@ -115,7 +117,10 @@ impl JournalIndex {
         self.next_seq = self.next_seq.max(row.seq.0 + 1);
         match row.kind {
             RecordKind::Events => self.take_events(row, witness),
-            RecordKind::DropRange => self.receipts.extend(DropRange::decode(row.payload)),
+            RecordKind::DropRange => {
+                self.receipts.extend(DropRange::decode(row.payload));
+                self.deleted_ms = self.deleted_ms.max(said_ms);
+            }
             RecordKind::Homes => self.homes.extend(record::decode::<Vec<Home>>(row.payload).unwrap_or_default()),
             RecordKind::Late => self.late.extend(record::decode::<Vec<LateEvent>>(row.payload).unwrap_or_default()),
             RecordKind::LeftOut => {

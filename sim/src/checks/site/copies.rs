@@ -41,6 +41,8 @@ fn copies(site: &Site<'_>, said: &mut Findings) {
         // Replicas delete a little later than their origin, and each at its own time.
         let is_kept =
             |seq: u64, said_ms: i64| !book.gave_up(Class::Raw, seq) && said_ms > site.deleted_until().as_millis();
+        // The last commit of a node can delete the events that were short at its last sample.
+        is_any_short |= book.deleted_ms >= until;
         for (seq, row) in book.records.iter().filter(|(_, row)| row.class == Class::Raw) {
             let replicas = site.members.iter().filter_map(|member| member.copies.get(&journal_id));
             let count =
