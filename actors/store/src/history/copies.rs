@@ -122,13 +122,15 @@ impl Reader {
             wanted.rollups.push(Copying(Step::Rebuild(restored)));
         }
 
+        let raw = *reader.stats()?.class(Class::Raw);
+        let oldest_event = (raw.values > 0).then_some(raw.first_seq.0);
         let mut own = catalog.tiers.rollups.clone();
         for tier in [Tier::Hours, Tier::Minutes] {
             for theirs in listing.rollups.iter().rev().filter(|rollup| rollup.tier() == tier && is_sound(rollup)) {
                 let replaced = || own.iter().filter(|own| is_replaced_by(own, theirs));
                 let is_needed = match source {
                     Source::Origin => theirs.is_only_copy || theirs.first() <= deleted,
-                    Source::Replica => theirs.is_only_copy && !is_whole_here(theirs, &own, reader.oldest_event()?),
+                    Source::Replica => theirs.is_only_copy && !is_whole_here(theirs, &own, oldest_event),
                 };
                 let is_here =
                     replaced().any(|own| own.is_only_copy && (source == Source::Replica || is_same(own, theirs)));
@@ -171,8 +173,9 @@ fn is_replaced_by(own: &Rollup, theirs: &Rollup) -> bool {
 }
 
 /// Whether this file reaches back as far as a rollup, with its records or its own rollups.
-fn is_whole_here(theirs: &Rollup, own: &[Rollup], oldest_event: u64) -> bool {
-    oldest_event <= theirs.first() || own.iter().any(|own| own.tier() == theirs.tier() && own.first() <= theirs.first())
+fn is_whole_here(theirs: &Rollup, own: &[Rollup], oldest_event: Option<u64>) -> bool {
+    oldest_event.is_some_and(|oldest| oldest <= theirs.first())
+        || own.iter().any(|own| own.tier() == theirs.tier() && own.first() <= theirs.first())
 }
 
 impl Copying {

@@ -66,8 +66,9 @@ fn a_holder_without_room_is_joined_by_the_next_node_that_has_some() {
 
 #[test]
 fn a_replica_that_gets_room_fetches_what_it_had_deleted() {
-    let mut bench = Bench::linked();
-    let of = (1..4).find(|peer| bench.machine.holders(node(*peer)) == [node(0)]).expect("node 0 holds a replica");
+    let mut bench = Bench::new(1);
+    let of = 1;
+    bench.tell(Input::PeerUp(node(of)));
     bench.tell(Input::Persisted(run(journal_id(of), Track::Raw, 1, 100)));
     bench.tell(Input::Dropped { journal_id: journal_id(of), track: Track::Raw, floor: Seq(60) });
     bench.describes(of, of, 20, true);
