@@ -42,6 +42,7 @@ use millpond_proto::{
         Brought, Delivery, Head, Lane, Receipt, Sent,
         beat::Beat,
         feed::Feed,
+        holdback::Holdback,
         offline_time::{Endurance, Stock},
         pace::Pace,
         reports::Reports,
@@ -484,6 +485,7 @@ impl Feeding {
         let mut reports = Reports::new(every(HEAD_EVERY), every(IDLE), self.trusted.budget.is_some());
         let live_pause = bandwidth::unhurried(&self.trusted, Span::ZERO).min(LIVE_PAUSE_MAX);
         let (mut head_due, mut empty_due) = (self.now(), self.now());
+        let mut holdback = Holdback::new(self.now(), self.head().head);
         loop {
             if lane == Lane::Results && self.now() >= head_due {
                 let head = self.head();
@@ -492,7 +494,12 @@ impl Feeding {
                     send(&mut out, &Delivery::Head(head)).await?;
                 }
             }
-            let here = self.here();
+            let mut here = self.here();
+            if let Some(own) = own {
+                let raw = &mut here[Track::Raw as usize];
+                let limit = holdback.limit(self.now(), Seq(raw.last()), own.node.acks.released());
+                raw.remove(limit.0 + 1, u64::MAX - 1);
+            }
             let (bytes_max, window) = self.pace(lane, |pace| (pace.bytes(), pace.window()));
             let bytes_max = bytes_max.min(bandwidth::at_once(&self.trusted));
             // When the bandwidth is low, only one delivery of backlog is in flight, because live events have to wait

@@ -73,7 +73,9 @@ def ledgers(world):
             if row["wanted"] and row["missing"]:
                 yield f"{node.name} misses {row['missing']} records of {row['name']}/{row['incarnation']} ({row['track']})"
     for row in world.clouds[0].get("/v1/cloud/sites/mill/ledger")["rows"]:
-        if not row["closed"]:
+        # The cloud may have heard of records that went down with a node for good. It is right to keep them open.
+        has_died_with_its_node = not row["missing"] and all(node.name != row["name"] for node in world.nodes)
+        if not row["closed"] and not has_died_with_its_node:
             yield f"the cloud's ledger of {row['name']}/{row['incarnation']} is open: {row['missing']} missing, {row['at_site']} at the site"
 
 

@@ -77,6 +77,11 @@ impl JournalProgress {
     pub(crate) fn committed(&self, head: Seq) {
         self.head.store(head.0, Ordering::Release);
         self.moved.notify_one();
+        self.wake_listeners();
+    }
+
+    /// Also for those that wait until peers have records.
+    pub fn wake_listeners(&self) {
         let listeners = self.listeners.lock();
         listeners.iter().filter_map(Weak::upgrade).for_each(|listener| listener.notify_one());
     }

@@ -26,6 +26,7 @@ pub mod budget;
 pub mod causal_order;
 pub mod cloud_definitions;
 pub mod feed;
+pub mod holdback;
 pub mod intake;
 pub mod offline_time;
 pub mod pace;

@@ -68,8 +68,14 @@ impl Mesh {
             Effect::Succeed { common, newest } => {
                 self.succeed(common.unwrap_or(self.context.node.progress.head()), newest);
             }
-            Effect::Confirmed { head } => self.context.node.acks.confirm(head),
-            Effect::Released { head } => self.context.node.acks.release(head),
+            Effect::Confirmed { head } => {
+                self.context.node.acks.confirm(head);
+                self.context.node.progress.wake_listeners();
+            }
+            Effect::Released { head } => {
+                self.context.node.acks.release(head);
+                self.context.node.progress.wake_listeners();
+            }
             Effect::Ignored => self.context.metrics.ignored.inc(),
             Effect::Malformed => self.context.metrics.malformed.inc(),
 

@@ -66,7 +66,7 @@ fn a_holder_without_room_is_joined_by_the_next_node_that_has_some() {
 
 #[test]
 fn a_replica_that_gets_room_fetches_what_it_had_deleted() {
-    let mut bench = Bench::new(1);
+    let mut bench = Bench::new(3);
     let of = 1;
     bench.tell(Input::PeerUp(node(of)));
     bench.tell(Input::Persisted(run(journal_id(of), Track::Raw, 1, 100)));
