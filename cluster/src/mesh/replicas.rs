@@ -440,6 +440,8 @@ impl Mesh {
                         for range in committed.dropped {
                             let (track, floor) = (range.class.track(), Seq(range.last));
                             self.input(Input::Dropped { journal_id, track, floor });
+                            let of = self.core.name_of(journal_id.origin);
+                            tracing::debug!(of, class = ?range.class, last = floor.0, reason = ?range.reason, "a replica deleted records");
                             if range.reason == DropReason::Age {
                                 let aged = replication::Input::Aged { journal_id, class: range.class, last: floor };
                                 self.input(Input::History(aged));

@@ -3,7 +3,7 @@
 
 use millpond_core::record::Class;
 
-use super::{Member, Site, converges::is_settled, short};
+use super::{Member, Site, book::Row, converges::is_settled, short};
 use crate::{
     checks::{
         faults,
@@ -11,6 +11,7 @@ use crate::{
         stays_bounded::metric,
         tally::{Example, Findings, Tally, at, true_time},
     },
+    evidence::JournalId,
     follow::Subject,
     world::core::Instant,
 };
@@ -30,6 +31,13 @@ fn reports_no_room(member: &Member<'_>) -> bool {
     last.is_some_and(|sample| metric(sample, "millpond_site_troubles{kind=\"no_room\"}") > 0.0)
 }
 
+/// Whether a replica at its limit has stored events after `until`, for which it may have deleted the last copy of others.
+fn has_just_made_room(member: &Member<'_>, journal_id: JournalId, until: i64) -> bool {
+    let Some(copy) = member.copies.get(&journal_id) else { return false };
+    let is_late = |row: &Row| row.class == Class::Raw && row.said_ms >= until;
+    copy.held.class_floor(Class::Raw).0 > 0 && copy.book.records.values().any(is_late)
+}
+
 fn copies(site: &Site<'_>, said: &mut Findings) {
     let Some(first) = site.members.first() else { return };
     let wanted = site.replicas_of(first) + 1;
@@ -38,6 +46,7 @@ fn copies(site: &Site<'_>, said: &mut Findings) {
     for (journal_id, book) in site.books() {
         let origin = site.journals.get(&journal_id).map(|(number, _)| &site.members[*number]);
         let is_reported = origin.map_or_else(|| site.members.iter().any(reports_no_room), reports_no_room);
+        let is_too_recent = site.members.iter().any(|member| has_just_made_room(member, journal_id, until));
         // Replicas delete a little later than their origin, and each at its own time.
         let is_kept =
             |seq: u64, said_ms: i64| !book.gave_up(Class::Raw, seq) && said_ms > site.deleted_until().as_millis();
@@ -48,7 +57,7 @@ fn copies(site: &Site<'_>, said: &mut Findings) {
             let count =
                 usize::from(origin.is_some()) + replicas.filter(|copy| copy.book.records.contains_key(seq)).count();
             is_any_short |= count < wanted;
-            if row.said_ms < until && is_kept(*seq, row.said_ms) {
+            if row.said_ms < until && (is_reported || !is_too_recent) && is_kept(*seq, row.said_ms) {
                 said.compared(u64::from(wanted > 1));
                 if count < wanted && !is_reported {
                     silent.add(|| format!("record {seq} of {}, on {count} of {wanted}", short(journal_id)));
