@@ -15,10 +15,11 @@ const FEATURES: &str = "millpond-test-features";
 
 /// The crates from the lowest to the highest, each with those that it may depend on besides `core`. `*` stands for all
 /// before it.
-const ARROWS: [(&str, &str); 20] = [
+const ARROWS: [(&str, &str); 21] = [
     ("core", ""),
     ("store", ""),
     ("proto", ""),
+    ("broker", ""),
     ("env", ""),
     ("payload", ""),
     ("query", ""),
@@ -79,7 +80,7 @@ const IMPURE: [&str; 16] = [
     "getrandom",
     "uuid",
 ];
-const PURE: [&str; 3] = ["millpond-core", "millpond-store", "millpond-proto"];
+const PURE: [&str; 4] = ["millpond-core", "millpond-store", "millpond-proto", "millpond-broker"];
 
 fn cargo(args: &[&str]) -> String {
     run(Command::new(env!("CARGO")).args(args).arg("--offline").current_dir(env!("CARGO_MANIFEST_DIR")))
@@ -173,7 +174,7 @@ fn pure_crates_can_name_no_runtime_network_or_clock() {
             assert!(lent || !IMPURE.contains(&dependency.as_str()), "{name} must not name {dependency}");
         }
     }
-    for root in ["actors/core/src", "actors/store/src", "cluster/proto/src"] {
+    for root in ["actors/core/src", "actors/store/src", "actors/broker/src", "cluster/proto/src"] {
         sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(root), &mut |path, text| {
             if path.ends_with("tests.rs") || path.ends_with("testing.rs") {
                 return;

@@ -1,0 +1,92 @@
+//! Runs one to five brokers through random schedules of faults, and compares what their clients see with the promise.
+//!
+//! A seed determines the whole schedule. `BROKER_SEEDS=FIRST..END` selects other seeds for the long test, and
+//! `BROKER_TRACE=1` prints all that happens.
+#![allow(clippy::disallowed_methods, reason = "the seeds come from the environment")]
+
+mod client;
+mod faults;
+mod model;
+mod plan;
+mod world;
+
+use std::{collections::BTreeSet, ops::Range};
+
+use strum::VariantArray;
+
+use self::{model::Report, world::World};
+use crate::planted::{Bug, PLANTED};
+
+fn run(seed: u64) -> Report {
+    World::new(seed, std::env::var("BROKER_TRACE").is_ok()).run()
+}
+
+fn check(seeds: Range<u64>) {
+    let mut broken = Vec::new();
+    let mut tried = BTreeSet::new();
+    for seed in seeds.clone() {
+        let report = run(seed);
+        broken.extend(report.violations.first().map(|violation| format!("seed {seed}: {violation}")));
+        tried.extend(report.tried);
+    }
+    assert!(broken.is_empty(), "{} schedules break the promise:\n{}", broken.len(), broken.join("\n"));
+    if seeds.count() >= 500 {
+        assert_eq!(Vec::from_iter(tried), model::Check::VARIANTS, "a part of the promise was never compared");
+    }
+}
+
+#[test]
+fn the_promise_holds_in_500_schedules() {
+    check(0..500);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn the_promise_holds_in_many_schedules() {
+    let given = std::env::var("BROKER_SEEDS").unwrap_or_else(|_| "500..5000".into());
+    let (first, end) = given.split_once("..").expect("FIRST..END");
+    check(first.parse().expect("a seed")..end.parse().expect("a seed"));
+}
+
+/// A seed that finds a bug saves time. When schedules change, the search continues after it.
+fn first_seed_for(bug: Bug) -> u64 {
+    match bug {
+        Bug::LogOnlyForKnownSubscribers => 276,
+        Bug::AckWithoutCopies => 115,
+        Bug::ConfirmWithoutCatchingUp => 2334,
+        Bug::AcceptWithoutPeers => 779,
+        Bug::HideEndedSession => 3197,
+        Bug::CursorForUnknownSubscriptions => 843,
+        Bug::SendBeforeIdIsSafe => 500,
+        Bug::SameIdsAtAllNodes => 3263,
+        Bug::UseIdWithoutClearing => 4874,
+        Bug::NoTwins => 622,
+        Bug::RepetitionByIdAlone => 155,
+        Bug::NoWillsForDeadNode => 254,
+        Bug::WillAfterLaterConnection | Bug::RetainedWillByStampAlone => 59,
+        Bug::WinnerIsNotRepeated => 31,
+        Bug::ExpireWithoutPeers => 115,
+        Bug::DealOnlyOnce => 2,
+        Bug::ForgetBeforeAllHaveIt => 176,
+        Bug::KeepWhatPeersHaveDeleted => 14,
+    }
+}
+
+#[test]
+fn each_planted_bug_breaks_the_promise() {
+    for bug in Bug::VARIANTS.iter().copied() {
+        PLANTED.set(Some(bug));
+        let found = (first_seed_for(bug)..).take(10_000).find(|seed| !run(*seed).violations.is_empty());
+        PLANTED.set(None);
+        let seed = found.unwrap_or_else(|| panic!("{bug:?} was not found"));
+        println!("{bug:?} => {seed}");
+        assert_eq!(run(seed).violations, [""; 0], "seed {seed} breaks the promise without {bug:?} too");
+    }
+}
+
+#[test]
+fn a_seed_determines_its_schedule() {
+    let packets = [7, 7, 8].map(|seed| run(seed).packets);
+    assert_eq!(packets[0], packets[1]);
+    assert_ne!(packets[0], packets[2]);
+}
