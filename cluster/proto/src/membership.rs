@@ -279,9 +279,8 @@ impl<R: RngExt> Membership<R> {
         let mut outside = Outside { timers: &mut self.timers, next_timer: &mut self.next_timer, effects };
         let done = match input {
             Input::Datagram { from, bytes } => {
-                if !self.admits(from, bytes) {
-                    return;
-                }
+                let Some(addressee) = self.admit(from, bytes) else { return };
+                self.outrank(&addressee, effects);
                 self.told.entry(from).and_modify(|told| told.heard = Some(now));
                 let mut outside = Outside { timers: &mut self.timers, next_timer: &mut self.next_timer, effects };
                 self.foca.handle_data(bytes, &mut outside)
@@ -332,21 +331,32 @@ impl<R: RngExt> Membership<R> {
         }
     }
 
-    /// Invariant 1.
-    fn admits(&mut self, from: Origin, bytes: &[u8]) -> bool {
+    /// Invariant 1. Returns the member to which the datagram is addressed.
+    fn admit(&mut self, from: Origin, bytes: &[u8]) -> Option<Member> {
         let Some(envelope) = codec::open(bytes) else {
             self.counts.malformed += 1;
-            return false;
+            return None;
         };
         if envelope.header.src.origin != from {
             self.counts.forged += 1;
-            return false;
+            return None;
         }
         let named = envelope.updates.iter().map(|update| update.id().origin).chain([from]);
         let strangers = named.filter(|origin| !self.told.contains_key(origin)).count();
         let fits = strangers == 0 || self.told.len() + strangers <= MEMBERS_MAX;
         self.counts.crowded += u64::from(!fits);
-        fits
+        fits.then_some(envelope.header.dst)
+    }
+
+    /// A node that is restored from a backup counts its starts from an earlier number. Its peers would keep the member
+    /// that they know, and take that for down.
+    fn outrank(&mut self, known: &Member, effects: &mut Vec<Effect>) {
+        let me = self.foca.identity();
+        if known.origin == me.origin && (known.boot, known.round) > (me.boot, me.round) {
+            let later = Member { boot: known.boot, round: known.round.saturating_add(1), ..me.clone() };
+            let mut outside = Outside { timers: &mut self.timers, next_timer: &mut self.next_timer, effects };
+            self.counts.refused += u64::from(self.foca.change_identity(later, &mut outside).is_err());
+        }
     }
 
     /// Invariant 2: announces this node to the next few members that are not up, in turn.

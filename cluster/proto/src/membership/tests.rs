@@ -407,3 +407,19 @@ proptest! {
         machine.handle(Mono(0), Input::Datagram { from, bytes: &damaged }, &mut effects);
     }
 }
+
+#[test]
+fn a_node_whose_count_of_starts_has_gone_back_is_up_again() {
+    let mut site = Site::new(1, 3);
+    site.boots[2] = 7;
+    site.start(2);
+    site.run(5_000);
+    site.crash(2);
+    site.run(5_000);
+    site.boots[2] = 3;
+    site.start(2);
+    site.run(5_000);
+    for peer in site.nodes[..2].iter().flatten() {
+        assert_eq!(peer.health(origin(2)), Some(Health::Up));
+    }
+}

@@ -76,9 +76,11 @@ fn heard(site: &Site<'_>, subject: &Subject<'_>) -> Vec<(Instant, Instant)> {
 /// The fault by which the device's node was cut off from a peer at both ends of the period.
 fn cut_off(site: &Site<'_>, subject: &Subject<'_>, (from, to): (Instant, Instant)) -> Option<&'static str> {
     let node = site.evidence.witness.node_at(subject.device, from);
-    let cut_at =
-        |peer: &str, time| faults::during(site.evidence, (time, time), |fault| faults::parts(fault, node, peer));
-    let cut = site.names().filter(|peer| *peer != node).find_map(|peer| cut_at(peer, from).and(cut_at(peer, to)))?;
+    let cut_in = |peer: &str, period| faults::during(site.evidence, period, |fault| faults::parts(fault, node, peer));
+    // After a partition the nodes are still apart until they are linked again.
+    let until_linked = (Instant(to.0.saturating_sub(faults::LINKS_NS)), to);
+    let mut peers = site.names().filter(|peer| *peer != node);
+    let cut = peers.find_map(|peer| cut_in(peer, (from, from)).and(cut_in(peer, until_linked)))?;
     Some(cut.fault.name())
 }
 
