@@ -195,7 +195,7 @@ impl Tables {
         self.add_receipt(deal.message, stamp);
         if let Some(member) = &deal.member {
             self.messages.hold(deal.message);
-            // Also when the message is gone, so that the member finishes the deal.
+            // Also when the message is forgotten, so that the member finishes the deal.
             if self.groups.qos(&deal.filter, member).is_some() {
                 self.enqueue(member, stamp);
             }

@@ -17,7 +17,7 @@ const SETTINGS: Settings = Settings {
 struct Bench {
     nodes: Vec<Broker>,
     time: Time,
-    /// It hears nothing, and nobody hears it.
+    /// The node whose links carry nothing.
     silent: Option<usize>,
     /// What the clients have got.
     sent: Vec<(u64, ToClient)>,

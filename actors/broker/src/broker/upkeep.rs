@@ -42,7 +42,7 @@ impl Broker {
         self.forget_spare(&stable);
     }
 
-    /// For how long nobody has been writing to a log, as far as this node can tell.
+    /// For how long the writer of a log has been down, as far as this node can tell.
     pub(super) fn absence(&self, log: LogId) -> Span {
         if log == self.replica.log() {
             return Span::ZERO;

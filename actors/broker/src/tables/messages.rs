@@ -47,7 +47,7 @@ impl Messages {
         twins
     }
 
-    /// The messages that nobody can need any more.
+    /// The messages that no session or group can need any more.
     pub fn finished(&self, stable: &Vector) -> Vec<Stamp> {
         let is_finished = |stamp: Stamp| stable.covers(stamp) && !self.is_needed(stamp);
         self.spare.within(stable).filter(|stamp| self.twins(*stamp).into_iter().all(is_finished)).collect()
@@ -95,7 +95,7 @@ impl Messages {
         self.all.remove(stamp).map(|entry| entry.receipts).unwrap_or_default()
     }
 
-    /// Returns `false` when the message is gone.
+    /// Returns `false` when the message is forgotten.
     pub(super) fn add_receipt(&mut self, message: Stamp, receipt: Stamp) -> bool {
         self.all.get_mut(message).is_some_and(|entry| entry.receipts.insert(receipt))
     }
