@@ -425,7 +425,8 @@ impl Shared {
     }
 
     fn connect(&self, addr: SocketAddr) -> Result<Connecting, ConnectError> {
-        let (client, addr) = (self.state.lock().client.clone(), self.network.paths.canonical(addr));
+        let client = self.state.lock().client.clone();
+        let addr = self.network.paths.canonical(addr);
         self.endpoint.connect_with(client, addr, &handshake::name_of(addr))
     }
 

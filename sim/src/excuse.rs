@@ -24,7 +24,7 @@ pub enum Excuse {
     NotCopiedYet,
     EditNotShared,
     TooManyDisksLost,
-    NoRoomForCopy,
+    ReplicaAtCapacity,
     LostBeforeComparison,
     ResentWhileApart,
     ForwardedByTwo,
@@ -76,7 +76,7 @@ impl Excuse {
             Excuse::NotCopiedYet => site("events that a node has acknowledged without a peer"),
             Excuse::EditNotShared => site("edits, acknowledgements of alerts and mutes that no peer had yet"),
             Excuse::TooManyDisksLost => site("more than `replicas` disks are lost before the copies are made again"),
-            Excuse::NoRoomForCopy => site("history for whose copy there was no room"),
+            Excuse::ReplicaAtCapacity => site("history that exceeded the capacity of its replica"),
             Excuse::LostBeforeComparison => {
                 site("the node that stored an event first is lost before the two have compared it")
             }

@@ -198,7 +198,7 @@ impl Promise {
                  sinks and uplinks deliver"
             }
             Promise::HistoryHasCopies => {
-                "in the end every event that a site keeps is on `replicas` + 1 nodes, or health says that there is no room, \
+                "in the end every event that a site keeps is on `replicas` + 1 nodes, or health says that a replica is full, \
                  and only then; after a loss, each response that lacks an acknowledged reading has `warnings`"
             }
             Promise::NoSilentGaps => {

@@ -44,9 +44,9 @@ def reasons(node: Node) -> str:
 
 
 def shortage(node: Node) -> str:
-    """The reasons, if one of them is a lack of room."""
+    """The reasons, if one of them is a replica at capacity."""
     node.call("/v1/telemetry", LAMP)
-    return reasons(node) if "lack of room" in reasons(node) else ""
+    return reasons(node) if "is at capacity" in reasons(node) else ""
 
 
 def is_whole(node: Node, size: int) -> bool:
@@ -147,12 +147,12 @@ class History(Pair):
         lose(south, "south", west)
         assert daily(west)["points"] == before
 
-    def test_a_replica_says_what_it_has_no_room_for_and_catches_up(self) -> None:
+    def test_a_replica_says_what_it_is_at_capacity_for_and_catches_up(self) -> None:
         north, south = self.pair("site.replica_max_bytes = 500_000\n")
         fill(north)
         assert "the history of north from before" in until("the reason", lambda: shortage(north))
         assert north.call("/v1/overview")["status"] == "degraded"
-        until("the alert", lambda: ("millpond-no-room-for-copies", "north", "firing") in south.alerts())
+        until("the alert", lambda: ("millpond-replica-at-capacity", "north", "firing") in south.alerts())
         south.config.write_text("")
         south.restart()
         until("the oldest events to be due", lambda: all(row["floor"] == 0 for row in south.call("/v1/site/ledger")["rows"]))

@@ -129,14 +129,14 @@ impl Replica {
     /// `None` when this node lacks what the difference builds on.
     pub fn join(&mut self, difference: Difference) -> Option<Changes> {
         let Difference { since, mut facts, vector, floor } = difference;
-        let mut gone = Vec::new();
+        let mut ended = Vec::new();
         match since {
             Some(since) if !self.vector.includes(&since) => return None,
             Some(_) => {}
             None if planted::is(Bug::KeepWhatPeersHaveDeleted) => {}
             None => {
                 let there: BTreeSet<Stamp> = facts.iter().map(|(stamp, _)| *stamp).collect();
-                gone.extend(self.facts.within(&vector).filter(|stamp| !there.contains(stamp)));
+                ended.extend(self.facts.within(&vector).filter(|stamp| !there.contains(stamp)));
             }
         }
         facts.retain(|(stamp, _)| !self.vector.covers(*stamp));
@@ -144,7 +144,7 @@ impl Replica {
         for (stamp, fact) in &facts {
             self.insert(*stamp, fact.clone());
             if let Fact::Retraction(retracted) = fact {
-                gone.extend(retracted.iter());
+                ended.extend(retracted.iter());
             }
         }
         if !self.vector.includes(&vector) || !self.floor.includes(&floor) {
@@ -153,7 +153,7 @@ impl Replica {
             self.clock = vector.heads().map(|head| head.time).fold(self.clock, u64::max);
             self.unwritten.get_or_insert_default();
         }
-        let removed = gone.into_iter().filter_map(|stamp| Some((stamp, self.remove(stamp)?))).collect();
+        let removed = ended.into_iter().filter_map(|stamp| Some((stamp, self.remove(stamp)?))).collect();
         Some(Changes { added: facts, removed })
     }
 

@@ -94,7 +94,7 @@ pub enum Bug {
     RebuildFromStaleCheckpoint,
     /// Compares only events with sequence numbers with those of other nodes.
     CompareOnlyNumbered,
-    /// Prefers a node's own older events of a returning device to those that its last home node reports.
+    /// Knows only a node's own older events of a returning device, not those that its last home node reports.
     ForgetReportedEvents,
 
     /// Makes events final without comparing them with the replicas of absent nodes.

@@ -336,9 +336,11 @@ impl State {
         stored: &mut Stored,
     ) -> Result<Option<(Part, Vec<Admitted>)>, ActorProcessingErr> {
         self.args.core.gate.set_dates(self.args.ages.dates());
-        let (mut admissions, mut doubted) = (Vec::with_capacity(part.batches.len()), Vec::new());
+        let mut admissions = Vec::with_capacity(part.batches.len());
+        let mut doubted = Vec::new();
         for at in 0..part.batches.len() {
-            let (core, batch) = (&mut self.args.core, &mut part.batches[at].batch);
+            let core = &mut self.args.core;
+            let batch = &mut part.batches[at].batch;
             let from = (part.source.sender.as_ref(), &*stored);
             let mut admitted = Admitted::default();
             if catch_unwind(AssertUnwindSafe(|| core.admit(from, part.received, batch, &mut admitted))).is_err() {
@@ -369,8 +371,11 @@ impl State {
         {
             stored.add_admitted(batch, admitted);
         }
-        let (journal, plant) = (Journal::whole(self.args.reader.clone()), self.args.settings.plant.now());
-        let (env, homes, me) = (self.args.env.clone(), self.args.site.homes(), me.clone());
+        let journal = Journal::whole(self.args.reader.clone());
+        let plant = self.args.settings.plant.now();
+        let env = self.args.env.clone();
+        let homes = self.args.site.homes();
+        let me = me.clone();
         self.args.env.spawn(async move {
             stored.add(env.unblock(move || resends::find_in(&[journal], &doubts, &plant)).await.unwrap_or_default());
             if let Some(homes) = homes {

@@ -172,7 +172,8 @@ impl Node {
             (proxies.http, proxies.https) = (url.clone(), url.clone());
         }
         Box::pin(async move {
-            let (disk, site) = (env.disk.clone(), config.site.clone());
+            let disk = env.disk.clone();
+            let site = config.site.clone();
             let found = env.unblock(move || {
                 millpond_cluster::identity::finish_joining(disk.as_ref())?;
                 let was_checked = rescue::finish(&disk)?;
@@ -441,8 +442,9 @@ async fn open_replicas(
     is_cloud: bool,
 ) -> Result<Arc<SiteReplicas>, MeshError> {
     let sealing = (!is_cloud).then(|| plane.sealing.clone());
-    let (env, ages, retention) =
-        (plane.env.clone(), plane.ages.clone(), config.site.retention_of_other_sites(&config.retention));
+    let env = plane.env.clone();
+    let ages = plane.ages.clone();
+    let retention = config.site.retention_of_other_sites(&config.retention);
     let opened = plane.env.unblock(move || SiteReplicas::open(env, ages, retention, sealing)).await;
     opened.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into())).map(Arc::new).map_err(MeshError::Replicas)
 }

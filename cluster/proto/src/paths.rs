@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn a_network_is_dead_while_only_the_other_one_brings_datagrams() {
-        let (peer, stranger) = (IpAddr::from([10, 1, 0, 6]), IpAddr::from([10, 1, 0, 7]));
+        let peer = IpAddr::from([10, 1, 0, 6]);
+        let stranger = IpAddr::from([10, 1, 0, 7]);
         let mut silences = Silences::default();
         silences.watch(&[peer]);
         for _ in 0..MISSED_MAX {

@@ -29,7 +29,8 @@ pub fn share(free: u64, file_bytes: u64, others: &[Claim]) -> u64 {
         let of_other = |other: &Claim| other.need().min(level).saturating_sub(other.file_bytes);
         others.iter().map(of_other).fold(level - file_bytes, u64::saturating_add)
     };
-    let (mut fits, mut too_large) = (file_bytes, file_bytes.saturating_add(free).saturating_add(1));
+    let mut fits = file_bytes;
+    let mut too_large = file_bytes.saturating_add(free).saturating_add(1);
     while too_large - fits > 1 {
         let level = fits + (too_large - fits) / 2;
         if growth(level) <= free { fits = level } else { too_large = level }

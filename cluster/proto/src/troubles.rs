@@ -31,7 +31,7 @@ pub enum Kind {
     NetworkDown,
     TooFewCopies,
     /// Old events have too few copies, and will not get more.
-    NoRoom,
+    AtCapacity,
     /// Events do not become final.
     HeldBack,
     Certificate,
@@ -52,7 +52,7 @@ impl Kind {
             Kind::TooFewCopies => Some(("millpond-too-few-copies", Span::from_secs(60))),
             Kind::Alone => Some(("millpond-acknowledging-alone", Span::from_secs(30))),
             Kind::NetworkDown => Some(("millpond-network-down", Span::from_secs(30))),
-            Kind::NoRoom => Some(("millpond-no-room-for-copies", Span::from_secs(60))),
+            Kind::AtCapacity => Some(("millpond-replica-at-capacity", Span::from_secs(60))),
             Kind::Certificate => Some(("millpond-certificate", Span::ZERO)),
             Kind::Damage => Some(("millpond-data-damaged", Span::from_secs(30))),
             Kind::TooFewPeers | Kind::StalledPeers | Kind::NoLink | Kind::HeldBack => None,
@@ -66,7 +66,7 @@ impl Kind {
 
     fn shown_after(self) -> Span {
         match self {
-            Kind::TooFewCopies | Kind::NoRoom => Span::from_secs(2),
+            Kind::TooFewCopies | Kind::AtCapacity => Span::from_secs(2),
             Kind::StalledPeers | Kind::NoLink | Kind::NetworkDown => Span::from_secs(5),
             Kind::TooFewPeers | Kind::Alone | Kind::NodeDown | Kind::HeldBack | Kind::Certificate | Kind::Damage => {
                 Span::ZERO

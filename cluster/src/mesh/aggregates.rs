@@ -1,5 +1,5 @@
 //! Copies what a replica cannot get from records: the aggregates of deleted events, exclusions whose records are deleted,
-//! and the last checkpoint of a node that is gone.
+//! and the last checkpoint of a failed node.
 
 use std::{collections::BTreeMap, sync::Weak};
 
@@ -31,7 +31,7 @@ const TIMEOUT: Span = Span::from_secs(30);
 const PAUSE: Span = Span::from_secs(10);
 
 pub(super) const LIST: Call<Asked, Listed> = Call::message_pack("aggregates").within(TIMEOUT).bulk();
-/// A part of a rollup. It is empty when the rollup is gone.
+/// A part of a rollup. It is empty when the rollup is deleted.
 pub(super) const PART: Call<Part, Bytes> = Call::message_pack("aggregates_part").within(TIMEOUT).bulk();
 
 #[derive(Serialize, Deserialize)]
@@ -195,7 +195,7 @@ impl Mesh {
 }
 
 impl Task {
-    /// Returns whether aggregates are left out for lack of room.
+    /// Returns whether aggregates are left out because the replica is at capacity.
     async fn run(&self, links: Vec<Link>) -> Result<bool, ApiError> {
         let mut lacks_room = false;
         for link in links {

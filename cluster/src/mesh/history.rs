@@ -106,14 +106,16 @@ impl Mesh {
             return;
         }
         self.history.is_measuring = true;
-        let (env, actor, own) =
-            (self.context.env.clone(), self.context.actor.clone(), self.context.node.reader.clone());
+        let env = self.context.env.clone();
+        let actor = self.context.actor.clone();
+        let own = self.context.node.reader.clone();
         let replicas: Vec<_> =
             self.replicas.readers().map(|(journal_id, reader)| (journal_id, reader.clone())).collect();
         let shortages = self.core.shortages().into_iter();
         let shortages: Vec<_> =
             shortages.filter_map(|of| Some((of.journal_id, of.last, self.reader_of(of.journal_id)?))).collect();
-        let (known, disk) = (self.history.copied_since.clone(), env.disk.clone());
+        let known = self.history.copied_since.clone();
+        let disk = env.disk.clone();
         let measure = move || {
             let since = |(journal_id, last, reader): &(JournalId, Seq, Reader)| {
                 let read = || {
@@ -162,7 +164,7 @@ impl Mesh {
             let file = file_of(journal_id);
             let file_bytes = room::share(free, file.usage.file_bytes, &others);
             let on_disk = room::content_of(file_bytes).saturating_sub(file.result_bytes()).max(ROOM_MIN);
-            // An earlier journal of this node may have events for which its peers had no room.
+            // An earlier journal of this node may have events that its peers have deleted.
             let configured =
                 self.context.config.replica_max_bytes.filter(|_| journal_id.origin != self.context.me.origin);
             let bytes_max = on_disk.min(configured.unwrap_or(u64::MAX));
@@ -210,7 +212,8 @@ impl Mesh {
 
     /// A replica has the limits of its origin, or else `own`. It deletes nothing that a linked origin still has.
     fn limits_of(&self, journal_id: JournalId, kept: &Kept, own: Retention) -> Limits {
-        let (is_written, mut retention) = (self.core.is_written(journal_id), own);
+        let is_written = self.core.is_written(journal_id);
+        let mut retention = own;
         for (rule, limit) in retention.rules.iter_mut().zip(kept.limits.into_iter().flatten()) {
             // Its segments and rollups are not cut like those of the origin.
             rule.max_bytes = limit.max_bytes.saturating_add(limit.max_bytes / 8);

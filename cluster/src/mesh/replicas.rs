@@ -97,7 +97,8 @@ impl Open {
         if let Some(info) = INFO.get(&self.reader, b"")? {
             return Ok(info);
         }
-        let (usage, floors) = (self.reader.stats()?, self.reader.floors()?);
+        let usage = self.reader.stats()?;
+        let floors = self.reader.floors()?;
         let is_aged = |class: Class| usage.class(class).dropped_for(DropReason::Quota).records == 0;
         let mut info = JournalInfo::default();
         info.kept.deleted = Class::ALL.map(|class| if is_aged(class) { floors[class as usize].0 } else { 0 });
@@ -519,7 +520,9 @@ pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, ReadE
 fn open_shared(disk: &Arc<dyn Disk>, journal_id: JournalId) -> Result<Open, OpenError> {
     let path = path_of(journal_id);
     let open = || {
-        let (disk, path, share) = (disk.clone(), path.clone(), Share::default());
+        let disk = disk.clone();
+        let path = path.clone();
+        let share = Share::default();
         let of_file = share.clone();
         let device = Box::new(move || Ok(of_file.around(disk.open(&path)?)));
         let open = open_at(device, Options { cache_bytes: CACHE_BYTES, ..Options::default() }, journal_id)?;

@@ -66,7 +66,8 @@ impl Mesh {
         let source = Source { journal_id, track, version: hello.version, reads_columns: hello.reads_columns };
         let ranges = self.core.replication().offered(journal_id, track, first, last);
         let permits = self.repairs.0.clone();
-        let (reader, ages) = (self.reader_of(journal_id), self.context.node.ages.clone());
+        let reader = self.reader_of(journal_id);
+        let ages = self.context.node.ages.clone();
         self.connections
             .cast(from, PeerMsg::Serve(Repair { permits, reader, ages, source, ranges, bytes_max, replies }));
     }

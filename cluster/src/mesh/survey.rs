@@ -238,7 +238,7 @@ pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
     let (after, before, why) = match cause {
         Cause::Unreachable { after_ms } => (after_ms, None, "it does not respond"),
         Cause::NoCopy { before_ms } => (None, before_ms, "no node that responds can read all its records"),
-        Cause::Deleted { before_ms } => (None, before_ms, "its replicas had no room for them"),
+        Cause::Deleted { before_ms } => (None, before_ms, "its replicas were at capacity"),
         Cause::Isolated => {
             let message =
                 format!("{} of other nodes may be missing: {node} has not reached its site yet", noun(missing));

@@ -168,7 +168,7 @@ pub fn lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> Option
     too_many_disks_lost(evidence, node, acked)
 }
 
-/// The same for an event, which a replica may have had no room for.
+/// The same for an event, which a replica at capacity may have deleted.
 pub fn event_lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> Option<Excused> {
     lost_with_disk(evidence, node, acked).or_else(|| without_room(evidence, node, acked))
 }
@@ -184,7 +184,7 @@ pub fn without_room(evidence: &Evidence, node: &str, acked: Instant) -> Option<E
         raw.dropped_for(DropReason::Quota).records > 0 && is_older
     };
     let is_deleted = limited.any(|mate| mate.copies.iter().flat_map(|copy| &copy.replica).any(has_deleted));
-    is_deleted.then(|| Excuse::NoRoomForCopy.by(loss.fault.name()))
+    is_deleted.then(|| Excuse::ReplicaAtCapacity.by(loss.fault.name()))
 }
 
 /// The same for an edit, which a node acknowledges without its peers.

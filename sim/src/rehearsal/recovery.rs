@@ -96,9 +96,9 @@ impl Rehearsal {
         let has_too_few = alive.len() < (node.config.site.replicas as usize).min(alive.len() + dead.len());
         for (metric, value) in &metrics {
             if let Some(labels) = metric.strip_prefix("millpond_site_troubles") {
-                // `history_has_copies` checks whether there is really no room.
-                let has_no_room = labels.contains("no_room") && node.config.site.replica_max_bytes.is_some();
-                let is_true = has_no_room || stays_dead && (labels.contains("node_down") || has_too_few);
+                // `history_has_copies` checks whether a replica is really at capacity.
+                let is_at_capacity = labels.contains("at_capacity") && node.config.site.replica_max_bytes.is_some();
+                let is_true = is_at_capacity || stays_dead && (labels.contains("node_down") || has_too_few);
                 recovery.expect(*value == 0.0 || is_true, || format!("a node reports the trouble {labels}: {name}"));
             } else if let Some(labels) = metric.strip_prefix("millpond_sink_up") {
                 recovery.expect(*value == 1.0, || format!("a sink does not deliver: {labels} at {name}"));

@@ -48,7 +48,7 @@ fn an_alert_that_has_ended_and_is_forgotten_does_not_fire_again() {
 
 #[test]
 fn history_without_a_copy_shows_in_health_and_after_its_loss_in_warnings() {
-    check(include_str!("../../regressions/no_room.toml"), &[Bug::HideShortage, Bug::ForgetLosses]);
+    check(include_str!("../../regressions/replica_at_capacity.toml"), &[Bug::HideShortage, Bug::ForgetLosses]);
 }
 
 #[test]

@@ -70,7 +70,7 @@ impl Broker {
         (has_ended || local.fact.is_persistent() && session.is_broken()).then_some(Closing::SessionEnded)
     }
 
-    /// A connection's facts can be gone while its retained messages still count.
+    /// A connection's facts can be retracted while its retained messages still count.
     pub(super) fn notice(&mut self, author: &Author) {
         if let Some(local) = self.locals.get_mut(&author.client).filter(|local| local.fact.claim < author.claim) {
             local.is_outranked = true;

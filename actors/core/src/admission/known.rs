@@ -60,9 +60,9 @@ impl Gate {
             (None, None) => None,
         };
         slot.seen = Seen::of(&union(&slot.seen.ranges(), &known.seen), previous);
-        let is_newer = known.last_time > slot.last_time.0 && !planted::is(Bug::ForgetReportedEvents);
+        let is_newer = known.last_time > slot.last_time.0;
         slot.last_time = slot.last_time.max(Timestamp(known.last_time));
-        if !known.ring.is_empty() {
+        if !known.ring.is_empty() && !planted::is(Bug::ForgetReportedEvents) {
             // The ring is limited, and a device resends its last events.
             let mine = slot.ring.take().map(|ring| ring.keys()).unwrap_or_default();
             let (older, newer) = if is_newer { (&mine, &known.ring) } else { (&known.ring, &mine) };

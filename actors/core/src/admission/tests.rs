@@ -51,7 +51,8 @@ fn letters(out: &Admitted, rows: usize) -> String {
 }
 
 fn admit(gate: &mut Gate, events: &[Event]) -> String {
-    let (mut batch, mut out) = (batch(events), Admitted::default());
+    let mut batch = batch(events);
+    let mut out = Admitted::default();
     gate.admit(NOW, &mut batch, &mut out);
     let letters = letters(&out, events.len());
     assert_eq!(out.accepted as usize, letters.matches('a').count());
@@ -61,7 +62,8 @@ fn admit(gate: &mut Gate, events: &[Event]) -> String {
 }
 
 fn reason(gate: &mut Gate, events: &[Event]) -> (Reason, String) {
-    let (mut batch, mut out) = (batch(events), Admitted::default());
+    let mut batch = batch(events);
+    let mut out = Admitted::default();
     gate.admit(NOW, &mut batch, &mut out);
     match out.verdict(0) {
         RowVerdict::Reject(reason, detail) => (*reason, detail.to_string()),
@@ -319,7 +321,8 @@ fn events_that_look_the_same_are_new_unless_their_sender_was_lost() {
 
 /// Admits events as a shard does: it looks up those in doubt among the batches that are `stored`.
 fn admit_with(gate: &mut Gate, sender: &Sender, events: &[Event], stored: &mut Vec<(Batch, Admitted)>) -> Admitted {
-    let (mut batch, mut out) = (batch(events), Admitted::default());
+    let mut batch = batch(events);
+    let mut out = Admitted::default();
     gate.admit_from((Some(sender), &Stored::default()), NOW, &mut batch, &mut out);
     let doubted = out.doubted.clone();
     if !doubted.is_empty() {
@@ -343,7 +346,8 @@ proptest! {
         step in proptest::option::of(1u64..3),
         is_restarted: bool,
     ) {
-        let (mut gate, mut stored) = (gate(Policy::default()), Vec::new());
+        let mut gate = gate(Policy::default());
+        let mut stored = Vec::new();
         let events = |range: std::ops::Range<i64>| {
             Vec::from_iter(range.map(|at| event("p", at - 1000, step.map(|step| at as u64 * step), 1.0)))
         };
@@ -363,7 +367,9 @@ proptest! {
 
 #[test]
 fn a_steady_sender_causes_no_lookups() {
-    let (mut gate, mut stored, sender) = (gate(Policy::default()), Vec::new(), Sender::default());
+    let mut gate = gate(Policy::default());
+    let mut stored = Vec::new();
+    let sender = Sender::default();
     for second in [-5, -4, -9] {
         for tag in 0..200 {
             let out = admit_with(&mut gate, &sender, &[event("p", second, None, f64::from(tag))], &mut stored);
@@ -383,7 +389,9 @@ fn a_stored_event_has_the_identity_that_the_gate_gives_its_resend() {
         assert!(builder.cell(metric, value));
     }
     builder.end();
-    let (batch, mut doubts, mut hashes) = (builder.finish().swap_remove(0), Doubts::default(), Vec::new());
+    let batch = builder.finish().swap_remove(0);
+    let mut doubts = Doubts::default();
+    let mut hashes = Vec::new();
     doubts.add(&batch, |_| true);
     content::hashes(&batch, &mut hashes);
 

@@ -87,7 +87,7 @@ impl Reader {
         })
     }
 
-    /// About a megabyte of a rollup, from a byte on at which a piece begins. It is empty when the rollup is gone.
+    /// About a megabyte of a rollup, from a byte on at which a piece begins. It is empty when the rollup is deleted.
     pub fn rollup_part(&self, id: u64, offset: u64) -> Result<Vec<u8>, ReadError> {
         let reader = self.snapshot()?;
         let first = u32::try_from(offset / PIECE_BYTES as u64).unwrap_or(u32::MAX);
@@ -108,7 +108,8 @@ impl Reader {
         now_ms: i64,
     ) -> Result<Wanted, ReadError> {
         let reader = self.snapshot()?;
-        let (catalog, txn) = (reader.catalog()?, reader.begin()?);
+        let catalog = reader.catalog()?;
+        let txn = reader.begin()?;
         let held = Held::load(&txn, &txn.open_table(STORE).map_err(Fault::from)?)?.unwrap_or_default();
         let deleted = held.class_floor(Class::Raw).0;
         let mut whole = held.offered(Track::Raw);

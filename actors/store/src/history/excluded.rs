@@ -83,7 +83,8 @@ impl Reader {
 
     /// The records of exclusions before a number, with their payloads. They may have been deleted from the journal.
     pub fn exclusions_before(&self, end: Seq) -> Result<Vec<(Seq, Bytes)>, ReadError> {
-        let (reader, mut found) = (self.snapshot()?, BTreeMap::new());
+        let reader = self.snapshot()?;
+        let mut found = BTreeMap::new();
         reader.range(Table::History, &key(0), |key, payload| {
             found.extend(key[1..].try_into().map(|record| (Seq(u64::from_be_bytes(record)), payload)));
             ControlFlow::Continue(())

@@ -21,13 +21,14 @@ impl<R: RngExt> MeshCore<R> {
         self.replicate(time, replication::Input::Peers { count, is_reduced }, effects);
 
         if self.has_met && !has_met_none {
-            let (writers, links) = (Vec::from_iter(self.writers().map(StoreId::of)), &self.links);
+            let writers = Vec::from_iter(self.writers().map(StoreId::of));
+            let links = &self.links;
             self.replication.review_writers(time.wall, &members, |journal_id| {
                 let store = StoreId::of(journal_id);
                 match writers.iter().find(|writer| writer.origin == store.origin) {
                     Some(writer) if *writer == store => Writer::Linked,
-                    Some(writer) if *writer > store => Writer::Gone,
-                    _ if links.is_revoked(store.origin) => Writer::Gone,
+                    Some(writer) if *writer > store => Writer::Ended,
+                    _ if links.is_revoked(store.origin) => Writer::Ended,
                     _ => Writer::Away,
                 }
             });

@@ -32,7 +32,7 @@ pub struct Facts {
     pub is_alone: bool,
     /// For a [`Shortage`](crate::replication::Shortage): when the first record after it was written.
     pub copied_since: BTreeMap<JournalId, Timestamp>,
-    /// The replicas here that have no room for all aggregates.
+    /// The replicas here that are too small for all aggregates.
     pub without_aggregates: Vec<JournalId>,
     /// By origin, the deleted records whose aggregates this node has still to copy.
     pub uncopied_aggregates: Vec<(Origin, u64)>,
@@ -69,10 +69,11 @@ impl<R: RngExt> MeshCore<R> {
             found.push((Kind::TooFewCopies, *origin, self.has_met.then_some(text)));
         }
 
-        found.extend(self.without_room(facts).into_iter().map(|(origin, text)| (Kind::NoRoom, origin, Some(text))));
+        found.extend(self.without_room(facts).into_iter().map(|(origin, text)| (Kind::AtCapacity, origin, Some(text))));
         if let Some((_, network)) = facts.dead_paths.first() {
             let peers = facts.dead_paths.iter().filter(|(_, of)| of == network).map(|(peer, _)| self.name_of(*peer));
-            let (name, peers) = (&self.name, Vec::from_iter(peers).join(", "));
+            let name = &self.name;
+            let peers = Vec::from_iter(peers).join(", ");
             let text =
                 format!("{name} gets nothing from {peers} in the network of {network}: check its cables and switches");
             found.push((Kind::NetworkDown, me, Some(text)));
@@ -109,7 +110,7 @@ impl<R: RngExt> MeshCore<R> {
         }
     }
 
-    /// The history that has too few copies because nodes have no room for it.
+    /// The history that has too few copies because replicas are at capacity.
     pub fn shortages(&self) -> Vec<Shortage> {
         self.replication.shortages(self.listed().count() + 1)
     }
@@ -118,8 +119,12 @@ impl<R: RngExt> MeshCore<R> {
         const HINT: &str = "add disk space, raise `site.replica_max_bytes` if it is set, or keep less history";
         let mut found = BTreeMap::new();
         for journal_id in &facts.without_aggregates {
-            let (name, here) = (self.name_of(journal_id.origin), &self.name);
-            found.insert(journal_id.origin, format!("{here} has no room for the oldest aggregates of {name}: {HINT}"));
+            let name = self.name_of(journal_id.origin);
+            let here = &self.name;
+            found.insert(
+                journal_id.origin,
+                format!("{here} is at capacity, and lacks the oldest aggregates of {name}: {HINT}"),
+            );
         }
         for Shortage { journal_id, at, .. } in self.shortages() {
             let name = self.name_of(journal_id.origin);
@@ -128,7 +133,10 @@ impl<R: RngExt> MeshCore<R> {
                 Some(since) => format!("the history of {name} from before {since}"),
                 None => format!("the oldest history of {name}"),
             };
-            found.insert(journal_id.origin, format!("{history} has too few copies, for lack of room at {at}: {HINT}"));
+            found.insert(
+                journal_id.origin,
+                format!("{history} has too few copies, because its replica on {at} is at capacity: {HINT}"),
+            );
         }
         found
     }

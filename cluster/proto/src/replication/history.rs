@@ -76,7 +76,7 @@ pub enum Writer {
     Linked,
     Away,
     /// Its node is removed, or has another disk.
-    Gone,
+    Ended,
 }
 
 impl Kept {
@@ -181,7 +181,7 @@ impl Replication {
             }
             let others = || members.iter().copied().filter(|member| *member != journal_id.origin).collect();
             info.unheard.get_or_insert_with(others);
-            if writer == Writer::Gone && info.ended_ms.is_none_or(|ended| ended < PLAUSIBLE_MS) {
+            if writer == Writer::Ended && info.ended_ms.is_none_or(|ended| ended < PLAUSIBLE_MS) {
                 info.ended_ms = (wall.as_millis() >= PLAUSIBLE_MS).then(|| wall.as_millis());
             }
         }
@@ -215,7 +215,8 @@ impl Replication {
     /// The record after which the replica should fetch the events again that it has deleted, because it has room now.
     pub fn reclaimable(&self, journal_id: JournalId) -> Option<Seq> {
         let kept = &self.infos.get(&journal_id).filter(|info| info.kept.limits.is_some())?.kept;
-        let (deleted, floor) = (kept.deleted_events(), self.copies.one(journal_id, Track::Raw)?.floor);
+        let deleted = kept.deleted_events();
+        let floor = self.copies.one(journal_id, Track::Raw)?.floor;
         let is_wanted = self.is_for_me(journal_id, Track::Raw) && self.has_room(journal_id) == Some(true);
         let is_offered = || self.is_offered(journal_id, Track::Raw, Seq(deleted).next(), Seq(floor));
         (deleted < floor && is_wanted && is_offered()).then_some(Seq(deleted))

@@ -11,7 +11,7 @@ use millpond_core::{
 
 use super::{JournalId, Replication};
 
-/// Events that have too few copies because nodes have no room for them.
+/// Events that have too few copies because replicas are at capacity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortage {
     pub journal_id: JournalId,
@@ -25,7 +25,8 @@ impl Replication {
     /// How many records exist fewer times than configured, as far as `nodes` nodes permit. By origin: of this node's
     /// journal up to `through`, of its earlier stores, and of nodes that are down.
     pub fn lacking_copies(&self, nodes: usize, through: Seq) -> BTreeMap<Origin, u64> {
-        let (me, wanted) = (self.settings.me, nodes.min(self.settings.replicas + 1));
+        let me = self.settings.me;
+        let wanted = nodes.min(self.settings.replicas + 1);
         let mut lacking = BTreeMap::new();
         for journal_id in self.watched() {
             let (mut existing, mut here) =
@@ -47,7 +48,8 @@ impl Replication {
 
     /// The events of the same journals that nodes have deleted although retention keeps them.
     pub fn shortages(&self, nodes: usize) -> Vec<Shortage> {
-        let (me, wanted) = (self.settings.me, nodes.min(self.settings.replicas + 1));
+        let me = self.settings.me;
+        let wanted = nodes.min(self.settings.replicas + 1);
         let of_journal = |journal_id: JournalId| {
             let kept = if journal_id == me { self.kept? } else { self.infos.get(&journal_id)?.kept };
             let up = self.peers.iter().filter(|(_, peer)| peer.is_up);

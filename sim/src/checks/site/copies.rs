@@ -1,9 +1,14 @@
-//! Every event that a site keeps has its copies, or the site says that it has no room for them. What is lost stays in the
+//! Every event that a site keeps has its copies, or the site says that a replica is at capacity. What is lost stays in the
 //! warnings of queries.
 
 use millpond_core::record::Class;
 
-use super::{Member, Site, book::Row, converges::is_settled, short};
+use super::{
+    Member, Site,
+    book::{JournalIndex, Row},
+    converges::is_settled,
+    short,
+};
 use crate::{
     checks::{
         faults,
@@ -26,27 +31,36 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
     losses(site, said);
 }
 
-fn reports_no_room(member: &Member<'_>) -> bool {
-    let last = member.node.samples.iter().rfind(|sample| sample.up);
-    last.is_some_and(|sample| metric(sample, "millpond_site_troubles{kind=\"no_room\"}") > 0.0)
+fn last_metric(member: &Member<'_>, name: &str) -> f64 {
+    member.node.samples.iter().rfind(|sample| sample.up).map_or(0.0, |sample| metric(sample, name))
+}
+
+fn reports_capacity(member: &Member<'_>) -> bool {
+    last_metric(member, "millpond_site_troubles{kind=\"at_capacity\"}") > 0.0
 }
 
 /// Whether a replica at its limit has stored events after `until`, for which it may have deleted the last copy of others.
-fn has_just_made_room(member: &Member<'_>, journal_id: JournalId, until: i64) -> bool {
+/// These are new events, or older ones that it has fetched after its last sample, because their holder has stopped first.
+fn has_just_deleted(member: &Member<'_>, journal_id: JournalId, book: &JournalIndex, until: i64) -> bool {
     let Some(copy) = member.copies.get(&journal_id) else { return false };
     let is_late = |row: &Row| row.class == Class::Raw && row.said_ms >= until;
-    copy.held.class_floor(Class::Raw).0 > 0 && copy.book.records.values().any(is_late)
+    let missing = format!("millpond_site_missing_records{{origin=\"{}\",track=\"raw\"}}", journal_id.0);
+    let last_event =
+        |book: &JournalIndex| book.records.iter().rfind(|(_, row)| row.class == Class::Raw).map(|(seq, _)| *seq);
+    let has_caught_up = last_metric(member, &missing) > 0.0 && last_event(&copy.book) == last_event(book);
+    copy.held.class_floor(Class::Raw).0 > 0 && (copy.book.records.values().any(is_late) || has_caught_up)
 }
 
 fn copies(site: &Site<'_>, said: &mut Findings) {
     let Some(first) = site.members.first() else { return };
     let wanted = site.replicas_of(first) + 1;
     let until = true_time(Instant(site.evidence.stopped().0.saturating_sub(REPORTED_WITHIN_NS))).as_millis();
-    let (mut silent, mut is_any_short) = (Tally::default(), false);
+    let mut silent = Tally::default();
+    let mut is_any_short = false;
     for (journal_id, book) in site.books() {
         let origin = site.journals.get(&journal_id).map(|(number, _)| &site.members[*number]);
-        let is_reported = origin.map_or_else(|| site.members.iter().any(reports_no_room), reports_no_room);
-        let is_too_recent = site.members.iter().any(|member| has_just_made_room(member, journal_id, until));
+        let is_reported = origin.map_or_else(|| site.members.iter().any(reports_capacity), reports_capacity);
+        let is_too_recent = site.members.iter().any(|member| has_just_deleted(member, journal_id, book, until));
         // Replicas delete a little later than their origin, and each at its own time.
         let is_kept =
             |seq: u64, said_ms: i64| !book.gave_up(Class::Raw, seq) && said_ms > site.deleted_until().as_millis();
@@ -65,10 +79,10 @@ fn copies(site: &Site<'_>, said: &mut Findings) {
             }
         }
     }
-    said.tell(&silent, "records of events have too few copies, and health does not say that there is no room");
-    for member in site.members.iter().filter(|member| reports_no_room(member) && !is_any_short) {
+    said.tell(&silent, "records of events have too few copies, and health does not say that a replica is at capacity");
+    for member in site.members.iter().filter(|member| reports_capacity(member) && !is_any_short) {
         said.say(format!(
-            "a node reports that there is no room, although all events have their copies: {}",
+            "a node reports a replica at capacity, although all events have their copies: {}",
             member.node.name
         ));
     }
@@ -76,7 +90,8 @@ fn copies(site: &Site<'_>, said: &mut Findings) {
 
 /// Only a reading that no peer can have heard of may be lost without a warning.
 fn losses(site: &Site<'_>, said: &mut Findings) {
-    let (evidence, mut silent) = (site.evidence, Tally::default());
+    let evidence = site.evidence;
+    let mut silent = Tally::default();
     let has_deleted = site.books().any(|(_, book)| book.receipts.iter().any(|receipt| receipt.class == Class::Raw));
     for query in evidence.witness.queries.iter().filter(|query| site.has(&query.node) && !has_deleted) {
         let device = &evidence.witness.devices[query.device as usize];

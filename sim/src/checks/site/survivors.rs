@@ -56,7 +56,9 @@ fn is_plain(site: &Site<'_>) -> bool {
 
 /// Checks only devices that stay with their node. Those that move have their own timeouts.
 fn acknowledgements(site: &Site<'_>, said: &mut Findings) {
-    let (evidence, mut late, mut stopped) = (site.evidence, Tally::default(), Tally::default());
+    let evidence = site.evidence;
+    let mut late = Tally::default();
+    let mut stopped = Tally::default();
     let is_prompt = |fleet: &&FleetSpec| {
         fleet.others.is_empty() && fleet.gather == Span::ZERO && fleet.mischief == MischiefSettings::default()
     };
@@ -162,7 +164,7 @@ fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
     match rule {
         "millpond-firmware" => site.evidence.scenario.firmware.iter().any(|spec| spec.faulty),
         // `history_has_copies` checks whether it is true.
-        "millpond-no-room-for-copies" => site.members.iter().any(|of| of.node.config.site.replica_max_bytes.is_some()),
+        "millpond-replica-at-capacity" => site.members.iter().any(|of| of.node.config.site.replica_max_bytes.is_some()),
         "millpond-sink-lost" => {
             let has_aged = site.deleted_until() > true_time(Instant(0));
             has_aged || !faults::disk_losses(site.evidence, site.any_node()).is_empty()

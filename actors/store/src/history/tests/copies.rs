@@ -79,7 +79,8 @@ fn delete_half(store: &mut Store) -> u64 {
 
 #[test]
 fn a_new_replica_gets_the_aggregates_of_deleted_events_from_the_origin_or_another_replica() {
-    let ((_, all), (_, mut origin)) = (plain(COMMITS), sealed(COMMITS));
+    let (_, all) = plain(COMMITS);
+    let (_, mut origin) = sealed(COMMITS);
     let deleted = delete_half(&mut origin);
 
     let mut first = Replica::new();
@@ -99,7 +100,8 @@ fn a_new_replica_gets_the_aggregates_of_deleted_events_from_the_origin_or_anothe
 
 #[test]
 fn a_replica_that_was_away_gets_the_aggregates_of_what_it_has_missed() {
-    let ((_, all), (_, mut origin)) = (plain(COMMITS), sealed(COMMITS));
+    let (_, all) = plain(COMMITS);
+    let (_, mut origin) = sealed(COMMITS);
     let mut replica = Replica::new();
     replica.fetch(&origin.reader(), 1, 500);
     assert!(delete_half(&mut origin) > 1000);
@@ -110,7 +112,8 @@ fn a_replica_that_was_away_gets_the_aggregates_of_what_it_has_missed() {
 
 #[test]
 fn a_replica_that_reclaims_its_records_answers_exactly_again() {
-    let ((_, all), (_, origin)) = (plain(COMMITS), sealed(COMMITS));
+    let (_, all) = plain(COMMITS);
+    let (_, origin) = sealed(COMMITS);
     let mut replica = Replica::new();
     replica.fetch(&origin.reader(), 1, 11 * COMMITS);
     replica.shrink(origin.reader().sealed().unwrap().bytes / 2);

@@ -72,7 +72,7 @@ pub enum Cause {
     Unreachable { after_ms: Option<i64> },
     /// Records exist that no responding node can read.
     NoCopy { before_ms: Option<i64> },
-    /// The replicas have had no room for old records, or for their aggregates.
+    /// The replicas were at capacity, and have deleted old records or their aggregates.
     Deleted { before_ms: Option<i64> },
     /// This node has not met the other nodes of its site yet.
     Isolated,

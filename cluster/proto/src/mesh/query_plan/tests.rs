@@ -134,7 +134,7 @@ fn info(deleted: u64) -> JournalInfo {
 }
 
 #[test]
-fn what_a_replica_had_no_room_for_is_a_gap_until_retention_would_have_deleted_it() {
+fn what_a_replica_at_capacity_has_deleted_is_a_gap_until_retention_would_have_deleted_it() {
     let newest = |info| Coverage { deleted: 3, times: vec![(4, 400)], info: Some(info), ..replica(&[(4, 9)], 9) };
     let gap = Cause::Deleted { before_ms: Some(400) };
     assert_eq!(after_removal([(1, vec![newest(info(2))]), (2, vec![])]).1, [gap]);

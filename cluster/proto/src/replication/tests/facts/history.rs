@@ -1,4 +1,4 @@
-//! Replicas with and without room, and journals whose nodes are gone.
+//! Replicas with and without room, and journals of failed nodes.
 
 use millpond_core::time::Timestamp;
 
@@ -31,7 +31,8 @@ impl Bench {
 
     fn measure(&mut self, deleted: u64, rooms: &[(usize, u64)], today_ms: i64) {
         let room = |&(of, bytes_max): &(usize, u64)| (journal_id(of), Room { bytes_max, is_sealing: false });
-        let (rooms, today) = (rooms.iter().map(room).collect(), Timestamp::from_millis(today_ms));
+        let rooms = rooms.iter().map(room).collect();
+        let today = Timestamp::from_millis(today_ms);
         self.tell(Input::Measured { kept: kept(deleted), rooms, today });
     }
 }
@@ -85,7 +86,7 @@ fn a_replica_that_gets_room_fetches_what_it_had_deleted() {
 fn the_loss_of_a_journal_is_remembered_for_as_long_as_it_kept_events() {
     let mut bench = Bench::linked();
     bench.describes(3, 3, 20, true);
-    bench.machine.review_writers(Timestamp::from_millis(TODAY_MS), &[1, 2].map(node), |_| Writer::Gone);
+    bench.machine.review_writers(Timestamp::from_millis(TODAY_MS), &[1, 2].map(node), |_| Writer::Ended);
     bench.heard(1, held(journal_id(3), Track::Raw, &[(1, 70)]));
     bench.measure(0, &[], TODAY_MS + 30 * DAY_MS);
     let info = bench.machine.info(journal_id(3)).expect("it is known");
