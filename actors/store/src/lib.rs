@@ -75,7 +75,7 @@ pub use salvage::is_blank;
 pub use scrub::{Checked, Hole, Position};
 pub use state::{RowKind, Rows};
 pub use store::{Opened, Store};
-pub use succession::{SuccessionError, retire, succeed};
+pub use succession::{FirstNumbers, SuccessionError, retire, succeed};
 pub use tables::{SCHEMA_VERSION, Table};
 pub use usage::{ClassUsage, DeadLetterUsage, Dropped, Usage};
 pub use verify::{Damage, Inspection, Report, inspect, is_damage, verify};

@@ -53,6 +53,8 @@ pub enum RowKind {
     Poison,
     Promise,
     Receiver,
+    /// Which numbers records had before a restore was detected.
+    Renumbered,
     Reported,
     /// A retained MQTT message.
     Retained,
@@ -98,6 +100,7 @@ impl RowKind {
             RowKind::Poison => (Table::Meta, b"poison/"),
             RowKind::Promise => (Table::Meta, b"promise/"),
             RowKind::Receiver => (Table::Meta, b"receiver/"),
+            RowKind::Renumbered => (Table::Meta, b"renumbered/"),
             RowKind::Reported => (Table::Twins, b""),
             RowKind::Retained => (Table::Retained, b""),
             RowKind::Schema => (Table::Meta, b"schema/"),

@@ -4,7 +4,7 @@
 //! After a restore the node assigns numbers to new records that it has assigned before. So the journal ends at the last
 //! record on which all nodes agree. Up to there it becomes a replica ([`retire`]), like that of another node's journal.
 //! A new journal continues with the next incarnation ([`succeed`]). It gets the state, and, with new numbers, the
-//! records that were written after the restore.
+//! records that were written after the restore. [`FirstNumbers`] remembers the numbers that sinks may have seen.
 
 use std::ops::ControlFlow;
 
@@ -29,6 +29,7 @@ use crate::{
     options::Options,
     packing,
     reader::{ReadError, Reader},
+    state::{RowKind, Rows},
     store::Store,
     tables::{self, STORE, Table, names},
 };
@@ -38,6 +39,26 @@ const NUMBERS: u64 = 256;
 /// The kinds of later records that the new journal gets. Panes, late events and drop ranges belong to the old journal,
 /// and the new one creates its own.
 const CONTINUES: [RecordKind; 4] = [RecordKind::Events, RecordKind::Homes, RecordKind::Twin, RecordKind::Alerts];
+
+/// From a record on, up to the next row: how much greater the first numbers were.
+const RENUMBERED: Rows<(u64, u64)> = Rows::new(RowKind::Renumbered);
+
+/// The numbers under which the records of a journal were first written.
+#[derive(Clone, Debug, Default)]
+pub struct FirstNumbers(Vec<(u64, u64)>);
+
+impl FirstNumbers {
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn read(reader: &Reader) -> Result<FirstNumbers, ReadError> {
+        Ok(FirstNumbers(RENUMBERED.values(reader)?))
+    }
+
+    pub fn of(&self, seq: Seq) -> Seq {
+        let before = &self.0[..self.0.partition_point(|(from, _)| *from <= seq.0)];
+        Seq(seq.0 + before.last().map_or(0, |(_, more)| *more))
+    }
+}
 
 /// The old journal is unchanged, and the new file is useless.
 #[derive(Debug, thiserror::Error)]
@@ -71,7 +92,7 @@ pub fn succeed(
         reader.range(table, b"", |key, value| {
             if table == Table::DeadLetters {
                 dead_letters.push(value);
-            } else if keeps(table, key) {
+            } else if keeps(table, key) && RowKind::Renumbered.key_in(table, key).is_none() {
                 puts.push(Put { table, key: key.to_vec(), value: Some(value) });
             }
             ControlFlow::Continue(())
@@ -79,19 +100,30 @@ pub fn succeed(
         new.commit(&Commit { puts, dead_letters, ..Commit::default() })?;
     }
     let now_ms = usage.classes.iter().max_by_key(|class| class.last_seq).map_or(0, |class| class.newest_ms);
-    let (mut first, mut continued) = (common.next(), 0);
-    while first < usage.next_seq {
-        let end = Seq(first.0 + NUMBERS);
-        let records = records(&reader, first, end)?;
-        continued += records.len() as u64;
-        new.commit(&Commit { records, now_ms, ..Commit::default() })?;
-        first = end;
+    let first_numbers = FirstNumbers::read(&reader)?;
+    let row = |from: u64, more: u64| RENUMBERED.put(&from.to_be_bytes(), &(from, more));
+    let mut continued = 0;
+    let mut more = 0;
+    for first in (common.next().0..usage.next_seq.0).step_by(NUMBERS as usize) {
+        let mut commit = Commit { now_ms, ..Commit::default() };
+        for (seq, record) in records(&reader, Seq(first), Seq(first + NUMBERS))? {
+            continued += 1;
+            if first_numbers.of(seq).0 - continued != more {
+                more = first_numbers.of(seq).0 - continued;
+                commit.puts.push(row(continued, more));
+            }
+            commit.records.push(record);
+        }
+        new.commit(&commit)?;
+    }
+    if more > 0 {
+        new.commit(&Commit { puts: vec![row(continued + 1, 0)], now_ms, ..Commit::default() })?;
     }
     Ok(continued)
 }
 
 /// The records from `first` (inclusive) to `end` (exclusive) that the new journal gets, in order.
-fn records(reader: &Reader, first: Seq, end: Seq) -> Result<Vec<Append>, ReadError> {
+fn records(reader: &Reader, first: Seq, end: Seq) -> Result<Vec<(Seq, Append)>, ReadError> {
     let mut found = Vec::new();
     for class in Class::ALL {
         reader.scan(class, first, |record| {
@@ -105,7 +137,7 @@ fn records(reader: &Reader, first: Seq, end: Seq) -> Result<Vec<Append>, ReadErr
         })?;
     }
     found.sort_by_key(|(seq, _)| *seq);
-    Ok(found.into_iter().map(|(_, append)| append).collect())
+    Ok(found)
 }
 
 fn append_of(record: &RecordRef<'_>) -> Append {
@@ -145,6 +177,10 @@ fn end_at(
     common: Seq,
     covered: &[(u64, u64)],
 ) -> Result<(), Fault> {
+    if common.next() < state.usage.next_seq {
+        // The checkpoint may count events that now belong to the new journal.
+        txn.open_table(Table::Checkpoints.definition())?.retain(|_, _| false)?;
+    }
     for class in Class::ALL {
         let kept = cut(txn, class, common)?;
         let usage = state.usage.class_mut(class);

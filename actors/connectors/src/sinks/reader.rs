@@ -17,7 +17,7 @@ use millpond_core::{
 };
 use millpond_lake::Lake;
 use millpond_query::Json;
-use millpond_store::RecordRef;
+use millpond_store::{FirstNumbers, RecordRef};
 use serde_json::json;
 
 use super::{
@@ -63,6 +63,7 @@ struct Notes {
     excluded: Exclusions,
     /// By class, the last record that was counted as lost.
     lost_through: [u64; 4],
+    first_numbers: Option<FirstNumbers>,
 }
 
 impl Reader {
@@ -213,6 +214,9 @@ impl Reader {
         let (done, classes) = (cursors::of(&self.cursors, journal), &self.items.selection.classes);
         let oldest = classes.iter().map(|class| done[class.track() as usize]).min().unwrap_or_default();
         let notes = self.notes.entry((journal.origin, journal.incarnation)).or_default();
+        if notes.first_numbers.is_none() {
+            notes.first_numbers = Some(FirstNumbers::read(&journal.reader)?);
+        }
         let mut lose = |class: Class, (first, last): (u64, u64), records: u64, items: u64| {
             let (track, counted) = (class.track() as usize, &mut notes.lost_through[class as usize]);
             let pending = last.saturating_sub(done[track].0.max(*counted));
@@ -298,11 +302,15 @@ impl Reader {
         Ok(last)
     }
 
-    /// A node that was restored from a backup uses numbers again, so its own keys have the time of the commit. A cloud
-    /// gets such records with a new incarnation.
+    /// A node that was restored from a backup uses numbers again, so its own keys have the time of the commit. They stay
+    /// the same when it notices that and continues with a new incarnation. A cloud gets such records only after that.
     fn key(&self, journal: &Ready, row: &RecordRef<'_>) -> String {
-        let epoch = if self.scope == Scope::Own { row.hlc.wall_ms() } else { journal.incarnation.0.into() };
-        format!("{}/{epoch}/{}", journal.origin, row.seq.0)
+        if self.scope != Scope::Own {
+            return format!("{}/{}/{}", journal.origin, journal.incarnation.0, row.seq.0);
+        }
+        let notes = self.notes.get(&(journal.origin, journal.incarnation));
+        let seq = notes.and_then(|notes| notes.first_numbers.as_ref()).map_or(row.seq, |numbers| numbers.of(row.seq));
+        format!("{}/{}/{}", journal.origin, row.hlc.wall_ms(), seq.0)
     }
 }
 

@@ -99,3 +99,28 @@ fn a_journal_becomes_a_copy_that_ends_with_the_last_common_record() {
     drop(copy);
     assert!(crate::verify(&disk.opener()).unwrap().is_sound());
 }
+
+#[test]
+fn continued_records_remember_their_first_numbers_through_two_successions() {
+    let first_numbers = |disk: &Disk| {
+        let (store, _) = Store::open(disk.opener(), small_options(), ORIGIN).unwrap();
+        let numbers = FirstNumbers::read(&store.reader()).unwrap();
+        Vec::from_iter((1..=9).map(|seq| numbers.of(Seq(seq)).0))
+    };
+    let second = Disk::default();
+    succeed(journal().opener(), second.opener(), (Seq(13), NEXT), |_, _| true).unwrap();
+    assert_eq!(first_numbers(&second), [14, 15, 17, 18, 19, 20, 21, 22, 9], "record 16 was a pane");
+    let third = Disk::default();
+    succeed(second.opener(), third.opener(), (Seq(1), Incarnation(0x3_0001)), |_, _| true).unwrap();
+    assert_eq!(first_numbers(&third), [15, 17, 18, 19, 20, 21, 22, 8, 9]);
+}
+
+#[test]
+fn a_replica_keeps_the_checkpoint_only_if_it_keeps_all_records() {
+    for (common, has_checkpoint) in [(13, false), (22, true)] {
+        let disk = journal();
+        retire(disk.opener(), Seq(common), &[]).unwrap();
+        let (replica, _) = ReplicaStore::open(disk.opener(), small_options(), ORIGIN, INCARNATION).unwrap();
+        assert_eq!(replica.reader().get(Table::Checkpoints, b"current").unwrap().is_some(), has_checkpoint);
+    }
+}
