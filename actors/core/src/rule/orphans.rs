@@ -11,6 +11,8 @@ use crate::{
 
 /// A device gets this long to find another node, unless the rule's `after` is shorter.
 const GRACE: Span = Span::from_secs(30);
+/// A silence that is shorter by less than this may be so because the wall clock has drifted.
+const SLACK: Span = Span::from_millis(500);
 
 /// What the replica of its home node says about a device.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +22,13 @@ pub enum Remains<'a> {
     Unknown,
     /// From [`RuleBook::hand_over`](super::RuleBook::hand_over).
     Rules(Option<&'a Blob>),
+}
+
+impl Remains<'_> {
+    fn state(self) -> Option<OfDevice> {
+        let Remains::Rules(state) = self else { return None };
+        record::decode(&state?.0).ok()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -53,13 +62,15 @@ impl Orphans {
             let new = || (name.to_owned(), Orphan { adopted: now, silent_before: None, done: BTreeSet::new() });
             let (key, mut orphan) = before.remove_entry(name).unwrap_or_else(new);
             let waited = now.since(orphan.adopted);
+            let silence_of =
+                |state: &OfDevice| state.heard.map(|heard| wall.saturating_sub(waited).since(heard).max(Span::ZERO));
             match remains {
                 _ if orphan.silent_before.is_some() => {}
                 Remains::NotReadYet if waited < GRACE => {}
                 Remains::NotReadYet | Remains::Unknown => orphan.silent_before = Some(Span::ZERO),
-                Remains::Rules(state) => {
-                    let state: OfDevice = state.and_then(|state| record::decode(&state.0).ok()).unwrap_or_default();
-                    let silent = state.heard.map(|heard| wall.saturating_sub(waited).since(heard).max(Span::ZERO));
+                Remains::Rules(_) => {
+                    let state = remains.state().unwrap_or_default();
+                    let silent = silence_of(&state);
                     let done = rules.iter().filter(|(rule, _)| silent.is_none() || state.is_firing(&rule.name));
                     orphan.done.extend(done.map(|(rule, _)| rule.name.clone()));
                     orphan.silent_before = Some(silent.unwrap_or_default());
@@ -71,6 +82,12 @@ impl Orphans {
                     rule.device_types.is_empty() || rule.device_types.iter().any(|of| Some(&**of) == device_type);
                 let is_due = silent >= after.0.saturating_add(rule.hold.0) && waited >= GRACE.min(*after);
                 if is_of_type && is_due && plant.selects(name, &rule.places) && !orphan.done.contains(&rule.name) {
+                    // The replica may have got later events from a peer since it was first read.
+                    let later = remains.state().and_then(|state| silence_of(&state));
+                    if later.is_some_and(|later| later.0.saturating_add(waited.0).saturating_add(SLACK.0) < silent) {
+                        orphan.silent_before = later;
+                        break;
+                    }
                     orphan.done.insert(rule.name.clone());
                     let (since, value) = (wall.saturating_sub(Span(silent - after.0)), Span(silent).as_secs_f64());
                     let (rule, key, metric) = (rule.name.as_str().into(), name.into(), "".into());
