@@ -45,7 +45,7 @@ pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: 
     life_cycles(journal, peers.as_ref(), said);
     table(journal, peers.as_ref(), said);
     let repeated = deliveries(node, journal, evidence, said);
-    breaks(node, journal, peers.is_some(), evidence, said);
+    breaks(node, journal, peers.as_ref(), evidence, said);
     repeated
 }
 
@@ -288,10 +288,11 @@ fn vibration_above(condition: &Condition) -> Option<f64> {
     }
 }
 
-fn breaks(node: &NodeEvidence, journal: &Journal, has_peers: bool, evidence: &Evidence, said: &mut Findings) {
+fn breaks(node: &NodeEvidence, journal: &Journal, peers: Option<&Peers>, evidence: &Evidence, said: &mut Findings) {
     if journal.gave_up(Class::Alert) {
         return;
     }
+    let has_peers = peers.is_some();
     let (mut missing, mut many) = (Tally::default(), Tally::default());
     for watched in watched(node, evidence) {
         let Some(series) = journal.series.get(&(watched.device, watched.metric.clone())) else { continue };
@@ -309,15 +310,17 @@ fn breaks(node: &NodeEvidence, journal: &Journal, has_peers: bool, evidence: &Ev
             alert.fired.is_some() && alert.since <= *around.end() && end >= *around.start()
         };
         let all = journal.alerts.iter().chain(journal.alert_table.iter().filter(|_| has_peers));
-        let own = all.filter(|alert| *alert.rule == *watched.rule.name && *alert.key == **device);
-        let latest: BTreeMap<&str, &Alert> = own.map(|alert| (&*alert.id, alert)).collect();
+        let is_own = |alert: &&Alert| *alert.rule == *watched.rule.name && *alert.key == **device;
+        // The table forgets an old alert that a peer has raised.
+        let is_raised_by_peer = peers.into_iter().flat_map(Peers::alerts).filter(is_own).any(|alert| overlaps(&alert));
+        let latest: BTreeMap<&str, &Alert> = all.filter(is_own).map(|alert| (&*alert.id, alert)).collect();
         let fired = latest.values().copied().filter(overlaps).count();
         let (stretches, longest) = stretches(&within, watched.above);
         let where_ = || {
             let (from, to) = (stamp(watched.begin), stamp(watched.end));
             format!("{device} broke from {from} to {to}; rule {} fired {fired} times", watched.rule.name)
         };
-        if fired == 0 && longest > watched.rule.hold.0 + 2 * watched.every.0 {
+        if fired == 0 && !is_raised_by_peer && longest > watched.rule.hold.0 + 2 * watched.every.0 {
             missing.add(|| format!("{}, though it held for {}", where_(), Span(longest)));
         } else if fired > stretches.max(1) && !(has_peers && watched.moves) {
             many.add(|| format!("{}, and it began to hold {stretches} times", where_()));

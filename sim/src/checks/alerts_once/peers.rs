@@ -1,6 +1,9 @@
 //! What the other nodes of a site have done to its alerts.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use millpond_core::{
     alert::{Alert, AlertState},
@@ -27,6 +30,8 @@ use crate::{
 pub struct Peers {
     /// Ids and states.
     changes: BTreeSet<(String, AlertState)>,
+    /// The last change of each, by id.
+    alerts: BTreeMap<String, Alert>,
     /// Until this time, the site may have lost records whose changes had reached other nodes.
     gaps_until: Option<Timestamp>,
 }
@@ -66,6 +71,10 @@ impl Peers {
         Some(peers)
     }
 
+    pub fn alerts(&self) -> impl Iterator<Item = &Alert> {
+        self.alerts.values()
+    }
+
     /// Whether a row of a node's table can have come from a peer.
     pub fn may_have_journaled(&self, alert: &Alert) -> bool {
         self.gaps_until.is_some_and(|until| alert.changed <= until)
@@ -85,7 +94,8 @@ impl Peers {
         let scanned = reader.scan(Class::Alert, Seq(0), |row| {
             if row.kind == RecordKind::Alerts {
                 let alerts = record::decode::<Vec<Alert>>(row.payload).unwrap_or_default();
-                self.changes.extend(alerts.into_iter().map(|alert| (alert.id, alert.state)));
+                self.changes.extend(alerts.iter().map(|alert| (alert.id.clone(), alert.state)));
+                self.alerts.extend(alerts.into_iter().map(|alert| (alert.id.clone(), alert)));
             }
             ControlFlow::Continue(())
         });
