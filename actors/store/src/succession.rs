@@ -40,7 +40,8 @@ const NUMBERS: u64 = 256;
 /// and the new one creates its own.
 const CONTINUES: [RecordKind; 4] = [RecordKind::Events, RecordKind::Homes, RecordKind::Twin, RecordKind::Alerts];
 
-/// From a record on, up to the next row: how much greater the first numbers were.
+/// From a record on, up to the next row: how much greater the first numbers were. The last row is that
+/// of the first new record.
 const RENUMBERED: Rows<(u64, u64)> = Rows::new(RowKind::Renumbered);
 
 /// The numbers under which the records of a journal were first written.
@@ -57,6 +58,14 @@ impl FirstNumbers {
     pub fn of(&self, seq: Seq) -> Seq {
         let before = &self.0[..self.0.partition_point(|(from, _)| *from <= seq.0)];
         Seq(seq.0 + before.last().map_or(0, |(_, more)| *more))
+    }
+
+    /// The last continued record that was first written up to a number; 0 when there is none.
+    pub fn last_until(&self, first: Seq) -> Seq {
+        let runs = self.0.iter().zip(self.0.iter().skip(1)).map(|((from, more), (next, _))| (*from, *more, *next));
+        let unchanged = self.0.first().map(|(next, _)| (1, 0, *next));
+        let begun = unchanged.into_iter().chain(runs).filter(|(from, more, next)| from < next && from + more <= first.0);
+        Seq(begun.map(|(_, more, next)| (first.0 - more).min(next - 1)).max().unwrap_or(0))
     }
 }
 
@@ -116,7 +125,7 @@ pub fn succeed(
         }
         new.commit(&commit)?;
     }
-    if more > 0 {
+    if continued > 0 {
         new.commit(&Commit { puts: vec![row(continued + 1, 0)], now_ms, ..Commit::default() })?;
     }
     Ok(continued)

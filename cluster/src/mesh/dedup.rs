@@ -25,7 +25,7 @@ use millpond_proto::{
     replication::JournalId,
     wire::{Claim, Reply, Request},
 };
-use millpond_store::{Append, ReadError, Reader, RowKind, Rows};
+use millpond_store::{Append, ReadError, Reader, RowKind, Rows, FirstNumbers};
 use ractor::ActorRef;
 
 use super::{
@@ -136,9 +136,11 @@ impl Mesh {
     /// Events that were final before the start are final again.
     pub(super) fn resume_finality(&self) -> Result<(), ReadError> {
         let node = &self.context.node;
-        let row = SETTLED.get(&node.reader, b"")?;
-        if let Some((_, settled)) = row.filter(|(of, _)| *of == node.opened.incarnation) {
-            node.progress.settle(settled);
+        match SETTLED.get(&node.reader, b"")? {
+            Some((of, settled)) if of == node.opened.incarnation => node.progress.settle(settled),
+            // Records that were written after a restore continue in this journal, under other numbers.
+            Some((_, settled)) => node.progress.settle(FirstNumbers::read(&node.reader)?.last_until(settled)),
+            None => {}
         }
         Ok(())
     }

@@ -11,8 +11,6 @@ use crate::{
 
 /// A device gets this long to find another node, unless the rule's `after` is shorter.
 const GRACE: Span = Span::from_secs(30);
-/// A silence that is shorter by less than this may be so because the wall clock has drifted.
-const SLACK: Span = Span::from_millis(500);
 
 /// What the replica of its home node says about a device.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +39,8 @@ struct Orphan {
     adopted: Mono,
     /// How long it had been silent then; `None` until its replica was read.
     silent_before: Option<Span>,
+    /// When its home node heard it last, according to the replica.
+    heard: Option<Timestamp>,
     /// The rules that have fired, here or at its home, or that never watched it.
     done: BTreeSet<String>,
 }
@@ -59,18 +59,17 @@ impl Orphans {
             rules.iter().filter(|rule| !rule.shadow).filter_map(|rule| Some((rule, after(rule)?))).collect();
         let mut before = std::mem::take(&mut self.devices);
         for (name, device_type, remains) in devices.take_while(|_| !rules.is_empty()) {
-            let new = || (name.to_owned(), Orphan { adopted: now, silent_before: None, done: BTreeSet::new() });
+            let new = || (name.to_owned(), Orphan { adopted: now, silent_before: None, heard: None, done: BTreeSet::new() });
             let (key, mut orphan) = before.remove_entry(name).unwrap_or_else(new);
             let waited = now.since(orphan.adopted);
-            let silence_of =
-                |state: &OfDevice| state.heard.map(|heard| wall.saturating_sub(waited).since(heard).max(Span::ZERO));
             match remains {
                 _ if orphan.silent_before.is_some() => {}
                 Remains::NotReadYet if waited < GRACE => {}
                 Remains::NotReadYet | Remains::Unknown => orphan.silent_before = Some(Span::ZERO),
                 Remains::Rules(_) => {
                     let state = remains.state().unwrap_or_default();
-                    let silent = silence_of(&state);
+                    orphan.heard = state.heard;
+                    let silent = state.heard.map(|heard| wall.saturating_sub(waited).since(heard).max(Span::ZERO));
                     let done = rules.iter().filter(|(rule, _)| silent.is_none() || state.is_firing(&rule.name));
                     orphan.done.extend(done.map(|(rule, _)| rule.name.clone()));
                     orphan.silent_before = Some(silent.unwrap_or_default());
@@ -82,10 +81,10 @@ impl Orphans {
                     rule.device_types.is_empty() || rule.device_types.iter().any(|of| Some(&**of) == device_type);
                 let is_due = silent >= after.0.saturating_add(rule.hold.0) && waited >= GRACE.min(*after);
                 if is_of_type && is_due && plant.selects(name, &rule.places) && !orphan.done.contains(&rule.name) {
-                    // The replica may have got later events from a peer since it was first read.
-                    let later = remains.state().and_then(|state| silence_of(&state));
-                    if later.is_some_and(|later| later.0.saturating_add(waited.0).saturating_add(SLACK.0) < silent) {
-                        orphan.silent_before = later;
+                    // The replica may have got later events since it was read: from a peer, or in a short return of its node.
+                    if let Some(heard) = remains.state().and_then(|state| state.heard).filter(|at| Some(*at) > orphan.heard) {
+                        orphan.heard = Some(heard);
+                        orphan.silent_before = Some(Span(wall.since(heard).0.max(0) - waited.0));
                         break;
                     }
                     orphan.done.insert(rule.name.clone());

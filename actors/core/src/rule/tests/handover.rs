@@ -94,16 +94,16 @@ fn the_devices_of_a_failed_node_become_silent_once() {
 #[test]
 fn events_that_a_replica_gets_late_delay_the_silence_of_a_failed_nodes_device() {
     let mut home = book(vec![silence()]);
-    let states = [85.0, 103.0].map(|heard| {
+    let states = [85.0, 107.0].map(|heard| {
         apply(&mut home, &batch(&[("a", heard, 1.0)]), heard);
         home.hand_over(0)
     });
     let mut orphans = Orphans::default();
     let mut out = Vec::new();
     for second in 104..130 {
-        let remains = Remains::Rules(states[usize::from(second > 105)].as_ref());
+        let remains = Remains::Rules(states[usize::from(second > 107)].as_ref());
         let time = (Mono(second * 1_000_000_000), at(second as f64));
         orphans.tick(time, (&[silence()], &Default::default()), [("a", None, remains)].into_iter(), &mut out);
     }
-    assert_eq!(told(&out), ["silent a Firing 115 113 12"]);
+    assert_eq!(told(&out), ["silent a Firing 117 117 10"]);
 }
