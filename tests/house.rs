@@ -26,7 +26,7 @@ const ARROWS: [(&str, &str); 21] = [
     ("lake", "query"),
     ("client", "env"),
     ("api", "payload query"),
-    ("gateway", "env payload query client api"),
+    ("gateway", "broker env payload query client api"),
     ("http", "env payload query client api gateway"),
     ("actors", "env payload query client api store proto"),
     // Sinks read the journal of the data plane, whose supervisor restarts them.

@@ -90,11 +90,13 @@ impl Excuse {
             Excuse::CommandAgain => site("the command can arrive again, with the same id"),
             Excuse::Delayed => site("work that needs it waits"),
             Excuse::SessionOutOfReach => {
-                mqtt("A client whose session and its copies are all out of reach gets a new one")
+                mqtt("A client whose session is only on nodes that are out of reach gets a new one")
             }
-            Excuse::SessionOnBothSides => mqtt("a client's latest connection has the session"),
+            Excuse::SessionOnBothSides => mqtt("a client that leaves an unreachable node can see QoS 2 repeated"),
             Excuse::LastMoments => mqtt("the last moments before the loss of a node can be missing, or come twice"),
-            Excuse::PublisherMoved => mqtt("A publisher that changes its node meanwhile can overtake them"),
+            Excuse::PublisherMoved => {
+                mqtt("a client that leaves an unreachable node can see QoS 2 repeated and the order changed")
+            }
         }
     }
 

@@ -1,13 +1,12 @@
 //! The report of a run: its faults, the results of the promises, and the use of memory and disk.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     checks,
     evidence::Evidence,
-    known::Circumstance,
     promise::{Broken, Promise},
     verdict::{Trial, Verdict, Verdicts},
     world::{disk::DiskStats, mishap::Panic},
@@ -28,9 +27,6 @@ pub struct Report {
     pub broken: Vec<Broken>,
     #[serde(default)]
     pub trials: BTreeMap<Promise, Trial>,
-    /// What the faults amounted to.
-    #[serde(default)]
-    pub circumstances: BTreeSet<Circumstance>,
     /// Length of the run in simulated nanoseconds.
     pub simulated_ns: u64,
     /// The number of events in the simulated world, and in the trace.
@@ -179,7 +175,6 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
         promises: evidence.scenario.promises.clone(),
         broken,
         trials,
-        circumstances: Circumstance::of(evidence),
         simulated_ns: evidence.ended.1.0,
         happened: run.happened,
         noted: run.noted,

@@ -1,62 +1,37 @@
-//! What the broker of a peer asks, as several requests in a row. Nothing panics, and each request ends.
+//! What the broker of a peer sends, as several frames in a row. Nothing panics.
 //!
-//! A byte with its length comes before each request.
+//! Two bytes with its length come before each frame.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_api::broker::SiteBroker;
+use millpond_api::broker::{BrokerPeers, SiteBroker};
 use millpond_core::ids::Origin;
 use millpond_env::testing;
-use millpond_gateway::broker::{
-    Broker, Row, Store, StoredMax, Written,
-    store::{BrokerTable, Page},
+use millpond_gateway::{
+    broker::{Broker, testing::MemoryStore},
+    mqtt::MqttSettings,
 };
-use parking_lot::Mutex;
 
-/// Sessions only: retained messages are read at the start alone.
-#[derive(Default)]
-struct Sessions(Mutex<BTreeMap<Vec<u8>, Bytes>>);
+const PEER: Origin = Origin([2; _]);
 
-#[async_trait]
-impl Store for Sessions {
-    fn write(&self, rows: Vec<Row>) -> Written {
-        let mut all = self.0.lock();
-        for Row { key, value, .. } in rows.into_iter().filter(|row| row.table == BrokerTable::Sessions) {
-            all.remove(&key);
-            all.extend(value.map(|value| (key, value)));
-        }
-        Box::pin(async { true })
-    }
-
-    async fn read(&self, _: BrokerTable, from: Vec<u8>, _: usize) -> Option<Page> {
-        Some(self.0.lock().range(from..).map(|(key, value)| (key.clone(), value.clone())).collect())
-    }
-
-    fn report_unreadable(&self, _: BrokerTable, _: &[u8], _: &[u8]) {}
-
-    fn age_ms(&self) -> i64 {
-        0
-    }
-}
-
-async fn ask(mut data: &[u8]) {
-    let (env, mut broker) = (testing::blank_env(), Broker::new());
-    broker.share(&env, Origin([1; _]), &[]);
-    broker.open(env, Arc::new(Sessions::default()), StoredMax { count: 100, bytes: 1 << 20 }).await;
-    let broker = Arc::new(broker);
-    while let Some((request, rest)) =
-        data.split_first().and_then(|(len, rest)| rest.split_at_checked(usize::from(*len)))
+async fn receive(mut data: &[u8]) {
+    let broker = Broker::new();
+    let store = Arc::new(MemoryStore::default());
+    broker.open(&testing::blank_env(), Origin([1; _]), store, &MqttSettings::default()).await.expect("it is in memory");
+    broker.review(BrokerPeers { members: [PEER].into(), up: [PEER].into(), ..BrokerPeers::default() });
+    while let Some((len, rest)) = data.split_first_chunk()
+        && let Some((frame, rest)) = rest.split_at_checked(u16::from_le_bytes(*len).into())
     {
-        broker.clone().answer(Origin([2; _]), Bytes::copy_from_slice(request)).await;
+        broker.receive(PEER, &Bytes::copy_from_slice(frame));
         data = rest;
     }
-    broker.leave_site();
+    broker.flush().await;
 }
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime").block_on(ask(data));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    runtime.block_on(receive(data));
 });

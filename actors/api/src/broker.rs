@@ -34,39 +34,36 @@ pub trait Publisher: Send + Sync {
 /// The way to the broker of a peer.
 #[async_trait]
 pub trait BrokerLink: Send + Sync {
-    /// Calls [`SiteBroker::answer`] there. `None` when no answer came in time.
-    async fn ask(&self, request: Bytes, patience: Span) -> Option<Bytes>;
-
-    fn is_closed(&self) -> bool;
+    /// Calls [`SiteBroker::receive`] there. Returns `false` when that has refused the frame, or no answer came in time.
+    async fn send(&self, frame: Bytes, patience: Span) -> bool;
 }
 
 /// The other nodes, as the mesh sees them now.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerPeers {
-    /// Those that have a link and are not down.
-    pub reachable: BTreeSet<Origin>,
-    /// All others are down. `None` while this node cannot tell.
-    pub live: Option<BTreeSet<Origin>>,
-    /// How many of them keep a copy of this node's sessions.
-    pub replicas: usize,
+    /// All but those whose broker is separate on purpose.
+    pub members: BTreeSet<Origin>,
+    /// Those of them that can be reached, or may be in a moment.
+    pub up: BTreeSet<Origin>,
     /// How many must have a message before it is acknowledged.
     pub copies: usize,
-    /// A message waits for them only a few seconds.
-    pub continues_alone: bool,
+    /// Otherwise a message waits for them only a few seconds.
+    pub always_waits: bool,
+    /// Former members.
+    pub removed: BTreeSet<Origin>,
 }
 
 /// The broker as one of those of a site.
-#[async_trait]
 pub trait SiteBroker: Send + Sync {
     /// Whether it works with the brokers of other nodes at all.
     fn is_shared(&self) -> bool;
 
     /// A peer whose broker is shared has a new link.
-    fn linked(self: Arc<Self>, peer: Origin, link: Arc<dyn BrokerLink>);
+    fn linked(&self, peer: Origin, link: Arc<dyn BrokerLink>);
 
     /// Call it several times a second.
-    fn review(self: Arc<Self>, peers: BrokerPeers);
+    fn review(&self, peers: BrokerPeers);
 
-    /// `None` when the request is malformed, or cannot be done now.
-    async fn answer(self: Arc<Self>, peer: Origin, request: Bytes) -> Option<Bytes>;
+    /// Returns `false` when the frame is malformed, or cannot be taken now.
+    fn receive(&self, peer: Origin, frame: &Bytes) -> bool;
 }

@@ -2,30 +2,45 @@
 
 mod connecting;
 mod delivering;
+mod importing;
 mod local;
 mod publishing;
+mod storing;
 mod subscribing;
 #[cfg(test)]
 mod tests;
 mod upkeep;
+mod views;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use millpond_core::{
-    ids::Origin,
-    time::{Mono, Span},
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
 };
 
-use self::local::{Local, Wait};
+use millpond_core::{ids::Origin, time::Mono};
+
+pub use self::{
+    importing::{EarlierMessage, EarlierSession},
+    publishing::NODE,
+    views::SessionState,
+};
+use self::{
+    local::{Local, Wait},
+    storing::Disk,
+};
 use crate::{
-    fact::{Client, Fact, Message, Part},
-    interface::{Closing, ConnectionId, Effect, FromClient, Input, PeerMessage, Settings, Time},
+    fact::{Fact, Part, PartOf},
+    interface::{ConnectionId, Counts, Effect, Forward, FromClient, Input, Memory, Settings, Site, Time},
+    message::Client,
     peers::{Peers, Sync},
     planted::{self, Bug},
     replica::{Replica, Stored},
-    stamp::{LogId, Stamp, Vector},
+    stamp::{LogId, Stamp},
     tables::Tables,
 };
+
+/// A retraction has at most so many stamps.
+const RETRACTED_MAX: usize = 4096;
 
 #[derive(Debug)]
 pub struct Broker {
@@ -36,52 +51,49 @@ pub struct Broker {
     replica: Replica,
     tables: Tables,
     peers: Peers,
+    disk: Disk,
     /// The connections at this node. A client has at most one.
     locals: BTreeMap<Client, Box<Local>>,
     clients: BTreeMap<ConnectionId, Client>,
     /// Clients whose connection waits for the disk, for peers or for a tick.
     waiting: BTreeSet<Client>,
-    /// What the disk has.
-    written: Vector,
-    writing: Option<Writing>,
-    /// Messages that are no facts, for clients at this node.
-    forwarded: Vec<(Client, Message)>,
-    /// Counts deals, so that the members of a group take turns.
-    turn: usize,
+    /// Clients whose session is further than its cursors say.
+    progressed: BTreeSet<Client>,
+    /// The connections whose will the caller is checking.
+    vetting: BTreeSet<Stamp>,
+    /// A session from before this may hold identifiers of this node whose use it does not know.
+    ids_known_since: Option<Stamp>,
+    /// That becomes the next claim.
+    has_new_doubt: bool,
+    counts: Counts,
     effects: Vec<Effect>,
 }
 
-#[derive(Debug)]
-struct Writing {
-    vector: Vector,
-    /// They leave when it is on disk.
-    syncs: Vec<(Origin, Sync)>,
-}
-
 impl Broker {
-    /// Expects [`Input::Site`] before any other input.
-    pub fn start(settings: Settings, log: LogId, mut stored: Stored, time: Time) -> Broker {
-        let mut tables = Tables::default();
-        stored.facts.sort_unstable_by_key(|(stamp, ..)| *stamp);
-        for (stamp, fact, age) in &stored.facts {
-            tables.add(*stamp, fact, time.now, *age);
+    pub fn start(settings: Settings, memory: Box<dyn Memory>, log: LogId, mut stored: Stored, time: Time) -> Broker {
+        let mut tables = Tables::new(memory);
+        stored.facts.sort_unstable_by_key(|(stamp, _)| *stamp);
+        for (stamp, fact) in &stored.facts {
+            tables.add(*stamp, fact);
         }
-        tables.unqueued.clear();
+        let may_have_forgotten = stored.is_restored || stored.vector.heads().any(|head| head.log.node != log.node);
         Broker {
             settings,
             time,
             started: time.now,
             upkept: time.now,
-            replica: Replica::new(log, &stored),
+            disk: Disk::new(stored.vector.clone()),
+            replica: Replica::new(log, stored),
             tables,
             peers: Peers::default(),
             locals: BTreeMap::new(),
             clients: BTreeMap::new(),
             waiting: BTreeSet::new(),
-            written: stored.vector,
-            writing: None,
-            forwarded: Vec::new(),
-            turn: 0,
+            progressed: BTreeSet::new(),
+            vetting: BTreeSet::new(),
+            ids_known_since: None,
+            has_new_doubt: may_have_forgotten,
+            counts: Counts::default(),
             effects: Vec::new(),
         }
     }
@@ -89,83 +101,76 @@ impl Broker {
     /// Call [`effects`](Self::effects) after one or several of these.
     pub fn handle(&mut self, time: Time, input: Input) {
         self.time = time;
-        match input {
-            Input::Connect(id, connect) => self.claim(id, connect),
-            Input::Packet(id, packet) => self.receive(id, packet),
-            Input::Closed(id) => self.closed(id, true),
-            Input::Peer(PeerMessage::Sync(sync)) => self.merge(sync),
-            Input::Peer(PeerMessage::Forward(message, clients)) => {
-                self.forwarded.extend(clients.into_iter().map(|client| (client, message.clone())));
-            }
-            Input::Site(site) => self.peers.set_site(time.now, site),
-            Input::Written => {
-                let Some(Writing { vector, syncs }) = self.writing.take() else { return };
-                self.written = vector;
-                self.tell(syncs);
-            }
-            Input::WriteFailed => {
-                for client in self.waiting.clone() {
-                    if let Some(local) = self.locals.remove(&client) {
-                        self.close(*local, Closing::CannotStore);
-                    }
-                }
-            }
-            Input::Tick => self.tick(),
+        if let Input::Packet(id, packet) = input {
+            return self.receive(id, packet);
         }
-        self.tables.changed.append(&mut self.waiting);
         self.settle();
+        match input {
+            Input::Packet(..) => {}
+            Input::Connect(id, connect) => self.claim(id, connect),
+            Input::Closed(id, farewell) => self.closed(id, farewell),
+            Input::Own(message, reach) => self.publish_own(message, reach),
+            Input::Sync(sync) => self.merge(sync),
+            Input::Forward(Forward { message, clients }) => {
+                clients.into_iter().for_each(|(client, grant)| self.send_direct(&client, grant.apply(message.clone())));
+            }
+            Input::Sent { peer, has_arrived } => self.peers.sent(time.now, peer, has_arrived),
+            Input::Site(site) => self.set_site(site),
+            Input::Written => self.written(),
+            Input::WriteFailed => self.write_failed(),
+            Input::Loaded(id, bodies) => self.loaded(id, bodies),
+            Input::Unreadable(stamps) => self.give_up(&stamps),
+            Input::Vetted(stamp, is_permitted) => self.vetted(stamp, is_permitted),
+            Input::Tick => self.tick(),
+            Input::Flush => self.flush(),
+        }
     }
 
     /// What is to be done, in this order.
     pub fn effects(&mut self) -> Vec<Effect> {
-        if self.writing.is_none() {
-            let syncs = self.peers.due(self.time.now, &self.replica);
-            match self.replica.take_write() {
-                Some(write) => {
-                    self.writing = Some(Writing { vector: write.vector.clone(), syncs });
-                    self.effects.push(Effect::Write(write));
-                }
-                None => self.tell(syncs),
-            }
-        }
+        self.settle();
+        self.write_and_tell();
         std::mem::take(&mut self.effects)
     }
 
-    /// Covers all facts that the node has had.
-    pub fn vector(&self) -> &Vector {
-        self.replica.vector()
-    }
-
-    pub fn retained(&self, topic: &str) -> Option<&Message> {
-        self.tables
-            .retained
-            .winner(topic)
-            .map(|retained| &retained.message)
-            .filter(|message| !message.payload.is_empty())
+    /// Whether something waits for a tick.
+    pub fn is_busy(&self) -> bool {
+        !self.waiting.is_empty()
+            || !self.progressed.is_empty()
+            || self.peers.have_news(self.replica.vector(), &self.disk.written)
     }
 
     fn me(&self) -> Origin {
         self.replica.log().node
     }
 
-    fn tell(&mut self, syncs: Vec<(Origin, Sync)>) {
-        self.effects.extend(syncs.into_iter().map(|(node, sync)| Effect::Tell(node, PeerMessage::Sync(sync))));
+    fn set_site(&mut self, site: Site) {
+        // The members divide the identifiers among them, and a node with peers may have been emptied.
+        self.has_new_doubt |= site.members != self.peers.site().members;
+        self.peers.set_site(self.time.now, site);
+        self.stir();
     }
 
     fn receive(&mut self, id: ConnectionId, packet: FromClient) {
-        if matches!(packet, FromClient::Disconnect) {
-            return self.closed(id, false);
-        }
         let Some(local) = self.clients.get(&id).and_then(|client| self.locals.get_mut(client)) else { return };
-        local.inbox.push_back(packet);
-        self.tables.changed.insert(local.client().clone());
+        let is_request = match &packet {
+            FromClient::Publish(publish) => publish.message.qos > 0 || publish.message.retain,
+            FromClient::PubRel(_) | FromClient::Subscribe(..) | FromClient::Unsubscribe(..) => true,
+            FromClient::PubAck(_) | FromClient::PubRec(_) | FromClient::PubComp(_) | FromClient::Skip(_) => false,
+        };
+        local.inbox.push_back((packet, is_request));
+        if local.inbox.len() == 1 {
+            self.tables.changed.insert(local.client().clone());
+        }
     }
 
     fn merge(&mut self, sync: Sync) {
+        let lasting = sync.report.lasting.clone();
         let Some(changes) = self.peers.receive(self.time.now, sync, &mut self.replica) else { return };
+        self.disk.adopt(lasting, self.replica.vector());
         // In this order, so that a subscription that replaces another keeps the queue.
         for (stamp, fact) in &changes.added {
-            self.tables.add(*stamp, fact, self.time.now, Span::ZERO);
+            self.tables.add(*stamp, fact);
             if let Fact::Retained(retained) = fact {
                 self.notice(&retained.author);
             }
@@ -173,17 +178,18 @@ impl Broker {
         for (stamp, fact) in &changes.removed {
             self.tables.remove(*stamp, fact);
         }
+        self.stir();
+    }
+
+    /// What connections wait for may have happened.
+    fn stir(&mut self) {
+        self.tables.changed.extend(std::mem::take(&mut self.waiting));
     }
 
     /// Lets all connections do what they can.
     fn settle(&mut self) {
         loop {
-            for (client, message) in std::mem::take(&mut self.forwarded) {
-                self.send_unqueued(&client, &message, false);
-            }
-            for (client, stamp) in std::mem::take(&mut self.tables.unqueued) {
-                self.deliver_unqueued(&client, stamp);
-            }
+            self.send_unqueued();
             let Some(client) = self.tables.changed.pop_first() else { return };
             self.sweep(&client);
             if let Some(local) = self.locals.remove(&client) {
@@ -201,61 +207,88 @@ impl Broker {
             match packet {
                 FromClient::Publish(publish) => self.publish(&mut local, publish),
                 FromClient::PubRel(id) => self.release(&mut local, id),
-                FromClient::PubAck(_) | FromClient::PubRec(_) | FromClient::PubComp(_) => {
-                    self.answered(&mut local, &packet)
+                FromClient::PubAck(_) | FromClient::PubRec(_) | FromClient::PubComp(_) | FromClient::Skip(_) => {
+                    self.answered(&mut local, &packet);
                 }
-                FromClient::Subscribe { id, filter, options } => self.subscribe(&mut local, id, filter, options),
-                FromClient::Unsubscribe { id, filter } => self.unsubscribe(&mut local, id, &filter),
-                FromClient::Disconnect => {}
+                FromClient::Subscribe(id, all) => self.subscribe(&mut local, id, all),
+                FromClient::Unsubscribe(id, filters) => self.unsubscribe(&mut local, id, &filters),
             }
         }
-        self.deliver(&mut local);
-        for packet in local.take_due(|wait| self.is_over(wait)) {
-            self.effects.push(Effect::Send(local.id, packet));
+        while let Some(answer) = self.pop_due(&mut local.answers) {
+            local.has_connack = true;
+            self.effects.push(Effect::Answer(local.id, answer));
         }
-        if local.is_waiting() {
+        self.deliver(&mut local);
+        self.put_back(local);
+    }
+
+    /// Notes what a connection waits for.
+    fn put_back(&mut self, mut local: Box<Local>) {
+        let is_due = local.has_connack && local.deliveries.front().is_some_and(|(wait, _)| self.is_over(wait));
+        if (is_due || local.is_searching) && !std::mem::replace(&mut local.is_woken, true) {
+            self.effects.push(Effect::Wake(local.id));
+        }
+        let has_backlog = !local.requests.is_empty() || !local.answers.is_empty();
+        if !local.is_safe || has_backlog || !is_due && !local.deliveries.is_empty() {
             self.waiting.insert(local.client().clone());
         }
         self.locals.insert(local.client().clone(), local);
     }
 
-    /// Until the claim is safe, only a client without a lasting session is served, and only at QoS 0.
+    /// Requests keep their order. Other packets pass those that have to wait.
     fn next_packet(&self, local: &mut Local) -> Option<FromClient> {
-        let needs_safety = match local.inbox.front()? {
-            FromClient::Publish(publish) => publish.message.qos > 0,
-            _ => local.fact.is_persistent(),
+        loop {
+            if local.requests.front().is_some_and(|request| self.may_handle(local, request)) {
+                return local.requests.pop_front();
+            }
+            match local.inbox.pop_front()? {
+                (packet, true) => local.requests.push_back(packet),
+                (packet, false) => return Some(packet),
+            }
+        }
+    }
+
+    /// Until the claim is safe, only a client without a lasting session is served, and only at QoS 0.
+    fn may_handle(&self, local: &Local, request: &FromClient) -> bool {
+        let is_due = match request {
+            FromClient::Publish(publish) => (local.is_safe || publish.message.qos == 0) && !self.is_congested(),
+            _ => local.is_safe || !local.fact.is_persistent(),
         };
-        let is_due = local.is_accepted() && (local.is_safe || !needs_safety);
-        if is_due { local.inbox.pop_front() } else { None }
+        is_due && local.is_accepted()
+    }
+
+    fn pop_due<T>(&self, queue: &mut VecDeque<(Wait, T)>) -> Option<T> {
+        queue.front().filter(|(wait, _)| self.is_over(wait))?;
+        queue.pop_front().map(|(_, packet)| packet)
     }
 
     fn is_over(&self, wait: &Wait) -> bool {
-        let is_written = self.written.covers(wait.stamp);
-        let has_copies = !wait.needs_copies || self.peers.has_copies(wait.stamp) || planted::is(Bug::AckWithoutCopies);
-        let has_spread = self.time.now >= wait.for_all_until || self.peers.have_all_up_confirmed(wait.stamp);
-        is_written && has_copies && has_spread
-    }
-
-    /// Whether a connection whose claim is safe knows all that earlier ones have acknowledged.
-    fn is_fenced(&self) -> bool {
-        self.settings.always_waits && self.peers.do_copies_overlap()
+        let now = self.time.now;
+        let is_written = now >= wait.for_disk_until || self.disk.written.covers(wait.stamp);
+        is_written
+            && (!wait.needs_copies || self.peers.has_copies(now, wait.stamp) || planted::is(Bug::AckWithoutCopies))
+            && (now >= wait.for_all_until || self.peers.have_all_up_seen(wait.stamp))
     }
 
     fn add(&mut self, fact: Fact) -> Stamp {
         let stamp = self.replica.add(self.time.wall, fact.clone());
-        self.tables.add(stamp, &fact, self.time.now, Span::ZERO);
+        self.tables.add(stamp, &fact);
+        self.schedule(stamp, self.urgency(&fact));
         stamp
     }
 
     fn add_part(&mut self, local: &Local, part: Part) -> Stamp {
-        self.add(Fact::Part { client: local.client().clone(), session: local.fact.sessions[0], part })
+        self.add(Fact::Part(Arc::new(PartOf { client: local.client().clone(), session: local.fact.sessions[0], part })))
     }
 
     fn retract(&mut self, stamps: impl IntoIterator<Item = Stamp>) {
         let mut retracted = Vec::from_iter(stamps);
+        let facts = retracted.iter().filter_map(|stamp| self.replica.get(*stamp));
+        let Some(urgency) = facts.map(|fact| self.urgency_of_removal(fact)).max() else { return };
         retracted.retain(|stamp| self.remove(*stamp));
-        if !retracted.is_empty() {
-            self.add(Fact::Retraction(retracted.into()));
+        for some in retracted.chunks(RETRACTED_MAX) {
+            let stamp = self.add(Fact::Retraction(some.into()));
+            self.schedule(stamp, urgency);
         }
     }
 
@@ -270,15 +303,21 @@ impl Broker {
         true
     }
 
-    /// Removes the parts of a client's ended sessions. Each node does that by itself.
+    /// Removes the parts of a client's ended sessions, and what it is no longer owed. Each node does that by itself.
     fn sweep(&mut self, client: &Client) {
         let Some(session) = self.tables.sessions.get(client) else { return };
-        if session.is_empty() {
+        let is_spent = session.is_empty() && !session.is_stale;
+        if is_spent && session.direct.is_none() {
             self.tables.sessions.remove(client);
             return;
         }
+        let has_work = session.is_stale || !session.orphans().is_empty();
         for orphan in session.orphans() {
             self.remove(orphan);
+        }
+        if has_work {
+            self.tables.refresh(client);
+            self.tables.changed.insert(client.clone());
         }
     }
 }

@@ -69,6 +69,7 @@ fn first_seed_for(bug: Bug) -> u64 {
         Bug::DealOnlyOnce => 2,
         Bug::ForgetBeforeAllHaveIt => 176,
         Bug::KeepWhatPeersHaveDeleted => 14,
+        Bug::RetireBeforeAllAreHeard => 0,
     }
 }
 

@@ -13,9 +13,11 @@
 //! # Rules
 //!
 //! 1. **Logging.** A message above QoS 0, and a retained one, becomes a fact even without a subscriber, because another
-//!    node may have one. Unretained telemetry needs a known subscription above QoS 0. The rest is only forwarded.
+//!    node may have one. Unretained telemetry needs a known subscription above QoS 0, and so does every message where
+//!    all subscribers are known: at a lone node, and on a local topic. The rest is only forwarded.
 //! 2. **Safety.** A fact is safe when it is on this disk and on [`Site::copies`] others. A peer confirms by sending all
-//!    that it has, so a node that counts a confirmation has noticed every takeover that this peer knew of.
+//!    that it has, so a node that counts a confirmation has noticed every takeover that this peer knew of. Nothing
+//!    waits for the disk on behalf of a session that ends with its connection.
 //! 3. **Connecting.** CONNECT adds a claim, which closes earlier connections. It is answered when the peers that are up
 //!    have confirmed it. A connection's messages are logged once the claim is safe, which keeps their order.
 //! 4. **Delivering.** A session gets its messages in the order of their stamps. A cursor counts only for subscriptions
@@ -28,7 +30,7 @@
 //! 8. **Expiry** hides a session. The deputy deletes it once all members have had their say.
 //! 9. **Shared subscriptions.** Each message is dealt to one member. The deputy deals again what a member has left.
 //! 10. **Space.** A message names the sessions that were full. It is forgotten when no session needs it and all members
-//!     have it, or beyond [`Settings::spare_bytes_max`].
+//!     have it, or beyond [`Settings::spare_bytes_max`]. A node retires its old logs when it has heard all members.
 //!
 //! The *deputy* is the first of the nodes that are up. Two deputies do no harm except for repetitions.
 //!
@@ -44,24 +46,37 @@
 //!    queues, and end sessions.
 //! 5. A node that lacks the peers for its copies acknowledges nothing.
 //!
+//! [`shelf`] arranges facts in the rows of a table, and [`wire`] in the frames for a peer. A message's body stays in memory
+//! only for a short time after it is written.
+//!
 //! Stamps follow the wall clock, but only to choose among concurrent facts. All waits use the monotonic clock.
 
+mod batch;
 mod broker;
 #[cfg(test)]
 mod checker;
 mod fact;
 mod filters;
 mod interface;
+mod message;
 mod peers;
 mod planted;
 mod replica;
+pub mod shelf;
+mod small_map;
 mod stamp;
 mod tables;
+pub mod topic;
+pub mod wire;
 
-pub use broker::Broker;
-pub use fact::{Client, Fact, Message, Options};
+pub use batch::{Clocks, Malformed};
+pub use broker::{Broker, EarlierMessage, EarlierSession, NODE, SessionState};
+pub use fact::{Caller, Fact};
 pub use interface::{
-    Closing, Connect, ConnectionId, Effect, FromClient, Input, PeerMessage, Publish, Settings, Site, Time, ToClient,
+    Answer, Budget, Closing, Connect, ConnectionId, Counts, Effect, Farewell, Forward, FromClient, Input, Memory,
+    Publish, Reach, Sending, Settings, Site, Subscribe, Time, Unlimited,
 };
+pub use message::{Body, Client, Deadline, Message, Options, Outgoing, Will};
+pub use peers::Sync;
 pub use replica::{Stored, Write};
 pub use stamp::{LogId, Stamp, Vector};

@@ -41,6 +41,8 @@ pub enum Bug {
     ForgetBeforeAllHaveIt,
     /// Rule 10.
     KeepWhatPeersHaveDeleted,
+    /// Rule 10.
+    RetireBeforeAllAreHeard,
 }
 
 #[cfg(test)]

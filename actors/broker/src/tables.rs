@@ -10,51 +10,76 @@ use std::{
     sync::Arc,
 };
 
-use millpond_core::time::{Mono, Span};
-
 pub use self::{
     groups::Groups,
     messages::Messages,
-    retained::RetainedMessages,
-    session::{Known, Session},
+    retained::{RetainedMessages, bytes_of as retained_bytes},
+    session::{Direct, Session},
 };
 use crate::{
-    fact::{Client, Deal, Fact, Part, Published, Step, Subscription},
-    filters::Filters,
+    fact::{Deal, Fact, Part, PartOf, Published, Step, Subscription},
+    filters::{self, Filters, Subscriptions},
+    interface::{Budget, Memory},
+    message::{Client, Grant, Message},
     stamp::{Stamp, Stamps},
+    topic,
 };
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Tables {
     pub sessions: BTreeMap<Client, Session>,
     pub messages: Messages,
     pub retained: RetainedMessages,
     pub groups: Groups,
     pub filters: Filters,
+    /// The number of subscriptions, and that of their changes so far.
+    pub subscriptions: usize,
+    pub generation: u64,
+    /// The number of items in all queues.
+    pub items: usize,
     /// Facts that matter only to peers that have not seen them.
     pub spare: Stamps,
-    /// Clients for whose connection there may be something to do.
+    /// Clients for whose connection or session there may be something to do.
     pub changed: BTreeSet<Client>,
-    /// New messages for clients that get them at QoS 0, and so only if they are connected.
-    pub unqueued: Vec<(Client, Stamp)>,
+    /// New messages for clients at this node that get them at QoS 0.
+    pub unqueued: Vec<(Client, Stamp, Grant)>,
+    pub memory: Box<dyn Memory>,
 }
 
 impl Tables {
-    /// The fact has been known for `age` at `now`. What it builds on has been added before.
-    pub fn add(&mut self, stamp: Stamp, fact: &Fact, now: Mono, age: Span) {
+    pub fn new(memory: Box<dyn Memory>) -> Tables {
+        Tables {
+            sessions: BTreeMap::new(),
+            messages: Messages::default(),
+            retained: RetainedMessages::default(),
+            groups: Groups::default(),
+            filters: Filters::default(),
+            subscriptions: 0,
+            generation: 0,
+            items: 0,
+            spare: Stamps::default(),
+            changed: BTreeSet::new(),
+            unqueued: Vec::new(),
+            memory,
+        }
+    }
+
+    /// What the fact builds on has been added before.
+    pub fn add(&mut self, stamp: Stamp, fact: &Fact) {
         match fact {
             Fact::Retraction(_) => self.spare.insert(stamp, ()),
-            Fact::Published(published) => self.add_message(stamp, published),
-            Fact::Retained(retained) => self.retained.insert(stamp, retained),
+            Fact::Published(published, _) => self.add_message(stamp, published),
+            Fact::Retained(retained) => {
+                self.retained.insert(stamp, retained);
+                self.count_retained(&retained.message, retained.author.client.login(), 1);
+            }
             Fact::Deal(deal) => self.add_deal(stamp, deal),
             Fact::Connection(connection) => {
-                let known = Known { connection: connection.clone(), at: now, age };
-                self.session(&connection.client).connections.insert(stamp, known);
+                self.session(&connection.client).connections.insert(stamp, connection.clone());
             }
-            Fact::Session(client) => {
-                self.session(client).begun.insert(stamp);
-            }
-            Fact::Part { client, session, part } => {
+            Fact::Session(begun) => self.session(&begun.client).begun.insert(stamp, begun.clone()),
+            Fact::Part(of) => {
+                let PartOf { client, session, part } = &**of;
                 self.session(client).insert(stamp, *session, part);
                 self.add_part(client, stamp, part);
             }
@@ -65,8 +90,11 @@ impl Tables {
         self.spare.remove(stamp);
         match fact {
             Fact::Retraction(_) => {}
-            Fact::Published(_) => self.remove_message(stamp),
-            Fact::Retained(retained) => self.retained.remove(stamp, retained),
+            Fact::Published(..) => self.remove_message(stamp),
+            Fact::Retained(retained) => {
+                self.retained.remove(stamp, retained);
+                self.count_retained(&retained.message, retained.author.client.login(), -1);
+            }
             Fact::Deal(deal) => {
                 self.groups.remove_deal(stamp, deal);
                 self.messages.remove_receipt(deal.message, stamp);
@@ -75,51 +103,69 @@ impl Tables {
                     self.dequeue(member, stamp);
                 }
             }
-            Fact::Connection(connection) => {
-                self.session(&connection.client).connections.remove(&stamp);
-            }
-            Fact::Session(client) => {
-                self.session(client).begun.remove(&stamp);
-            }
-            Fact::Part { client, session, part } => {
+            Fact::Connection(connection) => self.session(&connection.client).connections.remove(&stamp),
+            Fact::Session(begun) => self.session(&begun.client).begun.remove(&stamp),
+            Fact::Part(of) => {
+                let PartOf { client, session, part } = &**of;
                 self.session(client).remove(stamp, *session, part);
                 self.remove_part(client, stamp, part);
             }
         }
     }
 
-    /// The QoS at which a client is to get a message for subscriptions of its own. `None` when it is not.
-    pub fn qos_for(&self, client: &Client, stamp: Stamp, published: &Published) -> Option<u8> {
-        let session = self.sessions.get(client)?;
-        if published.skipped.contains(client) || session.has_received(stamp) {
-            return None;
+    /// Sets or removes the retained message that only this node has on a topic.
+    pub fn retain_locally(&mut self, topic: &Arc<str>, new: Option<(Message, Arc<str>)>) {
+        if let Some((message, login)) = &new {
+            self.count_retained(message, login, 1);
         }
-        let matching = self.filters.matching(&published.message.topic);
-        let subscriptions = matching.into_iter().filter_map(|subscribers| subscribers.get(client)).flatten();
-        let is_own = published.author.client == *client;
-        let owing = subscriptions.filter(|(at, subscription)| {
-            let is_excluded = subscription.is_shared() || subscription.options.no_local && is_own;
-            !is_excluded && !subscription.since.covers(stamp) && !session.has_passed(**at, stamp)
-        });
-        owing.map(|(_, subscription)| subscription.options.qos.min(published.message.qos)).max()
+        if let Some(old) = self.retained.set_local(topic, new) {
+            self.count_retained(&old.message, &old.login, -1);
+        }
     }
 
-    /// The message of an item in a client's queue, its stamp, and the QoS for that client.
-    pub fn resolve(&self, client: &Client, item: Stamp) -> Option<(Stamp, &Arc<Published>, u8)> {
+    /// The message of an item in a client's queue, its stamp, and how the client gets it. `None` when it is not owed.
+    pub fn resolve(&self, client: &Client, item: Stamp) -> Option<(Stamp, &Arc<Published>, Grant)> {
         if let Some(deal) = self.groups.deal(item) {
-            let published = self.messages.get(deal.message)?;
-            return Some((deal.message, published, self.groups.qos(&deal.filter, client)?.min(published.message.qos)));
+            let grant = Grant::of(self.groups.options(&deal.filter, client)?);
+            return Some((deal.message, self.messages.get(deal.message)?, grant));
         }
         let published = self.messages.get(item)?;
-        Some((item, published, self.qos_for(client, item, published).filter(|qos| *qos > 0)?))
+        let mut grant = None;
+        self.filters.visit(&published.topic, |subscribers| {
+            if let Some(subscriptions) = subscribers.get(client) {
+                self.add_grant(&mut grant, (client, subscriptions), item, published);
+            }
+        });
+        Some((item, published, grant.filter(|grant| grant.qos.min(published.qos) > 0)?))
+    }
+
+    /// Removes the items that a session's subscriptions no longer ask for.
+    pub fn refresh(&mut self, client: &Client) {
+        let Some(session) = self.sessions.get_mut(client).filter(|session| session.is_stale) else { return };
+        session.is_stale = false;
+        let queued = session.queued().collect();
+        self.dequeue_unowed(client, queued);
     }
 
     /// The client needs an item no more.
     pub fn dequeue(&mut self, client: &Client, item: Stamp) {
         let Some(session) = self.sessions.get_mut(client) else { return };
-        if session.waiting.remove(item).or(session.taken.remove(item)).is_some() {
+        if let Some(bytes) = session.waiting.remove(item).or_else(|| session.taken.remove(item)) {
+            session.queue_bytes -= u64::from(bytes);
+            self.items -= 1;
             self.messages.release(item);
-            self.changed.insert(client.clone());
+            if session.direct.is_some() {
+                self.changed.insert(client.clone());
+            }
+        }
+    }
+
+    /// An item is on its way to the client.
+    pub fn take(&mut self, client: &Client, item: Stamp) {
+        if let Some(session) = self.sessions.get_mut(client)
+            && let Some(bytes) = session.waiting.remove(item)
+        {
+            session.taken.insert(item, bytes);
         }
     }
 
@@ -133,12 +179,54 @@ impl Tables {
         self.sessions.entry(client.clone()).or_default()
     }
 
-    fn enqueue(&mut self, client: &Client, item: Stamp) {
-        let session = self.session(client);
-        if ![&session.waiting, &session.taken, &session.acknowledged].iter().any(|items| items.contains(item)) {
-            session.waiting.insert(item, ());
-            self.messages.hold(item);
+    fn count_retained(&mut self, message: &Message, login: &Arc<str>, sign: isize) {
+        self.memory.count(Budget::Retained, login, sign * retained_bytes(message) as isize);
+    }
+
+    fn count_subscription(&mut self, client: &Client, subscription: &Subscription, sign: isize) {
+        let bytes = filters::bytes_of(&subscription.filter) as isize;
+        self.memory.count(Budget::Subscriptions, client.login(), sign * bytes);
+        self.subscriptions = self.subscriptions.saturating_add_signed(sign);
+        self.generation += 1;
+    }
+
+    /// Adds those of a client's own subscriptions that are owed a message which they match.
+    fn add_grant(
+        &self,
+        grant: &mut Option<Grant>,
+        (client, subscriptions): (&Client, &Subscriptions),
+        stamp: Stamp,
+        published: &Published,
+    ) {
+        let Some(session) = self.sessions.get(client) else { return };
+        if !published.is_for(client) || session.has_received(stamp) {
+            return;
         }
+        for (at, subscription) in subscriptions.iter().filter(|(_, subscription)| !subscription.is_shared()) {
+            let is_echo = subscription.options.no_local && published.author.client == *client;
+            if !is_echo && session.is_owed(*at, subscription, stamp) {
+                grant.get_or_insert_default().add(subscription.options);
+            }
+        }
+    }
+
+    fn enqueue(&mut self, client: &Client, item: Stamp, bytes: u32) {
+        let Some(session) = self.sessions.get_mut(client) else { return };
+        if session.waiting.contains(item) || session.taken.contains(item) || session.acknowledged.contains(item) {
+            return;
+        }
+        session.waiting.insert(item, bytes);
+        session.queue_bytes += u64::from(bytes);
+        self.items += 1;
+        self.messages.hold(item);
+        if session.direct.is_some() {
+            self.changed.insert(client.clone());
+        }
+    }
+
+    fn enqueue_deal(&mut self, member: &Client, stamp: Stamp) {
+        let published = self.groups.deal(stamp).and_then(|deal| self.messages.get(deal.message));
+        self.enqueue(member, stamp, published.map_or(0, |published| published.bytes));
     }
 
     fn dequeue_unowed(&mut self, client: &Client, mut items: Vec<Stamp>) {
@@ -148,22 +236,20 @@ impl Tables {
 
     fn add_message(&mut self, stamp: Stamp, published: &Arc<Published>) {
         self.messages.insert(stamp, published);
-        let mut clients = BTreeSet::new();
+        let mut grants: BTreeMap<Client, Option<Grant>> = BTreeMap::new();
         let mut groups = BTreeSet::new();
-        for (client, subscriptions) in self.filters.matching(&published.message.topic).into_iter().flatten() {
-            for subscription in subscriptions.values().filter(|subscription| !subscription.since.covers(stamp)) {
-                if subscription.is_shared() {
-                    groups.insert(subscription.filter.clone());
-                } else {
-                    clients.insert(client.clone());
-                }
+        self.filters.visit(&published.topic, |subscribers| {
+            for (client, subscriptions) in subscribers.iter() {
+                self.add_grant(grants.entry(client.clone()).or_default(), (client, subscriptions), stamp, published);
+                let shared = subscriptions.values().filter(|of| of.is_shared() && !of.since.covers(stamp));
+                groups.extend(shared.map(|subscription| subscription.filter.clone()));
             }
-        }
-        for client in clients {
-            match self.qos_for(&client, stamp, published) {
-                Some(0) => self.unqueued.push((client, stamp)),
-                Some(_) => self.enqueue(&client, stamp),
-                None => {}
+        });
+        for (client, grant) in grants.into_iter().filter_map(|(client, grant)| Some((client, grant?))) {
+            if grant.qos.min(published.qos) > 0 {
+                self.enqueue(&client, stamp, published.bytes);
+            } else if self.sessions.get(&client).is_some_and(|session| session.direct.is_some()) {
+                self.unqueued.push((client, stamp, grant));
             }
         }
         groups.iter().for_each(|filter| self.note_undealt(stamp, published, filter));
@@ -183,7 +269,8 @@ impl Tables {
     }
 
     fn note_undealt(&mut self, stamp: Stamp, published: &Published, filter: &Arc<str>) {
-        if !published.is_repeat && self.groups.note_undealt(stamp, filter) {
+        let is_for_groups = !published.unusual().is_repeat && published.unusual().only.is_none();
+        if is_for_groups && self.groups.note_undealt(stamp, filter) {
             self.messages.hold(stamp);
         }
     }
@@ -196,8 +283,8 @@ impl Tables {
         if let Some(member) = &deal.member {
             self.messages.hold(deal.message);
             // Also when the message is forgotten, so that the member finishes the deal.
-            if self.groups.qos(&deal.filter, member).is_some() {
-                self.enqueue(member, stamp);
+            if self.groups.options(&deal.filter, member).is_some() {
+                self.enqueue_deal(member, stamp);
             }
         }
     }
@@ -236,8 +323,7 @@ impl Tables {
                 for message in self.groups.leave(stamp, subscription) {
                     self.messages.release(message);
                 }
-                let queued = self.session(client).queued().collect();
-                self.dequeue_unowed(client, queued);
+                self.count_subscription(client, subscription, -1);
             }
             Part::Delivery(delivery) => {
                 if let Some(item) = delivery.item {
@@ -251,22 +337,22 @@ impl Tables {
     /// A subscription from a peer can be owed messages that have arrived before it.
     fn add_subscription(&mut self, client: &Client, stamp: Stamp, subscription: &Arc<Subscription>) {
         self.filters.insert(client, stamp, subscription);
-        let mut alone = Filters::default();
-        alone.insert(client, stamp, subscription);
+        self.count_subscription(client, subscription, 1);
+        let pattern = subscription.pattern();
         let earlier =
-            self.messages.beyond(&subscription.since).filter(|(_, earlier)| alone.has(&earlier.message.topic));
+            self.messages.beyond(&subscription.since).filter(|(_, earlier)| topic::matches(pattern, &earlier.topic));
         let earlier = Vec::from_iter(earlier.map(|(stamp, published)| (stamp, published.clone())));
         if subscription.is_shared() {
             self.groups.join(client, stamp, subscription);
             earlier.iter().for_each(|(stamp, published)| self.note_undealt(*stamp, published, &subscription.filter));
             for deal in self.groups.dealt_to(&subscription.filter, client) {
-                self.enqueue(client, deal);
+                self.enqueue_deal(client, deal);
             }
             return;
         }
         for (stamp, published) in earlier {
-            if self.qos_for(client, stamp, &published) > Some(0) {
-                self.enqueue(client, stamp);
+            if self.resolve(client, stamp).is_some() {
+                self.enqueue(client, stamp, published.bytes);
             }
         }
     }

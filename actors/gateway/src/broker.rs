@@ -1,225 +1,83 @@
-//! Messages between clients: subscriptions, retained messages and the sessions of clients.
+//! Messages between clients: runs the state machine of [`millpond_broker`] with this node's disk, links and clock.
 //!
-//! The broker is a structure behind locks. The publisher's task puts a message into the queue of each subscriber, and
-//! the subscriber's connection takes it from there. What must survive a restart is written to the [`Store`]: retained
-//! messages, and sessions that outlive their connection with their subscriptions and messages of QoS 1 and 2. The
-//! publisher gets its acknowledgement when that is on disk. Without a store everything is in memory.
+//! | part | job |
+//! |---|---|
+//! | [`hub`] | the state machine behind one lock, and the tasks that carry out its effects |
+//! | [`line`] | what a connection holds |
+//! | [`store`] | writes facts, and reads the bodies of waiting messages |
+//! | [`peers`] | exchanges facts and forwarded messages with the other nodes |
+//! | [`earlier`] | imports what versions up to 0.3 have stored |
 //!
-//! Messages reach subscribers in the order of their [`SessionKey`]s, which is the order in which their sessions began.
 //! A session belongs to a client id and a login: another user with the same client id has a session of their own.
-//!
-//! In a site, [`site`] makes the brokers of all nodes act as one.
-//!
-//! Locks are taken in the order `order` → sessions → tree → outbox → retained messages → those of the site. Any of them
-//! may be skipped.
 
 mod counts;
-mod delivery;
+mod earlier;
+mod hub;
 mod inbox;
-mod queue;
-mod replays;
-mod restore;
-mod retained;
-mod session;
-mod sessions;
-mod site;
-mod small_map;
+mod line;
+mod peers;
 pub mod store;
-#[cfg(test)]
-pub(crate) mod tests;
-pub mod topic;
-mod tree;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+mod wills;
 mod withdrawal;
 
 use std::{
     borrow::Cow,
-    net::SocketAddr,
     sync::{
-        Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
     },
 };
 
 use bytes::Bytes;
-use counts::Counts;
-pub use inbox::Inbox;
 use millpond_api::{Publisher, Reach};
-use millpond_client::mqtt::codec::{Properties, SubscribeOptions};
-use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
-use millpond_env::{Mono, catalog::Register};
-use millpond_query::budget::{Budgets, Exceeded, NODE};
-use parking_lot::{Mutex, RwLock};
-pub use queue::StoredMax;
-use replays::Replay;
-use retained::Retained;
-pub use session::{Outgoing, Sending, Session, SessionKey, Signal};
-pub use sessions::SessionState;
-use sessions::Sessions;
-use site::{Site, Stamp};
+use millpond_broker::{Input, Message};
+pub use millpond_broker::{SessionState, topic};
+use millpond_core::ids::Origin;
+use millpond_env::{Env, catalog::Register};
+use millpond_query::budget::Budgets;
+use parking_lot::RwLock;
+use tokio_util::sync::DropGuard;
 
-use store::{Part, Storage, Subscription, delete, put};
-pub use store::{Row, Store, Written};
-use tokio::sync::oneshot;
-use tokio_util::sync::{CancellationToken, DropGuard};
-use tree::{Level, Subscriber};
-
+use self::{counts::Counts, hub::Hub, inbox::Inboxes};
+pub use self::{
+    inbox::Inbox,
+    store::{Row, Store, Unreadable, Written},
+};
+pub(crate) use self::{
+    line::{Line, Mail},
+    wills::{Voucher, WillTask},
+};
 use crate::{
-    auth::Credential,
-    mqtt::{TopicSettings, Topics},
+    mqtt::{MqttSettings, TopicSettings, Topics},
     untaken::Untaken,
 };
 
-/// Retained messages fetched at once for a new subscription.
-const REPLAY_PAGE: usize = 64;
-
-/// A published message.
-#[derive(Clone, Debug)]
-pub struct Message {
-    pub topic: Arc<str>,
-    pub payload: Bytes,
-    /// 0, 1 or 2.
-    pub qos: u8,
-    pub retain: bool,
-    /// The publisher's properties that subscribers with MQTT 5.0 get.
-    pub properties: Properties,
-    /// The message is not delivered after this time.
-    pub expires: Option<Mono>,
-    /// The login that is charged while the message is retained.
-    pub retainer: Option<Arc<str>>,
-    /// Orders the retained messages of a topic in a site.
-    pub stamp: Option<Stamp>,
-}
-
-/// Identifies a message in the log without showing its content.
-pub fn fingerprint(topic: &str, payload: &[u8]) -> String {
-    let hash = blake3::Hasher::new().update(topic.as_bytes()).update(&[0]).update(payload).finalize();
-    hex::encode(&hash.as_bytes()[..4])
-}
-
-impl Message {
-    fn fingerprint(&self) -> String {
-        fingerprint(&self.topic, &self.payload)
-    }
-
-    fn new(topic: &str, payload: Bytes, qos: u8, retain: bool) -> Message {
-        let (topic, properties) = (topic.into(), Properties::default());
-        Message { topic, payload, qos, retain, properties, expires: None, retainer: None, stamp: None }
-    }
-
-    pub fn is_expired(&self, now: Mono) -> bool {
-        self.expires.is_some_and(|at| at <= now)
-    }
-
-    fn weight(&self) -> usize {
-        self.topic.len() + self.payload.len() + self.properties.as_bytes().len()
-    }
-}
-
-/// The message that is published when a client disconnects without a DISCONNECT packet.
-#[derive(Clone, Debug)]
-pub struct Will {
-    pub message: Message,
-    /// How long the message is valid, from the time at which it is published.
-    pub expires_s: Option<u32>,
-    pub delay_s: u32,
-    /// The name of the login, and what it has presented. Wills from before version 0.3.0 have no credential.
-    pub login: Arc<str>,
-    pub credential: Option<Arc<Credential>>,
-}
-
-/// A will that must be published now. Dropping this marks it as published.
-#[derive(Debug)]
-pub struct DueWill {
-    pub will: Will,
-    pub client_id: Arc<str>,
-    _published: DropGuard,
-}
-
-/// A connection that uses a client id.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Rival {
-    pub login: Arc<str>,
-    pub peer: SocketAddr,
-}
-
-impl Rival {
-    /// Whether both may be of one client: they have the same login and host.
-    pub fn resembles(&self, other: &Rival) -> bool {
-        (&self.login, self.peer.ip()) == (&other.login, other.peer.ip())
-    }
-}
-
-/// A connection's request for the session of its client.
-#[derive(Debug)]
-pub struct Attach {
-    pub client_id: Arc<str>,
-    /// The identifier of the login.
-    pub login: Arc<str>,
-    /// Before version 0.3.0 a session belonged to a name. The login may continue one of this name.
-    pub earlier_login: Option<Arc<str>>,
-    pub peer: SocketAddr,
-    pub clean: bool,
-    pub expiry_s: u32,
-    pub keep_alive_s: u16,
-    pub receive_max: u16,
-    pub will: Option<Will>,
-}
-
-#[derive(Debug)]
-pub struct Attached {
-    pub session: Arc<Session>,
-    pub epoch: u64,
-    pub signal: Arc<Signal>,
-    /// The client had a session, which continues.
-    pub present: bool,
-    /// Resolves when the session is on disk, if it has to be.
-    pub stored: Option<Stored>,
-    /// Wills that are due because an older connection or session ended.
-    pub wills: Vec<DueWill>,
-    /// Wills of the client's earlier connections that are being published. They must be published before anything that
-    /// the client publishes.
-    pub before: Vec<CancellationToken>,
-    /// An open connection with the same client id: one from another address or user, if there is any.
-    pub rival: Option<Rival>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SubscribeError {
-    #[error("the client has reached its limit of subscriptions")]
-    TooMany,
-    #[error(transparent)]
-    Exceeded(#[from] Exceeded),
-    #[error("the session belongs to another connection")]
-    Lost,
-}
-
-/// Gets true when rows are on disk, and false when they could not be written.
-pub type Stored = oneshot::Receiver<bool>;
-
+/// Until it is [opened](Self::open), it has no clients and drops all messages.
 #[derive(Debug)]
 pub struct Broker {
-    sessions: Mutex<Sessions>,
-    tree: RwLock<Level>,
-    retained: Mutex<Retained>,
-    /// Subscriptions of all sessions. While it is 0, publishing looks nothing up.
-    subscriptions: AtomicUsize,
-    /// Changes with every change of the tree, and of the topics.
-    generation: AtomicU64,
-    /// The topics whose messages are events.
+    hub: OnceLock<(Arc<Hub>, DropGuard)>,
+    /// The topics whose messages are events, and how often they have changed.
     pub(crate) topics: RwLock<Topics>,
+    topic_changes: AtomicU64,
     /// Messages that match no subscription and no entry of `[[mqtt.topics]]`.
     pub untaken: Untaken,
     /// The budgets of the node. The listeners find theirs here, too.
     pub budgets: Arc<Budgets>,
     counts: Counts,
-    storage: Option<(Storage, StoredMax)>,
-    /// Held from assigning positions to messages until these are passed to the store, so that they are written in the
-    /// order of their positions.
-    order: Mutex<()>,
-    /// Messages of members that have left a shared subscription.
-    left: Mutex<Vec<Outgoing>>,
-    /// `None` when the broker is separate from those of other nodes.
-    site: Option<Arc<Site>>,
+    inboxes: Inboxes,
+}
+
+/// Identifies a message in the log without showing its content.
+pub fn fingerprint(topic: &str, payload: &[u8]) -> String {
+    hex::encode(&content_hash(topic, payload).to_be_bytes()[..4])
+}
+
+/// Never 0.
+pub(crate) fn content_hash(topic: &str, payload: &[u8]) -> u64 {
+    let hash = blake3::Hasher::new().update(topic.as_bytes()).update(&[0]).update(payload).finalize();
+    u64::from_be_bytes(*hash.as_bytes().first_chunk().unwrap_or(&[0; 8])) | 1
 }
 
 impl Default for Broker {
@@ -235,19 +93,46 @@ impl Broker {
 
     pub fn with(budgets: Budgets) -> Broker {
         Broker {
-            budgets: Arc::new(budgets),
-            sessions: Mutex::default(),
-            tree: RwLock::default(),
-            retained: Mutex::default(),
-            subscriptions: AtomicUsize::new(0),
-            generation: AtomicU64::new(0),
+            hub: OnceLock::new(),
             topics: RwLock::default(),
+            topic_changes: AtomicU64::new(0),
             untaken: Untaken::default(),
+            budgets: Arc::new(budgets),
             counts: Counts::new(),
-            storage: None,
-            order: Mutex::default(),
-            left: Mutex::default(),
-            site: None,
+            inboxes: Inboxes::default(),
+        }
+    }
+
+    /// Continues with the sessions and retained messages in the store. Clients are served from the first
+    /// [review](millpond_api::broker::SiteBroker::review) on.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn open(
+        &self,
+        env: &Env,
+        me: Origin,
+        store: Arc<dyn Store>,
+        settings: &MqttSettings,
+    ) -> Result<(), Unreadable> {
+        let hub = Hub::open(env, me, store, settings, (self.budgets.clone(), self.counts.clone())).await?;
+        let guard = hub.stopped.clone().drop_guard();
+        hub.import().await?;
+        let _ = self.hub.set((hub, guard));
+        Ok(())
+    }
+
+    /// Writes what clients have acknowledged, and tells the peers. It gives up on a disk or a peer that is slow.
+    pub async fn flush(&self) {
+        if let Some(hub) = self.hub() {
+            hub.flush().await;
+        }
+    }
+
+    /// Ends its tasks.
+    pub fn close(&self) {
+        if let Some(hub) = self.hub() {
+            hub.close();
         }
     }
 
@@ -260,119 +145,10 @@ impl Broker {
         self.budgets.metrics().into_iter().try_for_each(|metric| registry.register(metric))
     }
 
-    /// Changes whenever the result of [`wanted`](Self::wanted) may change.
+    /// Changes whenever the result of [`wanted`](Self::wanted) may change, and with the topics.
     pub fn generation(&self) -> u64 {
-        self.generation.load(Ordering::Acquire)
-    }
-
-    /// Subscribes a session; `filter` has been checked. Adds the row that must be written before the client gets the
-    /// answer. Returns the granted QoS.
-    ///
-    /// # Errors
-    /// When the client or its login has too many subscriptions, or the connection has lost its session.
-    pub fn subscribe(
-        &self,
-        session: &Arc<Session>,
-        epoch: u64,
-        filter: &str,
-        options: SubscribeOptions,
-        id: u32,
-        rows: &mut Vec<Row>,
-    ) -> Result<u8, SubscribeError> {
-        let mut tree = self.tree.write();
-        let mut outbox = session.outbox.lock();
-        if outbox.epoch != epoch || outbox.ended {
-            return Err(SubscribeError::Lost);
-        }
-        let is_new = !outbox.filters.contains_key(filter);
-        if is_new && outbox.filters.len() >= MQTT_SUBSCRIPTIONS_MAX {
-            return Err(SubscribeError::TooMany);
-        }
-        let (budget, bytes) = (&self.budgets.subscriptions, tree::bytes_of(filter));
-        let _charge = if is_new { budget.take(&session.login, bytes)? } else { budget.count(&session.login, bytes) };
-        let subscription = Subscription::new(options, id);
-        if outbox.survives() && self.storage.is_some() {
-            let value = millpond_core::record::encode(&subscription);
-            rows.push(put(session.key, Part::Subscription(filter), value.into()));
-        }
-        outbox.filters.insert(filter.into(), subscription);
-        tree.insert(filter, Subscriber { session: session.clone(), options, id, is_elsewhere: false, _charge });
-        if is_new {
-            self.count_subscriptions(1);
-        }
-        self.announce(session);
-        self.generation.fetch_add(1, Ordering::AcqRel);
-        let is_shared = tree::shared(filter).is_some();
-        if !is_shared && (options.retain_handling == 0 || (options.retain_handling == 1 && is_new)) {
-            let until = self.retained.lock().changes();
-            outbox.replays.push_back(Replay { filter: filter.into(), qos: options.qos, id, after: None, until });
-        }
-        outbox.signal.set();
-        Ok(options.qos)
-    }
-
-    /// The filters that a session has subscribed to.
-    pub fn filters(&self, session: &Session) -> Vec<Box<str>> {
-        session.outbox.lock().filters.keys().cloned().collect()
-    }
-
-    /// Returns `false` when the session had no such subscription.
-    pub fn unsubscribe(&self, session: &Arc<Session>, epoch: u64, filter: &str, rows: &mut Vec<Row>) -> bool {
-        let mut tree = self.tree.write();
-        let mut outbox = session.outbox.lock();
-        if outbox.epoch != epoch || outbox.filters.remove(filter).is_none() {
-            return false;
-        }
-        if outbox.survives() {
-            rows.push(delete(session.key, Part::Subscription(filter)));
-        }
-        outbox.replays.remove(filter);
-        tree.remove(filter, session.key);
-        self.announce(session);
-        self.count_subscriptions(-1);
-        self.generation.fetch_add(1, Ordering::AcqRel);
-        true
-    }
-
-    /// Takes packets that may be sent to the client now, up to about `bytes`. Returns nothing when the connection has
-    /// lost the session.
-    pub fn take(&self, session: &Session, epoch: u64, now: Mono, bytes: usize, out: &mut Vec<Sending>) {
-        self.replay(session, now);
-        let mut outbox = session.outbox.lock();
-        if outbox.epoch == epoch && !outbox.ended {
-            outbox.queue.take(now, bytes, out);
-            if !outbox.replays.is_empty() && !out.is_empty() {
-                outbox.signal.set();
-            }
-        }
-    }
-
-    /// Queues the next retained messages for new subscriptions, as long as there is capacity.
-    fn replay(&self, session: &Session, now: Mono) {
-        loop {
-            let next = {
-                let mut outbox = session.outbox.lock();
-                if outbox.queue.has_room_for_replay(REPLAY_PAGE) { outbox.replays.pop_front() } else { None }
-            };
-            let Some(replay) = next else { return };
-            let (page, after) =
-                self.retained.lock().page(&replay.filter, replay.after.as_ref(), replay.until, REPLAY_PAGE, now);
-            let mut outbox = session.outbox.lock();
-            for message in page {
-                let subscription_ids = if replay.id == 0 { Vec::new() } else { vec![replay.id] };
-                let qos = message.qos.min(replay.qos);
-                outbox.queue.replay(Outgoing { message, qos, retain: true, subscription_ids, group: None, id: None });
-                self.counts.delivered.inc();
-            }
-            if after.is_some() {
-                outbox.replays.push_front(Replay { after, ..replay });
-            }
-        }
-    }
-
-    fn count_subscriptions(&self, change: isize) {
-        let before = self.subscriptions.fetch_add(change as usize, Ordering::AcqRel);
-        self.counts.subscriptions.set(before.wrapping_add(change as usize) as i64);
+        let of_subscriptions = self.hub().map_or(0, |hub| hub.generation.load(Ordering::Acquire));
+        of_subscriptions + self.topic_changes.load(Ordering::Acquire)
     }
 
     /// Sets the topics whose messages are events, also for open connections.
@@ -380,7 +156,34 @@ impl Broker {
         let topics = Topics::new(topics);
         *self.topics.write() = topics.clone();
         self.untaken.forget(|topic| topics.covers(topic));
-        self.generation.fetch_add(1, Ordering::AcqRel);
+        self.topic_changes.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// About `limit` sessions at this node by client identifier, from after this one on. All sessions of the last one are
+    /// included.
+    pub fn sessions(&self, after: &str, limit: usize) -> Vec<SessionState> {
+        self.look(|machine| {
+            let last = machine.sessions(after).take(limit).last().map(|(client, ..)| client.id());
+            let listed = machine.sessions(after).take_while(|(client, ..)| Some(client.id()) <= last);
+            listed.filter_map(|(client, ..)| machine.session(client)).collect()
+        })
+    }
+
+    /// Number of connected clients.
+    pub fn connected(&self) -> usize {
+        self.look(millpond_broker::Broker::connection_count)
+    }
+
+    fn hub(&self) -> Option<&Arc<Hub>> {
+        self.hub.get().map(|(hub, _)| hub)
+    }
+
+    fn look<T: Default>(&self, at: impl FnOnce(&millpond_broker::Broker) -> T) -> T {
+        self.hub().map(|hub| at(&hub.state.lock().machine)).unwrap_or_default()
+    }
+
+    fn has_subscriptions(&self) -> bool {
+        self.hub().is_some_and(|hub| hub.subscriptions.load(Ordering::Acquire) > 0)
     }
 }
 
@@ -388,17 +191,26 @@ impl Publisher for Broker {
     fn publish(&self, reach: Reach, topic: &str, payload: Bytes, qos: u8, retain: bool) {
         let plain =
             if topic.contains(['+', '#']) { Cow::Owned(topic.replace(['+', '#'], "_")) } else { Cow::Borrowed(topic) };
-        let mut message = Message::new(&plain, payload, qos, retain);
-        let reserved = retain.then(|| self.reserve_here(&NODE.into(), &mut message).ok()).flatten();
-        let from = delivery::Publishing { reach, session: None, is_bridge: false };
-        self.deliver_from([Message { retain: reserved.is_some(), ..message }], from, Vec::new());
+        self.inboxes.ring(&plain);
+        if !topic::is_topic(&plain) {
+            self.counts.dropped.inc();
+            return tracing::debug!(topic, "a message of the node is not published: its topic is not valid in MQTT");
+        }
+        let reach = match reach {
+            Reach::Site => millpond_broker::Reach::Site,
+            Reach::Node => millpond_broker::Reach::Node,
+            Reach::EachNode => millpond_broker::Reach::EachNode,
+        };
+        if let Some(hub) = self.hub() {
+            hub.handle(Input::Own(Message::new(&plain, payload, qos, retain), reach));
+        }
     }
 
     fn wanted(&self, topic: &str) -> bool {
-        self.subscriptions.load(Ordering::Acquire) > 0 && !self.tree.read().visit(topic, &mut |_| false)
+        self.has_subscriptions() && self.look(|machine| machine.is_wanted(topic))
     }
 
     fn wanted_below(&self, topic: &str) -> bool {
-        self.subscriptions.load(Ordering::Acquire) > 0 && self.tree.read().reaches_below(Some(topic))
+        self.has_subscriptions() && self.look(|machine| machine.is_wanted_below(topic))
     }
 }

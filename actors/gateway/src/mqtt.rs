@@ -14,10 +14,10 @@
 //! | all others | delivered to subscribers; can be retained, as all topics |
 //!
 //! Invariants:
-//! 1. The PUBACK or PUBREC of telemetry is sent only after `Receipt::Stored`. That of any message is sent only when it
-//!    is on disk for every subscriber whose session survives a restart, and when it is retained.
+//! 1. The PUBACK or PUBREC of telemetry is sent only after `Receipt::Stored`. That of any message that the broker
+//!    needs is sent only after the broker's answer.
 //! 2. Acknowledgements are sent in the order of their publishes.
-//! 3. Subscribers get telemetry only after its commit.
+//! 3. Subscribers get telemetry only after its commit, unless it is a will.
 //! 4. A payload that cannot be decoded is stored as a dead letter and then acknowledged: it never blocks the
 //!    connection.
 //! 5. Whatever a client sends, the memory for it has a limit (`core::limits`, `MQTT_…`).
@@ -77,12 +77,12 @@ pub async fn serve(
     let all = settings.connections_max.try_into().unwrap_or(u32::MAX);
     let server = Arc::new(Server::new(env, node, broker, auth, settings, metrics, stop));
     server.env.spawn(sweep(server.clone()));
-    server.env.spawn(publish_wills_of_moved(server.clone()));
+    server.env.spawn(attend_to_wills(server.clone()));
     accept(&server, listeners, &slots).await;
     // Each connection holds a slot until it ends.
     let _ = slots.acquire_many(all).await;
     // What clients have acknowledged is not sent again after the restart.
-    server.broker.flush();
+    server.broker.flush().await;
 }
 
 async fn accept(server: &Arc<Server>, mut listeners: Listeners, slots: &Arc<Semaphore>) {
@@ -119,19 +119,14 @@ fn refuse(server: &Server, stream: Box<dyn Stream>) {
     drop(stream);
 }
 
-async fn publish_wills_of_moved(server: Arc<Server>) {
-    while let Some(wills) = server.unless_stopped(server.broker.wills_of_moved()).await {
-        wills.into_iter().for_each(|will| server.publish_will(will));
+async fn attend_to_wills(server: Arc<Server>) {
+    while let Some(tasks) = server.unless_stopped(server.broker.will_tasks()).await {
+        tasks.into_iter().for_each(|task| server.env.spawn(server.clone().attend(task)));
     }
 }
 
-/// Ends expired sessions, and publishes wills that are due.
 async fn sweep(server: Arc<Server>) {
-    while server.unless_stopped(server.env.sleep(Span::from_secs(1))).await.is_some() {
-        for will in server.broker.sweep(server.env.now()) {
-            server.publish_will(will);
-        }
+    while server.unless_stopped(server.env.sleep(Span::from_secs(10))).await.is_some() {
         server.rivalries.lock().forget_old(server.env.now());
-        server.broker.purge().await;
     }
 }

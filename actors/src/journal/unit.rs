@@ -47,7 +47,7 @@ impl Unit {
         let letters = work.dead_letters.iter().map(Bytes::len);
         let bytes = records.chain(puts).chain(letters).sum();
         let is_urgent = party == Party::Alerts || work.puts.iter().any(|put| put.table == Table::Commands);
-        let is_of_broker = |put: &Put| matches!(put.table, Table::Retained | Table::Sessions);
+        let is_of_broker = |put: &Put| matches!(put.table, Table::Broker | Table::Retained | Table::Sessions);
         let spare_rows = (!work.puts.is_empty() && work.puts.iter().all(is_of_broker)).then_some(work.puts.len());
         Unit { party, no, generation, class, work, bytes, is_urgent, spare_rows, done: None, lent: [0; 4] }
     }

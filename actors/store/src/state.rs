@@ -22,6 +22,8 @@ pub enum RowKind {
     AuditHead,
     /// The births of a shared row.
     Births,
+    /// A batch of the broker's facts.
+    Broker,
     /// The account of a site's journal, in its replica at a cloud.
     CloudAccount,
     Checkpoint,
@@ -78,6 +80,7 @@ impl RowKind {
             RowKind::Alert => (Table::Alerts, b""),
             RowKind::AuditHead => (Table::Audit, &[1]),
             RowKind::Births => (Table::Meta, b"births/"),
+            RowKind::Broker => (Table::Broker, b""),
             RowKind::CloudAccount => (Table::Meta, b"cloud/account"),
             RowKind::Checkpoint => (Table::Checkpoints, b""),
             RowKind::Clock => (Table::Meta, b"clock"),

@@ -64,7 +64,8 @@ impl FirstNumbers {
     pub fn last_until(&self, first: Seq) -> Seq {
         let runs = self.0.iter().zip(self.0.iter().skip(1)).map(|((from, more), (next, _))| (*from, *more, *next));
         let unchanged = self.0.first().map(|(next, _)| (1, 0, *next));
-        let begun = unchanged.into_iter().chain(runs).filter(|(from, more, next)| from < next && from + more <= first.0);
+        let begun =
+            unchanged.into_iter().chain(runs).filter(|(from, more, next)| from < next && from + more <= first.0);
         Seq(begun.map(|(_, more, next)| (first.0 - more).min(next - 1)).max().unwrap_or(0))
     }
 }

@@ -29,7 +29,7 @@ pub enum Table {
     Outbox = 5,
     Alerts = 6,
     Devices = 7,
-    /// Retained messages of the broker.
+    /// Retained MQTT messages on local topics, and all those of earlier versions.
     Retained = 8,
     /// Parts of documents, which several nodes may change concurrently.
     Documents = 9,
@@ -37,7 +37,7 @@ pub enum Table {
     Twins = 10,
     /// Commands to devices, by command.
     Commands = 11,
-    /// Sessions of MQTT clients, with their subscriptions and messages.
+    /// Sessions of MQTT clients, as earlier versions have left them.
     Sessions = 12,
     /// Firmware images, their rollouts, and what devices have reported.
     Firmware = 13,
@@ -47,6 +47,8 @@ pub enum Table {
     Audit = 15,
     /// Rollups, which only the store writes: see [`history`](crate::history).
     History = 16,
+    /// The facts of the broker: sessions of MQTT clients, their messages, and retained messages.
+    Broker = 17,
 }
 
 impl Table {

@@ -8,7 +8,7 @@ use millpond_actors::{JournalWriter, OpenJournal, journal::ages::Ages};
 use millpond_core::record::Class;
 use millpond_env::Env;
 use millpond_gateway::broker::{
-    Row, Store, Written,
+    Row, Store, Unreadable, Written,
     store::{BrokerTable, Page},
 };
 use millpond_store::{Put, Reader, RowKind};
@@ -18,12 +18,19 @@ pub struct BrokerStore {
     writer: JournalWriter,
     reader: Reader,
     ages: Arc<Ages>,
+    incarnation: u32,
 }
 
 impl BrokerStore {
     pub fn of(env: &Env, running: &OpenJournal) -> BrokerStore {
-        let OpenJournal { writer, reader, ages, .. } = running;
-        BrokerStore { env: env.clone(), writer: writer.clone(), reader: reader.clone(), ages: ages.clone() }
+        let OpenJournal { writer, reader, ages, opened, .. } = running;
+        BrokerStore {
+            env: env.clone(),
+            writer: writer.clone(),
+            reader: reader.clone(),
+            ages: ages.clone(),
+            incarnation: opened.incarnation.0,
+        }
     }
 }
 
@@ -34,7 +41,7 @@ impl Store for BrokerStore {
         Box::pin(self.writer.write(Class::State, Vec::new(), rows.into_iter().map(put).collect()))
     }
 
-    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Option<Page> {
+    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Result<Page, Unreadable> {
         let reader = self.reader.clone();
         let read = move || {
             let (mut rows, mut size) = (Vec::new(), 0);
@@ -49,7 +56,7 @@ impl Store for BrokerStore {
             }
             Some(rows)
         };
-        self.env.unblock(read).await.flatten()
+        self.env.unblock(read).await.flatten().ok_or(Unreadable)
     }
 
     fn report_unreadable(&self, table: BrokerTable, key: &[u8], value: &[u8]) {
@@ -59,10 +66,15 @@ impl Store for BrokerStore {
     fn age_ms(&self) -> i64 {
         self.ages.stamp_ms()
     }
+
+    fn incarnation(&self) -> u32 {
+        self.incarnation
+    }
 }
 
 fn kind_of(table: BrokerTable) -> RowKind {
     match table {
+        BrokerTable::Facts => RowKind::Broker,
         BrokerTable::Retained => RowKind::Retained,
         BrokerTable::Sessions => RowKind::Session,
     }

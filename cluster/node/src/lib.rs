@@ -206,7 +206,8 @@ impl Node {
             return Err(OpenError::NotEnrolled);
         }
         let admin = admin::token(env, &config.auth).map_err(OpenError::AdminToken)?;
-        let (mut broker, registry) = (Broker::with(Budgets::new(&config.memory)), Registry::new());
+        let broker = Broker::with(Budgets::new(&config.memory));
+        let registry = Registry::new();
         broker.register(&registry)?;
         let membership = Membership {
             site: found.as_ref().map_or(&config.node.name, |(identity, _)| &identity.site).clone(),
@@ -235,8 +236,11 @@ impl Node {
             let has_peers = mesh::has_peers(&config.site, identity, known, me);
             journal.site().begin(has_peers, matches!(options.role, Role::Cloud { .. }));
         }
-        broker.share(env, journal.opened.origin, &config.mqtt.local_topics);
-        broker.open(env.clone(), Arc::new(BrokerStore::of(env, &journal)), config.mqtt.stored_max()).await;
+        let opened =
+            broker.open(env, journal.opened.origin, Arc::new(BrokerStore::of(env, &journal)), &config.mqtt).await;
+        if let Err(error) = opened {
+            standing = Err(OpenError::Other(format!("{error}; run `millpond journal verify`")));
+        }
         let broker = Arc::new(broker);
         let (plane, mut parts) = (journal.start(broker.clone()).await?, Parts::default());
         if has_lost_its_site {
@@ -415,13 +419,13 @@ impl Parts {
         if let Some(listeners) = self.listeners {
             listeners.close().await;
         }
-        self.broker.iter().for_each(|broker| broker.leave_site());
         if let Some(trail) = self.trail {
             trail.close().await;
         }
         let tracer = plane.tracer.clone();
         tracing::debug!("stopping the data plane");
         plane.stop().await;
+        self.broker.iter().for_each(|broker| broker.close());
         if let Some(tracer) = tracer {
             tracer.stop().await;
         }

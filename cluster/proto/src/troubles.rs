@@ -36,6 +36,8 @@ pub enum Kind {
     HeldBack,
     Certificate,
     Damage,
+    /// A peer of version 0.3 does not share MQTT sessions and messages with this node.
+    SeparateBroker,
 }
 
 impl Kind {
@@ -55,7 +57,7 @@ impl Kind {
             Kind::AtCapacity => Some(("millpond-replica-at-capacity", Span::from_secs(60))),
             Kind::Certificate => Some(("millpond-certificate", Span::ZERO)),
             Kind::Damage => Some(("millpond-data-damaged", Span::from_secs(30))),
-            Kind::TooFewPeers | Kind::StalledPeers | Kind::NoLink | Kind::HeldBack => None,
+            Kind::TooFewPeers | Kind::StalledPeers | Kind::NoLink | Kind::HeldBack | Kind::SeparateBroker => None,
         }
     }
 
@@ -68,9 +70,13 @@ impl Kind {
         match self {
             Kind::TooFewCopies | Kind::AtCapacity => Span::from_secs(2),
             Kind::StalledPeers | Kind::NoLink | Kind::NetworkDown => Span::from_secs(5),
-            Kind::TooFewPeers | Kind::Alone | Kind::NodeDown | Kind::HeldBack | Kind::Certificate | Kind::Damage => {
-                Span::ZERO
-            }
+            Kind::TooFewPeers
+            | Kind::Alone
+            | Kind::NodeDown
+            | Kind::HeldBack
+            | Kind::Certificate
+            | Kind::Damage
+            | Kind::SeparateBroker => Span::ZERO,
         }
     }
 }

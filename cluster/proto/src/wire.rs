@@ -116,7 +116,7 @@ pub struct Hello {
     /// It shares the site's configuration and takes duties. Earlier versions do neither.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_duties: bool,
-    /// Its broker works with those of its peers.
+    /// Its broker works with those of its peers, as in version 0.3.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub shares_broker: bool,
     /// It reads panes in columns, with their sums of squares.
@@ -128,6 +128,9 @@ pub struct Hello {
     /// It describes journals, serves their aggregates, and looks up resent events.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub keeps_history: bool,
+    /// Its broker shares facts with those of its peers.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub shares_facts: bool,
 }
 
 /// The records of one track of a journal that a node has, as ranges of sequence numbers, ascending, with gaps between

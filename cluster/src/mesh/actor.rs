@@ -1,12 +1,17 @@
 //! The actor of the mesh. It passes what happens to [`MeshCore`], which decides, and carries out the effects.
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use millpond_actors::{DataPlaneHandle, journal::replica::Replica, retention_of};
 use millpond_api::{Publisher, broker::SiteBroker, peers::Peer};
-use millpond_core::{definitions::DefinitionSet, ids::Seq, record::Track, time::Span};
+use millpond_core::{
+    definitions::DefinitionSet,
+    ids::{Origin, Seq},
+    record::Track,
+    time::Span,
+};
 use millpond_env::{Env, StdRng};
 use millpond_proto::{
     devices::homes_in,
@@ -158,6 +163,8 @@ pub(crate) struct Mesh {
     pub(super) repairs: Repairs,
     pub(super) restart: Restart,
     pub(super) outlook: Outlook,
+    /// The peers whose broker is separate on purpose, or of version 0.2 or earlier.
+    pub(super) separate_brokers: BTreeSet<Origin>,
     pub(super) alerts: AlertRelay,
     pub(super) reports: Reports,
     pub(super) published: Arc<Published>,
@@ -241,6 +248,7 @@ impl Mesh {
             repairs: Repairs::default(),
             restart: Restart::default(),
             outlook: Outlook::default(),
+            separate_brokers: BTreeSet::new(),
             alerts: AlertRelay::new(node.progress.head()),
             reports: Reports::default(),
             published,

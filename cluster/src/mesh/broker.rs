@@ -1,6 +1,6 @@
 //! Connects the broker of this node with those of its peers. What they say to each other is their own matter.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -15,49 +15,59 @@ use millpond_query::ApiError;
 use super::{Mesh, MeshApi, calls};
 use crate::transport::Link;
 
-pub(super) const BROKER: Call<Bytes, Bytes> = Call::new("broker", Codec::RAW, Codec::MESSAGE_PACK);
+pub(super) const BROKER: Call<Bytes, ()> = Call::new("broker_facts", Codec::RAW, Codec::MESSAGE_PACK);
 
 pub(super) fn handlers() -> Handlers<MeshApi> {
-    Handlers::<MeshApi>::default()
-        .on(BROKER, async |api, from, request| api.broker.answer(from, request).await.ok_or(ApiError::Unavailable))
+    Handlers::<MeshApi>::default().on(BROKER, async |api, from, frame| {
+        api.broker.receive(from, &frame).then_some(()).ok_or(ApiError::Unavailable)
+    })
 }
 
 struct ToPeer(Env, Link);
 
 #[async_trait]
 impl BrokerLink for ToPeer {
-    async fn ask(&self, request: Bytes, patience: Span) -> Option<Bytes> {
-        calls::ask(&self.0, &self.1, BROKER.within(patience), &request).await.ok()
-    }
-
-    fn is_closed(&self) -> bool {
-        self.1.is_closed()
+    async fn send(&self, frame: Bytes, patience: Span) -> bool {
+        calls::ask(&self.0, &self.1, BROKER.within(patience), &frame).await.is_ok()
     }
 }
 
 impl Mesh {
-    fn shares_broker(&self, peer: Origin) -> bool {
-        self.core.links().hello_of(peer).is_some_and(|hello| hello.shares_broker)
-    }
-
     /// A peer has introduced itself.
-    pub(super) fn link_broker(&self, peer: Origin) {
-        if let Some(link) = self.connections.link(peer).filter(|_| self.shares_broker(peer)) {
-            self.context.broker.clone().linked(peer, Arc::new(ToPeer(self.context.env.clone(), link.clone())));
+    pub(super) fn link_broker(&mut self, peer: Origin) {
+        let Some(hello) = self.core.links().hello_of(peer) else { return };
+        if hello.shares_facts || hello.shares_broker {
+            self.separate_brokers.remove(&peer);
+        } else {
+            self.separate_brokers.insert(peer);
+        }
+        if let Some(link) = self.connections.link(peer).filter(|_| hello.shares_facts) {
+            self.context.broker.linked(peer, Arc::new(ToPeer(self.context.env.clone(), link.clone())));
         }
     }
 
+    /// A node of version 0.3 is a member that is down: what it will need is kept until it is upgraded.
     pub(super) fn review_broker(&self, view: &SiteView) {
-        let (sharing, separate): (Vec<Origin>, Vec<Origin>) =
-            self.reachable().iter().map(Link::peer).partition(|peer| self.shares_broker(*peer));
+        let shares_facts = |peer: &Origin| self.core.links().hello_of(*peer).map(|hello| hello.shares_facts);
+        let listed = self.core.members_of_site().filter(|_| view.has_peers);
+        let members = BTreeSet::from_iter(listed.filter(|peer| !self.separate_brokers.contains(peer)));
+        let reachable = BTreeSet::from_iter(self.reachable().iter().map(Link::peer));
+        // After a start or a stall, a peer is not down only because it has no link yet.
+        let is_up = |peer: &Origin| match shares_facts(peer) {
+            Some(shares_facts) if reachable.contains(peer) => shares_facts,
+            _ => !view.is_current(),
+        };
+        let up = BTreeSet::from_iter(members.iter().copied().filter(is_up));
         let copies = if view.has_peers { self.core.copies_of_commands() } else { 0 };
-        self.context.broker.clone().review(BrokerPeers {
-            live: view.trusts_absence().then(|| view.live.clone().unwrap_or_default()),
-            replicas: self.context.config.replicas as usize,
-            // Separate brokers, such as those of earlier versions, keep no copies.
-            copies: if separate.is_empty() { copies } else { copies.min(sharing.len()) },
-            continues_alone: self.core.replication().possible_peers().is_some(),
-            reachable: sharing.into_iter().collect(),
+        // Separate brokers, such as those of earlier versions, keep no copies.
+        let has_separate =
+            !self.separate_brokers.is_empty() || reachable.iter().any(|peer| shares_facts(peer) == Some(false));
+        self.context.broker.review(BrokerPeers {
+            copies: if has_separate { copies.min(up.len()) } else { copies },
+            always_waits: copies > 0 && !has_separate && self.core.replication().possible_peers().is_none(),
+            removed: self.core.removed().map(|member| member.origin).collect(),
+            members,
+            up,
         });
     }
 }

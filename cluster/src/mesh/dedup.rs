@@ -25,7 +25,7 @@ use millpond_proto::{
     replication::JournalId,
     wire::{Claim, Reply, Request},
 };
-use millpond_store::{Append, ReadError, Reader, RowKind, Rows, FirstNumbers};
+use millpond_store::{Append, FirstNumbers, ReadError, Reader, RowKind, Rows};
 use ractor::ActorRef;
 
 use super::{

@@ -1,4 +1,4 @@
-//! The swarm finds nothing but the known defects, and still finds those.
+//! The swarm finds nothing in the product, and finds the bugs that are planted.
 
 use std::ops::RangeInclusive;
 
@@ -6,62 +6,58 @@ use millpond_core::planted::{Bug, plant};
 
 use super::{plan, run};
 use crate::{
-    known::KnownFindings,
     rehearsal::{Options, Plan, Rehearsal},
     swarm,
     trace_file::TraceFile,
 };
 
-const FINDINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/findings");
+const OF_BROKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions/broker");
 
-fn finds_nothing_new(seeds: RangeInclusive<u64>) {
-    let known = KnownFindings::of_this_version();
+fn finds_nothing(seeds: RangeInclusive<u64>) {
     for seed in seeds {
         let report = run(&swarm::draw(seed, None), seed).report;
-        let new = known.unexplained(&report);
-        assert!(new.is_empty(), "millpond sim run swarm --seed {seed}: {new:#?}");
+        assert!(report.kept(), "millpond sim run swarm --seed {seed}: {:#?}", report.broken);
     }
 }
 
 #[test]
-fn the_first_seeds_find_nothing_new() {
-    finds_nothing_new(1..=10);
+fn the_first_seeds_find_nothing() {
+    finds_nothing(1..=10);
 }
 
 #[test]
 #[ignore = "slow: a long simulation"]
-fn more_seeds_find_nothing_new() {
-    finds_nothing_new(11..=60);
+fn more_seeds_find_nothing() {
+    finds_nothing(11..=60);
 }
 
 /// A change elsewhere gives a seed another course, so the faults of a trace are tried with further seeds.
 #[test]
 #[ignore = "slow: a long simulation"]
 #[expect(clippy::disallowed_methods, reason = "the traces are files of the repository")]
-fn each_known_defect_still_shows() {
-    for finding in KnownFindings::of_this_version().all {
-        let text = std::fs::read_to_string(format!("{FINDINGS}/{}.toml", finding.name)).expect("it has a trace");
-        let trace = TraceFile::parse(&text).expect("a trace");
+fn the_faults_that_lost_or_repeated_messages_do_no_harm() {
+    let paths =
+        Vec::from_iter(std::fs::read_dir(OF_BROKER).expect("a folder").map(|file| file.expect("a file").path()));
+    assert!(!paths.is_empty());
+    for path in paths {
+        let trace = TraceFile::parse(&std::fs::read_to_string(&path).expect("it is readable")).expect("a trace");
         let Plan { configs, .. } = plan(&toml::to_string(&trace.scenario).expect("a scenario"));
-        let shows = |seed: u64| {
+        for seed in [trace.seed, 1, 2] {
             let plan = Plan { scenario: trace.scenario.clone(), configs: configs.clone() };
             let report = Rehearsal::new(plan, Options { seed, ..trace.options() }).run().report;
-            report.broken.iter().any(|broken| finding.explains(broken, &report))
-        };
-        let mut seeds = [trace.seed].into_iter().chain(1..=40);
-        assert!(seeds.any(shows), "{} no longer shows: take it from the list, and make it a regression", finding.name);
+            assert!(report.kept(), "{} with seed {seed}: {:#?}", path.display(), report.broken);
+        }
     }
 }
 
 /// The swarm finds a bug within its first 100 seeds, in a run that is sound without it. To save time, the seeds whose
 /// scenarios have the `words` come first.
 fn finds(bug: Bug, words: &[&str]) {
-    let known = KnownFindings::of_this_version();
     let first_violation = |seed: u64, bug: Option<Bug>| {
         plant(bug);
         let report = run(&swarm::draw(seed, None), seed).report;
         plant(None);
-        known.unexplained(&report).first().map(|broken| broken.detail.clone())
+        report.broken.first().map(|broken| broken.detail.clone())
     };
     let mut seeds = Vec::from_iter(1..=100);
     seeds.sort_by_cached_key(|seed| !words.iter().all(|word| swarm::draw(*seed, None).contains(word)));

@@ -1,7 +1,7 @@
 //! `millpond sim search`: many seeds over scenarios.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     path::PathBuf,
     process::ExitCode,
     sync::{
@@ -13,10 +13,8 @@ use std::{
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_sim::{
-    known::KnownFindings,
     promise::Promise,
     rehearsal::{Options, Plan},
-    swarm,
     verdict::Trial,
 };
 use serde_json::json;
@@ -39,7 +37,7 @@ use crate::{
 /// Run scenarios with many seeds until one breaks a promise
 ///
 /// Stops at the first run that breaks a promise, writes its trace, and exits with 1. The output ends with how often each promise was
-/// tried, a table, and the number of runs. The swarm passes over the known defects of this version, and counts them.
+/// tried, a table, and the number of runs.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond sim search --seeds 1..100                     all included scenarios
@@ -75,9 +73,6 @@ pub struct Args {
     /// Directory for traces
     #[arg(long, value_name = "DIR", default_value = ".")]
     traces: PathBuf,
-    /// Treat the known defects like any other
-    #[arg(long)]
-    known: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +98,6 @@ struct Work {
     /// The number of the next run. The scenarios take turns.
     next: AtomicU64,
     enough: AtomicBool,
-    known: KnownFindings,
 }
 
 /// A finished run: its scenario, its seed, and its plan and result unless it was abandoned.
@@ -116,8 +110,6 @@ struct Totals {
     trials: BTreeMap<Promise, Trial>,
     /// The runs in which each promise was kept.
     kept: BTreeMap<Promise, u64>,
-    /// The runs in which each known defect showed.
-    known: BTreeMap<String, u64>,
 }
 
 /// All runs of one scenario.
@@ -137,8 +129,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     if names.is_empty() {
         names = stage::names().map(str::to_owned).collect();
     }
-    let known = if args.known { KnownFindings::default() } else { KnownFindings::of_this_version() };
-    let work = Arc::new(Work { args, names, next: AtomicU64::new(0), enough: AtomicBool::new(false), known });
+    let work = Arc::new(Work { args, names, next: AtomicU64::new(0), enough: AtomicBool::new(false) });
     // Mistakes in a scenario show before the first run.
     let plans: Vec<Plan> =
         (0..work.names.len()).map(|at| work.plan(at, work.args.seeds.0)).collect::<Result<_, _>>()?;
@@ -172,8 +163,8 @@ async fn look_for(env: &Env, work: &Arc<Work>) -> anyhow::Result<Totals> {
                 return Err(error.context(UserError::new(format!("scenario {name} with seed {seed} did not finish"))));
             }
         };
-        let is_broken = work.is_broken(at, &ran);
-        totals.add(at, &ran, is_broken, &work.known);
+        let is_broken = !ran.report.kept();
+        totals.add(at, &ran, is_broken);
         if is_broken {
             let file = format!("millpond-sim-{}-{seed}.toml", stage::file_name(&ran.report.scenario));
             eprintln!("\n{}\n{}", ran.report.line(), summary::broken(&ran.report));
@@ -196,14 +187,6 @@ impl Work {
         Ok(if self.args.whole { plan } else { Plan { scenario: plan.scenario.brief(), ..plan } })
     }
 
-    /// Only the swarm passes over known defects. Other scenarios are written to keep their promises.
-    fn is_broken(&self, at: usize, ran: &Ran) -> bool {
-        match self.names[at].as_str() {
-            swarm::NAME => !self.known.unexplained(&ran.report).is_empty(),
-            _ => !ran.report.kept(),
-        }
-    }
-
     /// One job. Each rehearsal stays on one thread from start to end.
     fn take_turns(&self, done: &mpsc::UnboundedSender<Done>) {
         while !self.enough.load(Ordering::Relaxed) {
@@ -214,7 +197,7 @@ impl Work {
             let at = (number % self.names.len() as u64) as usize;
             let seed = self.args.seeds.0 + number / self.names.len() as u64;
             let ran = self.run_once(at, seed);
-            if !self.args.keep_going && matches!(&ran, Ok(Some((_, ran))) if self.is_broken(at, ran)) {
+            if !self.args.keep_going && matches!(&ran, Ok(Some((_, ran))) if !ran.report.kept()) {
                 self.enough.store(true, Ordering::Relaxed);
             }
             if done.send((at, seed, ran)).is_err() {
@@ -232,7 +215,7 @@ impl Work {
 }
 
 impl Totals {
-    fn add(&mut self, at: usize, ran: &Ran, is_broken: bool, known: &KnownFindings) {
+    fn add(&mut self, at: usize, ran: &Ran, is_broken: bool) {
         let report = &ran.report;
         let sum = &mut self.sums[at];
         sum.runs += 1;
@@ -245,10 +228,6 @@ impl Totals {
             self.trials.entry(*promise).or_default().add(trial);
             *self.kept.entry(*promise).or_default() += u64::from(report.holds(*promise) == Some(true));
         }
-        let findings = report.broken.iter().filter_map(|broken| known.find(broken, report));
-        for name in findings.map(|finding| &finding.name).collect::<BTreeSet<_>>() {
-            *self.known.entry(name.clone()).or_default() += 1;
-        }
     }
 
     fn runs(&self) -> u64 {
@@ -259,7 +238,7 @@ impl Totals {
         self.sums.iter().map(|sum| sum.broken).sum()
     }
 
-    /// How often each promise was tried, each excuse was used, and each known defect showed.
+    /// How often each promise was tried, and each excuse was used.
     fn promises(&self) -> String {
         let row = |promise: &Promise| {
             let trial = self.trials.get(promise).cloned().unwrap_or_default();
@@ -273,14 +252,7 @@ impl Totals {
             Column("COMPARED", "compared"),
             Column("EXCUSED", "excused"),
         ];
-        let mut text = table::render(&columns, &rows) + &summary::excuses(&self.trials);
-        if !self.known.is_empty() {
-            text.push_str("\n  known defects of this version:\n");
-        }
-        for (name, runs) in &self.known {
-            text.push_str(&format!("  {name:<36}{}\n", words::plural(*runs, "run")));
-        }
-        text + "\n"
+        table::render(&columns, &rows) + &summary::excuses(&self.trials) + "\n"
     }
 }
 

@@ -7,7 +7,6 @@ use std::{
 
 use millpond_core::time::Span;
 use millpond_sim::{
-    known::KnownFindings,
     promise::Broken,
     rehearsal::{Options, Plan},
     report::Report,
@@ -39,7 +38,7 @@ pub struct Args {
     /// File for the new trace. Default: next to the old trace, with `-small` in its name
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Keep the violation whose text has these words. Default: the first one that is no known defect
+    /// Keep the violation whose text has these words. Default: the first one
     #[arg(long, value_name = "WORDS")]
     keep: Option<String>,
 }
@@ -81,9 +80,8 @@ fn beside(trace: &Path) -> PathBuf {
 
 /// The violation that a smaller run must have too. A broken promise comes before unmet expectations.
 fn failing(report: &Report, words: Option<&str>) -> Option<Broken> {
-    let known = KnownFindings::of_this_version();
     let wanted = report.broken.iter().filter(|broken| words.is_none_or(|words| broken.detail.contains(words)));
-    wanted.min_by_key(|broken| (broken.promise.is_none(), known.find(broken, report).is_some())).cloned()
+    wanted.min_by_key(|broken| broken.promise.is_none()).cloned()
 }
 
 /// The scenario without one of its clients, for each of them, the last first.

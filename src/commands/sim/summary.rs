@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use millpond_core::time::Span;
 use millpond_sim::{
-    known::KnownFindings,
     promise::Promise,
     report::{NodeReport, Report},
     verdict::{Trial, Verdict},
@@ -127,7 +126,6 @@ fn of_node(node: &NodeReport) -> String {
 /// Each broken promise with its detail; nothing when all were kept.
 pub fn broken(report: &Report) -> String {
     let mut text = String::new();
-    let known = KnownFindings::of_this_version();
     for broken in &report.broken {
         let what = broken.promise.map_or("the run failed", Promise::name);
         let node = if broken.node.is_empty() { String::new() } else { format!(" ({})", broken.node) };
@@ -137,9 +135,6 @@ pub fn broken(report: &Report) -> String {
         }
         if let Some(subject) = &broken.subject {
             let _ = writeln!(text, "    to see its way: --follow {subject}");
-        }
-        if let Some(finding) = known.find(broken, report) {
-            let _ = writeln!(text, "    this may be the known defect {}: {}", finding.name, finding.about);
         }
     }
     text

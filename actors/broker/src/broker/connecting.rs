@@ -2,32 +2,64 @@
 
 use std::sync::Arc;
 
-use millpond_core::time::Span;
+use millpond_core::{limits::MQTT_SESSIONS_MAX, time::Span};
 
 use super::{
     Broker,
     local::{Local, Wait},
+    storing::Urgency,
 };
 use crate::{
-    fact::{Author, Connection, Fact, State},
-    interface::{Closing, Connect, ConnectionId, Effect, ToClient},
+    fact::{Author, Begun, Connection, Fact, State},
+    interface::{Answer, Closing, Connect, ConnectionId, Effect, Farewell},
+    message::{Client, Deadline, Will},
     planted::{self, Bug},
     stamp::{Stamp, Vector},
-    tables::Session,
+    tables::{Direct, Session},
 };
 
 /// CONNACK and SUBACK wait this long for peers that are up.
 pub(super) const PATIENCE: Span = Span::from_secs(1);
+/// A client without a lasting session waits this long for the disk. It gets in even when that is full.
+const DISK_PATIENCE: Span = Span::from_secs(2);
 /// A client is refused when a node that may have its session has not answered for this long.
 const REFUSE_AFTER: Span = Span::from_secs(5);
 
 impl Broker {
+    /// Deletes a session with its subscriptions and waiting messages. Its will is not published.
+    pub fn end_session(&mut self, client: &Client) {
+        let Some(session) = self.tables.session_of(client) else { return };
+        self.retract(Vec::from_iter(session.begun.keys().chain(session.connections.keys()).copied()));
+        if let Some(local) = self.locals.remove(client) {
+            self.close(*local, Closing::SessionEnded);
+        }
+    }
+
+    pub fn drop_will(&mut self, id: ConnectionId) {
+        self.settle();
+        let Some(mut local) = self.take_local(id) else { return };
+        if local.is_accepted() && local.fact.will.is_some() {
+            local.fact = Arc::new(Connection { will: None, ..(*local.fact).clone() });
+            let earlier = std::mem::replace(&mut local.stamp, self.add(Fact::Connection(local.fact.clone())));
+            self.retract([earlier]);
+        }
+        self.put_back(local);
+    }
+
+    pub(super) fn take_local(&mut self, id: ConnectionId) -> Option<Box<Local>> {
+        self.locals.remove(self.clients.get(&id)?)
+    }
+
     pub(super) fn claim(&mut self, id: ConnectionId, connect: Connect) {
+        if !self.tables.sessions.contains_key(&connect.client) && !self.make_room() {
+            return self.effects.push(Effect::Close(id, Closing::TooManySessions));
+        }
         if let Some(earlier) = self.locals.remove(&connect.client) {
             self.close(*earlier, Closing::TakenOver);
         }
         let fact = Arc::new(Connection {
             client: connect.client.clone(),
+            caller: Some(connect.caller.clone()),
             claim: self.replica.next_stamp(self.time.wall),
             keep_alive: connect.keep_alive,
             expiry: connect.expiry,
@@ -36,37 +68,53 @@ impl Broker {
             sessions: Vec::new(),
             seen: Vector::default(),
         });
-        self.add(Fact::Connection(fact.clone()));
+        let claim = self.add(Fact::Connection(fact.clone()));
+        if !connect.clean {
+            self.schedule(claim, Urgency::Lasting);
+        }
+        if std::mem::take(&mut self.has_new_doubt) {
+            self.ids_known_since = Some(claim);
+        }
+        self.peers.ask(claim);
         self.clients.insert(id, connect.client.clone());
         self.locals.insert(connect.client.clone(), Box::new(Local::new(id, fact, &connect, self.time.now)));
     }
 
     /// Opens a claimed connection when it is time, and notes when it is safe.
     pub(super) fn accept(&mut self, local: &mut Local) {
+        if local.is_safe {
+            return;
+        }
         let claim = local.fact.claim;
         let is_late = self.time.now.since(local.claimed_at) >= PATIENCE;
-        let has_asked = self.peers.have_all_up_confirmed(claim) || is_late;
+        let has_asked = self.peers.have_all_up_seen(claim) || is_late;
         let is_due = has_asked && !self.lacks_session(local) || planted::is(Bug::AcceptWithoutPeers);
-        if !local.is_accepted() && is_due {
+        if !local.is_accepted() && is_due && self.peers.is_known() {
             self.open(local);
         }
-        local.is_safe = local.is_safe || local.is_accepted() && self.is_over(&Wait::safe(claim));
+        let is_safe = if local.fact.is_persistent() {
+            let wait = self.when_safe(claim);
+            self.is_over(&wait)
+        } else {
+            self.peers.has_witnesses(self.time.now, claim)
+        };
+        local.is_safe = local.is_accepted() && is_safe;
     }
 
     pub(super) fn why_closed(&self, local: &Local) -> Option<Closing> {
-        let session = self.tables.sessions.get(local.client());
+        let session = self.tables.session_of(local.client());
         if local.is_outranked || session.and_then(Session::latest).is_some_and(|latest| latest.claim > local.fact.claim)
         {
             return Some(Closing::TakenOver);
         }
-        let Some(session) = session.filter(|session| session.connections.contains_key(&local.stamp)) else {
+        let Some(session) = session.filter(|session| session.connections.get(&local.stamp).is_some()) else {
             return Some(Closing::EndedByPeer);
         };
         if !local.is_accepted() {
             let is_refused = self.time.now.since(local.claimed_at) >= REFUSE_AFTER && self.lacks_session(local);
             return is_refused.then_some(Closing::Unavailable);
         }
-        let has_ended = local.fact.sessions.iter().any(|stamp| !session.begun.contains(stamp));
+        let has_ended = local.fact.sessions.iter().any(|stamp| !session.has_begun(stamp));
         (has_ended || local.fact.is_persistent() && session.is_broken()).then_some(Closing::SessionEnded)
     }
 
@@ -78,15 +126,15 @@ impl Broker {
         }
     }
 
-    pub(super) fn closed(&mut self, id: ConnectionId, has_will: bool) {
-        if let Some(local) = self.clients.get(&id).and_then(|client| self.locals.remove(client)) {
-            self.leave(*local, has_will);
+    pub(super) fn closed(&mut self, id: ConnectionId, farewell: Farewell) {
+        if let Some(local) = self.take_local(id) {
+            self.leave(*local, farewell);
         }
     }
 
     pub(super) fn close(&mut self, local: Local, why: Closing) {
         self.effects.push(Effect::Close(local.id, why));
-        self.leave(local, true);
+        self.leave(local, Farewell::default());
     }
 
     /// Ends the connection with this fact, at any node.
@@ -95,52 +143,79 @@ impl Broker {
         if connection.state != State::Open {
             return;
         }
-        if let Some(will) = connection.will.clone().filter(|_| has_will) {
-            self.log_will(will, Author { client: connection.client.clone(), claim: connection.claim, is_will: true });
+        let mut will = connection.will.clone().filter(|_| has_will);
+        if let Some(due) = will.take_if(|will| will.delay == Span::ZERO || !connection.is_persistent()) {
+            self.publish_will(connection, due);
         }
         if connection.is_persistent() {
-            self.note_end(connection);
+            self.note_end(connection, will);
         } else {
             self.retract(connection.sessions.iter().copied());
         }
     }
 
+    /// When there are too many sessions, ends the one that would expire first. Returns `false` when all are connected.
+    fn make_room(&mut self) -> bool {
+        if self.tables.sessions.len() < MQTT_SESSIONS_MAX * (1 + self.peers.site().members.len()) {
+            return true;
+        }
+        let absent = self.tables.sessions.iter().filter_map(|(client, session)| Some((session.expires()?, client)));
+        let Some(client) = absent.min().map(|(_, client)| client.clone()) else { return false };
+        self.publish_delayed_wills(&client);
+        self.end_session(&client);
+        self.counts.overflows += 1;
+        true
+    }
+
+    /// For a session that ends.
+    fn publish_delayed_wills(&mut self, client: &Client) {
+        let all = self.tables.session_of(client).into_iter().flat_map(|session| session.connections.values());
+        let ended = all.filter(|connection| connection.expires().is_some());
+        for (connection, will) in Vec::from_iter(ended.filter_map(|of| Some((of.clone(), of.will.clone()?)))) {
+            self.publish_will(&connection, will);
+        }
+    }
+
     /// Whether the client wants a session of which a node that is up may know more than this one.
     fn lacks_session(&self, local: &Local) -> bool {
-        let up = &self.peers.site().up;
-        if local.is_clean || up.is_empty() {
+        let site = self.peers.site();
+        if local.is_clean || site.up.is_empty() {
             return false;
         }
         let claim = local.fact.claim;
-        let connections = self.tables.sessions.get(local.client()).into_iter().flat_map(|of| of.connections.values());
-        let mut former = connections.map(|known| known.connection.node());
+        let connections = self.tables.session_of(local.client()).into_iter().flat_map(|of| of.connections.values());
+        let mut former = connections.map(|connection| connection.node());
         !self.peers.is_informed()
-            || former.any(|node| up.contains(&node) && !self.peers.has_confirmed(node, claim))
-            || self.settings.always_waits && up.len() >= self.peers.site().copies && !self.peers.has_copies(claim)
+            || former.any(|node| site.up.contains(&node) && !self.peers.has_confirmed(node, claim))
+            || site.always_waits && site.up.len() >= site.copies && !self.peers.has_copies(self.time.now, claim)
     }
 
     fn open(&mut self, local: &mut Local) {
         let client = local.client().clone();
+        let lasting = self.lasting();
         let earlier = |broker: &mut Broker| {
             let all = broker.tables.session(&client).connections.iter();
-            let earlier = all.filter(|(_, known)| known.connection.claim < local.fact.claim);
-            Vec::from_iter(earlier.map(|(stamp, known)| (*stamp, known.connection.clone())))
+            let earlier = all.filter(|(_, connection)| connection.claim < local.fact.claim);
+            Vec::from_iter(earlier.map(|(stamp, connection)| (*stamp, connection.clone())))
         };
-        // Their nodes have not answered. The wills come before anything that this connection publishes.
+        // Their nodes have not answered. A client that returns after the failure of its node has not been away. Other
+        // wills come before anything that this connection publishes.
         for (stamp, connection) in earlier(self).into_iter().filter(|(_, earlier)| earlier.state == State::Open) {
-            self.end(stamp, &connection, true);
+            self.end(stamp, &connection, self.peers.is_running(connection.claim.log));
         }
 
         let session = self.tables.session(&client);
         let is_alive =
             !session.begun.is_empty() && !session.is_broken() && session.expired_for(self.time.now).is_none();
         let is_present = is_alive && !local.is_clean;
-        let mut sessions = Vec::from_iter(session.begun.iter().copied());
+        let mut sessions = Vec::from_iter(session.begun.keys().copied());
         let replaced = Vec::from_iter(earlier(self).into_iter().map(|(stamp, _)| stamp).chain([local.stamp]));
         if !is_present {
+            self.publish_delayed_wills(&client);
             self.retract(sessions);
             self.sweep(&client);
-            sessions = vec![self.add(Fact::Session(client))];
+            let begun = Begun { client: client.clone(), seen: self.replica.vector().clone() };
+            sessions = vec![self.add(Fact::Session(Arc::new(begun)))];
         }
         self.retract(replaced);
 
@@ -148,34 +223,49 @@ impl Broker {
         local.fact = Arc::new(Connection { state: State::Open, sessions, seen, ..(*local.fact).clone() });
         local.stamp = self.add(Fact::Connection(local.fact.clone()));
         local.is_resumed = is_present;
-        local.answers.push_back((Wait::written(local.stamp), ToClient::ConnAck { is_present }));
+        self.tables.session(&client).direct = Some(Direct::default());
+        self.resume(local);
+
+        let mut wait = if self.lasting() > lasting { self.when_written(self.lasting()) } else { Wait::NONE };
+        if !local.fact.is_persistent() {
+            wait.for_disk_until = wait.for_disk_until.min(self.time.now.after(DISK_PATIENCE));
+        }
+        local.answers.push_back((wait, Answer::ConnAck { is_present }));
     }
 
-    fn leave(&mut self, mut local: Local, has_will: bool) {
+    fn leave(&mut self, mut local: Local, farewell: Farewell) {
         self.clients.remove(&local.id);
-        let session = self.tables.session(local.client());
-        for item in std::mem::take(&mut session.taken).stamps() {
-            session.waiting.insert(item, ());
+        if let Some(expiry) = farewell.expiry {
+            local.fact = Arc::new(Connection { expiry, ..(*local.fact).clone() });
         }
-        let is_alive = local.fact.sessions.iter().all(|stamp| session.begun.contains(stamp));
+        let session = self.tables.session(local.client());
+        session.direct = None;
+        session.put_back();
+        let is_alive = local.fact.sessions.iter().all(|stamp| session.has_begun(stamp));
         let is_lasting = local.is_accepted() && local.fact.is_persistent() && is_alive;
         let is_latest = session.latest().is_some_and(|latest| latest.claim == local.fact.claim);
         if is_lasting {
-            self.write_cursor(&mut local);
+            self.write_last_cursor(&mut local);
+        }
+        if farewell.is_suspended && local.has_connack && (is_lasting || local.fact.will.is_some()) {
+            return;
         }
         if self.replica.get(local.stamp).is_some() {
-            self.end(local.stamp, &local.fact, has_will);
+            self.end(local.stamp, &local.fact, !farewell.drops_will);
         } else if is_lasting && is_latest {
             // A peer has ended it earlier, but the client was here until now. That voids the expiry.
-            self.note_end(&local.fact);
+            self.note_end(&local.fact, None);
         }
-        if !local.is_resumed && !local.has_connack() {
+        if !local.is_resumed && !local.has_connack {
             // The client would take the new session for its earlier one.
             self.retract(local.fact.sessions.iter().copied());
         }
     }
 
-    fn note_end(&mut self, connection: &Connection) {
-        self.add(Fact::Connection(Arc::new(Connection { state: State::Ended, will: None, ..connection.clone() })));
+    fn note_end(&mut self, connection: &Connection, will: Option<Arc<Will>>) {
+        let after = |span: Span| Deadline::at(self.time.now.after(span.min(connection.expiry)));
+        let will_at = after(will.as_ref().map_or(Span::ZERO, |will| will.delay));
+        let state = State::Ended { expires: after(connection.expiry), will_at };
+        self.add(Fact::Connection(Arc::new(Connection { state, will, ..connection.clone() })));
     }
 }

@@ -3,75 +3,183 @@
 //! A client takes a packet of QoS 2 for a repetition while it holds that identifier. So a message is sent under an
 //! identifier only by a node that knows its last use: each node has its own range, and a resend needs the issuer's word.
 
-use std::{cmp::Reverse, ops::RangeInclusive, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
+
+use millpond_core::planted::{self as in_simulation, Bug as SimulatedBug};
 
 use super::{
     Broker,
-    local::{Flight, Local, Replay, Wait},
+    local::{Flight, Local, Wait},
 };
 use crate::{
-    fact::{Client, Cursor, Delivery, Message, Part, Published, State, Step},
-    interface::{Effect, FromClient, ToClient},
+    fact::{Cursor, Delivery, Part, Published, State, Step},
+    interface::{ConnectionId, Effect, FromClient, Sending, Time},
+    message::{Body, Client, Grant, Outgoing},
     planted::{self, Bug},
     stamp::Stamp,
+    topic,
 };
+
+/// So many packets are prepared before the caller takes them.
+const DELIVERIES_MAX: usize = 256;
+/// So many bodies are asked for at once.
+const LOADED_MAX: usize = 1024;
+/// The search for retained messages pauses after so many topics without a match.
+const SEARCHED_MAX: usize = 4096;
 
 /// What to do with the first item of a queue.
 enum Next {
-    Send(Stamp, Message),
+    Send(Stamp, Outgoing),
     Skip(Stamp),
+    /// The body of this message is on disk.
+    Load(Stamp),
     /// Its twin is on its way.
     Wait,
 }
 
 impl Broker {
+    /// Takes the packets that may be sent to a client now, up to about `bytes`. Call [`effects`](Self::effects) next.
+    pub fn take(&mut self, time: Time, id: ConnectionId, mut bytes: usize, out: &mut Vec<Sending>) {
+        self.time = time;
+        self.settle();
+        let Some(mut local) = self.take_local(id) else { return };
+        local.is_woken = false;
+        local.is_searching = false;
+        self.deliver(&mut local);
+        while bytes > 0
+            && local.has_connack
+            && let Some(sending) = self.pop_due(&mut local.deliveries)
+        {
+            if let Sending::Publish { outgoing, .. } = &sending {
+                bytes = bytes.saturating_sub(outgoing.message.bytes());
+            }
+            out.push(sending);
+        }
+        self.deliver(&mut local);
+        self.put_back(local);
+    }
+
+    /// Continues what earlier connections have left unfinished.
+    pub(super) fn resume(&mut self, local: &mut Local) {
+        let Some(session) = self.tables.session_of(local.client()) else { return };
+        local.resends.extend(session.cursors.values().flat_map(|cursor| cursor.sent.iter().copied()));
+        local.resends.retain(|item, id| session.waiting.contains(*item) && *id > 0);
+        if in_simulation::is(SimulatedBug::MoveWithoutQueue) && !self.peers.is_alone() {
+            Vec::from_iter(session.queued()).into_iter().for_each(|item| self.finish(local, item));
+            return;
+        }
+        for filter in BTreeSet::from_iter(session.cursors.values().flat_map(|cursor| cursor.replays.iter().cloned())) {
+            self.plan_replay(local, filter);
+            local.progress += 1;
+        }
+    }
+
     pub(super) fn deliver(&mut self, local: &mut Local) {
         if local.is_safe {
             self.adopt(local);
         }
-        while local.flights.len() < local.receive_max && self.deliver_one(local) {}
-    }
-
-    pub(super) fn deliver_unqueued(&mut self, client: &Client, stamp: Stamp) {
-        let Some(published) = self.tables.messages.get(stamp).cloned() else { return };
-        if !self.is_stale_will(stamp, &published) {
-            self.send_unqueued(client, &published.message, published.is_repeat);
+        while local.is_accepted() && local.deliveries.len() < DELIVERIES_MAX && self.deliver_one(local) {}
+        // Other nodes must not take the session for full.
+        if local.progress > self.settings.session_messages_max / 4 {
+            self.write_cursor(local, Vec::new());
+        } else if local.progress > 0 {
+            self.progressed.insert(local.client().clone());
         }
     }
 
-    /// At QoS 0, if the client is connected here.
-    pub(super) fn send_unqueued(&mut self, client: &Client, message: &Message, retain: bool) {
-        if let Some(local) = self.locals.get(client).filter(|local| local.has_connack()) {
-            let message = Message { qos: 0, retain, ..message.clone() };
-            self.effects.push(Effect::Send(local.id, ToClient::Publish { id: 0, is_resent: false, message }));
+    /// Passes new facts to the clients that get them at QoS 0.
+    pub(super) fn send_unqueued(&mut self) {
+        for (client, stamp, grant) in std::mem::take(&mut self.tables.unqueued) {
+            let Some((published, body)) = self.tables.messages.get(stamp).zip(self.replica.body(stamp)) else {
+                continue;
+            };
+            if !self.is_stale_will(stamp, published) {
+                self.send_direct(&client, outgoing(published, body.clone(), grant));
+            }
         }
+    }
+
+    /// If the client is connected here, and not far behind.
+    pub(super) fn send_direct(&mut self, client: &Client, outgoing: Outgoing) {
+        match self.tables.sessions.get_mut(client).and_then(|session| session.direct.as_mut()) {
+            Some(direct) if direct.fits(outgoing.message.bytes()) => {
+                direct.push(outgoing);
+                self.tables.changed.insert(client.clone());
+            }
+            _ => self.counts.dropped += 1,
+        }
+    }
+
+    pub(super) fn loaded(&mut self, id: ConnectionId, bodies: Vec<(Stamp, Arc<Body>)>) {
+        let Some(local) = self.clients.get(&id).and_then(|client| self.locals.get_mut(client)) else { return };
+        local.loaded = bodies.into_iter().collect();
+        local.is_loading = false;
+        self.tables.changed.insert(local.client().clone());
     }
 
     /// An answer that fits no flight is ignored, like that to a PUBREL which only clears.
     pub(super) fn answered(&mut self, local: &mut Local, packet: &FromClient) {
-        let (FromClient::PubAck(id) | FromClient::PubRec(id) | FromClient::PubComp(id)) = *packet else { return };
+        use FromClient::{PubAck, PubComp, PubRec, Skip};
+        let (PubAck(id) | PubRec(id) | PubComp(id) | Skip(id)) = *packet else { return };
         match (packet, local.flights.get(&id).copied()) {
-            (FromClient::PubAck(_), Some(Flight::Unacknowledged { item })) => {
+            (PubAck(_) | Skip(_), Some(Flight::Unacknowledged { item, .. })) => {
                 local.flights.remove(&id);
-                item.into_iter().for_each(|item| self.finish(local, item));
+                self.finish_flight(local, id, item);
             }
-            (FromClient::PubRec(_), Some(Flight::Unreceived(stamp, delivery))) => {
-                delivery.item.into_iter().for_each(|item| self.finish(local, item));
+            (PubRec(_), Some(Flight::Unacknowledged { item, qos: 2 })) => {
+                self.finish_flight(local, id, item);
+                item.into_iter().for_each(|item| self.add_receipt(local, item));
+                local.flights.insert(id, Flight::Released);
+                local.deliveries.push_back((Wait::NONE, Sending::PubRel(id)));
+            }
+            (PubRec(_) | Skip(_), Some(Flight::Unreceived(stamp, delivery))) => {
+                self.finish_flight(local, id, delivery.item);
                 let item = delivery.item.filter(|item| self.tables.messages.get(*item).is_some());
-                self.send_pubrel(local, stamp, Delivery { item, ..delivery });
+                if matches!(packet, Skip(_)) {
+                    local.flights.remove(&id);
+                    self.complete(local, stamp, Delivery { item, ..delivery });
+                } else {
+                    self.send_pubrel(local, stamp, Delivery { item, ..delivery });
+                }
             }
-            (FromClient::PubComp(_), Some(Flight::Uncompleted(stamp, delivery))) => {
+            (PubComp(_), Some(Flight::Released)) => _ = local.flights.remove(&id),
+            (PubComp(_), Some(Flight::Uncompleted(stamp, delivery))) => {
                 local.flights.remove(&id);
                 self.complete(local, stamp, delivery);
+            }
+            // The client waits for a PUBREL in any case.
+            (PubRec(_), None) if local.is_safe && local.deliveries.len() < DELIVERIES_MAX && !local.uses(id) => {
+                local.deliveries.push_back((Wait::NONE, Sending::PubRel(id)));
             }
             _ => {}
         }
     }
 
-    pub(super) fn write_cursor(&mut self, local: &mut Local) {
-        if !std::mem::take(&mut local.has_progress) {
-            return;
+    pub(super) fn write_cursors(&mut self) {
+        for client in std::mem::take(&mut self.progressed) {
+            let Some(mut local) = self.locals.remove(&client) else { continue };
+            if local.progress > 0 {
+                self.write_cursor(&mut local, Vec::new());
+            }
+            self.locals.insert(client, local);
         }
+    }
+
+    /// For a connection that ends.
+    pub(super) fn write_last_cursor(&mut self, local: &mut Local) {
+        let unacknowledged = |(id, flight): (&u16, &Flight)| match flight {
+            Flight::Unacknowledged { item, .. } => Some(((*item)?, *id)),
+            _ => None,
+        };
+        let mut sent = Vec::from_iter(local.flights.iter().filter_map(unacknowledged));
+        sent.extend(std::mem::take(&mut local.resends));
+        if local.progress > 0 || !sent.is_empty() || !local.replays.is_empty() || !local.replayed.is_empty() {
+            self.write_cursor(local, sent);
+        }
+    }
+
+    fn write_cursor(&mut self, local: &mut Local, sent: Vec<(Stamp, u16)>) {
+        local.progress = 0;
         let known = self.replica.vector().clone();
         let session = self.tables.session(local.client());
         let done = session.done(&known);
@@ -81,27 +189,51 @@ impl Broker {
         // Another one stays until this one has caught up, which subscriptions from a peer can delay.
         let passed = session.cursors.iter().filter(|(_, cursor)| done.includes(&cursor.done));
         let passed = Vec::from_iter(passed.map(|(stamp, _)| *stamp));
-        self.add_part(local, Part::Cursor(Arc::new(Cursor { done, known })));
+        let replays = local.replays.iter().map(|replay| &replay.filter).chain(local.replayed.values());
+        let replays = BTreeSet::from_iter(replays.cloned()).into_iter().collect();
+        self.add_part(local, Part::Cursor(Arc::new(Cursor { done, known, sent, replays })));
         self.retract(passed);
     }
 
     /// Returns `false` when there is nothing to send, or it has to wait.
     fn deliver_one(&mut self, local: &mut Local) -> bool {
-        let Some(waiting) = self.tables.session_of(local.client()).map(|session| &session.waiting) else {
-            return false;
-        };
+        let Some(session) = self.tables.sessions.get_mut(local.client()) else { return false };
+        if let Some(direct) = &mut session.direct
+            && let Some(first) = direct.front()
+        {
+            let is_due = first.message.qos == 0 || local.may_receive();
+            let Some(first) = is_due.then(|| direct.pop()).flatten() else { return false };
+            if !first.message.is_expired(self.time.now) {
+                self.send(local, None, first);
+            }
+            return true;
+        }
+        let waiting = &session.waiting;
         if local.replays.front().is_some_and(|replay| !waiting.firsts().any(|first| replay.after.covers(first))) {
             return self.replay(local);
         }
-        let Some(first) = waiting.first().filter(|_| local.is_safe) else { return false };
+        let Some(first) = waiting.first().filter(|_| local.may_receive()) else {
+            if waiting.is_empty() {
+                local.loaded.clear();
+            }
+            return false;
+        };
         match self.next(local, first) {
-            Next::Wait => false,
-            Next::Send(item, message) => self.send(local, Some(item), message),
+            Next::Wait => return false,
+            Next::Load(message) => {
+                self.load(local, message);
+                return false;
+            }
+            Next::Send(item, outgoing) => _ = self.send(local, Some(item), outgoing),
             Next::Skip(item) => {
-                self.skip(local, item);
-                true
+                self.finish(local, item);
+                // The receipt of its twin does not stay for as long as this message.
+                if !self.tables.messages.twins(item).is_empty() {
+                    self.add_receipt(local, item);
+                }
             }
         }
+        true
     }
 
     fn next(&self, local: &Local, first: Stamp) -> Next {
@@ -114,99 +246,173 @@ impl Broker {
             return Next::Wait;
         }
         let item = twins.into_iter().find(|twin| local.reserved.contains_key(twin)).unwrap_or(first);
-        match self.tables.resolve(local.client(), item) {
-            Some((stamp, published, qos)) if !self.is_stale_will(stamp, published) => {
-                Next::Send(item, Message { qos, retain: published.is_repeat, ..published.message.clone() })
-            }
-            _ => Next::Skip(item),
+        let Some((stamp, published, grant)) = self.tables.resolve(local.client(), item) else {
+            return Next::Skip(item);
+        };
+        if published.expires.is_some_and(|at| at.has_passed(self.time.now)) || self.is_stale_will(stamp, published) {
+            return Next::Skip(item);
         }
+        match self.replica.body(stamp).or_else(|| local.loaded.get(&stamp)) {
+            Some(body) => Next::Send(item, outgoing(published, body.clone(), grant)),
+            None => Next::Load(stamp),
+        }
+    }
+
+    /// Asks for the body of a message, and for those that follow it.
+    fn load(&mut self, local: &mut Local, first: Stamp) {
+        let Some(session) = self.tables.session_of(local.client()).filter(|_| !local.is_loading) else { return };
+        let message_of = |item| self.tables.groups.deal(item).map_or(item, |deal| deal.message);
+        let next = session.waiting.earliest(LOADED_MAX).into_iter().map(message_of);
+        let is_on_disk =
+            |stamp: &Stamp| self.tables.messages.get(*stamp).is_some() && self.replica.body(*stamp).is_none();
+        let stamps = [first].into_iter().chain(next.filter(|stamp| *stamp != first && is_on_disk(stamp))).collect();
+        local.is_loading = true;
+        self.effects.push(Effect::Load(local.id, stamps));
     }
 
     /// Whether the client of a will has a later connection that began without it.
     fn is_stale_will(&self, stamp: Stamp, published: &Published) -> bool {
-        let Published { author, message, .. } = published;
+        let Published { author, topic, .. } = published;
         if !author.is_will || planted::is(Bug::WillAfterLaterConnection) {
             return false;
         }
-        let is_retained = self.tables.retained.winner(&message.topic).is_some_and(|winner| winner.author == *author);
+        let is_retained = self.tables.retained.winner(topic).is_some_and(|winner| winner.author == *author);
         let connections = self.tables.session_of(&author.client).into_iter().flat_map(|of| of.connections.values());
-        let mut later = connections.map(|known| &known.connection).filter(|other| other.claim > author.claim);
+        let mut later = connections.filter(|other| other.claim > author.claim);
         !is_retained && later.any(|later| later.state == State::Open && !later.seen.covers(stamp))
     }
 
-    fn skip(&mut self, local: &mut Local, item: Stamp) {
-        self.finish(local, item);
-        // The receipt of its twin does not stay for as long as this message.
-        if !self.tables.messages.twins(item).is_empty() {
-            let receipt =
-                Delivery { id: 0, issuer: self.me(), claim: local.fact.claim, item: Some(item), step: Step::Completed };
-            self.add_part(local, Part::Delivery(receipt));
+    fn add_receipt(&mut self, local: &Local, item: Stamp) {
+        let receipt =
+            Delivery { id: 0, issuer: self.me(), claim: local.fact.claim, item: Some(item), step: Step::Completed };
+        self.add_delivery(local, receipt);
+    }
+
+    fn add_delivery(&mut self, local: &Local, delivery: Delivery) -> Stamp {
+        self.add_part(local, Part::Delivery(Arc::new(delivery)))
+    }
+
+    fn finish_flight(&mut self, local: &mut Local, id: u16, item: Option<Stamp>) {
+        item.into_iter().for_each(|item| self.finish(local, item));
+        if local.replayed.remove(&id).is_some() {
+            self.note_replayed(local);
         }
     }
 
     fn finish(&mut self, local: &mut Local, item: Stamp) {
         self.finish_deal(item);
         self.tables.dequeue(local.client(), item);
-        self.tables.session(local.client()).acknowledged.insert(item, ());
-        local.has_progress = true;
+        if let Some(session) = self.tables.sessions.get_mut(local.client()) {
+            session.acknowledged.insert(item, ());
+        }
+        local.progress += 1;
     }
 
-    /// Returns `false` when it has to wait.
+    /// Replaces a cursor that names unfinished replays, when the last one has ended.
+    fn note_replayed(&self, local: &mut Local) {
+        let mut cursors = self.tables.session_of(local.client()).into_iter().flat_map(|of| of.cursors.values());
+        let is_done = local.replays.is_empty() && local.replayed.is_empty();
+        local.progress += usize::from(is_done && cursors.any(|cursor| !cursor.replays.is_empty()));
+    }
+
+    /// Sends the next retained message for a new subscription. Returns `false` when it has to wait.
     fn replay(&mut self, local: &mut Local) -> bool {
-        let Some(Replay { topic, qos, after }) = local.replays.front() else { return false };
-        let is_earlier = self.tables.retained.winner(topic).is_some_and(|winner| after.covers(winner.published));
-        if let Some(retained) = self.retained(topic).filter(|_| is_earlier) {
-            let message = Message { qos: retained.qos.min(*qos), ..retained.clone() };
-            if message.qos > 0 && !local.is_safe || !self.send(local, None, message) {
-                return false;
-            }
+        let Some(replay) = local.replays.front().filter(|_| !local.is_searching) else { return false };
+        let session = self.tables.session_of(local.client());
+        let subscriptions = session.and_then(|session| session.subscriptions.get(&replay.filter));
+        let options = subscriptions.and_then(|all| all.values().last()).map(|subscription| subscription.options);
+        let retained = &self.tables.retained;
+        let is_earlier = |name: &str| match (retained.local(name), retained.winner(name)) {
+            (Some(own), _) => own.change <= replay.changes,
+            (None, winner) => winner.is_some_and(|of| of.published.is_imported() || replay.after.covers(of.published)),
+        };
+        let message_on = |name: &str| {
+            let message = topic::matches(&replay.filter, name).then(|| retained.message(name))??;
+            (is_earlier(name) && !message.is_expired(self.time.now)).then_some(message)
+        };
+        let topics = retained.candidates(&replay.filter, replay.done.as_deref()).map(|name| (name, message_on(name)));
+        let found = topics.enumerate().find(|(searched, (_, message))| message.is_some() || *searched == SEARCHED_MAX);
+        let (Some(options), Some((_, (name, message)))) = (options, found) else {
+            local.replays.pop_front();
+            self.note_replayed(local);
+            return true;
+        };
+        let outgoing = message.map(|message| Grant::of(options).apply(message.clone()));
+        if outgoing.as_ref().is_some_and(|outgoing| outgoing.message.qos > 0) && !local.may_receive() {
+            return false;
         }
-        local.replays.pop_front();
+        let filter = replay.filter.clone();
+        local.replays[0].done = Some(name.clone());
+        local.is_searching = outgoing.is_none();
+        if let Some(mut outgoing) = outgoing {
+            outgoing.message.retain = true;
+            self.counts.delivered += 1;
+            let id = self.send(local, None, outgoing);
+            local.replayed.extend((id > 0).then_some((id, filter)));
+        }
         true
     }
 
-    /// Returns `false` when no identifier is free.
-    fn send(&mut self, local: &mut Local, item: Option<Stamp>, message: Message) -> bool {
-        let at_once = Wait::written(local.stamp);
+    /// Returns the packet identifier. Above QoS 0, the client must be able to receive.
+    fn send(&mut self, local: &mut Local, item: Option<Stamp>, mut outgoing: Outgoing) -> u16 {
+        let qos = outgoing.message.qos;
         if let Some(item) = item
             && let Some((stamp, delivery)) = local.reserved.remove(&item)
         {
-            self.take(local, item);
+            self.tables.take(local.client(), item);
             local.flights.insert(delivery.id, Flight::Unreceived(stamp, delivery));
-            let packet = ToClient::Publish { id: delivery.id, is_resent: true, message: Message { qos: 2, ..message } };
-            local.deliveries.push_back((Wait::safe(stamp), packet));
-            return true;
+            outgoing.message.qos = 2;
+            let wait = self.when_safe(stamp);
+            local.deliveries.push_back((wait, Sending::Publish { id: delivery.id, is_resent: true, outgoing }));
+            return delivery.id;
         }
-        if message.qos == 0 {
+        if qos == 0 {
             item.into_iter().for_each(|item| self.finish(local, item));
-            local.deliveries.push_back((at_once, ToClient::Publish { id: 0, is_resent: false, message }));
-            return true;
+            local.deliveries.push_back((Wait::NONE, Sending::Publish { id: 0, is_resent: false, outgoing }));
+            return 0;
         }
-        let Some(id) = self.own_ids().find(|id| !local.uses(*id)) else { return false };
-        item.into_iter().for_each(|item| self.take(local, item));
-        let mut wait = at_once;
-        if message.qos == 1 {
-            local.flights.insert(id, Flight::Unacknowledged { item });
-        } else {
+        item.into_iter().for_each(|item| self.tables.take(local.client(), item));
+        let earlier_id = item.and_then(|item| local.resends.remove(&item)).filter(|id| qos == 1 && !local.uses(*id));
+        let has_fact = qos == 2 && local.fact.is_persistent();
+        let id = earlier_id.unwrap_or_else(|| self.free_id(local, has_fact));
+        let mut wait = Wait::NONE;
+        if has_fact {
             let delivery = Delivery { id, issuer: self.me(), claim: local.fact.claim, item, step: Step::Sent };
-            let stamp = self.add_part(local, Part::Delivery(delivery));
+            let stamp = self.add_delivery(local, delivery);
             local.flights.insert(id, Flight::Unreceived(stamp, delivery));
             if !planted::is(Bug::SendBeforeIdIsSafe) {
-                wait = Wait::safe(stamp);
+                wait = self.when_safe(stamp);
             }
-            // The client may hold the identifier from a use whose fact was lost with a disk.
-            if local.is_resumed && local.cleared.insert(id) && !planted::is(Bug::UseIdWithoutClearing) {
-                local.deliveries.push_back((wait, ToClient::PubRel(id)));
+            if self.may_hold_unknown_ids(local) && local.cleared.insert(id) && !planted::is(Bug::UseIdWithoutClearing) {
+                local.deliveries.push_back((wait, Sending::PubRel(id)));
             }
+        } else {
+            local.flights.insert(id, Flight::Unacknowledged { item, qos });
         }
-        local.deliveries.push_back((wait, ToClient::Publish { id, is_resent: false, message }));
-        true
+        local.deliveries.push_back((wait, Sending::Publish { id, is_resent: earlier_id.is_some(), outgoing }));
+        id
     }
 
-    fn take(&mut self, local: &Local, item: Stamp) {
-        let session = self.tables.session(local.client());
-        session.waiting.remove(item);
-        session.taken.insert(item, ());
+    /// Whether the client may hold an identifier from a use whose fact was lost with a disk.
+    fn may_hold_unknown_ids(&self, local: &Local) -> bool {
+        if !local.is_resumed {
+            return false;
+        }
+        let Some(since) = self.ids_known_since else { return self.has_new_doubt };
+        let mut begun = self.tables.session_of(local.client()).into_iter().flat_map(|session| session.begun.values());
+        self.has_new_doubt || begun.any(|begun| !begun.seen.covers(since))
+    }
+
+    /// The lowest one if it gets a fact, so that few must be cleared. A node has more than can be in use.
+    fn free_id(&self, local: &mut Local, has_fact: bool) -> u16 {
+        let (first, last) = self.own_ids().into_inner();
+        let from = if has_fact { first } else { local.last_id.saturating_add(1).clamp(first, last) };
+        let is_free = |id: &u16| !local.uses(*id) && !local.resends.values().any(|resent| resent == id);
+        let id = (from..last).chain(1..=u16::MAX).skip_while(|id| *id < first).find(is_free).unwrap_or(last);
+        if !has_fact {
+            local.last_id = id;
+        }
+        id
     }
 
     fn own_ids(&self) -> RangeInclusive<u16> {
@@ -221,8 +427,8 @@ impl Broker {
         let Some(session) = self.tables.session_of(local.client()) else { return };
         let unowed = Vec::from_iter(local.reserved.keys().copied().filter(|item| !session.waiting.contains(*item)));
         let foreign = session.deliveries.iter().filter(|(_, delivery)| delivery.claim != local.fact.claim);
-        let mut foreign = Vec::from_iter(foreign.map(|(stamp, delivery)| (*stamp, *delivery)));
-        foreign.sort_unstable_by_key(|(stamp, delivery)| Reverse((delivery.claim, *stamp)));
+        let mut foreign = Vec::from_iter(foreign.map(|(stamp, delivery)| (*stamp, **delivery)));
+        foreign.sort_unstable_by_key(|(stamp, delivery)| (Reverse(delivery.claim), *stamp));
 
         for (stamp, delivery) in unowed.iter().filter_map(|item| local.reserved.remove(item)).collect::<Vec<_>>() {
             self.send_pubrel(local, stamp, Delivery { item: None, ..delivery });
@@ -233,7 +439,7 @@ impl Broker {
                 self.complete(local, stamp, received);
             } else if let Some(item) = delivery.item.filter(|item| self.can_resend(local, &delivery, *item)) {
                 let own = Delivery { claim: local.fact.claim, ..delivery };
-                let reserved = (self.add_part(local, Part::Delivery(own)), own);
+                let reserved = (self.add_delivery(local, own), own);
                 local.reserved.insert(item, reserved);
                 self.retract([stamp]);
             } else {
@@ -245,7 +451,7 @@ impl Broker {
     fn can_resend(&self, local: &Local, delivery: &Delivery, item: Stamp) -> bool {
         let Some(session) = self.tables.session_of(local.client()) else { return false };
         let is_under_way = |item: Stamp| local.reserved.contains_key(&item) || session.taken.contains(item);
-        let knows_last_use = self.is_fenced()
+        let knows_last_use = self.peers.is_fenced()
             || delivery.issuer == self.me()
             || self.peers.has_confirmed(delivery.issuer, local.fact.claim);
         delivery.step == Step::Sent
@@ -257,16 +463,24 @@ impl Broker {
     /// Replaces the fact `earlier`.
     fn send_pubrel(&mut self, local: &mut Local, earlier: Stamp, delivery: Delivery) {
         let delivery = Delivery { claim: local.fact.claim, step: Step::Received, ..delivery };
-        let stamp = self.add_part(local, Part::Delivery(delivery));
+        let stamp = self.add_delivery(local, delivery);
         self.retract([earlier]);
         local.flights.insert(delivery.id, Flight::Uncompleted(stamp, delivery));
-        local.deliveries.push_back((Wait::safe(stamp), ToClient::PubRel(delivery.id)));
+        let wait = self.when_safe(stamp);
+        local.deliveries.push_back((wait, Sending::PubRel(delivery.id)));
     }
 
     fn complete(&mut self, local: &Local, earlier: Stamp, delivery: Delivery) {
         if delivery.item.is_some() {
-            self.add_part(local, Part::Delivery(Delivery { step: Step::Completed, ..delivery }));
+            self.add_delivery(local, Delivery { step: Step::Completed, ..delivery });
         }
         self.retract([earlier]);
     }
+}
+
+/// A repetition of a retained message has the flag, so that the client can tell it from a new one.
+fn outgoing(published: &Published, body: Arc<Body>, grant: Grant) -> Outgoing {
+    let mut outgoing = grant.apply(published.with(body));
+    outgoing.message.retain |= published.unusual().is_repeat;
+    outgoing
 }

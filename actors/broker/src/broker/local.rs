@@ -5,11 +5,12 @@ use std::{
     sync::Arc,
 };
 
-use millpond_core::time::Mono;
+use millpond_core::{ids::Origin, limits::MQTT_INFLIGHT_OUT_MAX, time::Mono};
 
 use crate::{
-    fact::{Author, Client, Connection, Delivery, State},
-    interface::{Connect, ConnectionId, FromClient, ToClient},
+    fact::{Author, Connection, Delivery, State},
+    interface::{Answer, Connect, ConnectionId, FromClient, Sending},
+    message::{Body, Client},
     stamp::{Stamp, Vector},
 };
 
@@ -19,6 +20,7 @@ pub struct Local {
     /// Its current fact.
     pub fact: Arc<Connection>,
     pub stamp: Stamp,
+    pub author: Arc<Author>,
     pub is_clean: bool,
     pub receive_max: usize,
     pub claimed_at: Mono,
@@ -26,38 +28,58 @@ pub struct Local {
     pub is_resumed: bool,
     /// It is accepted, and its claim is safe.
     pub is_safe: bool,
+    pub has_connack: bool,
     /// A retained message shows that the client has had a connection with a greater claim.
     pub is_outranked: bool,
-    pub inbox: VecDeque<FromClient>,
+    /// New packets, and whether each gets an answer.
+    pub inbox: VecDeque<(FromClient, bool)>,
+    /// Those of them that have to wait.
+    pub requests: VecDeque<FromClient>,
     /// Two queues, so that neither waits for the other.
-    pub answers: VecDeque<(Wait, ToClient)>,
-    pub deliveries: VecDeque<(Wait, ToClient)>,
+    pub answers: VecDeque<(Wait, Answer)>,
+    pub deliveries: VecDeque<(Wait, Sending)>,
+    /// The caller knows that there is something to take.
+    pub is_woken: bool,
     /// By packet identifier.
     pub flights: BTreeMap<u16, Flight>,
+    /// That of the last message of QoS 1.
+    pub last_id: u16,
+    /// Items that an earlier connection has sent at QoS 1, with their identifiers.
+    pub resends: BTreeMap<Stamp, u16>,
     /// Items that an earlier connection has sent at QoS 2, with the fact that keeps their identifier.
     pub reserved: BTreeMap<Stamp, (Stamp, Delivery)>,
     /// Identifiers that the client is known not to hold.
     pub cleared: BTreeSet<u16>,
     pub replays: VecDeque<Replay>,
-    /// The session is further than its cursors say.
-    pub has_progress: bool,
-    has_connack: bool,
+    /// The filters for which retained messages are on their way, by packet identifier.
+    pub replayed: BTreeMap<u16, Arc<str>>,
+    /// The search for retained messages continues with the next take.
+    pub is_searching: bool,
+    /// Bodies from the disk, by the stamps of their messages.
+    pub loaded: BTreeMap<Stamp, Arc<Body>>,
+    pub is_loading: bool,
+    /// How often the session has advanced since its last cursor.
+    pub progress: usize,
 }
 
-/// A topic whose retained message is to be sent for a new subscription.
+/// A new subscription whose retained messages are not all sent.
 #[derive(Debug)]
 pub struct Replay {
-    pub topic: Arc<str>,
-    pub qos: u8,
+    pub filter: Arc<str>,
+    /// The last topic that is done.
+    pub done: Option<Arc<str>>,
     /// What the node had then. Waiting messages within it come first, and a later one takes its place.
     pub after: Arc<Vector>,
+    /// The same for the retained messages that only this node has.
+    pub changes: u64,
 }
 
 /// What a packet waits for.
 #[derive(Clone, Copy, Debug)]
 pub struct Wait {
-    /// It must be on this disk.
     pub stamp: Stamp,
+    /// Until then, it must be on this disk.
+    pub for_disk_until: Mono,
     pub needs_copies: bool,
     /// Until then, all peers that are up must have it.
     pub for_all_until: Mono,
@@ -66,13 +88,25 @@ pub struct Wait {
 /// A packet that waits for PUBACK, PUBREC or PUBCOMP.
 #[derive(Clone, Copy, Debug)]
 pub enum Flight {
-    /// `None` for a retained message.
+    /// One of QoS 1, or one of QoS 2 in a session that ends with the connection. Only a fact has an item.
     Unacknowledged {
         item: Option<Stamp>,
+        qos: u8,
     },
+    /// The second step of the latter.
+    Released,
     /// These two have their fact.
     Unreceived(Stamp, Delivery),
     Uncompleted(Stamp, Delivery),
+}
+
+impl Wait {
+    pub const NONE: Wait = Wait {
+        stamp: Stamp::imported(0, Origin([0; _])),
+        for_disk_until: Mono(0),
+        needs_copies: false,
+        for_all_until: Mono(0),
+    };
 }
 
 impl Local {
@@ -80,22 +114,31 @@ impl Local {
         Local {
             id,
             stamp: fact.claim,
+            author: Arc::new(Author { client: fact.client.clone(), claim: fact.claim, is_will: false }),
             fact,
             is_clean: connect.clean,
-            receive_max: usize::from(connect.receive_max),
+            receive_max: usize::from(connect.receive_max).min(MQTT_INFLIGHT_OUT_MAX),
             claimed_at: now,
             is_resumed: false,
             is_safe: false,
+            has_connack: false,
             is_outranked: false,
             inbox: VecDeque::new(),
+            requests: VecDeque::new(),
             answers: VecDeque::new(),
             deliveries: VecDeque::new(),
+            is_woken: false,
             flights: BTreeMap::new(),
+            last_id: 0,
+            resends: BTreeMap::new(),
             reserved: BTreeMap::new(),
             cleared: BTreeSet::new(),
             replays: VecDeque::new(),
-            has_progress: false,
-            has_connack: false,
+            replayed: BTreeMap::new(),
+            is_searching: false,
+            loaded: BTreeMap::new(),
+            is_loading: false,
+            progress: 0,
         }
     }
 
@@ -103,48 +146,16 @@ impl Local {
         &self.fact.client
     }
 
-    pub fn author(&self) -> Author {
-        Author { client: self.client().clone(), claim: self.fact.claim, is_will: false }
-    }
-
     pub fn is_accepted(&self) -> bool {
         self.fact.state == State::Open
     }
 
-    pub fn is_waiting(&self) -> bool {
-        !self.is_safe || !self.answers.is_empty() || !self.deliveries.is_empty()
-    }
-
-    pub fn has_connack(&self) -> bool {
-        self.has_connack
+    /// Whether it may get messages above QoS 0.
+    pub fn may_receive(&self) -> bool {
+        self.flights.len() < self.receive_max && (self.is_safe || !self.fact.is_persistent())
     }
 
     pub fn uses(&self, id: u16) -> bool {
         self.flights.contains_key(&id) || self.reserved.values().any(|(_, reserved)| reserved.id == id)
-    }
-
-    /// The packets that may leave. CONNACK is the first.
-    pub fn take_due(&mut self, is_over: impl Fn(&Wait) -> bool) -> Vec<ToClient> {
-        let mut due = Vec::new();
-        for queue in [&mut self.answers, &mut self.deliveries] {
-            while queue.front().is_some_and(|(wait, _)| is_over(wait)) {
-                due.extend(queue.pop_front().map(|(_, packet)| packet));
-            }
-            self.has_connack |= !due.is_empty();
-            if !self.has_connack {
-                break;
-            }
-        }
-        due
-    }
-}
-
-impl Wait {
-    pub fn written(stamp: Stamp) -> Wait {
-        Wait { stamp, needs_copies: false, for_all_until: Mono(0) }
-    }
-
-    pub fn safe(stamp: Stamp) -> Wait {
-        Wait { needs_copies: true, ..Wait::written(stamp) }
     }
 }

@@ -1,6 +1,8 @@
 //! SUBSCRIBE and UNSUBSCRIBE. Each replaces only what this node knows, so a concurrent subscription stays.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
+
+use millpond_core::limits::MQTT_SUBSCRIPTIONS_MAX;
 
 use super::{
     Broker,
@@ -8,45 +10,83 @@ use super::{
     local::{Local, Replay, Wait},
 };
 use crate::{
-    fact::{Options, Part, Subscription},
-    filters::Filters,
-    interface::ToClient,
+    fact::{Part, Subscription},
+    filters,
+    interface::{Answer, Budget, Subscribe},
+    message::Client,
     stamp::{Stamp, Vector},
 };
 
 impl Broker {
-    pub(super) fn subscribe(&mut self, local: &mut Local, id: u16, filter: Arc<str>, options: Options) {
-        let replaced = self.subscriptions(local, &filter);
-        let subscription = Arc::new(Subscription { since: self.since(local, &replaced), filter, options });
-        let stamp = self.add_part(local, Part::Subscription(subscription.clone()));
-        self.retract(replaced.into_iter().map(|(stamp, _)| stamp));
-        self.answer(local, ToClient::SubAck(id));
+    /// Ends the subscriptions of a session whose filters are forbidden, and returns these.
+    pub fn restrict(&mut self, client: &Client, is_forbidden: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
+        let forbidden = Vec::from_iter(self.filters(client).filter(|filter| is_forbidden(filter)).cloned());
+        let ended = forbidden.iter().flat_map(|filter| self.subscriptions(client, filter));
+        self.retract(Vec::from_iter(ended.map(|(stamp, _)| stamp)));
+        forbidden
+    }
 
-        if !subscription.is_shared() {
-            let mut alone = Filters::default();
-            alone.insert(local.client(), stamp, &subscription);
-            let topics = self.tables.retained.candidates(&subscription.filter).filter(|topic| alone.has(topic));
-            let after = Arc::new(self.replica.vector().clone());
-            local.replays.extend(topics.map(|topic| Replay {
-                topic: topic.clone(),
-                qos: options.qos,
-                after: after.clone(),
-            }));
+    pub(super) fn subscribe(&mut self, local: &mut Local, id: u16, all: Vec<Subscribe>) {
+        let head = self.replica.head();
+        let granted = all.into_iter().map(|one| self.subscribe_to(local, one)).collect();
+        self.answer(local, head, Answer::Subscribed(id, granted));
+    }
+
+    pub(super) fn unsubscribe(&mut self, local: &mut Local, id: u16, filters: &[Arc<str>]) {
+        let head = self.replica.head();
+        let mut had = Vec::new();
+        for filter in filters {
+            let removed = self.subscriptions(local.client(), filter);
+            had.push(!removed.is_empty());
+            self.retract(removed.into_iter().map(|(stamp, _)| stamp));
+        }
+        self.answer(local, head, Answer::Unsubscribed(id, had));
+    }
+
+    /// Plans to send the retained messages for a filter.
+    pub(super) fn plan_replay(&mut self, local: &mut Local, filter: Arc<str>) {
+        if self.tables.retained.candidates(&filter, None).next().is_none() {
+            return;
+        }
+        let after = Arc::new(self.replica.vector().clone());
+        local.replays.push_back(Replay { filter, done: None, after, changes: self.tables.retained.changes() });
+        if local.replays.len() > 2 * MQTT_SUBSCRIPTIONS_MAX {
+            let subscribed = BTreeSet::from_iter(self.filters(local.client()));
+            let mut planned = BTreeSet::new();
+            local.replays.retain(|replay| subscribed.contains(&replay.filter) && planned.insert(replay.filter.clone()));
         }
     }
 
-    pub(super) fn unsubscribe(&mut self, local: &mut Local, id: u16, filter: &str) {
-        let removed = self.subscriptions(local, filter);
-        if removed.is_empty() {
-            self.mark();
+    /// Returns `false` when the client or its login has too many subscriptions.
+    fn subscribe_to(&mut self, local: &mut Local, Subscribe { filter, options, retain_handling }: Subscribe) -> bool {
+        let replaced = self.subscriptions(local.client(), &filter);
+        let is_new = replaced.is_empty();
+        if is_new && !self.may_add(local.client(), &filter) {
+            return false;
         }
-        self.retract(removed.into_iter().map(|(stamp, _)| stamp));
-        self.answer(local, ToClient::UnsubAck(id));
+        // No node can have an UNSUBSCRIBE for it that this one does not know.
+        let is_unchanged = matches!(&replaced[..], [(_, same)] if same.options == options)
+            && self.peers.have_all_seen(local.fact.claim);
+        let subscription = Subscription { since: self.since(local, &replaced), filter: filter.clone(), options };
+        let is_shared = subscription.is_shared();
+        if !is_unchanged {
+            self.add_part(local, Part::Subscription(Arc::new(subscription)));
+            self.retract(replaced.into_iter().map(|(stamp, _)| stamp));
+        }
+        if !is_shared && (retain_handling == 0 || retain_handling == 1 && is_new) {
+            self.plan_replay(local, filter);
+        }
+        true
     }
 
-    fn subscriptions(&mut self, local: &Local, filter: &str) -> Vec<(Stamp, Arc<Subscription>)> {
-        let all = self.tables.session(local.client()).subscriptions.get(filter).into_iter().flatten();
-        all.map(|(stamp, subscription)| (*stamp, subscription.clone())).collect()
+    fn may_add(&mut self, client: &Client, filter: &str) -> bool {
+        self.tables.session(client).subscriptions.len() < MQTT_SUBSCRIPTIONS_MAX
+            && self.tables.memory.allows(Budget::Subscriptions, client.login(), filters::bytes_of(filter))
+    }
+
+    fn subscriptions(&self, client: &Client, filter: &str) -> Vec<(Stamp, Arc<Subscription>)> {
+        let all = self.tables.session_of(client).and_then(|session| session.subscriptions.get(filter));
+        all.into_iter().flat_map(|all| all.iter()).map(|(stamp, subscription)| (*stamp, subscription.clone())).collect()
     }
 
     /// A subscription begins now, but takes over what is still owed to those that it replaces.
@@ -64,9 +104,11 @@ impl Broker {
         since
     }
 
-    fn answer(&self, local: &mut Local, packet: ToClient) {
-        let needs_copies = local.fact.is_persistent();
-        let wait = Wait { stamp: self.replica.head(), needs_copies, for_all_until: self.time.now.after(PATIENCE) };
-        local.answers.push_back((wait, packet));
+    /// `before` was this node's last fact before the request.
+    fn answer(&mut self, local: &mut Local, before: Stamp, answer: Answer) {
+        let stamp = if self.replica.head() == before { self.mark() } else { self.replica.head() };
+        self.peers.ask(stamp);
+        let wait = if local.fact.is_persistent() { self.when_safe(stamp) } else { Wait { stamp, ..Wait::NONE } };
+        local.answers.push_back((Wait { for_all_until: self.time.now.after(PATIENCE), ..wait }, answer));
     }
 }

@@ -1,16 +1,19 @@
 //! What the [checker](crate::checker) does not draw, or does not wait for.
 
-use millpond_core::time::Timestamp;
+mod features;
+mod limits;
+mod site;
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use millpond_core::time::{Span, Timestamp};
 
 use super::*;
-use crate::{Connect, Options, Publish, Site, ToClient};
-
-const SETTINGS: Settings = Settings {
-    always_waits: false,
-    session_messages_max: 100,
-    session_expiry_max: Span::from_secs(1000),
-    spare_bytes_max: 1 << 20,
-    spare_facts_max: 100,
+use crate::{
+    Answer, Caller, Closing, Connect, Farewell, Message, Options, Outgoing, Publish, Sending, Subscribe, Unlimited,
+    Will,
+    wire::{Receiver, Sender},
 };
 
 /// Nodes whose disks and links take no time.
@@ -19,53 +22,143 @@ struct Bench {
     time: Time,
     /// The node whose links carry nothing.
     silent: Option<usize>,
-    /// What the clients have got.
-    sent: Vec<(u64, ToClient)>,
+    writes: usize,
+    /// What the clients have got, by connection.
+    answers: Vec<(u64, Answer)>,
+    sent: Vec<(u64, Sending)>,
     closed: Vec<(u64, Closing)>,
+}
+
+fn settings() -> Settings {
+    Settings {
+        session_messages_max: 100,
+        session_bytes_max: 1 << 20,
+        session_expiry_max: Span::from_secs(1000),
+        local_topics: vec!["local/#".into()],
+        messages_max: 1_000_000,
+        spare_bytes_max: 1 << 20,
+        closed_logs_max: 2,
+        spare_facts_max: 100,
+        bodies_bytes_max: usize::MAX / 2,
+        write_within: Span::from_secs(1),
+    }
 }
 
 fn origin(node: usize) -> Origin {
     Origin([node as u8; 16])
 }
 
+fn client(id: &str) -> Client {
+    Client::new(id.into(), "user/vera".into())
+}
+
+fn message(topic: &str, payload: &'static str, qos: u8) -> Message {
+    Message::new(topic, payload.into(), qos, false)
+}
+
 fn retained(topic: &str, payload: &'static str) -> Message {
-    Message { topic: topic.into(), payload: payload.into(), qos: 0, retain: true }
+    Message::new(topic, payload.into(), 0, true)
+}
+
+/// With a session that lasts ten seconds.
+fn lasting(id: &str) -> Connect {
+    Connect {
+        client: client(id),
+        caller: Caller { login: "user/vera".into(), address: ([10, 0, 0, 1], 1).into() },
+        clean: false,
+        expiry: Span::from_secs(10),
+        keep_alive: Span::from_secs(10),
+        receive_max: 10,
+        will: None,
+    }
+}
+
+fn clean(id: &str) -> Connect {
+    Connect { clean: true, expiry: Span::ZERO, ..lasting(id) }
+}
+
+fn with_will(delay_s: i64) -> Connect {
+    let message = retained("status", "offline");
+    let will = Will { message, valid_for: None, delay: Span::from_secs(delay_s), voucher: Bytes::new() };
+    Connect { will: Some(Arc::new(will)), ..lasting("press") }
+}
+
+fn at_qos(qos: u8) -> Options {
+    Options { qos, ..Options::default() }
 }
 
 impl Bench {
     fn new(count: usize) -> Bench {
+        Bench::with(count, &settings())
+    }
+
+    fn with(count: usize, settings: &Settings) -> Bench {
         let time = Time { now: Mono(0), wall: Timestamp(1) };
-        let start = |node| Broker::start(SETTINGS, LogId { start: 1, node: origin(node) }, Stored::default(), time);
+        let log = |node| LogId { node: origin(node), lineage: 1, start: 1 };
+        let start = |node| Broker::start(settings.clone(), Box::new(Unlimited), log(node), Stored::default(), time);
         let nodes = (0..count).map(start).collect();
-        let mut bench = Bench { nodes, time, silent: None, sent: Vec::new(), closed: Vec::new() };
+        let mut bench =
+            Bench { nodes, time, silent: None, writes: 0, answers: Vec::new(), sent: Vec::new(), closed: Vec::new() };
         for node in 0..count {
             bench.sees(node, &Vec::from_iter((0..count).filter(|peer| *peer != node)));
         }
-        bench.wait(1);
+        bench.wait(2);
         bench
     }
 
     fn sees(&mut self, node: usize, up: &[usize]) {
         let members = (0..self.nodes.len()).filter(|peer| *peer != node).map(origin).collect();
-        self.feed(node, Input::Site(Site { members, up: up.iter().copied().map(origin).collect(), copies: 0 }));
+        self.feed(node, Input::Site(Site { members, up: up.iter().copied().map(origin).collect(), ..Site::default() }));
     }
 
     fn feed(&mut self, node: usize, input: Input) {
-        self.nodes[node].handle(self.time, input);
-        for effect in self.nodes[node].effects() {
-            match effect {
-                Effect::Write(_) => self.feed(node, Input::Written),
-                Effect::Send(id, packet) => self.sent.push((id.0, packet)),
-                Effect::Close(id, why) => self.closed.push((id.0, why)),
-                Effect::Tell(peer, message) => {
-                    let peer = usize::from(peer.0[0]);
-                    if self.silent.is_none_or(|silent| silent != node && silent != peer) {
-                        self.feed(peer, Input::Peer(message));
-                    }
-                }
-                Effect::Dropped(client, _) => panic!("the session of {client:?} is full"),
+        let mut inputs = VecDeque::from([(node, input)]);
+        while let Some((node, input)) = inputs.pop_front() {
+            self.nodes[node].handle(self.time, input);
+            let mut effects = VecDeque::from(self.nodes[node].effects());
+            while let Some(effect) = effects.pop_front() {
+                inputs.extend(self.carry_out(node, effect));
+                effects.extend(self.nodes[node].effects());
             }
         }
+    }
+
+    fn carry_out(&mut self, node: usize, effect: Effect) -> Vec<(usize, Input)> {
+        let silent = self.silent;
+        let reaches = |peer: usize| silent.is_none_or(|silent| silent != node && silent != peer);
+        match effect {
+            Effect::Write(_) => {
+                self.writes += 1;
+                return vec![(node, Input::Written)];
+            }
+            Effect::Vet(stamp, ..) => return vec![(node, Input::Vetted(stamp, true))],
+            Effect::Sync(peer, sync) => {
+                let to = usize::from(peer.0[0]);
+                let arrived = self.through_frames(sync).into_iter().filter(|_| reaches(to)).map(|input| (to, input));
+                return arrived.chain([(node, Input::Sent { peer, has_arrived: reaches(to) })]).collect();
+            }
+            Effect::Forward(peer, forward) => return vec![(usize::from(peer.0[0]), Input::Forward(forward))],
+            Effect::Answer(id, answer) => self.answers.push((id.0, answer)),
+            Effect::Close(id, why) => self.closed.push((id.0, why)),
+            Effect::Wake(id) => {
+                let mut sendings = Vec::new();
+                self.nodes[node].take(self.time, id, usize::MAX, &mut sendings);
+                self.sent.extend(sendings.into_iter().map(|sending| (id.0, sending)));
+            }
+            Effect::Load(..) => panic!("all bodies are in memory"),
+            Effect::Will(..) | Effect::Dropped { .. } => {}
+        }
+        Vec::new()
+    }
+
+    fn through_frames(&self, sync: Sync) -> Vec<Input> {
+        let mut sender = Sender::new(sync);
+        let mut receiver = Receiver::default();
+        let mut inputs = Vec::new();
+        while !sender.is_done() {
+            inputs.extend(receiver.receive(&sender.next_frame(Vec::new(), self.time.now), self.time.now).unwrap());
+        }
+        inputs
     }
 
     fn wait(&mut self, seconds: u32) {
@@ -75,122 +168,41 @@ impl Bench {
         }
     }
 
-    fn connect(&mut self, node: usize, id: u64, client: &str, will: Option<Message>) {
-        let connect = Connect {
-            client: Client(client.into()),
-            clean: false,
-            expiry: Span::from_secs(10),
-            keep_alive: Span::from_secs(10),
-            receive_max: 10,
-            will,
-        };
+    fn connect(&mut self, node: usize, id: u64, connect: Connect) {
         self.feed(node, Input::Connect(ConnectionId(id), connect));
     }
 
-    fn subscribe(&mut self, node: usize, id: u64, filter: &str, no_local: bool) {
-        let subscribe = FromClient::Subscribe { id: 1, filter: filter.into(), options: Options { qos: 1, no_local } };
-        self.feed(node, Input::Packet(ConnectionId(id), subscribe));
+    fn lose(&mut self, node: usize, id: u64) {
+        self.feed(node, Input::Closed(ConnectionId(id), Farewell::default()));
+    }
+
+    fn send(&mut self, node: usize, id: u64, packet: FromClient) {
+        self.feed(node, Input::Packet(ConnectionId(id), packet));
+    }
+
+    fn subscribe(&mut self, node: usize, id: u64, filter: &str, options: Options) {
+        self.send(
+            node,
+            id,
+            FromClient::Subscribe(1, vec![Subscribe { filter: filter.into(), options, retain_handling: 0 }]),
+        );
     }
 
     fn publish(&mut self, node: usize, id: u64, message: Message) {
-        let publish = Publish { id: 1, is_resent: false, message, fingerprint: 0, is_telemetry: false };
-        self.feed(node, Input::Packet(ConnectionId(id), FromClient::Publish(publish)));
+        let publish = Publish { id: 1, is_resent: false, message, fingerprint: 1, is_telemetry: false };
+        self.send(node, id, FromClient::Publish(publish));
     }
 
-    fn topics_at(&self, id: u64) -> Vec<&str> {
-        let to_it = self.sent.iter().filter(|(to, _)| *to == id);
-        to_it
-            .filter_map(
-                |(_, packet)| if let ToClient::Publish { message, .. } = packet { Some(&*message.topic) } else { None },
-            )
-            .collect()
+    /// Takes what a connection has got: identifier, whether it is resent, and the message.
+    fn got(&mut self, id: u64) -> Vec<(u16, bool, Outgoing)> {
+        let publish = |(_, sending)| match sending {
+            Sending::Publish { id, is_resent, outgoing } => Some((id, is_resent, outgoing)),
+            Sending::PubRel(_) => None,
+        };
+        self.sent.extract_if(.., |(to, _)| *to == id).filter_map(publish).collect()
     }
-}
 
-#[test]
-fn a_message_at_qos_0_reaches_a_peer_without_a_write() {
-    let mut bench = Bench::new(2);
-    bench.connect(0, 1, "press", None);
-    bench.connect(1, 2, "screen", None);
-    bench.subscribe(1, 2, "force", false);
-    let before = bench.nodes[0].vector().clone();
-    bench.publish(0, 1, Message { retain: false, ..retained("force", "7") });
-    assert_eq!(bench.topics_at(2), ["force"]);
-    assert_eq!(*bench.nodes[0].vector(), before);
-}
-
-#[test]
-fn no_local_keeps_a_clients_own_messages_from_it() {
-    let mut bench = Bench::new(1);
-    bench.connect(0, 1, "bridge", None);
-    bench.connect(0, 2, "press", None);
-    bench.subscribe(0, 1, "#", true);
-    for qos in [0, 1] {
-        bench.publish(0, 1, Message { qos, retain: false, ..retained("own", "1") });
-        bench.publish(0, 2, Message { qos, retain: false, ..retained("other", "1") });
+    fn topics_at(&mut self, id: u64) -> Vec<String> {
+        self.got(id).into_iter().map(|(.., outgoing)| outgoing.message.topic.to_string()).collect()
     }
-    assert_eq!(bench.topics_at(1), ["other", "other"]);
-}
-
-#[test]
-fn a_subscription_brings_the_retained_messages_that_are_not_deleted() {
-    let mut bench = Bench::new(2);
-    bench.connect(0, 1, "press", None);
-    for (topic, payload) in [("a", "1"), ("a/b", "1"), ("a/c", "1"), ("ab", "1"), ("a/c", "")] {
-        bench.publish(0, 1, retained(topic, payload));
-    }
-    bench.connect(1, 2, "screen", None);
-    bench.subscribe(1, 2, "a/#", false);
-    assert_eq!(bench.topics_at(2), ["a", "a/b"]);
-    bench.wait(2);
-    assert_eq!(bench.nodes[1].tables.retained.of("a/c").count(), 0);
-}
-
-#[test]
-fn a_client_is_refused_while_its_former_node_is_up_and_silent() {
-    let mut bench = Bench::new(2);
-    bench.connect(0, 1, "press", None);
-    bench.silent = Some(0);
-    bench.connect(1, 2, "press", None);
-    bench.wait(5);
-    assert_eq!(bench.closed, [(2, Closing::Unavailable)]);
-
-    bench.sees(1, &[]);
-    bench.connect(1, 3, "press", None);
-    assert_eq!(bench.sent.last(), Some(&(3, ToClient::ConnAck { is_present: true })));
-}
-
-#[test]
-fn an_outnumbered_node_publishes_the_wills_of_others_only_after_five_minutes() {
-    let mut bench = Bench::new(3);
-    bench.connect(1, 1, "press", Some(retained("status", "offline")));
-    bench.sees(0, &[]);
-    bench.silent = Some(0);
-    bench.wait(299);
-    assert_eq!(bench.nodes[0].retained("status"), None);
-    bench.wait(2);
-    assert!(bench.nodes[0].retained("status").is_some());
-}
-
-#[test]
-fn a_node_that_a_peer_still_reaches_is_not_taken_for_down() {
-    let mut bench = Bench::new(3);
-    bench.connect(2, 1, "press", Some(retained("status", "offline")));
-    bench.sees(0, &[1]);
-    bench.sees(2, &[1]);
-    bench.wait(60);
-    assert_eq!(bench.closed, []);
-}
-
-#[test]
-fn an_expired_session_is_deleted_without_a_lost_member_in_the_end() {
-    let mut bench = Bench::new(2);
-    bench.connect(0, 1, "press", None);
-    bench.sees(0, &[]);
-    bench.silent = Some(1);
-    bench.feed(0, Input::Closed(ConnectionId(1)));
-    bench.wait(1000);
-    assert_eq!(bench.nodes[0].tables.sessions.len(), 1);
-    bench.wait(11);
-    assert_eq!(bench.nodes[0].tables.sessions.len(), 0);
 }

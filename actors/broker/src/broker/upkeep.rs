@@ -6,7 +6,8 @@ use millpond_core::time::Span;
 
 use super::Broker;
 use crate::{
-    fact::{Connection, State},
+    fact::{Connection, Fact, State},
+    interface::Effect,
     planted::{self, Bug},
     stamp::{LogId, Stamp, Vector},
 };
@@ -14,32 +15,35 @@ use crate::{
 const UPKEEP_EVERY: Span = Span::from_millis(500);
 /// A client has at least this long to return after its node has failed.
 const RETURN_MIN: Span = Span::from_secs(3);
+/// The same for one without a keep-alive.
+const RETURN_UNLIMITED: Span = Span::from_secs(60);
 /// A node that reaches less than half of the site is probably the one that is cut off.
 const OUTNUMBERED_AFTER: Span = Span::from_secs(300);
 
 impl Broker {
     pub(super) fn tick(&mut self) {
-        self.peers.note_alive(self.time.now);
-        let advanced = self.locals.iter().filter(|(_, local)| local.has_progress);
-        for client in Vec::from_iter(advanced.map(|(client, _)| client.clone())) {
-            let Some(mut local) = self.locals.remove(&client) else { continue };
-            self.write_cursor(&mut local);
-            self.locals.insert(client, local);
-        }
-        if self.time.now.since(self.upkept) < UPKEEP_EVERY {
+        self.peers.tick(self.time.now, self.lasting());
+        self.write_cursors();
+        self.stir();
+        if self.time.now.since(self.upkept) < UPKEEP_EVERY || !self.peers.is_known() {
             return;
         }
         self.upkept = self.time.now;
 
-        let stable = self.peers.stable(&self.written);
+        let kept = if self.peers.is_alone() { self.replica.vector() } else { &self.disk.written };
+        let stable = self.peers.stable(kept);
         let is_deputy = self.peers.is_deputy(self.me());
         self.end_abandoned(is_deputy);
+        self.expire_retained(is_deputy, &stable);
         if is_deputy {
             self.delete_expired(&stable);
             self.settle_retained(&stable);
             self.deal_again(&stable);
         }
+        // Subscriptions that have ended must not hold messages.
+        self.settle();
         self.forget_spare(&stable);
+        self.retire_logs();
     }
 
     /// For how long the writer of a log has been down, as far as this node can tell.
@@ -50,48 +54,118 @@ impl Broker {
         self.time.now.since(self.peers.alive_at(log.node).unwrap_or(self.started))
     }
 
-    /// Ends the connections of earlier starts of this node, and as the deputy those of nodes that are down.
+    pub(super) fn vetted(&mut self, stamp: Stamp, is_permitted: bool) {
+        self.vetting.remove(&stamp);
+        if let Some(Fact::Connection(connection)) = self.replica.get(stamp).cloned()
+            && self.is_overdue(&connection, self.peers.is_deputy(self.me()))
+        {
+            self.conclude(stamp, &connection, is_permitted);
+        }
+    }
+
+    /// Drops messages whose bodies cannot be read.
+    pub(super) fn give_up(&mut self, stamps: &[Stamp]) {
+        for stamp in stamps {
+            if matches!(self.replica.get(*stamp), Some(Fact::Published(_, None))) {
+                self.counts.dropped += u64::from(self.tables.messages.is_needed(*stamp));
+                self.forget(*stamp);
+            }
+        }
+    }
+
+    /// Ends the connections of earlier starts of this node, and as the deputy those of nodes that are down. Publishes the
+    /// wills whose delay is over.
     fn end_abandoned(&mut self, is_deputy: bool) {
-        let mut abandoned: Vec<(Stamp, Arc<Connection>)> = Vec::new();
-        for (stamp, known) in self.tables.sessions.values().flat_map(|session| &session.connections) {
-            let connection = &known.connection;
-            let is_own = connection.node() == self.me();
-            let is_responsible = is_own || is_deputy && !planted::is(Bug::NoWillsForDeadNode);
-            let mut patience = Span(connection.keep_alive.0 / 2 * 3).max(RETURN_MIN);
-            if !is_own && self.peers.is_outnumbered() {
-                patience = patience.max(OUTNUMBERED_AFTER);
-            }
-            if connection.state != State::Ended && is_responsible && self.absence(connection.claim.log) >= patience {
-                abandoned.push((*stamp, connection.clone()));
+        let all = self.tables.sessions.values().flat_map(|session| session.connections.iter());
+        let overdue = all.filter(|(_, connection)| self.is_overdue(connection, is_deputy));
+        for (stamp, connection) in Vec::from_iter(overdue.map(|(stamp, connection)| (*stamp, connection.clone()))) {
+            match connection.will.clone() {
+                None => self.conclude(stamp, &connection, false),
+                Some(will) if self.vetting.insert(stamp) => {
+                    self.effects.push(Effect::Vet(stamp, connection.client.clone(), will));
+                }
+                Some(_) => {}
             }
         }
-        for (stamp, connection) in abandoned {
-            self.end(stamp, &connection, true);
+    }
+
+    fn is_overdue(&self, connection: &Connection, is_deputy: bool) -> bool {
+        let is_own = connection.node() == self.me();
+        if !is_own && (!is_deputy || planted::is(Bug::NoWillsForDeadNode)) {
+            return false;
         }
+        let absence = self.absence(connection.claim.log);
+        let mut patience = match connection.keep_alive {
+            Span::ZERO => RETURN_UNLIMITED,
+            keep_alive => Span((keep_alive.0 / 2).saturating_mul(3)).max(RETURN_MIN),
+        };
+        if !is_own && self.peers.is_outnumbered() {
+            patience = patience.max(OUTNUMBERED_AFTER);
+        }
+        match connection.state {
+            State::Claimed | State::Open => absence >= patience,
+            State::Ended { will_at, .. } => {
+                connection.will.is_some() && will_at.has_passed(self.time.now) && (is_own || absence >= patience)
+            }
+        }
+    }
+
+    fn conclude(&mut self, stamp: Stamp, connection: &Connection, is_permitted: bool) {
+        let all = self.tables.session_of(&connection.client).into_iter().flat_map(|of| of.connections.values());
+        let has_returned = all.into_iter().any(|other| other.claim > connection.claim && other.state == State::Open);
+        let has_will = is_permitted && !has_returned;
+        if connection.expires().is_none() {
+            return self.end(stamp, connection, has_will);
+        }
+        if let Some(will) = connection.will.clone().filter(|_| has_will) {
+            self.publish_will(connection, will);
+        }
+        self.add(Fact::Connection(Arc::new(Connection { will: None, ..connection.clone() })));
+        self.retract([stamp]);
     }
 
     fn delete_expired(&mut self, stable: &Vector) {
         let now = self.time.now;
         let mut expired = Vec::new();
+        let mut lacks_word = false;
         for session in self.tables.sessions.values() {
             let Some(overdue) = session.expired_for(now) else { continue };
-            let has_ended = session.connections.values().all(|known| known.connection.state == State::Ended);
-            let is_agreed = session.connections.keys().all(|stamp| stable.covers(*stamp))
-                && self.peers.were_all_heard(now, overdue);
+            let has_ended = session.connections.values().all(|of| of.expires().is_some() && of.will.is_none());
+            let were_all_heard = self.peers.were_all_heard(now, overdue);
+            let is_agreed = were_all_heard && session.connections.keys().all(|stamp| stable.covers(*stamp));
             let is_final =
                 is_agreed || overdue >= self.settings.session_expiry_max || planted::is(Bug::ExpireWithoutPeers);
+            lacks_word |= !were_all_heard;
             if has_ended && is_final {
-                expired.extend(session.begun.iter().chain(session.connections.keys()).copied());
+                expired.extend(session.begun.keys().chain(session.connections.keys()).copied());
             }
         }
+        if lacks_word {
+            self.peers.call_roll();
+        }
         self.retract(expired);
+    }
+
+    fn expire_retained(&mut self, is_deputy: bool, stable: &Vector) {
+        for topic in self.tables.retained.expired(self.time.now) {
+            if self.tables.retained.local(&topic).is_some() {
+                self.retain_locally(&topic, None);
+            } else if is_deputy {
+                // Like a deletion, it stays until no concurrent message can turn up.
+                let all = Vec::from_iter(self.tables.retained.of(&topic).map(|(stamp, _)| stamp));
+                if all.len() == 1 && stable.covers(all[0]) {
+                    self.retract(all);
+                }
+            }
+        }
     }
 
     fn settle_retained(&mut self, stable: &Vector) {
         for topic in self.tables.retained.unsettled() {
             self.choose_retained(&topic);
             // A deletion stays until no concurrent message can turn up.
-            let deletions = self.tables.retained.of(&topic).filter(|(_, retained)| retained.message.payload.is_empty());
+            let all = self.tables.retained.of(&topic);
+            let deletions = all.filter(|(_, retained)| retained.message.body.payload.is_empty());
             let needless = Vec::from_iter(deletions.map(|(stamp, _)| stamp).filter(|stamp| stable.covers(*stamp)));
             self.retract(needless);
         }
@@ -102,12 +176,12 @@ impl Broker {
             return;
         }
         for (message, filter) in self.tables.groups.undealt() {
-            self.deal(message, &filter);
+            self.deal(message, &filter, None);
         }
         self.retract(self.tables.groups.needless());
         for (filter, member) in self.tables.groups.hands() {
             let members = self.tables.groups.members(&filter);
-            let is_able = |client| self.node_of(client).is_some() && !self.is_full(client);
+            let is_able = |client| self.node_of(client).is_some() && !self.is_full(client, 0);
             let has_left =
                 !members.contains(&member) || self.node_of(&member).is_none() && members.into_iter().any(is_able);
             if !has_left {
@@ -115,7 +189,7 @@ impl Broker {
             }
             for stamp in self.tables.groups.dealt_to(&filter, &member) {
                 let Some(message) = self.tables.groups.deal(stamp).map(|deal| deal.message) else { continue };
-                if self.deal(message, &filter) {
+                if self.deal(message, &filter, None) {
                     self.retract([stamp]);
                 } else if stable.covers(message) {
                     self.finish_deal(stamp);
@@ -125,7 +199,7 @@ impl Broker {
     }
 
     fn forget_spare(&mut self, stable: &Vector) {
-        let everywhere = if planted::is(Bug::ForgetBeforeAllHaveIt) { &self.written } else { stable };
+        let everywhere = if planted::is(Bug::ForgetBeforeAllHaveIt) { &self.disk.written } else { stable };
         for stamp in self.tables.messages.finished(everywhere) {
             self.forget(stamp);
         }
@@ -138,6 +212,25 @@ impl Broker {
         for _ in self.settings.spare_facts_max..self.tables.spare.len() {
             let Some(stamp) = self.tables.spare.first() else { break };
             self.forget(stamp);
+        }
+    }
+
+    /// No member has a fact of this node's earlier logs that it lacks, once all have been heard. A cursor cannot point into
+    /// a retired log, so one with messages has to wait.
+    fn retire_logs(&mut self) {
+        let mut closed = self.replica.closed_logs();
+        let were_all_heard = self.peers.site().members.iter().all(|member| self.peers.has_heard(*member));
+        if closed.len() <= self.settings.closed_logs_max
+            || !were_all_heard && !planted::is(Bug::RetireBeforeAllAreHeard)
+        {
+            return;
+        }
+        closed.sort_by_key(|log| log.start);
+        closed.truncate(closed.len() - self.settings.closed_logs_max / 2);
+        let spent = closed.iter().take_while(|log| !self.replica.has_items(**log)).count();
+        if spent > 0 {
+            closed[..spent].iter().for_each(|log| self.replica.retire(*log));
+            self.force_write();
         }
     }
 

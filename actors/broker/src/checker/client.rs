@@ -1,7 +1,11 @@
 //! Clients that follow MQTT: they resend what was not acknowledged, and hold identifiers of QoS 2 until PUBREL.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+use bytes::Bytes;
 use millpond_core::time::Span;
 use rand::RngExt;
 
@@ -10,12 +14,20 @@ use super::{
     plan::{CALM, END, Ms, SHORT_EXPIRY, Status, pick},
     world::{Event, World},
 };
-use crate::{Connect, ConnectionId, FromClient, Input, Options, Publish, ToClient};
+use crate::{
+    Answer, Caller, Connect, ConnectionId, Farewell, FromClient, Input, Options, Publish, Sending, Subscribe, Will,
+};
 
 /// The same for all, so that identifiers are soon used again.
 const UNANSWERED_MAX: usize = 4;
 /// A client ends a connection on which it has waited for so long.
 const PATIENCE: Ms = 6000;
+
+#[derive(Clone, Debug)]
+pub enum ToClient {
+    Answer(Answer),
+    Sending(Sending),
+}
 
 pub struct Device {
     pub node: usize,
@@ -125,12 +137,17 @@ impl World {
         };
         let device = &mut self.devices[at];
         let wire = device.wire.as_mut().expect("it is current");
-        assert_eq!(wire.is_open, !matches!(packet, ToClient::ConnAck { .. }), "CONNACK comes first, and once");
+        assert_eq!(
+            wire.is_open,
+            !matches!(packet, ToClient::Answer(Answer::ConnAck { .. })),
+            "CONNACK comes first, and once"
+        );
         wire.heard_at = self.now;
         wire.is_open = true;
         match packet {
-            ToClient::ConnAck { is_present } => self.resume(at, is_present),
-            ToClient::Publish { id, message, .. } => {
+            ToClient::Answer(Answer::ConnAck { is_present }) => self.resume(at, is_present),
+            ToClient::Sending(Sending::Publish { id, outgoing, .. }) => {
+                let message = outgoing.message;
                 if message.qos < 2 || device.held.insert(id) {
                     self.note_received(at, &message);
                 }
@@ -140,25 +157,24 @@ impl World {
                     _ => self.send(at, FromClient::PubRec(id)),
                 }
             }
-            ToClient::PubRel(id) => {
+            ToClient::Sending(Sending::PubRel(id)) => {
                 device.held.remove(&id);
                 self.send(at, FromClient::PubComp(id));
             }
-            ToClient::PubAck(id) | ToClient::PubComp(id) => {
+            ToClient::Answer(Answer::Published(0)) => {}
+            ToClient::Answer(answer @ (Answer::Published(id) | Answer::Released(id))) => {
+                let sent = device.outbox.iter_mut().find(|(publish, _)| publish.id == id).expect("it was sent");
+                if sent.0.message.qos == 2 && answer == Answer::Published(id) {
+                    sent.1 = true;
+                    return self.send(at, FromClient::PubRel(id));
+                }
                 device.outbox.retain(|(publish, _)| publish.id != id);
                 self.leave_if_done(at);
             }
-            ToClient::PubRec(id) => {
-                device
-                    .outbox
-                    .iter_mut()
-                    .filter(|(publish, _)| publish.id == id)
-                    .for_each(|(_, is_received)| *is_received = true);
-                self.send(at, FromClient::PubRel(id));
-            }
-            ToClient::SubAck(id) | ToClient::UnsubAck(id) => {
+            ToClient::Answer(Answer::Subscribed(id, _) | Answer::Unsubscribed(id, _)) => {
                 device.requests.remove(&id);
             }
+            ToClient::Answer(Answer::NotRetained(_)) => panic!("the memory has no limit"),
         }
     }
 
@@ -180,13 +196,16 @@ impl World {
         device.is_leaving = false;
         let clean = device.wants_clean;
         self.note_connecting(at, clean);
+        let will = habits.status.map(|status| self.compose(at, Kind::Will, status == Status::Retained, 1));
+        let delay = Span::from_millis(habits.will_delay as i64);
         let connect = Connect {
             client: name(at),
+            caller: Caller { login: "user".into(), address: ([10, 0, 0, 1], 1).into() },
             clean,
             expiry: Span::from_millis(habits.expiry as i64),
             keep_alive: Span::from_secs(2),
             receive_max: habits.receive_max,
-            will: habits.status.map(|status| self.compose(at, Kind::Will, status == Status::Retained, 1)),
+            will: will.map(|message| Arc::new(Will { message, valid_for: None, delay, voucher: Bytes::new() })),
         };
         self.feed(node, Input::Connect(id, connect));
         self.note_claimed(at);
@@ -223,7 +242,7 @@ impl World {
         if self.rng.random_bool(self.plan.clients[at].unsubscribes) {
             let id = self.request(at, filter, 0);
             self.model.unsubscribing(at, filter);
-            self.send(at, FromClient::Unsubscribe { id, filter: filter.into() });
+            self.send(at, FromClient::Unsubscribe(id, vec![filter.into()]));
         } else if self.rng.random_bool(0.15) {
             self.subscribe(at, filter);
         } else {
@@ -239,7 +258,11 @@ impl World {
         let qos = pick(&mut self.rng, &self.plan.qos);
         let id = self.request(at, filter, qos);
         self.model.subscribing(at, id, filter, qos, self.now);
-        self.send(at, FromClient::Subscribe { id, filter: filter.into(), options: Options { qos, no_local: false } });
+        let options = Options { qos, ..Options::default() };
+        self.send(
+            at,
+            FromClient::Subscribe(id, vec![Subscribe { filter: filter.into(), options, retain_handling: 0 }]),
+        );
     }
 
     fn request(&mut self, at: usize, filter: &'static str, qos: u8) -> u16 {
@@ -258,8 +281,9 @@ impl World {
     fn publish(&mut self, at: usize, kind: Kind, retain: bool, qos: u8) {
         let message = self.compose(at, kind, retain, qos);
         let outbox = &mut self.devices[at].outbox;
-        let id = (1..).find(|id| outbox.iter().all(|(publish, _)| publish.id != *id)).expect("one is free");
-        let fingerprint = super::model::number_of(&message) as u64;
+        let is_free = |id: &u16| outbox.iter().all(|(publish, _)| publish.id != *id);
+        let id = if qos == 0 { 0 } else { (1..).find(is_free).expect("one is free") };
+        let fingerprint = 1 + super::model::number_of(&message) as u64;
         let publish =
             Publish { id, is_resent: false, message, fingerprint, is_telemetry: kind == Kind::Data("telemetry") };
         if qos > 0 {
@@ -270,8 +294,9 @@ impl World {
 
     fn leave_if_done(&mut self, at: usize) {
         if self.devices[at].is_leaving && self.devices[at].outbox.is_empty() {
-            self.send(at, FromClient::Disconnect);
-            self.devices[at].wire = None;
+            let Some(wire) = self.devices[at].wire.take() else { return };
+            let closed = Input::Closed(wire.id, Farewell { drops_will: true, ..Farewell::default() });
+            self.after(self.latency(at), Event::Input(self.devices[at].node, wire.life, closed));
             self.model.disconnected(at, self.now);
         }
     }
@@ -293,6 +318,6 @@ impl World {
         self.trace(|_| format!("client {at} drops {:?}", wire.id));
         self.model.disconnected(at, self.now);
         let delay = pick(&mut self.rng, &[0, 200, 3000]);
-        self.after(delay, Event::Input(self.devices[at].node, wire.life, Input::Closed(wire.id)));
+        self.after(delay, Event::Input(self.devices[at].node, wire.life, Input::Closed(wire.id, Farewell::default())));
     }
 }

@@ -3,7 +3,7 @@
 use rand::RngExt;
 
 use super::{
-    plan::{CALM, Ms, pick},
+    plan::{Ack, CALM, Ms, pick},
     world::{Disk, Event, World},
 };
 
@@ -76,6 +76,8 @@ impl World {
     fn replace_disk(&mut self, node: usize, disk: Disk, until: Ms) {
         self.stop_until(node, until);
         self.nodes[node].disk = disk;
+        // In a site, a node need not know that.
+        self.nodes[node].disk.is_restored = self.plan.nodes == 1;
         self.model.disk_lost(self.now, node);
     }
 
@@ -86,7 +88,7 @@ impl World {
         self.crash(node);
         self.nodes[node].is_destroyed = true;
         self.model.disk_lost(self.now, node);
-        let is_needed = self.plan.settings.always_waits && self.plan.nodes - 2 < self.plan.replicas;
+        let is_needed = self.plan.ack == Ack::Site && self.plan.nodes - 2 < self.plan.replicas;
         if is_needed || self.rng.random_bool(0.3) {
             self.after(until - self.now, Event::Remove(node));
         }

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    plan::{END, LONG_EXPIRY, Ms, Plan, SHORT_EXPIRY, Status},
+    client::ToClient,
+    plan::{Ack, END, LONG_EXPIRY, Ms, Plan, SHORT_EXPIRY, Status},
     world::World,
 };
-use crate::{Client, Fact, Message, Stamp, ToClient, Vector, Write};
+use crate::{Answer, Client, Fact, Message, Stamp, Vector, Write};
 
 /// A fault can have effects for this long after its end: a slow write, a lost message, and a heartbeat.
 const AFTERMATH: Ms = 4000;
@@ -135,11 +136,11 @@ struct Session {
 }
 
 pub fn name(client: usize) -> Client {
-    Client(client.to_string().into())
+    Client::new(client.to_string().into(), "user".into())
 }
 
 pub fn number_of(message: &Message) -> usize {
-    std::str::from_utf8(&message.payload).ok().and_then(|text| text.parse().ok()).expect("a number")
+    std::str::from_utf8(&message.body.payload).ok().and_then(|text| text.parse().ok()).expect("a number")
 }
 
 fn matches(filter: &str, topic: &str) -> bool {
@@ -159,6 +160,10 @@ impl Model {
 
     pub fn fault_until(&mut self, until: Ms) {
         self.faults_until = self.faults_until.max(Some(until));
+    }
+
+    pub fn is_troubled(&self) -> bool {
+        self.faults_until.is_some()
     }
 
     pub fn disk_lost(&mut self, now: Ms, node: usize) {
@@ -189,11 +194,11 @@ impl Model {
     }
 
     pub fn written(&mut self, write: &Write) {
-        for (stamp, fact) in &write.facts {
-            if let Some(Fact::Session(client)) = fact
+        for (stamp, fact) in &write.added {
+            if let Fact::Session(begun) = fact
                 && self.begun.insert(*stamp)
             {
-                self.sessions[client.0.parse::<usize>().expect("a number")].begun_untold += 1;
+                self.sessions[begun.client.id().parse::<usize>().expect("a number")].begun_untold += 1;
             }
         }
     }
@@ -204,7 +209,7 @@ impl Model {
     }
 
     pub fn dropped(&mut self, client: &Client, message: &Message) {
-        let client = client.0.parse().expect("a number");
+        let client = client.id().parse().expect("a number");
         self.messages[number_of(message)].dropped_for.insert(client);
         self.expect(Check::DropsOnlyWhenFull, self.queue_max < 100, || format!("{message:?} was dropped"));
     }
@@ -235,10 +240,10 @@ impl Model {
 impl World {
     pub(super) fn compose(&mut self, publisher: usize, kind: Kind, retain: bool, qos: u8) -> Message {
         let topic = match kind {
-            Kind::Data(topic) => topic.into(),
-            _ => format!("status/{publisher}").into(),
+            Kind::Data(topic) => topic.to_owned(),
+            _ => format!("status/{publisher}"),
         };
-        let message = Message { topic, payload: self.model.messages.len().to_string().into(), qos, retain };
+        let message = Message::new(&topic, self.model.messages.len().to_string().into(), qos, retain);
         let mut owed = Vec::new();
         for (number, subscription) in self.model.subscriptions.iter().enumerate() {
             let Some((_, vector)) = &subscription.acknowledged else { continue };
@@ -293,16 +298,16 @@ impl World {
     pub(super) fn note_sent(&mut self, client: usize, node: usize, packet: Option<&ToClient>) {
         let kept = Kept { node, copies: self.copies(node) };
         match packet {
-            Some(ToClient::ConnAck { .. }) => {
+            Some(ToClient::Answer(Answer::ConnAck { .. })) => {
                 self.model.sessions[client].at_connack = self.head(node);
                 self.model.sessions[client].has_reached_all &= self.reaches_all(node);
             }
-            Some(ToClient::PubAck(id) | ToClient::PubRec(id)) => {
+            Some(ToClient::Answer(Answer::Published(id @ 1..))) => {
                 let (publish, _) =
                     self.devices[client].outbox.iter().find(|(of, _)| of.id == *id).expect("it was sent");
                 self.model.messages[number_of(&publish.message)].acknowledged.get_or_insert(kept);
             }
-            Some(ToClient::SubAck(id)) => {
+            Some(ToClient::Answer(Answer::Subscribed(id, _))) => {
                 let head = self.head(node);
                 let is_lasting = self.plan.clients[client].expiry > 0;
                 let kept = if is_lasting { kept } else { Kept { copies: 0, ..kept } };
@@ -495,7 +500,7 @@ impl World {
         let habits = &self.plan.clients[client];
         let Some(&Some(value)) = self.retained(&format!("status/{client}")).first() else { return };
         // Limit 1: its last word, or the connection with the will, may have had no copy.
-        let copies = if self.plan.settings.always_waits { self.plan.replicas } else { 0 };
+        let copies = if self.plan.ack == Ack::Site { self.plan.replicas } else { 0 };
         if habits.status == Some(Status::Retained) && self.model.disk_losses.len() <= copies.min(self.plan.nodes - 1) {
             let is_true = (self.model.messages[value].kind == Kind::Online) == habits.stays;
             self.model.expect(Check::StatusIsTrue, is_true, || format!("client {client} has the status {value}"));
@@ -510,7 +515,7 @@ impl World {
         }
         for node in (0..self.plan.nodes).filter(|node| !self.nodes[*node].is_destroyed) {
             let is_spent = |(fact, at): &&(Fact, Ms)| {
-                *at < END - AFTERMATH && matches!(fact, Fact::Published(_) | Fact::Retraction(_) | Fact::Deal(_))
+                *at < END - AFTERMATH && matches!(fact, Fact::Published(..) | Fact::Retraction(_) | Fact::Deal(_))
             };
             let left = self.nodes[node].disk.facts.values().find(is_spent);
             self.model.expect(Check::SpaceIsFreed, left.is_none(), || format!("N{node} still has {left:?}"));

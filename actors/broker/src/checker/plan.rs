@@ -45,6 +45,7 @@ pub struct Habits {
     pub expiry: Ms,
     /// It has a will, and says on the same topic that it is online.
     pub status: Option<Status>,
+    pub will_delay: Ms,
     pub roams: bool,
     /// The chances that its next step ends its connection or a subscription, and that a connection is a clean start.
     pub drops: f64,
@@ -68,10 +69,15 @@ impl Plan {
         let nodes = pick(rng, &[1, 2, 2, 3, 3, 3, 3, 4, 5]);
         let ack = pick(rng, &[Ack::Local, Ack::Site, Ack::Site, Ack::Auto]);
         let settings = Settings {
-            always_waits: ack == Ack::Site,
             session_messages_max: if rng.random_bool(0.1) { 6 } else { 100_000 },
+            session_bytes_max: 64 << 20,
+            local_topics: Vec::new(),
+            messages_max: 1_000_000,
+            bodies_bytes_max: pick(rng, &[0, 1 << 20]),
+            closed_logs_max: pick(rng, &[0, 8]),
+            write_within: Span::from_millis(1500),
             session_expiry_max: Span::from_secs(86_400),
-            spare_bytes_max: if rng.random_bool(0.1) { 40 } else { 256 << 20 },
+            spare_bytes_max: if rng.random_bool(0.1) { 6000 } else { 256 << 20 },
             spare_facts_max: pick(rng, &[3, 100_000]),
         };
         let mut faults = some(rng, Fault::VARIANTS, 0.3);
@@ -109,6 +115,7 @@ impl Habits {
         Habits {
             expiry: pick(rng, &[0, SHORT_EXPIRY, LONG_EXPIRY, LONG_EXPIRY, LONG_EXPIRY]),
             status: pick(rng, &[None, None, Some(Status::Retained), Some(Status::Plain)]),
+            will_delay: pick(rng, &[0, 0, 0, 1500]),
             roams: rng.random_bool(0.7),
             drops: pick(rng, &[0.0, 0.05, 0.3]),
             unsubscribes: pick(rng, &[0.0, 0.0, 0.1]),

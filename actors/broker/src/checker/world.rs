@@ -1,25 +1,30 @@
 //! The nodes with their disks and links, and the agenda that moves them.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use millpond_core::{
     ids::Origin,
-    time::{Mono, Span, Timestamp},
+    time::{Mono, Timestamp},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{
-    client::Device,
+    client::{Device, ToClient},
     model::{Model, Report},
     plan::{Ack, CALM, END, Ms, Plan},
 };
 use crate::{
-    Broker, Closing, ConnectionId, Effect, Fact, Input, LogId, Site, Stamp, Stored, Time, ToClient, Vector, Write,
+    Body, Broker, Closing, ConnectionId, Effect, Fact, Input, LogId, Message, Site, Stamp, Stored, Sync, Time,
+    Unlimited, Vector, Write,
 };
 
 const EPOCH_MS: i64 = 1_800_000_000_000;
 const TICK: Ms = 200;
-const QUIET: Ms = 2000;
+const SEND_TIMEOUT: Ms = 500;
+const QUIET: Ms = 5000;
 
 pub struct World {
     pub rng: StdRng,
@@ -60,6 +65,8 @@ pub struct Disk {
     pub facts: BTreeMap<Stamp, (Fact, Ms)>,
     pub vector: Vector,
     floor: Vector,
+    lineage: Option<u32>,
+    pub is_restored: bool,
 }
 
 #[derive(Clone, Default)]
@@ -169,18 +176,31 @@ impl World {
     }
 
     pub fn copies(&self, node: usize) -> usize {
-        self.nodes[node].site.as_ref().map_or(0, |site| site.copies)
+        let Some((site, broker)) = self.nodes[node].site.as_ref().zip(self.nodes[node].broker.as_ref()) else {
+            return 0;
+        };
+        // A node may continue without a peer that is slow, or that it does not reach after all.
+        if self.plan.ack == Ack::Auto && self.model.is_troubled() { broker.copies() } else { site.copies }
     }
 
     pub fn feed(&mut self, node: usize, input: Input) {
-        if !matches!(input, Input::Tick | Input::Peer(_) | Input::Written) {
+        if !matches!(input, Input::Tick | Input::Sync(_) | Input::Sent { .. } | Input::Written) {
             self.trace(|_| format!("N{node} gets {input:?}"));
         }
         let time = self.time(node);
         let Some(broker) = &mut self.nodes[node].broker else { return };
         broker.handle(time, input);
-        for effect in broker.effects() {
-            self.carry_out(node, effect);
+        let mut effects = VecDeque::from(broker.effects());
+        while let Some(effect) = effects.pop_front() {
+            let Effect::Wake(connection) = effect else {
+                self.carry_out(node, effect);
+                continue;
+            };
+            let broker = self.nodes[node].broker.as_mut().expect("it runs");
+            let mut sendings = Vec::new();
+            broker.take(time, connection, 20, &mut sendings);
+            effects.extend(broker.effects());
+            sendings.into_iter().for_each(|sending| self.send_packet(node, connection, ToClient::Sending(sending)));
         }
     }
 
@@ -205,11 +225,19 @@ impl World {
         if self.plan.is_skewed {
             self.nodes[node].skew_ms = super::plan::pick(&mut self.rng, &[0, 0, 900, -900, 86_400_000, -EPOCH_MS]);
         }
-        let Disk { facts, vector, floor } = self.nodes[node].disk.clone();
-        let aged = |(stamp, (fact, at))| (stamp, fact, Span::from_millis((self.now - at) as i64));
-        let stored = Stored { facts: facts.into_iter().map(aged).collect(), vector, floor };
-        let log = LogId { start: self.rng.random::<u32>().into(), node: origin(node) };
-        self.nodes[node].broker = Some(Broker::start(self.plan.settings, log, stored, self.time(node)));
+        let Disk { facts, vector, floor, lineage, is_restored } = self.nodes[node].disk.clone();
+        let without_body = |(stamp, (fact, _))| match fact {
+            Fact::Published(published, _) => (stamp, Fact::Published(published, None)),
+            other => (stamp, other),
+        };
+        let stored =
+            Stored { facts: facts.into_iter().map(without_body).collect(), vector, floor, lineage, is_restored };
+        // Without the mesh, nothing would notice a disk that is restored while the clock is wrong.
+        let true_time = Timestamp::from_millis(EPOCH_MS + 1000 * self.now as i64);
+        let lineage = lineage.unwrap_or_else(|| self.rng.random());
+        let log = LogId::next(origin(node), lineage, &stored.vector, true_time, self.rng.random());
+        let settings = self.plan.settings.clone();
+        self.nodes[node].broker = Some(Broker::start(settings, Box::new(Unlimited), log, stored, self.time(node)));
         self.nodes[node].life += 1;
         self.review_site(node);
     }
@@ -218,14 +246,17 @@ impl World {
         for node in 0..self.plan.nodes {
             if self.nodes[node].broker.is_some() {
                 self.review_site(node);
-                self.feed(node, Input::Tick);
+                let is_busy = self.nodes[node].broker.as_ref().is_some_and(Broker::is_busy);
+                if is_busy || self.now.is_multiple_of(1000) {
+                    self.feed(node, Input::Tick);
+                }
             }
         }
         self.after(TICK, Event::Tick);
     }
 
     fn review_site(&mut self, node: usize) {
-        let mut site = Site::default();
+        let mut site = Site { always_waits: self.plan.ack == Ack::Site, ..Site::default() };
         for peer in (0..self.plan.nodes).filter(|peer| *peer != node && !self.nodes[*peer].is_removed) {
             let is_cut = self.links[peer][node].cut_until > self.now || self.links[node][peer].cut_until > self.now;
             if self.nodes[peer].broker.is_some() && !is_cut {
@@ -250,7 +281,7 @@ impl World {
     fn carry_out(&mut self, node: usize, effect: Effect) {
         match effect {
             Effect::Write(write) => {
-                for (stamp, fact) in write.facts.iter().filter(|_| self.is_traced) {
+                for (stamp, fact) in write.added.iter().filter(|_| self.is_traced) {
                     self.trace(|_| format!("N{node} writes {stamp:?} {fact:?}"));
                 }
                 self.model.written(&write);
@@ -258,28 +289,64 @@ impl World {
                 let delay_max = if self.nodes[node].slow_until > self.now { 2500 } else { 20 };
                 self.after_up_to(delay_max, Event::Write(node, self.nodes[node].life));
             }
-            Effect::Send(connection, packet) => {
-                self.trace(|_| format!("N{node} sends {connection:?} {packet:?}"));
-                self.send_to_device(node, connection, Some(packet));
+            Effect::Load(connection, mut stamps) => {
+                stamps.truncate(self.rng.random_range(1..4));
+                let body_of = |stamp| Some((stamp, self.nodes[node].disk.body(stamp)?));
+                let loaded = Input::Loaded(connection, stamps.into_iter().filter_map(body_of).collect());
+                self.after_up_to(20, Event::Input(node, self.nodes[node].life, loaded));
             }
+            Effect::Answer(connection, answer) => self.send_packet(node, connection, ToClient::Answer(answer)),
+            Effect::Vet(stamp, ..) => {
+                self.after_up_to(20, Event::Input(node, self.nodes[node].life, Input::Vetted(stamp, true)));
+            }
+            Effect::Wake(_) | Effect::Will(..) => {}
             Effect::Close(connection, why) => {
                 self.trace(|_| format!("N{node} closes {connection:?} {why:?}"));
                 self.model.closed(why == Closing::TakenOver, self.is_current(connection));
                 self.send_to_device(node, connection, None);
             }
-            Effect::Tell(peer, message) => {
-                let peer = usize::from(peer.0[0]);
-                let link = &mut self.links[node][peer];
-                let is_lossy = link.lossy_until > self.now;
-                if link.cut_until > self.now || is_lossy && self.rng.random_bool(0.4) {
-                    return;
-                }
-                link.last_arrival = link.last_arrival.max(self.now + self.rng.random_range(1..20));
-                let delay = link.last_arrival - self.now + if is_lossy { self.rng.random_range(0..700) } else { 0 };
-                self.after(delay, Event::Input(peer, self.nodes[peer].life, Input::Peer(message)));
+            Effect::Sync(peer, sync) => {
+                let delay = self.with_bodies(node, sync).and_then(|sync| self.transmit(node, peer, Input::Sync(sync)));
+                // The sender gives up after some time, also when the message is still on its way.
+                let has_arrived = delay.is_some_and(|delay| delay < SEND_TIMEOUT);
+                let known_after = delay.filter(|_| has_arrived).map_or(SEND_TIMEOUT, |delay| delay + 2);
+                self.after(known_after, Event::Input(node, self.nodes[node].life, Input::Sent { peer, has_arrived }));
             }
-            Effect::Dropped(client, message) => self.model.dropped(&client, &message),
+            Effect::Forward(peer, forward) => _ = self.transmit(node, peer, Input::Forward(forward)),
+            Effect::Dropped { client, stamp, message, .. } => {
+                let body = self.nodes[node].disk.body(stamp).unwrap_or(message.body);
+                self.model.dropped(&client, &Message { body, ..message });
+            }
         }
+    }
+
+    fn send_packet(&mut self, node: usize, connection: ConnectionId, packet: ToClient) {
+        self.trace(|_| format!("N{node} sends {connection:?} {packet:?}"));
+        self.send_to_device(node, connection, Some(packet));
+    }
+
+    /// `None` when a message was deleted meanwhile.
+    fn with_bodies(&self, node: usize, mut sync: Sync) -> Option<Sync> {
+        for (stamp, fact) in &mut sync.difference.facts {
+            if let Fact::Published(_, body @ None) = fact {
+                *body = Some(self.nodes[node].disk.body(*stamp)?);
+            }
+        }
+        Some(sync)
+    }
+
+    /// Returns how long it takes; `None` when it is lost.
+    fn transmit(&mut self, node: usize, peer: Origin, input: Input) -> Option<Ms> {
+        let peer = usize::from(peer.0[0]);
+        let link = &mut self.links[node][peer];
+        let is_lossy = link.lossy_until > self.now;
+        if link.cut_until > self.now || is_lossy && self.rng.random_bool(0.4) || self.nodes[peer].broker.is_none() {
+            return None;
+        }
+        link.last_arrival = link.last_arrival.max(self.now + self.rng.random_range(1..20));
+        let delay = link.last_arrival - self.now + if is_lossy { self.rng.random_range(0..1200) } else { 0 };
+        self.after(delay, Event::Input(peer, self.nodes[peer].life, input));
+        Some(delay)
     }
 
     fn write(&mut self, node: usize) {
@@ -294,14 +361,17 @@ impl World {
 }
 
 impl Disk {
+    fn body(&self, stamp: Stamp) -> Option<Arc<Body>> {
+        if let (Fact::Published(_, body), _) = self.facts.get(&stamp)? { body.clone() } else { None }
+    }
+
     fn apply(&mut self, write: Write, now: Ms) {
-        for (stamp, fact) in write.facts {
-            match fact {
-                Some(fact) => self.facts.insert(stamp, (fact, now)),
-                None => self.facts.remove(&stamp),
-            };
+        self.facts.extend(write.added.into_iter().map(|(stamp, fact)| (stamp, (fact, now))));
+        for stamp in write.removed {
+            self.facts.remove(&stamp).expect("it was written");
         }
         self.vector = write.vector;
         self.floor = write.floor;
+        self.lineage = Some(write.lineage);
     }
 }

@@ -7,7 +7,8 @@ use std::{
 
 use super::session::shrink;
 use crate::{
-    fact::{Client, Deal, Subscription},
+    fact::{Deal, Subscription},
+    message::{Client, Options},
     stamp::Stamp,
 };
 
@@ -18,6 +19,8 @@ type Filter = Arc<str>;
 pub struct Groups {
     /// By the stamp of their subscription.
     members: BTreeMap<Filter, BTreeMap<Stamp, (Client, Arc<Subscription>)>>,
+    /// Counts the deals of each group, so that its members take turns.
+    turns: BTreeMap<Filter, usize>,
     /// Deals that are not done, by stamp and by member.
     open: BTreeMap<Stamp, Arc<Deal>>,
     hands: BTreeMap<(Filter, Client), BTreeSet<Stamp>>,
@@ -33,8 +36,19 @@ impl Groups {
     }
 
     /// `None` for a client that is no member.
-    pub fn qos(&self, filter: &str, client: &Client) -> Option<u8> {
-        self.members.get(filter)?.values().filter(|(member, _)| member == client).map(|(_, of)| of.options.qos).max()
+    pub fn options(&self, filter: &str, client: &Client) -> Option<Options> {
+        let own = self.members.get(filter)?.values().filter(|(member, _)| member == client);
+        own.map(|(_, subscription)| subscription.options).max_by_key(|options| options.qos)
+    }
+
+    pub fn turn(&self, filter: &str) -> usize {
+        self.turns.get(filter).copied().unwrap_or(0)
+    }
+
+    pub fn next_turn(&mut self, filter: &str) {
+        if let Some(turn) = self.turns.get_mut(filter) {
+            *turn = turn.wrapping_add(1);
+        }
     }
 
     /// One that is not done.
@@ -66,6 +80,7 @@ impl Groups {
 
     pub(super) fn join(&mut self, client: &Client, stamp: Stamp, subscription: &Arc<Subscription>) {
         let member = (client.clone(), subscription.clone());
+        self.turns.entry(subscription.filter.clone()).or_default();
         self.members.entry(subscription.filter.clone()).or_default().insert(stamp, member);
     }
 
@@ -75,6 +90,9 @@ impl Groups {
             members.remove(&stamp);
             members.len()
         });
+        if !self.members.contains_key(&subscription.filter) {
+            self.turns.remove(&subscription.filter);
+        }
         let others = || self.members.get(&subscription.filter).into_iter().flat_map(BTreeMap::values);
         let mut unowed = Vec::new();
         self.undealt.retain(|(message, filter)| {

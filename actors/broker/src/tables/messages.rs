@@ -1,12 +1,19 @@
 //! The messages, and who still needs them.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+use super::session::shrink;
 use crate::{
-    fact::Published,
+    fact::{Packet, Published},
     planted::{self, Bug},
     stamp::{ByLog, Stamp, Stamps, Vector},
 };
+
+/// What a spare message counts besides its content, so that small ones do not fill the memory.
+const SPARE_BYTES: usize = 1024;
 
 #[derive(Debug, Default)]
 pub struct Messages {
@@ -14,8 +21,8 @@ pub struct Messages {
     /// Those that no known session or group needs, and their size.
     spare: Stamps,
     spare_bytes: usize,
-    /// Those that may be the resend of another.
-    resends: BTreeSet<Stamp>,
+    /// Those of QoS 2.
+    packets: BTreeMap<Packet, Vec<Stamp>>,
 }
 
 #[derive(Debug)]
@@ -31,6 +38,11 @@ impl Messages {
         self.all.get(stamp).map(|entry| &entry.published)
     }
 
+    /// How many a session or a group needs.
+    pub fn needed(&self) -> usize {
+        self.all.len() - self.spare.len()
+    }
+
     pub fn is_needed(&self, stamp: Stamp) -> bool {
         self.all.get(stamp).is_some_and(|entry| entry.holders > 0)
     }
@@ -38,13 +50,11 @@ impl Messages {
     /// The other facts that may have the same message of QoS 2.
     pub fn twins(&self, stamp: Stamp) -> Vec<Stamp> {
         let Some(this) = self.get(stamp).filter(|_| !planted::is(Bug::NoTwins)) else { return Vec::new() };
-        let repeats_this = |other: &Stamp| self.get(*other).is_some_and(|other| other.may_repeat(stamp, this));
-        let mut twins = Vec::from_iter(self.resends.iter().copied().filter(repeats_this));
-        if let Some(known) = &this.unknown_to {
-            let originals = self.beyond(known).filter(|(other, original)| this.may_repeat(*other, original));
-            twins.extend(originals.map(|(other, _)| other));
-        }
-        twins
+        let is_twin = |other: &Stamp| {
+            self.get(*other).is_some_and(|that| that.may_repeat(stamp, this) || this.may_repeat(*other, that))
+        };
+        let alike = this.unusual().packet.and_then(|packet| self.packets.get(&packet));
+        alike.into_iter().flatten().copied().filter(is_twin).collect()
     }
 
     /// The messages that no session or group can need any more.
@@ -63,16 +73,16 @@ impl Messages {
         let Some(entry) = self.all.get_mut(stamp) else { return };
         entry.holders += 1;
         if self.spare.remove(stamp).is_some() {
-            self.spare_bytes -= entry.published.message.bytes();
+            self.spare_bytes -= SPARE_BYTES + entry.published.bytes as usize;
         }
     }
 
     pub fn release(&mut self, stamp: Stamp) {
-        let Some(entry) = self.all.get_mut(stamp) else { return };
+        let Some(entry) = self.all.get_mut(stamp).filter(|entry| entry.holders > 0) else { return };
         entry.holders -= 1;
         if entry.holders == 0 {
             self.spare.insert(stamp, ());
-            self.spare_bytes += entry.published.message.bytes();
+            self.spare_bytes += SPARE_BYTES + entry.published.bytes as usize;
         }
     }
 
@@ -83,16 +93,22 @@ impl Messages {
     pub(super) fn insert(&mut self, stamp: Stamp, published: &Arc<Published>) {
         self.all.insert(stamp, Entry { published: published.clone(), holders: 1, receipts: BTreeSet::new() });
         self.release(stamp);
-        if published.unknown_to.is_some() {
-            self.resends.insert(stamp);
+        if let Some(packet) = published.unusual().packet {
+            self.packets.entry(packet).or_default().push(stamp);
         }
     }
 
     /// Returns its receipts.
     pub(super) fn remove(&mut self, stamp: Stamp) -> BTreeSet<Stamp> {
         self.hold(stamp);
-        self.resends.remove(&stamp);
-        self.all.remove(stamp).map(|entry| entry.receipts).unwrap_or_default()
+        let Some(entry) = self.all.remove(stamp) else { return BTreeSet::new() };
+        if let Some(packet) = entry.published.unusual().packet {
+            shrink(&mut self.packets, &packet, |alike| {
+                alike.retain(|other| *other != stamp);
+                alike.len()
+            });
+        }
+        entry.receipts
     }
 
     /// Returns `false` when the message is forgotten.

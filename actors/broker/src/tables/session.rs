@@ -1,52 +1,92 @@
 //! All that is known of one client.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
 };
 
-use millpond_core::time::{Mono, Span};
+use millpond_core::{
+    limits::{MQTT_QUEUE_BYTES_MAX, MQTT_QUEUE_MAX},
+    time::{Mono, Span},
+};
 
 use crate::{
-    fact::{Connection, Cursor, Delivery, Packet, Part, State, Step, Subscription},
+    fact::{Begun, Connection, Cursor, Delivery, Packet, Part, State, Step, Subscription},
+    filters::Subscriptions,
+    message::{Deadline, Outgoing},
     planted::{self, Bug},
-    stamp::{Stamp, Stamps, Vector},
+    small_map::SmallMap,
+    stamp::{ByLog, Stamp, Stamps, Vector},
 };
 
 #[derive(Debug, Default)]
 pub struct Session {
-    /// The facts [`Session`](crate::Fact::Session).
-    pub begun: BTreeSet<Stamp>,
+    pub begun: SmallMap<Stamp, Arc<Begun>>,
     /// There are several while one takes over, and after a merge.
-    pub connections: BTreeMap<Stamp, Known>,
-    pub subscriptions: BTreeMap<Arc<str>, BTreeMap<Stamp, Arc<Subscription>>>,
-    pub cursors: BTreeMap<Stamp, Arc<Cursor>>,
-    pub received: BTreeMap<Stamp, Packet>,
+    pub connections: SmallMap<Stamp, Arc<Connection>>,
+    pub subscriptions: SmallMap<Arc<str>, Subscriptions>,
+    pub cursors: SmallMap<Stamp, Arc<Cursor>>,
+    /// By packet identifier, the fingerprints.
+    pub received: SmallMap<u16, SmallMap<Stamp, u64>>,
     /// Those that are not completed.
-    pub deliveries: BTreeMap<Stamp, Delivery>,
-    /// Messages and deals that the client is owed.
-    pub waiting: Stamps,
+    pub deliveries: SmallMap<Stamp, Arc<Delivery>>,
+    /// Messages and deals that the client is owed, with their sizes.
+    pub waiting: ByLog<u32>,
     /// Those that are on their way from this node.
-    pub taken: Stamps,
+    pub taken: ByLog<u32>,
+    /// The size of both.
+    pub queue_bytes: u64,
     /// Those that it has acknowledged here, and that no cursor covers yet.
     pub acknowledged: Stamps,
+    /// Subscriptions have ended, so the queue may have items that are not owed.
+    pub is_stale: bool,
+    /// Set while the client has an accepted connection at this node.
+    pub direct: Option<Direct>,
+    /// Messages that this node has dropped because the session was full.
+    pub dropped: u64,
     /// For each item that it has received at QoS 2, the number of facts that say so.
     receipts: BTreeMap<Stamp, usize>,
     /// By the session to which they belong.
-    parts: BTreeMap<Stamp, BTreeSet<Stamp>>,
+    parts: SmallMap<Stamp, SmallMap<Stamp, ()>>,
 }
 
-#[derive(Debug)]
-pub struct Known {
-    pub connection: Arc<Connection>,
-    /// The fact was `age` old then.
-    pub at: Mono,
-    pub age: Span,
+/// Messages that are no facts, and end with the connection. They go before those that wait.
+#[derive(Debug, Default)]
+pub struct Direct {
+    queue: VecDeque<Outgoing>,
+    bytes: usize,
+}
+
+impl Direct {
+    pub fn fits(&self, bytes: usize) -> bool {
+        self.queue.len() < MQTT_QUEUE_MAX && self.bytes + bytes <= MQTT_QUEUE_BYTES_MAX
+    }
+
+    pub fn size(&self) -> (usize, usize) {
+        (self.queue.len(), self.bytes)
+    }
+
+    pub fn front(&self) -> Option<&Outgoing> {
+        self.queue.front()
+    }
+
+    pub fn push(&mut self, outgoing: Outgoing) {
+        self.bytes += outgoing.message.bytes();
+        self.queue.push_back(outgoing);
+    }
+
+    pub fn pop(&mut self) -> Option<Outgoing> {
+        self.queue.pop_front().inspect(|outgoing| self.bytes -= outgoing.message.bytes())
+    }
 }
 
 impl Session {
     pub fn is_empty(&self) -> bool {
         self.begun.is_empty() && self.connections.is_empty() && self.parts.is_empty()
+    }
+
+    pub fn has_begun(&self, session: &Stamp) -> bool {
+        self.begun.get(session).is_some()
     }
 
     pub fn queued(&self) -> impl Iterator<Item = Stamp> {
@@ -57,43 +97,61 @@ impl Session {
         self.waiting.len() + self.taken.len()
     }
 
+    /// The items that were on their way wait again.
+    pub fn put_back(&mut self) {
+        for (item, bytes) in std::mem::take(&mut self.taken).beyond(&Vector::default()) {
+            self.waiting.insert(item, *bytes);
+        }
+    }
+
     /// The connection that has the session, or is about to get it.
-    pub fn latest(&self) -> Option<&Connection> {
-        self.connections.values().map(|known| &*known.connection).max_by_key(|connection| connection.claim)
+    pub fn latest(&self) -> Option<&Arc<Connection>> {
+        self.connections.values().max_by_key(|connection| connection.claim)
+    }
+
+    pub fn is_persistent(&self) -> bool {
+        self.connections.values().any(|connection| connection.is_persistent())
     }
 
     /// Whether the client has continued a session that was ended elsewhere, and has not been told.
     pub fn is_broken(&self) -> bool {
-        let has_ended = |session: &Stamp| !self.begun.contains(session);
-        !planted::is(Bug::HideEndedSession)
-            && self.current().any(|known| known.connection.sessions.iter().any(has_ended))
+        let has_ended = |session: &Stamp| !self.has_begun(session);
+        !planted::is(Bug::HideEndedSession) && self.current().any(|current| current.sessions.iter().any(has_ended))
+    }
+
+    /// `None` while it has a connection.
+    pub fn expires(&self) -> Option<Deadline> {
+        let mut all = self.current().map(|connection| connection.expires());
+        all.next()?.and_then(|first| all.try_fold(first, |last, expires| Some(last.max(expires?))))
     }
 
     /// For how long the session has been expired. `None` while it is not.
     pub fn expired_for(&self, now: Mono) -> Option<Span> {
-        let overdue = |known: &Known| {
-            let absence = now.since(known.at) + known.age;
-            let is_expired = known.connection.state == State::Ended && absence >= known.connection.expiry;
-            is_expired.then(|| Span(absence.0 - known.connection.expiry.0))
-        };
-        self.current().map(overdue).min().flatten()
+        self.expires().filter(|expires| expires.has_passed(now)).map(|expires| now.since(expires.time()))
     }
 
     /// The parts of sessions that have ended.
     pub fn orphans(&self) -> Vec<Stamp> {
-        let ended = self.parts.iter().filter(|(session, _)| !self.begun.contains(session));
-        ended.flat_map(|(_, parts)| parts).copied().collect()
+        let ended = self.parts.iter().filter(|(session, _)| !self.has_begun(session));
+        ended.flat_map(|(_, parts)| parts.keys()).copied().collect()
     }
 
     pub fn has_received(&self, item: Stamp) -> bool {
         self.receipts.contains_key(&item)
     }
 
-    /// Whether a cursor says that the client has a message of a subscription.
-    pub fn has_passed(&self, subscription: Stamp, message: Stamp) -> bool {
-        let counts =
-            |cursor: &Cursor| cursor.known.covers(subscription) || planted::is(Bug::CursorForUnknownSubscriptions);
-        self.cursors.values().any(|cursor| cursor.done.covers(message) && counts(cursor))
+    /// Whether the client has published this packet and not released it.
+    pub fn holds(&self, packet: Packet) -> bool {
+        let is_same = |known: &u64| [packet.fingerprint, 0].contains(known) || planted::is(Bug::RepetitionByIdAlone);
+        self.received.get(&packet.id).is_some_and(|all| all.values().any(is_same))
+    }
+
+    /// Whether a subscription with the stamp `at` is still owed a message that it matches.
+    pub fn is_owed(&self, at: Stamp, subscription: &Subscription, message: Stamp) -> bool {
+        // Each node of an earlier version may bring the same subscription.
+        let is_known = subscription.since.is_empty() || planted::is(Bug::CursorForUnknownSubscriptions);
+        let has_passed = |cursor: &Arc<Cursor>| cursor.done.covers(message) && (is_known || cursor.known.covers(at));
+        !subscription.since.covers(message) && !self.cursors.values().any(has_passed)
     }
 
     /// The part of what the node has that the client needs no more.
@@ -104,20 +162,17 @@ impl Session {
     }
 
     pub(super) fn insert(&mut self, stamp: Stamp, session: Stamp, part: &Part) {
-        self.parts.entry(session).or_default().insert(stamp);
+        self.parts.entry(&session, || session).insert(stamp, ());
         match part {
             Part::Subscription(subscription) => {
-                self.subscriptions.entry(subscription.filter.clone()).or_default().insert(stamp, subscription.clone());
+                let filter = &subscription.filter;
+                self.subscriptions.entry(filter, || filter.clone()).insert(stamp, subscription.clone());
             }
-            Part::Cursor(cursor) => {
-                self.cursors.insert(stamp, cursor.clone());
-            }
-            Part::Received(packet) => {
-                self.received.insert(stamp, *packet);
-            }
+            Part::Cursor(cursor) => self.cursors.insert(stamp, cursor.clone()),
+            Part::Received(packet) => self.received.entry(&packet.id, || packet.id).insert(stamp, packet.fingerprint),
             Part::Delivery(delivery) => {
                 if delivery.step != Step::Completed {
-                    self.deliveries.insert(stamp, *delivery);
+                    self.deliveries.insert(stamp, delivery.clone());
                 }
                 if let Some(item) = received_item(delivery) {
                     *self.receipts.entry(item).or_default() += 1;
@@ -127,21 +182,14 @@ impl Session {
     }
 
     pub(super) fn remove(&mut self, stamp: Stamp, session: Stamp, part: &Part) {
-        shrink(&mut self.parts, &session, |parts| {
-            parts.remove(&stamp);
-            parts.len()
-        });
+        self.parts.shrink(&session, |parts| without(parts, stamp));
         match part {
-            Part::Subscription(subscription) => shrink(&mut self.subscriptions, &subscription.filter, |all| {
-                all.remove(&stamp);
-                all.len()
-            }),
-            Part::Cursor(_) => {
-                self.cursors.remove(&stamp);
+            Part::Subscription(subscription) => {
+                self.subscriptions.shrink(&subscription.filter, |all| without(all, stamp));
+                self.is_stale = true;
             }
-            Part::Received(_) => {
-                self.received.remove(&stamp);
-            }
+            Part::Cursor(_) => self.cursors.remove(&stamp),
+            Part::Received(packet) => self.received.shrink(&packet.id, |all| without(all, stamp)),
             Part::Delivery(delivery) => {
                 self.deliveries.remove(&stamp);
                 if let Some(item) = received_item(delivery) {
@@ -155,17 +203,21 @@ impl Session {
     }
 
     /// The accepted connections that no later one has known.
-    fn current(&self) -> impl Iterator<Item = &Known> {
-        let accepted = || self.connections.values().filter(|known| known.connection.state != State::Claimed);
-        accepted().filter(move |known| {
-            let claim = known.connection.claim;
-            !accepted().any(|later| later.connection.claim > claim && later.connection.seen.covers(claim))
-        })
+    fn current(&self) -> impl Iterator<Item = &Arc<Connection>> {
+        let accepted = || self.connections.values().filter(|connection| connection.state != State::Claimed);
+        accepted()
+            .filter(move |this| !accepted().any(|later| later.claim > this.claim && later.seen.covers(this.claim)))
     }
 }
 
 fn received_item(delivery: &Delivery) -> Option<Stamp> {
     delivery.item.filter(|_| delivery.step != Step::Sent)
+}
+
+/// Removes an entry, and returns how many are left.
+pub(super) fn without<V>(map: &mut SmallMap<Stamp, V>, stamp: Stamp) -> usize {
+    map.remove(&stamp);
+    map.len()
 }
 
 /// Changes a value, and removes it if `change` returns that nothing is left of it.

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use millpond_core::time::{Mono, Span, Timestamp};
 use millpond_gateway::broker::Inbox;
 use millpond_query::{ApiError, Json};
@@ -23,12 +23,11 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// `filter` follows `devices/{id}/`, and `client` must be unique.
-    pub fn open(node: &Arc<Node>, client: &str, device: &str, filter: &str) -> Result<Listening> {
-        let inbox = Inbox::open(&node.env, &node.broker, client, &format!("devices/{device}/{filter}"));
-        let inbox = inbox.context("the node has too many MQTT sessions")?;
+    /// `filter` follows `devices/{id}/`.
+    pub fn open(node: &Arc<Node>, device: &str, filter: &str) -> Listening {
+        let inbox = Inbox::open(&node.broker, device, filter);
         node.services.ingest.listens(device, true);
-        Ok(Listening { node: node.clone(), device: device.to_owned(), inbox })
+        Listening { node: node.clone(), device: device.to_owned(), inbox }
     }
 }
 
@@ -56,10 +55,10 @@ pub struct Commands {
 }
 
 impl Commands {
-    pub fn open(node: &Arc<Node>, device: &str) -> Result<Commands> {
-        let listening = Listening::open(node, &format!("source-{device}"), device, "commands/+")?;
+    pub fn open(node: &Arc<Node>, device: &str) -> Commands {
+        let listening = Listening::open(node, device, "commands/+");
         let attempt = node.env.rng("attempt to write").random();
-        Ok(Commands { listening, done: VecDeque::new(), is_due: false, attempt, retry_at: None })
+        Commands { listening, done: VecDeque::new(), is_due: false, attempt, retry_at: None }
     }
 
     /// Resolves when [`Commands::next`] should be called. It can be cancelled.
@@ -68,7 +67,7 @@ impl Commands {
             let Listening { node, inbox, .. } = &mut self.listening;
             match self.retry_at {
                 Some(at) => node.env.clock.timer(at).await,
-                None => drop(inbox.next().await),
+                None => inbox.next().await,
             }
             self.is_due = true;
         }

@@ -59,7 +59,8 @@ impl Orphans {
             rules.iter().filter(|rule| !rule.shadow).filter_map(|rule| Some((rule, after(rule)?))).collect();
         let mut before = std::mem::take(&mut self.devices);
         for (name, device_type, remains) in devices.take_while(|_| !rules.is_empty()) {
-            let new = || (name.to_owned(), Orphan { adopted: now, silent_before: None, heard: None, done: BTreeSet::new() });
+            let new =
+                || (name.to_owned(), Orphan { adopted: now, silent_before: None, heard: None, done: BTreeSet::new() });
             let (key, mut orphan) = before.remove_entry(name).unwrap_or_else(new);
             let waited = now.since(orphan.adopted);
             match remains {
@@ -82,7 +83,9 @@ impl Orphans {
                 let is_due = silent >= after.0.saturating_add(rule.hold.0) && waited >= GRACE.min(*after);
                 if is_of_type && is_due && plant.selects(name, &rule.places) && !orphan.done.contains(&rule.name) {
                     // The replica may have got later events since it was read: from a peer, or in a short return of its node.
-                    if let Some(heard) = remains.state().and_then(|state| state.heard).filter(|at| Some(*at) > orphan.heard) {
+                    if let Some(heard) =
+                        remains.state().and_then(|state| state.heard).filter(|at| Some(*at) > orphan.heard)
+                    {
                         orphan.heard = Some(heard);
                         orphan.silent_before = Some(Span(wall.since(heard).0.max(0) - waited.0));
                         break;

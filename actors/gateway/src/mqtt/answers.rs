@@ -1,19 +1,19 @@
-//! Answers to a client that wait until something is on disk, in order.
+//! Answers to a client, in order. Some wait for that of the broker.
 
 use std::{
     collections::VecDeque,
-    pin::Pin,
     task::{Context, Poll},
 };
 
-use millpond_client::mqtt::codec::{Packet, Reason};
+use millpond_broker::Answer as OfBroker;
+use millpond_client::mqtt::codec::{Reason, Text};
 use millpond_core::time::Span;
 use millpond_env::Env;
 
 use super::connection::Timer;
-use crate::broker::Stored;
+use crate::broker::Mail;
 
-/// How long a client waits for its subscription to be on disk. When the disk is full, it gets the answer nevertheless.
+/// For so long, messages wait for the answer to a subscription.
 const SUBSCRIPTION_WAIT: Span = Span::from_secs(2);
 
 #[derive(Debug)]
@@ -25,20 +25,23 @@ pub(super) enum Answer {
         reason: Reason,
         is_final: bool,
     },
-    Packet(Packet),
+    Complete(u16),
+    /// For each filter: the granted QoS if the broker agrees, or why it was not asked.
+    Subscribe(u16, Vec<(Text, Result<u8, Reason>)>),
+    Unsubscribe(u16),
 }
 
-struct Waiting {
-    stored: Option<Stored>,
-    answers: Vec<Answer>,
-    /// Ends the wait of a subscription.
-    patience: Option<Timer>,
-}
+/// An answer with the size of its request, if the broker has got that.
+pub(super) type Planned = (Answer, Option<usize>);
 
 #[derive(Default)]
 pub(super) struct Answers {
-    waiting: VecDeque<Waiting>,
-    len: usize,
+    waiting: VecDeque<Planned>,
+    /// Of the requests that the broker has.
+    pub bytes: usize,
+    pub mail: Mail,
+    subscriptions: usize,
+    patience: Option<Timer>,
 }
 
 impl Answers {
@@ -47,37 +50,55 @@ impl Answers {
     }
 
     pub fn len(&self) -> usize {
-        self.len
+        self.waiting.len()
     }
 
-    /// Whether the answer to a subscription waits. The client must not get messages before it.
-    pub fn has_subscriptions(&self) -> bool {
-        self.waiting.iter().any(|waiting| waiting.patience.is_some())
+    /// Whether the answer to a subscription waits. The client should not get messages before it.
+    pub fn holds_messages(&self) -> bool {
+        self.patience.is_some()
     }
 
-    pub fn push(&mut self, stored: Option<Stored>, answers: Vec<Answer>, env: &Env) {
-        let is_subscription = answers.iter().any(|answer| matches!(answer, Answer::Packet(Packet::SubAck(_))));
-        let patience = is_subscription.then(|| env.sleep(SUBSCRIPTION_WAIT));
-        self.len += answers.len();
-        self.waiting.push_back(Waiting { stored, answers, patience });
+    /// Resolves when messages have waited long enough.
+    pub fn poll_patience(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let is_over = self.patience.take_if(|patience| patience.as_mut().poll(cx).is_ready()).is_some();
+        if is_over { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// The next answers, and whether everything for them is on disk. Also pending when there are none.
-    pub fn poll_front(&mut self, cx: &mut Context<'_>) -> Poll<(Vec<Answer>, bool)> {
-        let Some(front) = self.waiting.front_mut() else { return Poll::Pending };
-        let is_stored = match &mut front.stored {
-            None => true,
-            Some(stored) => match Pin::new(stored).poll(cx) {
-                Poll::Ready(stored) => stored.unwrap_or(false),
-                Poll::Pending => {
-                    let Some(patience) = &mut front.patience else { return Poll::Pending };
-                    std::task::ready!(patience.as_mut().poll(cx));
-                    true
-                }
-            },
-        };
-        let Some(Waiting { answers, .. }) = self.waiting.pop_front() else { return Poll::Pending };
-        self.len -= answers.len();
-        Poll::Ready((answers, is_stored))
+    pub fn push(&mut self, planned: Planned, env: &Env) {
+        if matches!(planned.0, Answer::Subscribe(..)) {
+            self.subscriptions += 1;
+            if self.subscriptions == 1 {
+                self.patience = Some(env.sleep(SUBSCRIPTION_WAIT));
+            }
+        }
+        self.bytes += planned.1.unwrap_or(0);
+        self.waiting.push_back(planned);
+    }
+
+    /// The next answer, with that of the broker if it was asked.
+    pub fn pop(&mut self) -> Option<(Answer, Option<OfBroker>)> {
+        self.due()?;
+        let (answer, bytes) = self.waiting.pop_front()?;
+        if matches!(answer, Answer::Subscribe(..)) {
+            self.subscriptions -= 1;
+            self.patience.take_if(|_| self.subscriptions == 0);
+        }
+        self.bytes -= bytes.unwrap_or(0);
+        Some((answer, bytes.and_then(|_| self.mail.answers.pop_front())))
+    }
+
+    /// Whether the next one is a publish's, and can be sent.
+    pub fn acknowledges_next(&self) -> bool {
+        matches!(self.due(), Some(Answer::Publish { .. }))
+    }
+
+    fn due(&self) -> Option<&Answer> {
+        let (answer, bytes) = self.waiting.front()?;
+        (bytes.is_none() || !self.mail.answers.is_empty()).then_some(answer)
+    }
+
+    /// These are never sent.
+    pub fn clear(&mut self) {
+        *self = Answers { mail: std::mem::take(&mut self.mail), ..Answers::default() };
     }
 }

@@ -1,8 +1,9 @@
 //! From an accepted socket to an MQTT session: CONNECT, login, CONNACK.
 
-use std::{io, sync::Arc};
+use std::{future::poll_fn, io, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
+use millpond_broker::{Answer, Body, Closing, Farewell, Message, Will};
 use millpond_client::mqtt::codec::{
     ConnAck, Connect, DecodeError, Packet, Properties, Property, Reason, Split, Text, Value, Version, decode, encode,
     id, split,
@@ -13,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{
     connection::{Connection, Ended},
+    ingest::route,
     presence::Presence,
     quota::RECEIVE_MAX,
     rivalries::Meeting,
@@ -21,16 +23,16 @@ use super::{
 };
 use crate::{
     auth::{self, Lease, Login, LoginKind},
-    broker::{Attach, Attached, Message, Rival, Will, topic},
+    broker::{Line, Mail, Voucher, topic},
     listeners::{Arrival, Caller},
 };
 
 /// Time limit for a client to send its CONNECT.
 const CONNECT_WAIT: Span = Span::from_secs(10);
-/// How long a client may have to wait for the will of its earlier connection to be published.
+/// How long a client may have to wait for the will of its earlier connection to be stored.
 const WILL_WAIT: Span = Span::from_secs(10);
-/// How long a client waits for its session to be on disk. When the disk is full, it gets in nevertheless.
-const STORE_WAIT: Span = Span::from_secs(2);
+/// A client is refused when its session is not on disk after this time.
+const SESSION_WAIT: Span = Span::from_secs(20);
 /// Time limit for writing a refusal.
 const REFUSAL_WAIT: Span = Span::from_secs(1);
 
@@ -49,6 +51,7 @@ pub(super) struct Admitted {
     /// Number of topic aliases that the client takes.
     pub aliases_max: u16,
     pub is_bridge: bool,
+    pub will: Option<Arc<Will>>,
 }
 
 /// Why a client was refused, and how it learns the reason.
@@ -72,7 +75,8 @@ struct Client {
     /// What it sent after its CONNECT.
     buffer: BytesMut,
     admitted: Admitted,
-    attached: Attached,
+    line: Line,
+    is_present: bool,
     answer: Properties,
 }
 
@@ -108,78 +112,89 @@ async fn arrive(server: &Arc<Server>, arrival: Arrival) -> Option<Client> {
         }
     };
     let version = admitted.version;
-    let closed = server.unless_stopped(server.broker.claim(&attach)).await?;
-    let Some(mut attached) = server.broker.attach(attach) else {
-        refuse(server, &mut stream, &Refused { version, reason: Reason::QuotaExceeded }).await;
-        return None;
+    let caller = attach.caller.clone();
+    let (line, rival) = server.broker.connect(attach)?;
+    let is_present = match session(server, &line).await {
+        Ok(is_present) => is_present,
+        Err(reason) => {
+            line.leave(Farewell::default());
+            tracing::info!(%peer, client, reason = reason.text(), "connection refused");
+            refuse(server, &mut stream, &Refused { version, reason }).await;
+            return None;
+        }
     };
     admitted.presence =
         Presence::device_of(&admitted.login, &admitted.client_id).map(|device| Presence::begin(server, device));
-    server.broker.restrict(&attached.session, &admitted.login);
-    attached.stored = server.broker.announced(attached.stored.take());
-    if let Some(open) = closed.as_ref().or(attached.rival.as_ref()) {
-        report_rival(server, &admitted.client_id, &Rival { login: admitted.login.id().clone(), peer }, open);
+    server.broker.restrict(&line.client, &admitted.login);
+    if let Some(open) = rival {
+        report_rival(server, &admitted.client_id, &caller, &open);
     }
     tracing::debug!(%peer, client = %admitted.client_id, login = %admitted.login.name, ?version, "connected");
-    Some(Client { stream, buffer, admitted, attached, answer })
+    Some(Client { stream, buffer, admitted, line, is_present, answer })
+}
+
+/// Waits until the broker has accepted a client. Returns whether its session is present.
+async fn session(server: &Server, line: &Line) -> Result<bool, Reason> {
+    let mut mail = Mail::default();
+    let answered = poll_fn(|cx| line.poll_mail(cx, &mut mail));
+    let _ = server.unless_stopped(server.env.timeout(SESSION_WAIT, answered)).await;
+    match (mail.answers.pop_front(), mail.closing) {
+        (Some(Answer::ConnAck { is_present }), _) => Ok(is_present),
+        (_, Some(Closing::TooManySessions)) => Err(Reason::QuotaExceeded),
+        _ => Err(Reason::ServerUnavailable),
+    }
 }
 
 /// Counts and logs a connection that has met an open one with its identifier, unless that was its client's own.
-fn report_rival(server: &Server, client: &Arc<str>, new: &Rival, open: &Rival) {
+fn report_rival(server: &Server, client: &Arc<str>, new: &millpond_broker::Caller, open: &millpond_broker::Caller) {
     let Meeting::Fight { warns } = server.rivalries.lock().meet(client, new, open, server.env.now()) else { return };
     server.metrics.shared_ids.inc();
     if warns {
         let (login, other_login) = (Login::name_in(&new.login), Login::name_in(&open.login));
         tracing::warn!(
-            %client, peer = %new.peer, %login, other_peer = %open.peer, %other_login,
+            %client, peer = %new.address, %login, other_peer = %open.address, %other_login,
             "two connections use the same client id; give each device its own"
         );
     }
 }
 
-/// Publishes the due wills, and prepares the CONNACK.
+/// Prepares the CONNACK, when the client's earlier wills are stored.
 async fn enter(server: &Arc<Server>, client: Client, placement: Placement) -> Box<Connection> {
-    let Client { stream, buffer, admitted, mut attached, answer } = client;
-    let (wills, before) = (std::mem::take(&mut attached.wills), std::mem::take(&mut attached.before));
-    wills.into_iter().for_each(|will| server.publish_will(will));
-    let published = async {
-        for will in &before {
+    let Client { stream, buffer, admitted, line, is_present, answer } = client;
+    let stored = async {
+        for will in line.wills_before() {
             will.cancelled().await;
         }
     };
-    let _ = server.unless_stopped(server.env.timeout(WILL_WAIT, published)).await;
-    if let Some(stored) = attached.stored.take() {
-        let _ = server.unless_stopped(server.env.timeout(STORE_WAIT, stored)).await;
-    }
+    let _ = server.unless_stopped(server.env.timeout(WILL_WAIT, stored)).await;
     server.metrics.connects.inc();
     // Subscriptions from its earlier connections.
-    let filters = server.broker.filters(&attached.session);
+    let filters = line.filters();
     let mut out = BytesMut::new();
-    let session_present = attached.present && admitted.version != Version::V31;
+    let session_present = is_present && admitted.version != Version::V31;
     let connack = ConnAck { session_present, code: 0, properties: answer };
     encode(admitted.version, &Packet::ConnAck(connack), &mut out);
     let is_critical =
         admitted.presence.as_ref().is_some_and(|presence| server.node.ingest.is_critical(&presence.device));
     let traffic = Traffic::new(server.env.now(), placement, is_critical);
-    let mut connection = Box::new(Connection::new(server.clone(), stream, buffer, out, admitted, attached, traffic));
+    let mut connection =
+        Box::new(Connection::new(server.clone(), stream, buffer, out, admitted, (line, is_present), traffic));
     filters.iter().for_each(|filter| connection.listen(filter));
     connection
 }
 
 /// Ends the session or leaves it to the client's next connection, and publishes the will if it is due.
 async fn leave(server: &Arc<Server>, connection: Box<Connection>, ended: Ended) {
-    let (session, epoch) = (connection.session.clone(), connection.epoch);
-    let client_id = connection.client_id.clone();
-    drop(connection);
     server.metrics.disconnects.with_label_values(&[ended.why]).inc();
-    tracing::debug!(client = %client_id, why = ended.why, "disconnected");
-    let is_stopping = matches!(ended.reason, Some(Reason::ServerShuttingDown));
-    if is_stopping && server.broker.suspend(&session, epoch) {
-        return;
-    }
-    if let (_, Some(will)) = server.broker.detach(&session, epoch, ended.good_bye, ended.expiry_s, server.env.now()) {
-        server.publish_will(will);
-    }
+    tracing::debug!(client = %connection.client_id, why = ended.why, "disconnected");
+    let (line, will) = connection.into_session();
+    let is_suspended = matches!(ended.reason, Some(Reason::ServerShuttingDown));
+    let drops_will = match will.filter(|_| !ended.good_bye && !is_suspended) {
+        Some(will) => !server.may_publish_will(&line.client, &will).await,
+        None => ended.good_bye,
+    };
+    let expiry = ended.expiry_s.map(|seconds| Span::from_secs(seconds.into()));
+    line.leave(Farewell { drops_will, expiry, is_suspended });
 }
 
 async fn read_connect(
@@ -212,7 +227,11 @@ async fn read_connect(
     }
 }
 
-async fn admit(server: &Server, connect: Connect, caller: &Caller) -> Result<(Admitted, Attach, Properties), Refused> {
+async fn admit(
+    server: &Server,
+    connect: Connect,
+    caller: &Caller,
+) -> Result<(Admitted, millpond_broker::Connect, Properties), Refused> {
     let version = connect.version;
     let refused = |reason| Refused { version, reason };
     if connect.properties.has(id::AUTH_METHOD) {
@@ -240,17 +259,15 @@ async fn admit(server: &Server, connect: Connect, caller: &Caller) -> Result<(Ad
     let expiry_s = asked_s.min(expiry_s_max);
     let answer = answer(server, version, (!named).then_some(&*client_id), (asked_s > expiry_s).then_some(expiry_s));
     let number = |id, default: u32| connect.properties.number(id).unwrap_or(default);
-    let attach = Attach {
-        client_id: client_id.clone(),
-        login: login.id().clone(),
-        earlier_login: (login.kind() == LoginKind::User || server.auth.user(&login.name).is_none())
-            .then(|| login.name.clone()),
-        peer: caller.peer,
+    let may_inherit = login.kind() == LoginKind::User || server.auth.user(&login.name).is_none();
+    let attach = millpond_broker::Connect {
+        client: server.broker.client_for(&client_id, login.id(), may_inherit.then_some(&login.name)),
+        caller: millpond_broker::Caller { login: login.id().clone(), address: caller.peer },
         clean: connect.clean_start,
-        expiry_s,
-        keep_alive_s: connect.keep_alive,
+        expiry: Span::from_secs(expiry_s.into()),
+        keep_alive: Span::from_secs(connect.keep_alive.into()),
         receive_max: number(id::RECEIVE_MAX, u16::MAX.into()) as u16,
-        will,
+        will: will.clone(),
     };
     let packet_bytes_max = number(id::MAX_PACKET_BYTES, u32::MAX) as usize;
     let (keep_alive, is_bridge) = (connect.keep_alive, connect.is_bridge);
@@ -268,6 +285,7 @@ async fn admit(server: &Server, connect: Connect, caller: &Caller) -> Result<(Ad
         expiry_s,
         aliases_max,
         is_bridge,
+        will,
     };
     Ok((admitted, attach, answer))
 }
@@ -299,7 +317,7 @@ async fn login(server: &Server, connect: &Connect, caller: &Caller) -> Result<Lo
     })
 }
 
-fn will(connect: &Connect, client_id: &str, login: &Login) -> Result<Option<Will>, Reason> {
+fn will(connect: &Connect, client_id: &str, login: &Login) -> Result<Option<Arc<Will>>, Reason> {
     let Some(will) = &connect.will else { return Ok(None) };
     if !topic::is_topic(&will.topic) {
         return Err(Reason::TopicNameInvalid);
@@ -307,25 +325,20 @@ fn will(connect: &Connect, client_id: &str, login: &Login) -> Result<Option<Will
     if !login.may_publish(client_id, &will.topic) {
         return Err(Reason::NotAuthorized);
     }
-    let expires_s = will.properties.number(id::MESSAGE_EXPIRY);
-    let delay_s = will.properties.number(id::WILL_DELAY).unwrap_or(0);
+    let seconds = |id| will.properties.number(id).map(|seconds| Span::from_secs(seconds.into()));
+    let properties = will.properties.of_message().as_bytes().clone();
     let message = Message {
         topic: (&*will.topic).into(),
-        payload: Bytes::copy_from_slice(&will.payload),
+        body: Arc::new(Body { payload: Bytes::copy_from_slice(&will.payload), properties }),
         qos: will.qos,
-        retain: will.retain,
-        properties: will.properties.of_message(),
+        retain: will.retain && !route(&will.topic).is_report(),
         expires: None,
-        retainer: Some(login.id().clone()),
-        stamp: None,
     };
-    Ok(Some(Will {
-        message,
-        expires_s,
-        delay_s,
-        login: login.name.clone(),
-        credential: Some(login.credential().clone()),
-    }))
+    let voucher =
+        Voucher { name: login.name.clone(), login: login.id().clone(), credential: Some(login.credential().clone()) };
+    let valid_for = seconds(id::MESSAGE_EXPIRY);
+    let delay = seconds(id::WILL_DELAY).unwrap_or_default();
+    Ok(Some(Arc::new(Will { message, valid_for, delay, voucher: voucher.encode() })))
 }
 
 /// The properties of a successful CONNACK: everything that differs from the protocol's defaults.

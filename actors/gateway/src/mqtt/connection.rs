@@ -7,6 +7,7 @@
 //! When the connection has to end it *drains*: it reads no more, but finishes what it has read; then it sends the
 //! reason and closes.
 
+mod answering;
 mod encoder;
 mod output;
 
@@ -19,14 +20,10 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use millpond_api::ingest::{Claimant, ConnectionGuard, Keeper, Receipt, Refusal, Source};
-use millpond_client::mqtt::codec::{Ack, Disconnect, Packet, Properties, Reason, Text, Version, acknowledge, encode};
-use millpond_core::{
-    admission::Sender,
-    limits,
-    planted::{self, Bug},
-    time::Span,
-};
+use millpond_api::ingest::{Claimant, ConnectionGuard, Keeper, Refusal, Source};
+use millpond_broker::{FromClient, Outgoing, Sending, Will};
+use millpond_client::mqtt::codec::{Ack, Disconnect, Packet, Properties, Reason, Text, Version, encode};
+use millpond_core::{admission::Sender, limits, time::Span};
 use millpond_env::{Mono, Stream, yield_now};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -35,7 +32,7 @@ use tokio::{
 
 use self::{encoder::MessageEncoder, output::Output};
 use super::{
-    answers::{Answer, Answers},
+    answers::Answers,
     connect::Admitted,
     ingest::Ingest,
     input::Input,
@@ -49,7 +46,7 @@ use super::{
 };
 use crate::{
     auth::{Change, Lease, Login},
-    broker::{Attached, Outgoing, Sending, Session, Signal, Stored},
+    broker::{Line, fingerprint},
 };
 
 /// How long a connection may drain.
@@ -102,10 +99,13 @@ pub(super) struct Connection {
     lease: Lease,
     pub presence: Option<Presence>,
     pub source: Source,
-    pub session: Arc<Session>,
-    pub epoch: u64,
+    pub line: Line,
+    /// Packets that the broker gets next.
+    pub for_broker: Vec<FromClient>,
+    will: Option<Arc<Will>>,
     pub listening: Listening,
-    signal: Arc<Signal>,
+    /// The client was told that its session is present.
+    pub is_resumed: bool,
     pub expiry_s: u32,
     encoder: MessageEncoder,
     /// The client is another broker: it gets no message back, and all with their original `retain` flag.
@@ -114,11 +114,7 @@ pub(super) struct Connection {
     pub(super) traffic: Traffic,
     input: Input,
     pub out: Output,
-    /// The session has more messages than fit into `out`.
-    more: bool,
     sendings: Vec<Sending>,
-    /// Reads the session's next messages from disk.
-    reading: Option<Timer>,
 
     pub known: KnownTopic,
     pub aliases: Vec<Option<Text>>,
@@ -127,7 +123,6 @@ pub(super) struct Connection {
     credit: Option<Credit>,
     ingest: Ingest,
     pub pending: Pending,
-    /// Answers that wait until something is on disk.
     pub answers: Answers,
     pub quota: Quota,
 
@@ -137,7 +132,7 @@ pub(super) struct Connection {
     stopped: Timer,
     draining: Option<Ended>,
     /// Exists as long as the client can receive acknowledgements, or after it has sent DISCONNECT.
-    line: Option<ConnectionGuard>,
+    guard: Option<ConnectionGuard>,
     keeper: Keeper,
 
     /// Publishes after a refused one are no longer acknowledged.
@@ -148,7 +143,7 @@ enum Event {
     Stopped,
     Login(Change),
     Settled(Entry),
-    Answered(Vec<Answer>, bool),
+    Mail,
     Stirred,
     Wrote,
     Credit(Option<OwnedSemaphorePermit>),
@@ -164,13 +159,14 @@ impl Connection {
         buffer: BytesMut,
         out: BytesMut,
         admitted: Admitted,
-        Attached { session, epoch, signal, .. }: Attached,
+        (line, is_resumed): (Line, bool),
         traffic: Traffic,
     ) -> Connection {
         let Admitted { version, client_id, login, lease, presence, keep_alive, expiry_s, is_bridge, .. } = admitted;
         // The protocol allows 1.5 times the client's interval; 0 disables the check.
         let keep_alive = (keep_alive > 0).then(|| Span::from_millis(i64::from(keep_alive) * 1500));
-        let (now, line) = (server.env.now(), ConnectionGuard::default());
+        let now = server.env.now();
+        let guard = ConnectionGuard::default();
         Connection {
             stream,
             version,
@@ -180,19 +176,18 @@ impl Connection {
             login,
             lease,
             presence,
-            session,
-            epoch,
+            line,
+            for_broker: Vec::new(),
+            will: admitted.will,
             listening: Listening::new(server.node.ingest.clone()),
-            signal,
+            is_resumed,
             expiry_s,
             encoder: MessageEncoder::new(version, admitted.packet_bytes_max, admitted.aliases_max),
             is_bridge,
             traffic,
             input: Input::new(buffer),
             out: Output::new(out),
-            more: false,
             sendings: Vec::new(),
-            reading: None,
             known: KnownTopic::default(),
             aliases: Vec::new(),
             chunk: Chunk::default(),
@@ -206,8 +201,8 @@ impl Connection {
             timer: keep_alive.map(|span| server.env.clock.timer(now.after(span))),
             stopped: server.stopped(),
             draining: None,
-            keeper: line.keeper(),
-            line: Some(line),
+            keeper: guard.keeper(),
+            guard: Some(guard),
 
             mute: false,
             server,
@@ -232,9 +227,11 @@ impl Connection {
                 Event::Stopped => Err(Ended::told(Reason::ServerShuttingDown)),
                 Event::Login(change) => self.change_login(change),
                 Event::Settled(entry) => self.settle(entry),
-                Event::Answered(answers, is_stored) => self.answer(answers, is_stored),
-                Event::Stirred => self.send(),
-                Event::Wrote if self.more => self.send(),
+                Event::Mail => self.answer(),
+                Event::Stirred => {
+                    self.send();
+                    Ok(())
+                }
                 Event::Wrote => Ok(()),
                 Event::Credit(credit) => self.submit(credit),
                 Event::Read(read) => self.read(read),
@@ -243,6 +240,11 @@ impl Connection {
         };
         Box::pin(self.farewell(&ended)).await;
         ended
+    }
+
+    /// Closes the socket.
+    pub(super) fn into_session(self) -> (Line, Option<Arc<Will>>) {
+        (self.line, self.will)
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
@@ -255,18 +257,12 @@ impl Connection {
         if let Poll::Ready(entry) = self.pending.poll_front(cx) {
             return Poll::Ready(Event::Settled(entry));
         }
-        if let Poll::Ready((answers, is_stored)) = self.answers.poll_front(cx) {
-            return Poll::Ready(Event::Answered(answers, is_stored));
+        if self.line.poll_mail(cx, &mut self.answers.mail).is_ready() {
+            return Poll::Ready(Event::Mail);
         }
-        if self.draining.is_none() && self.out.room() > 0 {
-            if let Some(reading) = &mut self.reading
-                && reading.as_mut().poll(cx).is_ready()
-            {
-                self.reading = None;
-            }
-            if !self.answers.has_subscriptions() && self.signal.poll(cx).is_ready() {
-                return Poll::Ready(Event::Stirred);
-            }
+        let _ = self.answers.poll_patience(cx);
+        if self.has_messages() {
+            return Poll::Ready(Event::Stirred);
         }
         if !self.out.is_sent() && self.poll_write(cx).is_ready() {
             return Poll::Ready(Event::Wrote);
@@ -293,6 +289,11 @@ impl Connection {
         Poll::Pending
     }
 
+    /// Whether the broker has messages that may be sent now.
+    fn has_messages(&self) -> bool {
+        self.draining.is_none() && self.out.room() > 0 && !self.answers.holds_messages() && self.line.is_stirred()
+    }
+
     /// Back-pressure: more is read only when the data read before has been passed on.
     fn may_read(&self) -> bool {
         self.draining.is_none() && !self.is_held_up() && self.out.room() > 0
@@ -302,7 +303,7 @@ impl Connection {
     fn is_held_up(&self) -> bool {
         self.credit.is_some()
             || self.pending.publishes + self.answers.len() >= limits::MQTT_PENDING_MAX
-            || self.pending.bytes >= limits::MQTT_PENDING_BYTES_MAX
+            || self.pending.bytes + self.answers.bytes >= limits::MQTT_PENDING_BYTES_MAX
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<()> {
@@ -316,7 +317,7 @@ impl Connection {
         if self.draining.is_none() {
             self.draining = Some(ended);
             if ended.lost {
-                self.line = None;
+                self.guard = None;
             }
             self.timer = Some(self.server.env.sleep(DRAIN_MAX));
         }
@@ -325,7 +326,8 @@ impl Connection {
     fn time_is_over(&mut self) -> Result<(), Ended> {
         if self.draining.is_some() {
             // Publishes without a known outcome stay unacknowledged; the client will resend them.
-            (self.pending, self.answers) = (Pending::default(), Answers::default());
+            self.pending = Pending::default();
+            self.answers.clear();
             self.credit = None;
             return Ok(());
         }
@@ -408,101 +410,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Delivers publishes whose outcome is known to subscribers, and acknowledges them.
-    fn settle(&mut self, mut entry: Entry) -> Result<(), Ended> {
-        let (mut answers, mut messages, mut rows) = (Vec::with_capacity(entry.items.len()), Vec::new(), Vec::new());
-        for item in entry.items.drain(..) {
-            let reason = match item.fate {
-                Fate::Submitted => reason_of(&entry.verdict),
-                Fate::Retained if entry.kept.pop_front() == Some(true) => Reason::Success,
-                Fate::Retained => Reason::QuotaExceeded,
-                Fate::Passed | Fate::Known => Reason::Success,
-                Fate::Unmatched => Reason::NoMatchingSubscribers,
-                Fate::Denied(reason) => reason,
-            };
-            if reason.is_success() {
-                let is_new = item.qos < 2 || item.fate == Fate::Known;
-                if !is_new && !self.server.broker.accept(&self.session, self.epoch, item.id, &mut rows) {
-                    // The client publishes the message again on its new connection.
-                    continue;
-                }
-                messages.extend(item.message.map(|message| *message));
-            }
-            if item.id != 0 || !reason.is_success() {
-                let is_final = matches!(item.fate, Fate::Denied(_));
-                answers.push(Answer::Publish { id: item.id, qos: item.qos, reason, is_final });
-            }
-        }
-        self.chunk.recycle(entry.items);
-        let stored = self.server.broker.deliver(messages, Some(&self.session), rows);
-        self.answer_when(stored, answers)
-    }
-
-    /// Sends answers when something is on disk, and after all earlier answers.
-    pub(super) fn answer_when(&mut self, stored: Option<Stored>, answers: Vec<Answer>) -> Result<(), Ended> {
-        let stored = stored.filter(|_| !planted::is(Bug::AckBeforeSessions));
-        if stored.is_none() && self.answers.is_empty() {
-            return self.answer(answers, true);
-        }
-        self.answers.push(stored, answers, &self.server.env);
-        Ok(())
-    }
-
-    fn answer(&mut self, answers: Vec<Answer>, is_stored: bool) -> Result<(), Ended> {
-        // A client gets its own message before the acknowledgement, but none before the answer to its subscription.
-        let is_publish = answers.iter().any(|answer| matches!(answer, Answer::Publish { .. }));
-        let may_send = self.draining.is_none() && !self.answers.has_subscriptions();
-        let mut outcome = if is_publish && may_send && self.signal.is_set() { self.send() } else { Ok(()) };
-        let mut acknowledged = 0;
-        for answer in answers {
-            match answer {
-                Answer::Publish { id, qos, reason, is_final } => {
-                    let (reason, is_final) = if reason.is_success() && !is_stored {
-                        (Reason::QuotaExceeded, false)
-                    } else {
-                        (reason, is_final)
-                    };
-                    self.quota.answered(id, qos, reason.is_success());
-                    if reason.is_success() {
-                        acknowledged += self.acknowledge(id, qos, reason);
-                    } else if let Err(ended) = self.reject((id, qos), reason, is_final) {
-                        outcome = Err(ended);
-                    }
-                }
-                Answer::Packet(packet) => encode(self.version, &packet, self.out.buffer()),
-            }
-        }
-        self.server.metrics.acknowledged.inc_by(acknowledged);
-        outcome
-    }
-
-    fn acknowledge(&mut self, id: u16, qos: u8, reason: Reason) -> u64 {
-        if id == 0 || self.mute || self.out.has_failed() {
-            return 0;
-        }
-        acknowledge(self.version, qos, id, reason as u8, self.out.buffer());
-        1
-    }
-
-    /// Refuses a publish. Only a client with 5.0 can receive the reason, and then it does not resend the message. So
-    /// when the refusal is not `final`, as with a full disk, or the client is an older one, it gets no more
-    /// acknowledgements and its connection is closed after a pause: it keeps the message and resends it.
-    fn reject(&mut self, (id, qos): (u16, u8), reason: Reason, is_final: bool) -> Result<(), Ended> {
-        self.server.metrics.rejected.with_label_values(&[reason.text()]).inc();
-        if id == 0 {
-            return Ok(());
-        }
-        if self.version.is_5() && is_final {
-            self.acknowledge(id, qos, reason);
-            return Ok(());
-        }
-        if !self.mute && self.draining.is_none() {
-            tracing::warn!(client = %self.client_id, reason = reason.text(), "publish refused; closing the connection");
-        }
-        self.mute = true;
-        Err(Ended { pause: true, ..Ended::told(reason) })
-    }
-
     pub(super) fn malformed(&self, error: millpond_client::mqtt::codec::DecodeError) -> Ended {
         use millpond_client::mqtt::codec::DecodeError;
         tracing::info!(client = %self.client_id, %error, "malformed packet from a client");
@@ -514,37 +421,29 @@ impl Connection {
     }
 
     /// Moves messages from the session to `out`.
-    fn send(&mut self) -> Result<(), Ended> {
-        if self.session.is_lost(self.epoch) {
-            return Err(Ended::told(Reason::SessionTakenOver));
-        }
-        let room = self.out.room();
+    fn send(&mut self) {
         let now = self.server.env.now();
         let mut sendings = std::mem::take(&mut self.sendings);
-        self.server.broker.take(&self.session, self.epoch, now, room, &mut sendings);
-        self.more = !sendings.is_empty();
-        if self.reading.is_none() {
-            self.reading = self.server.broker.read(&self.session, self.epoch);
-        }
+        self.line.take(self.out.room(), &mut sendings);
         for sending in sendings.drain(..) {
             match sending {
-                Sending::Publish { id, dup, outgoing } => self.send_one(id, dup, &outgoing, now),
-                Sending::Release(id) => encode(self.version, &release(id), self.out.buffer()),
+                Sending::Publish { id, is_resent, outgoing } => self.send_one(id, is_resent, &outgoing, now),
+                Sending::PubRel(id) => {
+                    let release = Packet::PubRel(Ack { id, reason: 0, properties: Properties::default() });
+                    encode(self.version, &release, self.out.buffer());
+                }
             }
         }
         self.sendings = sendings;
-        if self.more && self.out.buffer().is_empty() {
-            // All were dropped, so no write will ask for the next ones.
-            self.signal.set();
-        }
-        Ok(())
+        self.line.submit(&mut self.for_broker);
     }
 
-    fn send_one(&mut self, id: Option<u16>, dup: bool, outgoing: &Outgoing, now: Mono) {
+    fn send_one(&mut self, id: u16, dup: bool, outgoing: &Outgoing, now: Mono) {
         let message = &outgoing.message;
         if !self.login.may_subscribe(&self.client_id, &message.topic) {
             return self.drop_message(id, "no longer permitted for the subscriber");
         }
+        tracing::trace!(fingerprint = %fingerprint(&message.topic, &message.body.payload), client = %self.client_id, "message sent");
         self.traffic.listens_to(&message.topic);
         if !self.encoder.encode(id, dup, outgoing, now, self.out.buffer()) {
             // The protocol requires to drop the message as if it had been sent.
@@ -552,11 +451,9 @@ impl Connection {
         }
     }
 
-    fn drop_message(&self, id: Option<u16>, why: &str) {
+    fn drop_message(&mut self, id: u16, why: &str) {
         self.server.metrics.rejected.with_label_values(&[why]).inc();
-        if let Some(id) = id {
-            self.session.acknowledged(self.epoch, id);
-        }
+        self.for_broker.extend((id > 0).then_some(FromClient::Skip(id)));
     }
 
     fn change_login(&mut self, change: Change) -> Result<(), Ended> {
@@ -567,7 +464,10 @@ impl Connection {
             Change::Disconnected => return Err(Ended::told(Reason::AdministrativeAction)),
         };
         self.known = KnownTopic::default();
-        self.server.broker.restrict(&self.session, &self.login);
+        self.server.broker.restrict(&self.line.client, &self.login);
+        if self.will.take_if(|will| !self.login.may_publish(&self.client_id, &will.message.topic)).is_some() {
+            self.line.drop_will();
+        }
         self.stop_listening();
         let device = Presence::device_of(&self.login, &self.client_id);
         if device != self.presence.as_ref().map(|presence| &presence.device) {
@@ -601,21 +501,6 @@ impl Connection {
 
     async fn flush(&mut self) {
         poll_fn(|cx| self.poll_write(cx)).await;
-    }
-}
-
-/// PUBREL for a message that the client has received.
-pub(super) fn release(id: u16) -> Packet {
-    Packet::PubRel(Ack { id, reason: 0, properties: Properties::default() })
-}
-
-fn reason_of(verdict: &Receipt) -> Reason {
-    match verdict {
-        Receipt::Stored { .. } => Reason::Success,
-        Receipt::Refused(Refusal::Full) => Reason::QuotaExceeded,
-        Receipt::Refused(Refusal::Stopping) => Reason::ServerShuttingDown,
-        Receipt::Refused(Refusal::NoSite) => Reason::ServerUnavailable,
-        Receipt::Refused(Refusal::Failed | Refusal::DiskFailed) => Reason::Unspecified,
     }
 }
 

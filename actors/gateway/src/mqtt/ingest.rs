@@ -37,6 +37,11 @@ impl Route<'_> {
     pub fn is_telemetry(self) -> bool {
         matches!(self, Route::Device(_) | Route::Many)
     }
+
+    /// Whether its messages go to the site, and are never retained.
+    pub fn is_report(self) -> bool {
+        matches!(self, Route::Reported(_) | Route::Answered(..))
+    }
 }
 
 pub(super) fn route(topic: &str) -> Route<'_> {

@@ -37,7 +37,7 @@ impl Connection {
 
     /// Withdraws the devices that no filter of the session names any more.
     pub(super) fn stop_listening(&mut self) {
-        let filters = self.server.broker.filters(&self.session);
+        let filters = self.line.filters();
         let named: BTreeSet<&str> =
             filters.iter().filter_map(|filter| device_of(filter)).filter(|device| self.may_report(device)).collect();
         let Listening { node, devices } = &mut self.listening;

@@ -1,7 +1,7 @@
 //! Publishes whose outcome is not known yet, in order of arrival.
 //!
 //! One entry stands for the publishes of one read. It is complete when the receipt of its submission has arrived and
-//! its retained messages are stored. Entries complete strictly in order, so that acknowledgements are sent in the order
+//! the site has its reports. Entries complete strictly in order, so that acknowledgements are sent in the order
 //! of their publishes.
 
 use std::{
@@ -11,11 +11,9 @@ use std::{
 };
 
 use millpond_api::ingest::{Receipt, Refusal};
+use millpond_broker::Publish;
 use millpond_client::mqtt::codec::Reason;
-use millpond_query::budget::Charge;
 use tokio::sync::oneshot;
-
-use crate::broker::Message;
 
 /// One publish.
 #[derive(Debug)]
@@ -24,22 +22,20 @@ pub(super) struct Item {
     pub id: u16,
     pub qos: u8,
     pub fate: Fate,
-    /// The message for subscribers, delivered when the publish succeeds.
-    pub message: Option<Box<Message>>,
+    /// What the broker gets when the publish succeeds.
+    pub message: Option<Box<Publish>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     /// The outcome is that of the entry's submission.
     Submitted,
-    /// The outcome is that of the entry's next retained message.
-    Retained,
-    /// Nothing has to be stored.
+    /// The outcome is that of the entry's next report.
+    Reported,
+    /// Only the broker may have to store it.
     Passed,
     /// The same without any subscriber.
     Unmatched,
-    /// A QoS 2 publish that was accepted before.
-    Known,
     Denied(Reason),
 }
 
@@ -53,10 +49,8 @@ pub(super) struct Entry {
     receipt: Option<oneshot::Receiver<Receipt>>,
     keeping: Vec<Keeping>,
     pub verdict: Receipt,
-    /// Whether each retained message was stored, in order.
+    /// Whether each report was stored, in order.
     pub kept: VecDeque<bool>,
-    /// The memory for the retained messages, until the broker has them.
-    pub reserved: Vec<Charge>,
 }
 
 enum Keeping {
@@ -68,7 +62,7 @@ impl Entry {
     pub(super) fn new(items: Vec<Item>, publishes: usize, bytes: usize, keeping: Vec<Kept>) -> Entry {
         let keeping = keeping.into_iter().map(Keeping::Waits).collect();
         let verdict = Receipt::Stored { accepted: 0, duplicates: 0, rejected: 0 };
-        Entry { items, publishes, bytes, receipt: None, keeping, verdict, kept: VecDeque::new(), reserved: Vec::new() }
+        Entry { items, publishes, bytes, receipt: None, keeping, verdict, kept: VecDeque::new() }
     }
 
     pub(super) fn await_receipt(&mut self, receipt: oneshot::Receiver<Receipt>) {
@@ -127,11 +121,6 @@ impl Pending {
     /// Whether the client waits for an acknowledgement.
     pub(super) fn is_awaited(&self) -> bool {
         self.entries.iter().any(|entry| entry.items.iter().any(|item| item.id != 0))
-    }
-
-    /// Whether a QoS 2 publish with this identifier is being processed.
-    pub(super) fn has(&self, id: u16) -> bool {
-        self.entries.iter().any(|entry| entry.items.iter().any(|item| item.id == id && item.qos == 2))
     }
 
     pub(super) fn push(&mut self, entry: Entry) {

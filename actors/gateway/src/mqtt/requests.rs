@@ -4,25 +4,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millpond_api::Publisher;
+use millpond_broker::{Body, Deadline, FromClient, Message, Options};
 use millpond_client::mqtt::codec::{
-    Ack, Disconnect, Packet, Properties, Publish, Reason, Split, SubAck, Subscribe, SubscribeOptions, Text,
-    Unsubscribe, decode, encode, id, split,
+    Disconnect, Packet, Publish, Reason, Split, Subscribe, SubscribeOptions, Text, Unsubscribe, decode, encode, id,
+    split,
 };
 use millpond_core::{block, limits, time::Span};
-use millpond_query::budget::Charge;
 
 use super::{
     answers::Answer,
-    connection::{Connection, Ended, compact, release},
+    connection::{Connection, Ended, compact},
     ingest::{Held, Route, route},
     pending::{Entry, Fate, Item},
     presence::Presence,
     topics::Address,
 };
-use crate::broker::{Message, Row, SubscribeError, topic};
-
-/// Refused filters of one SUBSCRIBE that are logged.
-const LOGGED_REFUSALS_MAX: usize = 8;
+use crate::broker::{content_hash, topic};
 
 /// The publishes of one read.
 pub(super) struct Chunk {
@@ -35,7 +32,6 @@ pub(super) struct Chunk {
     pub is_resent: bool,
     items: Vec<Item>,
     keeping: Vec<std::pin::Pin<Box<dyn Future<Output = bool> + Send>>>,
-    reserved: Vec<Charge>,
     publishes: usize,
     bytes: usize,
     spare: Vec<Item>,
@@ -50,7 +46,6 @@ impl Default for Chunk {
             is_resent: false,
             items: Vec::new(),
             keeping: Vec::new(),
-            reserved: Vec::new(),
             publishes: 0,
             bytes: 0,
             spare: Vec::new(),
@@ -67,9 +62,7 @@ impl Chunk {
         let items = std::mem::replace(&mut self.items, std::mem::take(&mut self.spare));
         let (publishes, bytes) = (std::mem::take(&mut self.publishes), std::mem::take(&mut self.bytes));
         (self.credit_bytes, self.comes_again, self.is_resent) = (0, true, false);
-        let mut entry = Entry::new(items, publishes, bytes, std::mem::take(&mut self.keeping));
-        entry.reserved = std::mem::take(&mut self.reserved);
-        Some(entry)
+        Some(Entry::new(items, publishes, bytes, std::mem::take(&mut self.keeping)))
     }
 
     /// Whether the client waits for an acknowledgement.
@@ -129,38 +122,33 @@ impl Connection {
             }
         }
         self.server.metrics.publishes.inc_by(publishes);
-        handled
+        self.line.submit(&mut self.for_broker);
+        self.answer().and(handled)
     }
 
     fn handle(&mut self, packet: Packet) -> Result<(), Ended> {
         match packet {
-            Packet::PubAck(ack) | Packet::PubComp(ack) => {
-                self.session.acknowledged(self.epoch, ack.id);
-                Ok(())
-            }
-            Packet::PubRec(ack) if ack.reason >= 0x80 => {
-                self.session.acknowledged(self.epoch, ack.id);
-                Ok(())
-            }
-            Packet::PubRec(ack) => {
-                let stored = self.server.broker.received(&self.session, self.epoch, ack.id);
-                self.answer_when(stored, vec![Answer::Packet(release(ack.id))])
-            }
+            Packet::PubAck(ack) => self.for_broker.push(FromClient::PubAck(ack.id)),
+            Packet::PubComp(ack) => self.for_broker.push(FromClient::PubComp(ack.id)),
+            Packet::PubRec(ack) if ack.reason >= 0x80 => self.for_broker.push(FromClient::Skip(ack.id)),
+            Packet::PubRec(ack) => self.for_broker.push(FromClient::PubRec(ack.id)),
             Packet::PubRel(ack) => {
                 self.quota.released(ack.id);
-                let stored = self.server.broker.released(&self.session, self.epoch, ack.id);
-                let complete = Ack { id: ack.id, reason: 0, properties: Properties::default() };
-                self.answer_when(stored, vec![Answer::Packet(Packet::PubComp(complete))])
+                let request = self.remembers_packets().then_some(FromClient::PubRel(ack.id));
+                self.plan(Answer::Complete(ack.id), request);
             }
-            Packet::Subscribe(packet) => self.subscribe(packet),
-            Packet::Unsubscribe(packet) => self.unsubscribe(&packet),
-            Packet::PingReq => {
-                encode(self.version, &Packet::PingResp, self.out.buffer());
-                Ok(())
-            }
-            Packet::Disconnect(packet) => Err(self.disconnect(&packet)),
-            _ => Err(Ended::told(Reason::ProtocolError)),
+            Packet::Subscribe(packet) => self.subscribe(packet)?,
+            Packet::Unsubscribe(packet) => self.unsubscribe(&packet)?,
+            Packet::PingReq => encode(self.version, &Packet::PingResp, self.out.buffer()),
+            Packet::Disconnect(packet) => return Err(self.disconnect(&packet)),
+            _ => return Err(Ended::told(Reason::ProtocolError)),
         }
+        Ok(())
+    }
+
+    /// Whether the broker must know the client's messages of QoS 2, because its session spans connections.
+    fn remembers_packets(&self) -> bool {
+        self.expiry_s > 0 || self.is_resumed
     }
 
     fn published(&mut self, mut publish: Publish, chunk_bytes: usize) -> Result<(), Ended> {
@@ -178,65 +166,43 @@ impl Connection {
         }
         self.chunk.publishes += 1;
         self.chunk.bytes += publish.payload.len() + publish.topic.len();
-        if qos == 2 && (self.session.has_received(packet_id) || !is_first && self.is_processing(packet_id)) {
-            self.chunk.items.push(Item { id: packet_id, qos, fate: Fate::Known, message: None });
+        let item = |fate, message| Item { id: packet_id, qos, fate, message };
+        let is_remembered = qos == 2 && self.remembers_packets();
+        let fingerprint = if qos == 2 { content_hash(&publish.topic, &publish.payload) } else { 0 };
+        let message = |this: &Connection, retain| Some(this.message(&publish, chunk_bytes, retain, fingerprint));
+        if !is_first {
+            self.chunk.items.push(item(Fate::Passed, None));
+        } else if is_remembered && self.is_resumed && self.line.has_received(packet_id, fingerprint) {
+            self.chunk.items.push(item(Fate::Passed, message(self, false)));
         } else if !self.known.allowed {
             self.chunk.items.push(Item::denied((packet_id, qos), Reason::NotAuthorized));
         } else if self.known.telemetry && !(publish.payload.is_empty() && self.known.address.is_some()) {
-            let address = self.known.address.clone();
-            let is_wanted = self.known.wanted || publish.retain;
-            let mut message = is_wanted.then(|| Box::new(self.message(&publish, chunk_bytes, publish.retain)));
-            if publish.retain && message.as_mut().is_some_and(|message| self.retain(message)) {
-                self.chunk.items.push(Item { id: 0, qos: 0, fate: Fate::Retained, message: None });
-            }
-            if packet_id != 0 || message.is_some() {
-                self.chunk.items.push(Item { id: packet_id, qos, fate: Fate::Submitted, message });
+            let is_wanted = self.known.wanted || publish.retain || is_remembered;
+            let message = if is_wanted { message(self, publish.retain) } else { None };
+            if packet_id != 0 || is_wanted {
+                self.chunk.items.push(item(Fate::Submitted, message));
             }
             self.chunk.credit_bytes += credit_bytes(&publish.payload);
             self.chunk.comes_again &= packet_id != 0;
             self.chunk.is_resent |= publish.dup;
+            let address = self.known.address.clone();
             let trace = publish.properties.trace();
             self.chunk.held.push(Held { topic: publish.topic, payload: publish.payload, address, trace });
         } else if self.known.told || self.known.is_firmware && !publish.retain {
-            let message = self.message(&publish, chunk_bytes, false);
-            let (server, login) = (self.server.clone(), (self.login.name.clone(), self.login.id().clone()));
-            let (topic, payload) = (message.topic.clone(), message.payload.clone());
+            let server = self.server.clone();
+            let login = (self.login.name.clone(), self.login.id().clone());
+            let topic = Arc::from(&*publish.topic);
+            let payload = compact(&publish.payload, chunk_bytes);
             self.chunk.keeping.push(Box::pin(async move { server.tell_site(topic, payload, login).await }));
-            self.chunk.items.push(Item { id: packet_id, qos, fate: Fate::Retained, message: Some(Box::new(message)) });
+            self.chunk.items.push(item(Fate::Reported, message(self, false)));
         } else {
-            let mut message = self.message(&publish, chunk_bytes, publish.retain);
-            if publish.retain && !self.retain(&mut message) {
-                self.chunk.items.push(Item::denied((packet_id, qos), Reason::QuotaExceeded));
-                return Ok(());
-            }
-            let fate = match (publish.retain, self.known.wanted) {
-                (true, _) => Fate::Retained,
-                (false, true) => Fate::Passed,
-                (false, false) => Fate::Unmatched,
-            };
             if !self.known.wanted && !publish.payload.is_empty() && !publish.topic.starts_with('$') {
                 self.server.not_taken(&publish.topic, &publish.payload);
             }
-            self.chunk.items.push(Item { id: packet_id, qos, fate, message: Some(Box::new(message)) });
+            let fate = if publish.retain || self.known.wanted { Fate::Passed } else { Fate::Unmatched };
+            self.chunk.items.push(item(fate, message(self, publish.retain)));
         }
         Ok(())
-    }
-
-    /// Whether a QoS 2 publish with this identifier has no outcome yet.
-    fn is_processing(&self, id: u16) -> bool {
-        self.pending.has(id) || self.chunk.items.iter().any(|item| item.id == id && item.qos == 2)
-    }
-
-    /// Starts to store a retained message. When the login has reached its share, the message loses its flag instead.
-    fn retain(&mut self, message: &mut Message) -> bool {
-        match self.server.broker.reserve(&self.session.login, message) {
-            Ok(reserved) => {
-                self.chunk.reserved.push(reserved);
-                self.chunk.keeping.push(self.server.broker.retain(message));
-            }
-            Err(_) => message.retain = false,
-        }
-        message.retain
     }
 
     fn resolve_alias(&mut self, publish: &mut Publish) -> Result<(), Ended> {
@@ -283,7 +249,7 @@ impl Connection {
         known.address =
             if route == Route::Other { self.server.address(name, &self.login.name, &self.client_id) } else { None };
         known.telemetry = route.is_telemetry() || known.address.is_some();
-        known.told = matches!(route, Route::Reported(_) | Route::Answered(..));
+        known.told = route.is_report();
         known.is_firmware = matches!(route, Route::Firmware(_));
         known.is_obeyed = !known.telemetry && super::audited::addressee(name).is_some();
         known.allowed = self.login.may_publish(&self.client_id, name);
@@ -300,52 +266,56 @@ impl Connection {
         Ok(())
     }
 
-    fn message(&self, publish: &Publish, chunk_bytes: usize, retain: bool) -> Message {
-        let expires = publish.properties.number(id::MESSAGE_EXPIRY);
-        Message {
-            topic: (&*publish.topic).into(),
-            // A slice of the read would hold more memory than the login is charged for.
-            payload: compact(&publish.payload, if retain { usize::MAX } else { chunk_bytes }),
-            qos: publish.qos,
-            retain,
-            properties: publish.properties.of_message(),
-            expires: expires.map(|seconds| self.server.env.now().after(Span::from_secs(seconds.into()))),
-            retainer: None,
-            stamp: None,
-        }
+    fn message(
+        &self,
+        publish: &Publish,
+        chunk_bytes: usize,
+        retain: bool,
+        fingerprint: u64,
+    ) -> Box<millpond_broker::Publish> {
+        // A slice of the read would hold more memory than the login is charged for.
+        let payload = compact(&publish.payload, if retain { usize::MAX } else { chunk_bytes });
+        let body = Arc::new(Body { payload, properties: publish.properties.of_message().as_bytes().clone() });
+        let after = |seconds: u32| Deadline::at(self.server.env.now().after(Span::from_secs(seconds.into())));
+        let expires = publish.properties.number(id::MESSAGE_EXPIRY).map(after);
+        Box::new(millpond_broker::Publish {
+            id: publish.id.unwrap_or(0),
+            is_resent: publish.dup,
+            message: Message { topic: (&*publish.topic).into(), body, qos: publish.qos, retain, expires },
+            fingerprint,
+            // The site stores a report, too.
+            is_telemetry: self.known.telemetry || self.known.told,
+        })
     }
 
     fn subscribe(&mut self, packet: Subscribe) -> Result<(), Ended> {
-        let subscription = packet.properties.number(id::SUBSCRIPTION_ID).unwrap_or(0);
-        let (mut codes, mut rows) = (Vec::with_capacity(packet.filters.len()), Vec::new());
-        let mut refusals = 0;
+        let id = packet.properties.number(id::SUBSCRIPTION_ID).unwrap_or(0);
+        let mut outcomes = Vec::with_capacity(packet.filters.len());
+        let mut asked = Vec::new();
         for (filter, options) in &packet.filters {
-            let granted = self.grant(filter, *options, subscription, &mut rows)?;
-            codes.push(match granted {
-                Ok(qos) => qos,
-                Err(reason) => {
-                    refusals += 1;
-                    if refusals <= LOGGED_REFUSALS_MAX {
-                        tracing::info!(client = %self.client_id, filter = &**filter, reason = reason.text(), "subscription refused");
-                    }
-                    if self.version.is_5() { reason as u8 } else { Reason::Unspecified as u8 }
-                }
-            });
+            let refusal = self.refusal(filter, *options)?;
+            outcomes.push((Text::from(&**filter), refusal.map_or(Ok(options.qos), Err)));
+            if refusal.is_some() {
+                continue;
+            }
+            let SubscribeOptions { qos, mut no_local, mut retain_as_published, retain_handling } = *options;
+            if self.is_bridge {
+                no_local = !filter.starts_with("$share/");
+                retain_as_published = true;
+            }
+            let options = Options { qos, no_local, retain_as_published, id };
+            asked.push(millpond_broker::Subscribe { filter: (&**filter).into(), options, retain_handling });
         }
-        let answer = SubAck { id: packet.id, properties: Properties::default(), codes };
-        let stored = self.server.broker.announced(self.server.broker.save(rows));
-        self.answer_when(stored, vec![Answer::Packet(Packet::SubAck(answer))])
+        let request = (!asked.is_empty()).then_some(FromClient::Subscribe(packet.id, asked));
+        self.plan(Answer::Subscribe(packet.id, outcomes), request);
+        // A publish that follows must meet the subscription.
+        self.line.submit(&mut self.for_broker);
+        Ok(())
     }
 
-    fn grant(
-        &mut self,
-        filter: &Text,
-        mut options: SubscribeOptions,
-        subscription: u32,
-        rows: &mut Vec<Row>,
-    ) -> Result<Result<u8, Reason>, Ended> {
-        let shared = filter.strip_prefix("$share/");
-        let (group, topics) = match shared {
+    /// Why a client may not subscribe to a filter.
+    fn refusal(&self, filter: &Text, options: SubscribeOptions) -> Result<Option<Reason>, Ended> {
+        let (group, topics) = match filter.strip_prefix("$share/") {
             None => (None, &**filter),
             Some(rest) => {
                 let (group, topics) = rest.split_once('/').unwrap_or((rest, ""));
@@ -357,38 +327,18 @@ impl Connection {
         }
         let is_group = |name: &str| !name.is_empty() && !name.contains(['+', '#']);
         if !topic::is_filter(topics) || !group.is_none_or(is_group) {
-            return Ok(Err(Reason::TopicFilterInvalid));
+            return Ok(Some(Reason::TopicFilterInvalid));
         }
-        if !self.login.may_subscribe(&self.client_id, topics) {
-            return Ok(Err(Reason::NotAuthorized));
-        }
-        if self.is_bridge {
-            (options.no_local, options.retain_as_published) = (group.is_none(), true);
-        }
-        match self.server.broker.subscribe(&self.session, self.epoch, filter, options, subscription, rows) {
-            Ok(qos) => {
-                self.listen(filter);
-                self.traffic.listens_to(topics);
-                Ok(Ok(qos))
-            }
-            Err(SubscribeError::TooMany | SubscribeError::Exceeded(_)) => Ok(Err(Reason::QuotaExceeded)),
-            Err(SubscribeError::Lost) => Err(Ended::told(Reason::SessionTakenOver)),
-        }
+        Ok((!self.login.may_subscribe(&self.client_id, topics)).then_some(Reason::NotAuthorized))
     }
 
     fn unsubscribe(&mut self, packet: &Unsubscribe) -> Result<(), Ended> {
-        let (mut codes, mut rows) = (Vec::with_capacity(packet.filters.len()), Vec::new());
         if packet.filters.iter().any(|filter| filter.is_empty()) {
             return Err(Ended::told(Reason::ProtocolError));
         }
-        for filter in &packet.filters {
-            let had = self.server.broker.unsubscribe(&self.session, self.epoch, filter, &mut rows);
-            codes.push(if had { Reason::Success as u8 } else { Reason::NoSubscriptionExisted as u8 });
-        }
-        self.stop_listening();
-        let answer = SubAck { id: packet.id, properties: Properties::default(), codes };
-        let stored = self.server.broker.announced(self.server.broker.save(rows));
-        self.answer_when(stored, vec![Answer::Packet(Packet::UnsubAck(answer))])
+        let filters = packet.filters.iter().map(|filter| (&**filter).into()).collect();
+        self.plan(Answer::Unsubscribe(packet.id), Some(FromClient::Unsubscribe(packet.id, filters)));
+        Ok(())
     }
 
     /// Handles DISCONNECT. With any reason but 0 the client wants its will to be published.

@@ -5,10 +5,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use millpond_broker::Caller;
 use millpond_core::{limits::MQTT_SESSIONS_MAX, time::Span};
 use millpond_env::Mono;
-
-use crate::broker::Rival;
 
 /// Meetings that are further apart have nothing to do with each other. Also the pause between two warnings.
 const MEMORY: Span = Span::from_secs(60);
@@ -30,7 +29,7 @@ struct Rivalry {
 }
 
 impl Rivalries {
-    pub fn meet(&mut self, client_id: &Arc<str>, new: &Rival, open: &Rival, now: Mono) -> Meeting {
+    pub fn meet(&mut self, client_id: &Arc<str>, new: &Caller, open: &Caller, now: Mono) -> Meeting {
         let before = self.0.get(client_id).copied().filter(|rivalry| now.since(rivalry.met) < MEMORY);
         let is_fight = before.is_some() || !new.resembles(open);
         let warned = before.and_then(|rivalry| rivalry.warned).filter(|at| now.since(*at) < MEMORY);
@@ -56,12 +55,12 @@ mod tests {
         Mono(seconds * 1_000_000_000)
     }
 
-    fn connection(login: &str, host: u8, port: u16) -> Rival {
-        Rival { login: login.into(), peer: ([10, 0, 0, host], port).into() }
+    fn connection(login: &str, host: u8, port: u16) -> Caller {
+        Caller { login: login.into(), address: ([10, 0, 0, host], port).into() }
     }
 
     /// The meetings of `new` with a connection of `press` from 10.0.0.1, at these seconds.
-    fn meetings<const N: usize>(new: &Rival, seconds: [u64; N]) -> [Meeting; N] {
+    fn meetings<const N: usize>(new: &Caller, seconds: [u64; N]) -> [Meeting; N] {
         let (mut rivalries, open) = (Rivalries::default(), connection("press", 1, 5000));
         seconds.map(|second| rivalries.meet(&"c".into(), new, &open, at(second)))
     }

@@ -15,10 +15,10 @@ use millpond_api::{
     Services,
     ingest::{Receipt, Source},
 };
+use millpond_broker::{Client, Message, Will};
 use millpond_client::mqtt::codec::Text;
-use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_query::{ApiError, budget::UNKNOWN};
+use millpond_query::ApiError;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     auth::{Auth, Reason},
-    broker::{Broker, DueWill, Will},
+    broker::{Broker, Voucher, WillTask},
 };
 
 /// The name of the listener in sources and dead letters.
@@ -122,45 +122,43 @@ impl Server {
         format!("auto-{}-{}", self.boot, self.named.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Publishes the will of a disconnected client like a publish of the client: telemetry or a retained message is
-    /// stored first, then subscribers get it.
-    pub(super) fn publish_will(self: &Arc<Server>, due: DueWill) {
-        let server = self.clone();
-        self.env.spawn(async move {
-            if !server.may_publish_will(&due).await {
-                let (client, topic) = (&due.client_id, &due.will.message.topic);
-                return tracing::info!(%client, %topic, "a client's will is not published: its login may no longer do that");
+    pub(super) async fn attend(self: Arc<Server>, task: WillTask) {
+        match task {
+            WillTask::Vet(stamp, client, will) => {
+                self.broker.vetted(stamp, self.may_publish_will(&client, &will).await)
             }
-            let Will { mut message, expires_s, login, .. } = due.will.clone();
-            message.expires = expires_s.map(|seconds| server.env.now().after(Span::from_secs(seconds.into())));
-            let is_report = matches!(route(&message.topic), Route::Reported(_) | Route::Answered(..));
-            let id = message.retainer.clone().unwrap_or_else(|| UNKNOWN.into());
-            let reserved = (message.retain && !is_report).then(|| server.broker.reserve(&id, &mut message));
-            message.retain = matches!(reserved, Some(Ok(_)));
-            let address = server.address(&message.topic, &login, &due.client_id);
-            let kept = if is_report {
-                server.tell_site(message.topic.clone(), message.payload.clone(), (login, id)).await
-            } else if route(&message.topic) != Route::Other || address.is_some() {
-                server.ingest(&message.topic, address, message.payload.clone(), login).await
-            } else {
-                true
-            };
-            if kept && (!message.retain || server.broker.retain(&message).await) {
-                if let Some(stored) = server.broker.deliver([message], None, Vec::new()) {
-                    let _ = stored.await;
+            WillTask::Store(client, will, _storing) => {
+                if !self.store_will(&client, &will).await {
+                    tracing::warn!(topic = %will.message.topic, "a client's will was refused");
                 }
-            } else {
-                tracing::warn!(topic = %message.topic, "a client's will was refused");
             }
-            drop(due);
-        });
+        }
     }
 
-    async fn may_publish_will(&self, DueWill { will, client_id, .. }: &DueWill) -> bool {
-        let Some(credential) = will.credential.clone() else { return true };
-        match self.auth.login_of(credential).await {
-            Ok(login) => login.may_publish(client_id, &will.message.topic),
+    pub(super) async fn may_publish_will(&self, client: &Client, will: &Will) -> bool {
+        let Some(credential) = Voucher::of(will).and_then(|voucher| voucher.credential) else { return true };
+        let topic = &will.message.topic;
+        let may = match self.auth.login_of(credential).await {
+            Ok(login) => login.may_publish(client.id(), topic),
             Err(reason) => reason == Reason::Unavailable,
+        };
+        if !may {
+            tracing::info!(client = %client.id(), %topic, "a client's will is not published: its login may no longer do that");
+        }
+        may
+    }
+
+    /// Stores a will that is telemetry or a report, like a publish of its client.
+    async fn store_will(&self, client: &Client, will: &Will) -> bool {
+        let Some(Voucher { name, login, .. }) = Voucher::of(will) else { return false };
+        let Message { topic, body, .. } = &will.message;
+        let address = self.address(topic, &name, client.id());
+        if route(topic).is_report() {
+            self.tell_site(topic.clone(), body.payload.clone(), (name, login)).await
+        } else if route(topic) != Route::Other || address.is_some() {
+            self.ingest(topic, address, body.payload.clone(), name).await
+        } else {
+            true
         }
     }
 

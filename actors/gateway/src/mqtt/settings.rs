@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::TopicSettings;
-use crate::{broker::StoredMax, listeners::ListenerSettings};
+use crate::listeners::ListenerSettings;
 
 /// The MQTT listener: 3.1, 3.1.1 and 5.0 on one port.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -39,7 +39,7 @@ pub struct MqttSettings {
     pub session_bytes_max: u64,
     /// Additional topics whose messages are events. Default: none.
     pub topics: Vec<TopicSettings>,
-    /// Filters of topics whose messages stay on the node at which they are published. With `#` the node is a broker of its
+    /// Filters of topics whose messages reach only the clients of the node at which they are published. With `#` the node is a broker of its
     /// own, also for sessions. Default: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub local_topics: Vec<String>,
@@ -112,11 +112,6 @@ impl MqttSettings {
             .chain(of_topics)
             .chain(listeners.flat_map(|(at, one)| one.problems(&format!("mqtt.listeners[{at}]"))))
             .collect()
-    }
-
-    /// The limits for the messages that wait on disk for one client.
-    pub fn stored_max(&self) -> StoredMax {
-        StoredMax { count: self.session_messages_max, bytes: self.session_bytes_max }
     }
 
     /// The longest session expiry in seconds.

@@ -1,11 +1,13 @@
 #![expect(clippy::disallowed_methods, reason = "the listener is started on the runtime of the test")]
 
 mod client;
+mod earlier;
 pub(crate) mod node;
 mod one_broker;
 mod site;
 
 mod standard;
+mod stored;
 mod topics;
 mod twins;
 

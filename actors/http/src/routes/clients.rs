@@ -49,12 +49,12 @@ impl Client {
     fn new(node: &str, state: SessionState) -> Client {
         Client {
             node: node.to_owned(),
-            client: state.client_id.to_string(),
+            client: state.client.id().to_string(),
             user: Login::name_in(&state.login).to_owned(),
             connected: state.peer.is_some(),
             address: state.peer,
-            keep_alive_s: state.keep_alive_s,
-            subscriptions: state.filters,
+            keep_alive_s: u16::try_from(state.keep_alive.as_millis() / 1000).unwrap_or(u16::MAX),
+            subscriptions: state.filters.iter().map(|filter| Box::from(&**filter)).collect(),
             waiting_messages: state.waiting.0,
             waiting_bytes: state.waiting.1,
             dropped_messages: state.dropped,
@@ -104,7 +104,7 @@ async fn list(call: Call) -> Result<Clients, Problem> {
 }
 
 pub(crate) fn here(server: &Server, after: &str, limit: usize) -> Vec<Client> {
-    let (me, sessions) = (server.node.peers.me(), server.broker.sessions(after, limit, server.env.now()));
+    let (me, sessions) = (server.node.peers.me(), server.broker.sessions(after, limit));
     sessions.into_iter().map(|session| Client::new(&me.name, session)).collect()
 }
 
@@ -127,15 +127,14 @@ async fn disconnect(call: Call, JsonBody(wanted): JsonBody<Disconnect>) -> Resul
 
 pub(crate) fn disconnect_here(server: &Server, wanted: &Disconnect) -> Disconnected {
     let (client, user) = (wanted.client.as_deref(), wanted.user.as_deref());
-    let mut sessions = if wanted.end_sessions { server.broker.sessions_of_logins() } else { Vec::new() };
-    sessions.retain(|session| {
-        client.is_none_or(|client| *session.client_id == *client)
-            && user.is_none_or(|user| Login::name_in(&session.login) == user)
-    });
-    sessions.iter().for_each(|session| session.forget_will());
-    let connections = server.auth.disconnect(user, client);
-    sessions.iter().for_each(|session| server.broker.end(session));
-    Disconnected { connections, sessions: sessions.len(), warnings: Warnings::default() }
+    let is_selected = |id: &str, login: &str| {
+        wanted.end_sessions
+            && client.is_none_or(|client| id == client)
+            && user.is_none_or(|user| Login::name_in(login) == user)
+    };
+    let mut connections = 0;
+    let sessions = server.broker.end_sessions(is_selected, || connections = server.auth.disconnect(user, client));
+    Disconnected { connections, sessions, warnings: Warnings::default() }
 }
 
 pub(super) fn routes() -> Vec<Route> {

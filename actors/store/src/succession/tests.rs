@@ -110,7 +110,8 @@ fn continued_records_remember_their_first_numbers_through_two_successions() {
     let second = Disk::default();
     succeed(journal().opener(), second.opener(), (Seq(13), NEXT), |_, _| true).unwrap();
     assert_eq!(first_numbers(&second), [14, 15, 17, 18, 19, 20, 21, 22, 9], "record 16 was a pane");
-    let numbers = FirstNumbers::read(&Store::open(second.opener(), small_options(), ORIGIN).unwrap().0.reader()).unwrap();
+    let numbers =
+        FirstNumbers::read(&Store::open(second.opener(), small_options(), ORIGIN).unwrap().0.reader()).unwrap();
     assert_eq!([13, 14, 16, 17, 99].map(|first| numbers.last_until(Seq(first)).0), [0, 1, 2, 3, 8]);
     let third = Disk::default();
     succeed(second.opener(), third.opener(), (Seq(1), Incarnation(0x3_0001)), |_, _| true).unwrap();

@@ -32,6 +32,11 @@ impl<R: RngExt> MeshCore<R> {
         self.roster.iter().filter(|member| !self.links.is_revoked(member.origin))
     }
 
+    /// The other nodes, also those that are down.
+    pub fn members_of_site(&self) -> impl Iterator<Item = Origin> {
+        self.listed().map(|member| member.origin)
+    }
+
     /// The nodes that were members, and are revoked.
     pub fn removed(&self) -> impl Iterator<Item = &Member> {
         self.roster.iter().filter(|member| self.links.is_revoked(member.origin))

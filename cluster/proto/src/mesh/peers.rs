@@ -43,7 +43,8 @@ impl<R: RngExt> MeshCore<R> {
             reads_columns: true,
             has_births: true,
             keeps_history: true,
-            shares_broker: self.shares_broker,
+            shares_broker: false,
+            shares_facts: self.shares_broker,
         };
         effects.push(Effect::Send { to: peer, class: Class::Alert, message: Message::Hello(hello) });
         if !self.links.is_unlike(addr) {

@@ -169,7 +169,15 @@ impl<R: RngExt> MeshCore<R> {
         if self.membership.health(origin).is_none() {
             return Some((Kind::NodeDown, origin, None));
         }
-        let text = || format!("there is no connection to {name}, although other nodes reach it");
-        self.links.hello_of(origin).is_none().then(|| (Kind::NoLink, origin, Some(text())))
+        let Some(hello) = self.links.hello_of(origin) else {
+            let text = format!("there is no connection to {name}, although other nodes reach it");
+            return Some((Kind::NoLink, origin, Some(text)));
+        };
+        let text = || {
+            format!(
+                "{name} is a separate MQTT broker until it is upgraded: its clients and those here do not get each other's messages"
+            )
+        };
+        (hello.shares_broker && self.shares_broker).then(|| (Kind::SeparateBroker, origin, Some(text())))
     }
 }

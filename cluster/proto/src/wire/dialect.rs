@@ -98,6 +98,7 @@ mod tests {
             reads_columns: true,
             has_births: true,
             keeps_history: true,
+            shares_facts: true,
         };
         let held = Held { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, ranges: vec![(1, 2)], floor: 0 };
         let stored =

@@ -22,6 +22,7 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         copies: None,
         has_duties: false,
         shares_broker: false,
+        shares_facts: false,
         reads_columns: false,
         has_births: false,
         keeps_history: false,

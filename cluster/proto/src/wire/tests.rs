@@ -63,6 +63,7 @@ fn message() -> impl Strategy<Value = Message> {
         copies: None,
         has_duties: version % 2 == 0,
         shares_broker: version % 3 == 0,
+        shares_facts: version % 3 == 1,
         reads_columns: version % 5 == 0,
         has_births: version % 7 == 0,
         keeps_history: version % 11 == 0,

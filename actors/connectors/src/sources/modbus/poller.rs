@@ -229,7 +229,7 @@ impl Connector for Modbus {
             status.up().await;
             let commands = match &mut commands {
                 Some(commands) => commands,
-                none => none.insert(Commands::open(&self.node, name)?),
+                none => none.insert(Commands::open(&self.node, name)),
             };
             let pause = groups.iter().map(|group| group.due.at.since(env.now())).min().unwrap_or_default();
             if env.timeout(pause, commands.due()).await.is_ok()

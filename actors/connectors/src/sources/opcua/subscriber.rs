@@ -102,7 +102,8 @@ impl Connected<'_> {
         let (env, mut intervals) = (&node.env, Intervals::new(settings.repeat));
         let pause = self.search().await?;
         self.catch_up().await?;
-        let (mut commands, mut search_at) = (Commands::open(&node, &settings.name)?, env.now().after(pause));
+        let mut commands = Commands::open(&node, &settings.name);
+        let mut search_at = env.now().after(pause);
         let (mut poll_at, mut repeat_at) = (env.now(), env.now());
         loop {
             let mut news = self.subscriptions.take()?;

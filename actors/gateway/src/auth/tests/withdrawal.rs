@@ -1,11 +1,8 @@
 //! What becomes of leases, sessions and certificates when access is taken away.
 
-use std::{future::poll_fn, net::SocketAddr};
-
-use millpond_client::mqtt::codec::SubscribeOptions;
+use std::future::poll_fn;
 
 use super::*;
-use crate::broker::{Attach, Attached, Broker};
 
 fn settings(users: Vec<UserSettings>) -> AuthSettings {
     AuthSettings { users, ..AuthSettings::default() }
@@ -100,46 +97,6 @@ async fn a_logout_ends_one_session_with_all_its_renewals() {
         assert!(auth.end_session(&cookie).await.unwrap().is_some());
     }
     assert_eq!(auth.session(&renewed).await.unwrap_err(), Reason::LoggedOut);
-}
-
-fn attach(broker: &Broker, login: &str, earlier_login: Option<&str>) -> Attached {
-    let request = Attach {
-        client_id: "client".into(),
-        login: login.into(),
-        earlier_login: earlier_login.map(Arc::from),
-        peer: SocketAddr::new(HERE, 1),
-        clean: false,
-        expiry_s: 60,
-        keep_alive_s: 0,
-        receive_max: 10,
-        will: None,
-    };
-    broker.attach(request).expect("there is capacity")
-}
-
-#[tokio::test]
-async fn sessions_follow_their_users() {
-    let narrow = UserSettings { subscribe: Some(vec!["a/#".into()]), ..viewer("vera", "vera") };
-    let (auth, broker) = (shared(&settings(vec![narrow])), Broker::new());
-    let [vera, removed, device] = ["user/vera", "user/gone", "certificate/gone"].map(|login| {
-        let to = attach(&broker, login, None);
-        for filter in ["#", "$share/g/#", "$share/g/a/b", "a/+"] {
-            broker.subscribe(&to.session, to.epoch, filter, SubscribeOptions::default(), 0, &mut Vec::new()).unwrap();
-        }
-        to
-    });
-    broker.follow_users(&auth);
-    assert_eq!(broker.filters(&vera.session), ["$share/g/a/b".into(), "a/+".into()]);
-    assert!(removed.session.is_lost(removed.epoch) && !device.session.is_lost(device.epoch));
-}
-
-#[test]
-fn one_login_inherits_the_session_of_an_earlier_version() {
-    let broker = Broker::new();
-    attach(&broker, "historian", None);
-    assert!(attach(&broker, "user/historian", Some("historian")).present);
-    assert!(!attach(&broker, "jwt/historian", Some("historian")).present);
-    assert!(attach(&broker, "user/historian", Some("historian")).present);
 }
 
 #[tokio::test]

@@ -12,7 +12,9 @@ use std::{
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
+use millpond_api::broker::{BrokerPeers, SiteBroker};
 use millpond_client::mqtt::codec::*;
+use millpond_core::ids::Origin;
 use millpond_env::{Env, Listener, Stream, testing};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
@@ -27,7 +29,7 @@ use super::{
 };
 use crate::{
     auth::{Auth, AuthSettings, UserSettings},
-    broker::{Broker, tests::stored::MemoryStore},
+    broker::{Broker, testing::MemoryStore},
     listeners::Listeners,
 };
 
@@ -63,19 +65,26 @@ pub(super) struct Served {
 
 impl Served {
     pub(super) fn start(settings: MqttSettings, users: Vec<UserSettings>) -> Served {
-        Served::of(testing::blank_env(), FakeBackend::new(), Broker::new(), settings, users)
+        Served::on(MemoryStore::default(), Broker::new(), settings, users)
+    }
+
+    /// A lone node.
+    pub(super) fn on(store: MemoryStore, broker: Broker, settings: MqttSettings, users: Vec<UserSettings>) -> Served {
+        let served =
+            Served::of(testing::blank_env(), FakeBackend::new(), (Origin([1; _]), broker, store), settings, users);
+        served.broker.review(BrokerPeers::default());
+        served
     }
 
     pub(super) fn of(
         env: Env,
         node: Arc<FakeBackend>,
-        mut broker: Broker,
+        (origin, broker, store): (Origin, Broker, MemoryStore),
         settings: MqttSettings,
         users: Vec<UserSettings>,
     ) -> Served {
-        let store = MemoryStore::default();
-        let opened = broker.open(env.clone(), Arc::new(store.clone()), settings.stored_max());
-        opened.now_or_never().expect("the store is in memory");
+        let opened = broker.open(&env, origin, Arc::new(store.clone()), &settings);
+        opened.now_or_never().expect("the store is in memory").expect("it is readable");
         let broker = Arc::new(broker);
         let auth = Arc::new(
             Auth::new(&env, &AuthSettings { users, ..AuthSettings::default() }, Vec::new()).expect("users are fine"),

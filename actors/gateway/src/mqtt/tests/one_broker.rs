@@ -3,30 +3,32 @@
 use std::time::Duration;
 
 use millpond_api::broker::SiteBroker;
-use millpond_core::ids::Origin;
 use tokio::time::{Instant, sleep};
 
-use super::{site::Site, *};
+use super::{
+    site::{Site, origin},
+    *,
+};
 
 fn site() -> Site {
     Site::start(3, &MqttSettings { anonymous: true, ..MqttSettings::default() }, &[])
 }
 
 /// Resumes or begins a persistent session. Returns whether it was there.
-async fn resume(node: &Served, name: &str) -> (Client, bool) {
+pub(super) async fn resume(node: &Served, name: &str) -> (Client, bool) {
     let mut client = node.dial(Version::V311);
     client.send(&Packet::Connect(Box::new(Connect { clean_start: false, ..hello(Version::V311, name) }))).await;
     let Packet::ConnAck(answer) = client.next().await else { panic!("no CONNACK") };
     (client, answer.session_present)
 }
 
-async fn publish(client: &mut Client, topic: &str, retain: bool, payload: &str) {
+pub(super) async fn publish(client: &mut Client, topic: &str, retain: bool, payload: &str) {
     client.publish(topic, 1, retain, payload).await;
     assert_eq!(client.acknowledged().await, (1, 0));
 }
 
 /// Acknowledges and returns the payloads that come before a long pause. The clock is simulated.
-async fn received(client: &mut Client) -> Vec<String> {
+pub(super) async fn received(client: &mut Client) -> Vec<String> {
     let mut payloads = Vec::new();
     while let Ok(packet) = tokio::time::timeout(Duration::from_secs(20), client.next()).await {
         let Packet::Publish(publish) = packet else { panic!("not a PUBLISH: {packet:?}") };
@@ -161,21 +163,22 @@ async fn two_bridges_do_not_get_each_others_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damaged_requests_of_a_peer_leave_the_broker_working() {
+async fn damaged_frames_of_a_peer_leave_the_broker_working() {
     let site = site();
     let (mut subscriber, _) = resume(&site.nodes[1], "subscriber").await;
     subscriber.subscribe("$share/group/a/#", 1).await;
     let mut publisher = site.nodes[0].connect(Version::V311, "publisher").await;
     publish(&mut publisher, "a/b", true, "retained").await;
     drop(resume(&site.nodes[2], "subscriber").await);
-    let (requests, node) = (site.requests(), &site.nodes[0]);
-    assert!(requests.len() > 10);
+    let frames = site.frames(1);
+    assert!(frames.len() > 5);
+    let node = &site.nodes[0];
     site.cut_off(0);
-    for request in requests {
-        for (at, byte) in (0..request.len()).flat_map(|at| [0, 0x7f, 0xc0, 0xff].map(|byte| (at, byte))) {
-            let mut damaged = request.to_vec();
+    for frame in frames {
+        for (at, byte) in (0..frame.len()).flat_map(|at| [0, 0x7f, 0xc0, 0xff].map(|byte| (at, byte))) {
+            let mut damaged = frame.to_vec();
             damaged[at] = byte;
-            node.broker.clone().answer(Origin([9; _]), damaged.into()).await;
+            node.broker.receive(origin(1), &damaged.into());
         }
     }
     let mut client = node.connect(Version::V311, "later").await;

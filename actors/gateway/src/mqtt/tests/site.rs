@@ -16,7 +16,7 @@ use millpond_env::{Entropy, Env, testing};
 use parking_lot::Mutex;
 
 use super::{node::FakeBackend, *};
-use crate::broker::Broker;
+use crate::broker::{Broker, testing::MemoryStore};
 
 const REVIEW_EVERY: Duration = Duration::from_millis(200);
 
@@ -25,29 +25,27 @@ struct Link {
     to: usize,
     broker: Arc<Broker>,
     is_closed: AtomicBool,
-    /// Requests get no answer, but the mesh has not noticed.
+    /// Frames get no answer, but the mesh has not noticed.
     is_stalled: AtomicBool,
-    requests: Mutex<Vec<Bytes>>,
+    frames: Mutex<Vec<Bytes>>,
 }
 
 #[async_trait]
 impl BrokerLink for Link {
-    async fn ask(&self, request: Bytes, patience: Span) -> Option<Bytes> {
-        self.requests.lock().push(request.clone());
+    async fn send(&self, frame: Bytes, patience: Span) -> bool {
+        self.frames.lock().push(frame.clone());
         let answer = async {
-            if self.is_stalled.load(Ordering::Relaxed) || self.is_closed() {
-                return std::future::pending().await;
+            while self.is_stalled.load(Ordering::Relaxed) {
+                tokio::time::sleep(REVIEW_EVERY).await;
             }
-            tokio::spawn(self.broker.clone().answer(origin(self.from), request)).await.expect("it does not panic")
+            tokio::task::yield_now().await;
+            !self.is_closed.load(Ordering::Relaxed) && self.broker.receive(origin(self.from), &frame)
         };
-        tokio::time::timeout(Duration::from_secs_f64(patience.as_secs_f64()), answer).await.ok()?
-    }
-
-    fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Relaxed)
+        tokio::time::timeout(Duration::from_secs_f64(patience.as_secs_f64()), answer).await == Ok(true)
     }
 }
 
+/// Each start of a node has its own.
 #[derive(Debug)]
 struct OfNode(usize);
 
@@ -57,7 +55,7 @@ impl Entropy for OfNode {
     }
 }
 
-fn origin(node: usize) -> Origin {
+pub(super) fn origin(node: usize) -> Origin {
     Origin([node as u8 + 1; _])
 }
 
@@ -68,13 +66,17 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn start(count: usize, settings: &MqttSettings, users: &[UserSettings]) -> Site {
-        let (env, backend) = (testing::blank_env(), FakeBackend::new());
-        let start = |node| {
-            let (env, mut broker) = (Env { entropy: Arc::new(OfNode(node)), ..env.clone() }, Broker::new());
-            broker.share(&env, origin(node), &settings.local_topics);
-            Served::of(env, backend.clone(), broker, settings.clone(), users.to_vec())
+        Site::on((0..count).map(|_| MemoryStore::default()).collect(), settings, users)
+    }
+
+    pub(super) fn on(stores: Vec<MemoryStore>, settings: &MqttSettings, users: &[UserSettings]) -> Site {
+        let env = testing::blank_env();
+        let backend = FakeBackend::new();
+        let start = |(node, store): (usize, MemoryStore)| {
+            let env = Env { entropy: Arc::new(OfNode(node + 8 * store.0.lock().writes)), ..env.clone() };
+            Served::of(env, backend.clone(), (origin(node), Broker::new(), store), settings.clone(), users.to_vec())
         };
-        let site = Site { nodes: (0..count).map(start).collect(), links: Arc::default() };
+        let site = Site { nodes: stores.into_iter().enumerate().map(start).collect(), links: Arc::default() };
         site.heal();
         let (brokers, links) = (site.brokers(), site.links.clone());
         tokio::spawn(async move {
@@ -95,9 +97,9 @@ impl Site {
         let (brokers, mut links) = (self.brokers(), self.links.lock());
         for (from, to) in (0..brokers.len()).flat_map(|from| (0..brokers.len()).map(move |to| (from, to))) {
             if from != to && !links.iter().any(|link| (link.from, link.to) == (from, to)) {
-                let (is_closed, is_stalled, requests) = Default::default();
-                let link = Arc::new(Link { from, to, broker: brokers[to].clone(), is_closed, is_stalled, requests });
-                brokers[from].clone().linked(origin(to), link.clone());
+                let (is_closed, is_stalled, frames) = Default::default();
+                let link = Arc::new(Link { from, to, broker: brokers[to].clone(), is_closed, is_stalled, frames });
+                brokers[from].linked(origin(to), link.clone());
                 links.push(link);
             }
         }
@@ -105,7 +107,7 @@ impl Site {
     }
 
     /// Closes the links between two nodes.
-    fn cut(&self, one: usize, other: usize) {
+    pub(super) fn cut(&self, one: usize, other: usize) {
         let mut links = self.links.lock();
         let between = links.extract_if(.., |link| [(one, other), (other, one)].contains(&(link.from, link.to)));
         between.for_each(|link| link.is_closed.store(true, Ordering::Relaxed));
@@ -113,8 +115,8 @@ impl Site {
     }
 
     /// Those that the present links have carried.
-    pub(super) fn requests(&self) -> Vec<Bytes> {
-        self.links.lock().iter().flat_map(|link| link.requests.lock().clone()).collect()
+    pub(super) fn frames(&self, from: usize) -> Vec<Bytes> {
+        self.links.lock().iter().filter(|link| link.from == from).flat_map(|link| link.frames.lock().clone()).collect()
     }
 
     pub(super) fn cut_off(&self, node: usize) {
@@ -130,13 +132,12 @@ impl Site {
     }
 }
 
-/// As the mesh does it: a node is live while a peer reaches it, and only the larger side knows who is not.
+/// A node without peers continues alone.
 fn review(brokers: &[Arc<Broker>], links: &[Arc<Link>]) {
-    let peers_of = |node: usize| links.iter().filter(move |link| link.from == node).map(|link| link.to);
     for (node, broker) in brokers.iter().enumerate() {
-        let reachable: BTreeSet<Origin> = peers_of(node).map(origin).collect();
-        let live: BTreeSet<Origin> = peers_of(node).flat_map(peers_of).chain(peers_of(node)).map(origin).collect();
-        let (copies, live) = (reachable.len().min(1), (2 * live.len() > brokers.len()).then_some(live));
-        broker.clone().review(BrokerPeers { reachable, live, replicas: 1, copies, continues_alone: false });
+        let members = (0..brokers.len()).filter(|peer| *peer != node).map(origin).collect();
+        let up: BTreeSet<Origin> = links.iter().filter(|link| link.from == node).map(|link| origin(link.to)).collect();
+        let copies = up.len().min(1);
+        broker.review(BrokerPeers { members, up, copies, always_waits: copies > 0, removed: BTreeSet::new() });
     }
 }

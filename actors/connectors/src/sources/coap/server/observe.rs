@@ -47,8 +47,7 @@ impl Server {
         }
         let (number, filter) =
             (observers.next_number(), if document == Document::Delta { "twin/delta" } else { "commands/+" });
-        let client = format!("source-{}/{}", self.settings.name, observers.count);
-        let mut listening = Listening::open(&self.node, &client, device, filter).ok()?;
+        let mut listening = Listening::open(&self.node, device, filter);
         let (server, request, ended) = (self.clone(), request.clone(), self.stop.child_token());
         observers.all.insert(key.clone(), ended.clone());
         self.node.env.spawn(async move {

@@ -1,0 +1,210 @@
+//! The disk, as the broker uses it.
+//!
+//! | table | rows |
+//! |---|---|
+//! | facts | those of [`millpond_broker::shelf`] |
+//! | retained | the retained messages of local topics, as [`earlier`](super::earlier) describes |
+//! | sessions | only what earlier versions have left |
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::Pin,
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use millpond_broker::{
+    Body, Clocks, ConnectionId, Fact, Input, Stamp, Stored, Write,
+    shelf::{self, Opening, Shelf},
+};
+use millpond_core::{ids::Origin, time::Span};
+use millpond_env::Env;
+
+use super::{fingerprint, hub::Hub};
+
+/// Bytes that are read at once.
+pub(super) const READ_BYTES: usize = 256 << 10;
+/// A large write is divided into transactions of about this size.
+const TRANSACTION_BYTES: usize = 4 << 20;
+/// The pause after a failure of the disk.
+const AGAIN: Span = Span::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BrokerTable {
+    Facts,
+    Retained,
+    Sessions,
+}
+
+/// A row to write; without a value it is deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    pub table: BrokerTable,
+    pub key: Vec<u8>,
+    pub value: Option<Bytes>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the sessions of MQTT clients cannot be read")]
+pub struct Unreadable;
+
+/// Resolves to true when the rows are on disk.
+pub type Written = Pin<Box<dyn Future<Output = bool> + Send>>;
+
+/// Keys with their values.
+pub type Page = Vec<(Vec<u8>, Bytes)>;
+
+#[async_trait]
+pub trait Store: Send + Sync + 'static {
+    /// Writes all rows or none.
+    fn write(&self, rows: Vec<Row>) -> Written;
+
+    /// Rows from key `from` on, in the order of their keys: at least one if there is any, and about `bytes` at most.
+    async fn read(&self, table: BrokerTable, from: Vec<u8>, bytes: usize) -> Result<Page, Unreadable>;
+
+    /// A row could not be decoded. Health shows that until the row is replaced or deleted.
+    fn report_unreadable(&self, table: BrokerTable, key: &[u8], value: &[u8]);
+
+    /// Milliseconds on a clock that continues after a restart and does not follow jumps of the wall clock.
+    fn age_ms(&self) -> i64;
+
+    /// Changes when the store is restored or repaired.
+    fn incarnation(&self) -> u32;
+}
+
+/// Reads the rows whose keys have a prefix, a page at a time.
+pub(super) struct Pages {
+    table: BrokerTable,
+    prefix: Vec<u8>,
+    from: Vec<u8>,
+}
+
+impl Pages {
+    pub fn of(table: BrokerTable, prefix: &[u8]) -> Pages {
+        Pages { table, prefix: prefix.to_vec(), from: prefix.to_vec() }
+    }
+
+    /// `None` at the end.
+    pub async fn next(&mut self, store: &dyn Store) -> Result<Option<Page>, Unreadable> {
+        let mut page = store.read(self.table, self.from.clone(), READ_BYTES).await?;
+        page.retain(|(key, _)| key.starts_with(&self.prefix));
+        let Some((last, _)) = page.last() else { return Ok(None) };
+        self.from = [last, &[0][..]].concat();
+        Ok(Some(page))
+    }
+}
+
+pub(super) async fn open(env: &Env, me: Origin, store: &dyn Store) -> Result<(Shelf, Stored), Unreadable> {
+    let mut opening = Opening::new(store.incarnation(), Clocks { now: env.now(), age_ms: store.age_ms() });
+    let mut pages = Pages::of(BrokerTable::Facts, b"");
+    while let Some(page) = pages.next(store).await? {
+        for (key, value) in page {
+            if opening.add(&key, &value).is_err() {
+                store.report_unreadable(BrokerTable::Facts, &key, &value);
+            }
+        }
+    }
+    if !opening.is_whole() && opening.vector().heads().any(|head| head.log.node != me) {
+        tracing::error!("stored MQTT sessions or messages are missing; taking those of the other nodes instead");
+        opening.discard();
+    } else if !opening.is_whole() {
+        tracing::error!("stored MQTT sessions or messages are missing; continuing with the others");
+    }
+    Ok(opening.finish())
+}
+
+impl Hub {
+    pub(super) fn clocks(&self) -> Clocks {
+        Clocks { now: self.env.now(), age_ms: self.store.age_ms() }
+    }
+
+    /// `more` are written together with the last rows.
+    pub(super) async fn write(self: Arc<Hub>, write: Write, more: Vec<Row>) {
+        let mut thinned = Vec::new();
+        let to_thin = self.shelf.lock().to_thin();
+        for key in to_thin {
+            thinned.push(self.value_of(key).await.ok().flatten());
+        }
+        let shelf::Rows { first, last } = self.shelf.lock().rows(&write, thinned, self.clocks());
+        let row = |(key, value)| Row { table: BrokerTable::Facts, key, value };
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        for next in first {
+            if bytes >= TRANSACTION_BYTES {
+                self.commit(std::mem::take(&mut rows)).await;
+                bytes = 0;
+            }
+            bytes += next.1.as_ref().map_or(0, Bytes::len);
+            rows.push(row(next));
+        }
+        rows.extend(last.into_iter().map(row).chain(more));
+        rows.extend(write.local.iter().map(|(topic, value)| self.retained_row(topic, value.as_ref())));
+        self.commit(rows).await;
+        for (_, fact) in write.added.iter().filter(|_| tracing::enabled!(tracing::Level::TRACE)) {
+            if let Fact::Published(published, Some(body)) = fact {
+                tracing::trace!(fingerprint = %fingerprint(&published.topic, &body.payload), "message stored");
+            }
+        }
+        self.handle(Input::Written);
+        self.progress.notify_waiters();
+    }
+
+    pub(super) async fn load(self: Arc<Hub>, id: ConnectionId, stamps: Vec<Stamp>) {
+        loop {
+            if let Ok(bodies) = self.bodies(&stamps, READ_BYTES).await {
+                return self.handle(Input::Loaded(id, bodies));
+            }
+            self.env.sleep(AGAIN).await;
+        }
+    }
+
+    /// Reads the bodies of the first messages, until they have about this size. The broker forgets those that the disk does
+    /// not have.
+    pub(super) async fn bodies(
+        self: &Arc<Hub>,
+        stamps: &[Stamp],
+        bytes_max: usize,
+    ) -> Result<Vec<(Stamp, Arc<Body>)>, Unreadable> {
+        let wanted = BTreeSet::from_iter(stamps.iter().copied());
+        let mut found = BTreeMap::new();
+        let mut missing = Vec::new();
+        let mut read = BTreeSet::new();
+        let mut bytes = 0;
+        for stamp in stamps {
+            let key = self.shelf.lock().key_of(*stamp);
+            if let Some(key) = key.filter(|key| !read.contains(key)) {
+                if bytes >= bytes_max {
+                    break;
+                }
+                read.insert(key.clone());
+                let value = self.value_of(key.clone()).await?.unwrap_or_default();
+                let all = Shelf::bodies(&value)
+                    .inspect_err(|_| self.store.report_unreadable(BrokerTable::Facts, &key, &value));
+                for (stamp, body) in all.into_iter().flatten().filter(|(stamp, _)| wanted.contains(stamp)) {
+                    bytes += body.bytes();
+                    found.insert(stamp, body);
+                }
+            }
+            if !found.contains_key(stamp) {
+                missing.push(*stamp);
+            }
+        }
+        if !missing.is_empty() {
+            self.handle(Input::Unreadable(missing));
+        }
+        Ok(found.into_iter().collect())
+    }
+
+    async fn value_of(&self, key: Vec<u8>) -> Result<Option<Bytes>, Unreadable> {
+        let page = self.store.read(BrokerTable::Facts, key.clone(), 1).await?;
+        Ok(page.into_iter().find(|(found, _)| *found == key).map(|(_, value)| value))
+    }
+
+    async fn commit(self: &Arc<Hub>, rows: Vec<Row>) {
+        while !self.store.write(rows.clone()).await {
+            self.handle(Input::WriteFailed);
+            self.env.sleep(AGAIN).await;
+        }
+    }
+}
