@@ -44,7 +44,10 @@ impl Mesh {
             Effect::LearnKnown { from, known, has_authority } => self.known_received(from, known, has_authority),
             Effect::TakeAuthority(key) => self.key_received(key),
             Effect::EntriesChanged { unreadable } => self.entries_changed(unreadable),
-            Effect::Member { member, health } => log_member(&self.context.env, &member, health),
+            Effect::Member { member, health } => {
+                self.context.metrics.peers_down.inc_by(u64::from(health == Health::Down));
+                log_member(&self.context.env, &member, health);
+            }
             Effect::Timer { after, token } => {
                 let timer = self.context.env.sleep(after);
                 self.later(timer, Input::Timer(token));

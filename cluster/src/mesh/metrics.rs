@@ -17,6 +17,7 @@ use super::actor::Mesh;
 #[derive(Debug)]
 pub(super) struct MeshMetrics {
     members: IntGauge,
+    pub peers_down: IntCounter,
     pub links: IntGauge,
     pub malformed: IntCounter,
     pub ignored: IntCounter,
@@ -43,6 +44,10 @@ impl MeshMetrics {
     pub fn new(registry: &dyn Register) -> Result<MeshMetrics, prometheus::Error> {
         Ok(MeshMetrics {
             members: registry.gauge("millpond_site_members", "Nodes of the site that are up, this one included")?,
+            peers_down: registry.counter(
+                "millpond_site_peers_down_total",
+                "Times that this node took a peer for down; if it rises while all nodes run, the network is poor",
+            )?,
             links: registry.gauge("millpond_site_links", "Connections to peers")?,
             malformed: registry.counter("millpond_site_malformed_total", "Malformed messages from peers")?,
             ignored: registry.counter(

@@ -11,8 +11,12 @@
 //! client during the gap may come twice or out of order. They must still come, unless their disks were lost.
 //!
 //! A publisher that changes its node while any node is down may overtake the messages that it has left behind.
+//!
+//! None of this excuses a repetition or another order in a site that [knows all](knows_all) that it has acknowledged.
 
 use std::collections::BTreeSet;
+
+use millpond_actors::settings::Ack;
 
 use super::{
     faults::{self, LINKS_NS},
@@ -81,6 +85,16 @@ impl Gap {
 /// The logins at another node than the one before.
 fn moves(logins: &[Login]) -> impl Iterator<Item = &Login> {
     logins.windows(2).filter(|pair| pair[0].node != pair[1].node).map(|pair| &pair[1])
+}
+
+/// Whether a node that can acknowledge always reaches one that has each acknowledged message.
+fn knows_all(evidence: &Evidence, node: &str) -> bool {
+    let nodes = evidence.scenario.nodes.iter().filter(|spec| evidence.are_mates(&spec.name, node)).count();
+    let loses_data = |fault: &Fault| matches!(fault, Fault::Wipe { .. } | Fault::Destroy { .. } | Fault::Damage { .. });
+    let mut of_site = evidence.injections.iter().filter(|injection| faults::is_in_site(evidence, node, &injection.fault));
+    faults::ack_of(evidence, node) == Ack::Site
+        && nodes <= 2 * faults::replicas(evidence, node) + 1
+        && !of_site.any(|injection| loses_data(&injection.fault))
 }
 
 pub fn commands(node: &str, evidence: &Evidence, said: &mut Findings) {
@@ -199,6 +213,8 @@ impl<'a> Group<'a> {
             let mut moves = moves(&chat.logins).filter(|login| between.contains(&login.at));
             moves.find_map(|login| self.outages.iter().find(|outage| outage.overlaps(login.began, login.at)))
         };
+        let is_shared = self.spec.subscription == Subscription::Shared;
+        let may_be_excused = is_shared || !knows_all(self.evidence, &self.spec.node);
         let mut arrived = BTreeSet::new();
         for (time, message) in &subscriber.received {
             let in_gap =
@@ -206,12 +222,13 @@ impl<'a> Group<'a> {
             let example = || self.example(*message, format!("{message} at {} at {}", self.name(number), at(*time)));
             if !arrived.insert(*message) {
                 if self.spec.qos == 2 {
-                    found.twice.add_unless(in_gap(), example);
+                    found.twice.add_unless(in_gap().filter(|_| may_be_excused), example);
                 }
-            } else if arrived.last() != Some(message) && self.spec.subscription != Subscription::Shared {
+            } else if arrived.last() != Some(message) && !is_shared {
                 let moved: Option<Vec<&Gap>> =
                     arrived.range(message + 1..).map(|later| publisher_moved(*message, *later)).collect();
-                found.overtaken.add_unless(moved.map(|outages| outages[0].excused).or_else(in_gap), example);
+                let excused = moved.map(|outages| outages[0].excused).or_else(in_gap);
+                found.overtaken.add_unless(excused.filter(|_| may_be_excused), example);
             }
         }
     }

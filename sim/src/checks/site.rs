@@ -17,6 +17,7 @@ mod panes;
 mod survivors;
 mod twice;
 mod twins;
+mod unanswered;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -104,7 +104,8 @@ async fn list(call: Call) -> Result<Clients, Problem> {
 }
 
 pub(crate) fn here(server: &Server, after: &str, limit: usize) -> Vec<Client> {
-    let (me, sessions) = (server.node.peers.me(), server.broker.sessions(after, limit));
+    let me = server.node.peers.me();
+    let sessions = server.broker.sessions(after, limit);
     sessions.into_iter().map(|session| Client::new(&me.name, session)).collect()
 }
 

@@ -7,7 +7,8 @@
 //! 1. the device had no acknowledgement when the record was written, or when it abandoned its connection to the second
 //!    node while that was cut off, so that the reading in flight arrived afterwards, and
 //! 2. every node that had the first record by then (its writer, and the holders of earlier replicas) was down or cut
-//!    off at some time during the second node's request, or the second node was cut off or had just started.
+//!    off at some time during the second node's request, or the second node was cut off or had just started. A slow disk
+//!    or a poor link counts only if the second node has reported that it [got no response](super::unanswered).
 //!
 //! A source that several nodes have is another: two of them may poll it in one time slot.
 //!
@@ -16,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Doubts, Site, book::Reading, short};
+use super::{Doubts, Site, book::Reading, short, unanswered::unanswered};
 use crate::{
     checks::{
         faults,
@@ -57,7 +58,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
             twice.add_unless(apart.map(|fault| Excuse::ResentWhileApart.by(fault)), || {
                 let device = &site.evidence.witness.devices[reading.0 as usize];
                 let place = |(journal_id, record): (JournalId, u64)| {
-                    let name = site.member_of(journal_id).map_or("nobody", |member| &member.node.name);
+                    let name = site.member_of(journal_id).map_or("a lost node", |member| &member.node.name);
                     format!(
                         "record {record} of {name} ({}) at {}",
                         short(journal_id),
@@ -162,12 +163,14 @@ fn were_apart(
         let stranded = witness.stranded.get(&(device, seq))?;
         return asks.filter(|_| site.member_of(second.0).is_none_or(|member| stranded.contains(&member.node.name)));
     }
+    let is_silent = |name: &str| unanswered(site, &site.member_of(second.0)?.node.name, name, asked);
     let mut holders = site.members.iter().filter(|member| {
         let row = member.copies.get(&first.0).and_then(|copy| copy.book.records.get(&first.1));
         row.is_some_and(|row| ns(member.node.true_ms(row.written_ms)) < again)
     });
-    let are_holders_away = holders.all(|member| troubled(&member.node.name).is_some());
-    asks.or(of_writer(first.0).filter(|_| are_holders_away))
+    let are_holders_away = holders.all(|member| troubled(&member.node.name).or(is_silent(&member.node.name)).is_some());
+    let of_first = of_writer(first.0).or_else(|| is_silent(&site.member_of(first.0)?.node.name));
+    asks.or(of_first.filter(|_| are_holders_away))
 }
 
 /// When a node wrote a record, in ns of the run.

@@ -1,8 +1,8 @@
 //! Each episode in which a device's readings exceed a threshold gives one alert, with the times of those readings.
 //!
 //! The model judges what the device has sent, up to its last acknowledged reading. Later ones may or may not have
-//! arrived. An episode may be split if its device moves to a node that reaches fewer than half of the site, because
-//! the state of the rule cannot follow it there.
+//! arrived. An episode may be split if its device moves to a node that reaches fewer than half of the site, or that
+//! does not reach the former one, because the state of the rule cannot follow it there.
 
 use millpond_core::{
     alert::Alert,
@@ -14,7 +14,7 @@ use super::{alerts::Subject, moves_to_minority};
 use crate::{
     checks::{
         faults,
-        site::Site,
+        site::{Site, unanswered::unanswered},
         tally::{Findings, Tally, stamp, true_time},
     },
     excuse::{Excuse, Excused},
@@ -96,7 +96,26 @@ fn split_by(site: &Site<'_>, subject: &Subject<'_>, episode: &Episode) -> Option
         episode.since <= true_time(moved)
             && resent.is_some_and(|sent| episode.ended.is_none_or(|end| sent.stamp <= end))
     };
-    moves_to_minority(site, subject.device).into_iter().find(|(moved, _)| splits(*moved)).map(|(_, fault)| fault)
+    let mut moves = moves_to_minority(site, subject.device);
+    moves.extend(moves_apart(site, subject, episode));
+    moves.into_iter().find(|(moved, _)| splits(*moved)).map(|(_, fault)| fault)
+}
+
+/// The moves to a node that got no response from the former one, or was cut off from it since the episode began.
+fn moves_apart(site: &Site<'_>, subject: &Subject<'_>, episode: &Episode) -> Vec<(Instant, &'static str)> {
+    let witness = &site.evidence.witness;
+    let Some(first) = subject.device.readings.iter().find(|sent| sent.stamp == episode.since) else {
+        return Vec::new();
+    };
+    let moves = witness.moves.get(&subject.device.name).into_iter().flatten();
+    let apart = moves.filter_map(|(moved, node)| {
+        let former = witness.node_at(subject.device, Instant(moved.0.saturating_sub(1)));
+        let cut =
+            |time: Instant| faults::during(site.evidence, (time, time), |fault| faults::parts(fault, node, former));
+        let lasting_cut = cut(first.measured).and(cut(*moved)).map(|injection| injection.fault.name());
+        Some((*moved, lasting_cut.or_else(|| unanswered(site, node, former, (*moved, *moved)))?))
+    });
+    apart.collect()
 }
 
 /// The excuse for an episode that lacks a reading, because that was lost with its disk.
