@@ -48,6 +48,7 @@ pub struct Broker {
     time: Time,
     started: Mono,
     upkept: Mono,
+    undealt: upkeep::Undealt,
     replica: Replica,
     tables: Tables,
     peers: Peers,
@@ -82,6 +83,7 @@ impl Broker {
             time,
             started: time.now,
             upkept: time.now,
+            undealt: upkeep::Undealt::new(),
             disk: Disk::new(stored.vector.clone()),
             replica: Replica::new(log, stored),
             tables,
@@ -229,7 +231,7 @@ impl Broker {
             self.effects.push(Effect::Wake(local.id));
         }
         let has_backlog = !local.requests.is_empty() || !local.answers.is_empty();
-        if !local.is_safe || has_backlog || !is_due && !local.deliveries.is_empty() {
+        if !local.is_safe || has_backlog || local.is_clearing || !is_due && !local.deliveries.is_empty() {
             self.waiting.insert(local.client().clone());
         }
         self.locals.insert(local.client().clone(), local);

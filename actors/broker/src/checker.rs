@@ -41,6 +41,13 @@ fn the_promise_holds_in_500_schedules() {
 }
 
 #[test]
+fn the_schedules_that_broke_the_promise_keep_it() {
+    for seed in [191, 2859, 11_327, 18_238, 19_555, 22_590] {
+        check(seed..seed + 1);
+    }
+}
+
+#[test]
 #[ignore = "slow: a long simulation"]
 fn the_promise_holds_in_many_schedules() {
     let given = std::env::var("BROKER_SEEDS").unwrap_or_else(|_| "500..5000".into());
@@ -51,25 +58,26 @@ fn the_promise_holds_in_many_schedules() {
 /// A seed that finds a bug saves time. When schedules change, the search continues after it.
 fn first_seed_for(bug: Bug) -> u64 {
     match bug {
-        Bug::LogOnlyForKnownSubscribers => 276,
-        Bug::AckWithoutCopies => 115,
-        Bug::ConfirmWithoutCatchingUp => 2334,
-        Bug::AcceptWithoutPeers => 779,
-        Bug::HideEndedSession => 3197,
-        Bug::CursorForUnknownSubscriptions => 843,
-        Bug::SendBeforeIdIsSafe => 500,
-        Bug::SameIdsAtAllNodes => 3263,
-        Bug::UseIdWithoutClearing => 4874,
-        Bug::NoTwins => 622,
-        Bug::RepetitionByIdAlone => 155,
-        Bug::NoWillsForDeadNode => 254,
-        Bug::WillAfterLaterConnection | Bug::RetainedWillByStampAlone => 59,
-        Bug::WinnerIsNotRepeated => 31,
-        Bug::ExpireWithoutPeers => 115,
-        Bug::DealOnlyOnce => 2,
-        Bug::ForgetBeforeAllHaveIt => 176,
-        Bug::KeepWhatPeersHaveDeleted => 14,
-        Bug::RetireBeforeAllAreHeard => 0,
+        Bug::LogOnlyForKnownSubscribers => 75,
+        Bug::AckWithoutCopies => 5,
+        Bug::ConfirmWithoutCatchingUp => 3500,
+        Bug::AcceptWithoutPeers => 38,
+        Bug::HideEndedSession => 6610,
+        Bug::CursorForUnknownSubscriptions => 216,
+        Bug::SendBeforeIdIsSafe => 1962,
+        Bug::SameIdsAtAllNodes => 352,
+        Bug::UseIdWithoutClearing => 22_590,
+        Bug::NoTwins => 3783,
+        Bug::RepetitionByIdAlone => 182,
+        Bug::NoWillsForDeadNode => 718,
+        Bug::WillAfterLaterConnection => 653,
+        Bug::RetainedWillByStampAlone => 1029,
+        Bug::WinnerIsNotRepeated => 692,
+        Bug::ExpireWithoutPeers => 5,
+        Bug::DealOnlyOnce => 12,
+        Bug::ForgetBeforeAllHaveIt => 121,
+        Bug::KeepWhatPeersHaveDeleted => 5,
+        Bug::RetireBeforeAllAreHeard => 13_660,
     }
 }
 

@@ -139,6 +139,11 @@ impl Tables {
         Some((item, published, grant.filter(|grant| grant.qos.min(published.qos) > 0)?))
     }
 
+    /// Whether an item is a deal for a group that the client has left. Another member must get that.
+    pub fn has_left_group(&self, client: &Client, item: Stamp) -> bool {
+        self.groups.deal(item).is_some_and(|deal| self.groups.options(&deal.filter, client).is_none())
+    }
+
     /// Removes the items that a session's subscriptions no longer ask for.
     pub fn refresh(&mut self, client: &Client) {
         let Some(session) = self.sessions.get_mut(client).filter(|session| session.is_stale) else { return };
@@ -230,7 +235,9 @@ impl Tables {
     }
 
     fn dequeue_unowed(&mut self, client: &Client, mut items: Vec<Stamp>) {
-        items.retain(|item| self.resolve(client, *item).is_none());
+        // A member must finish the deal of a forgotten message.
+        let is_own_deal = |item: Stamp| self.groups.deal(item).is_some() && !self.has_left_group(client, item);
+        items.retain(|item| self.resolve(client, *item).is_none() && !is_own_deal(*item));
         items.into_iter().for_each(|item| self.dequeue(client, item));
     }
 

@@ -91,7 +91,8 @@ fn moves(logins: &[Login]) -> impl Iterator<Item = &Login> {
 fn knows_all(evidence: &Evidence, node: &str) -> bool {
     let nodes = evidence.scenario.nodes.iter().filter(|spec| evidence.are_mates(&spec.name, node)).count();
     let loses_data = |fault: &Fault| matches!(fault, Fault::Wipe { .. } | Fault::Destroy { .. } | Fault::Damage { .. });
-    let mut of_site = evidence.injections.iter().filter(|injection| faults::is_in_site(evidence, node, &injection.fault));
+    let mut of_site =
+        evidence.injections.iter().filter(|injection| faults::is_in_site(evidence, node, &injection.fault));
     faults::ack_of(evidence, node) == Ack::Site
         && nodes <= 2 * faults::replicas(evidence, node) + 1
         && !of_site.any(|injection| loses_data(&injection.fault))

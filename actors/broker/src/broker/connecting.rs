@@ -10,7 +10,7 @@ use super::{
     storing::Urgency,
 };
 use crate::{
-    fact::{Author, Begun, Connection, Fact, State},
+    fact::{Author, Begun, Connection, Fact, State, Step},
     interface::{Answer, Closing, Connect, ConnectionId, Effect, Farewell},
     message::{Client, Deadline, Will},
     planted::{self, Bug},
@@ -183,8 +183,12 @@ impl Broker {
             return false;
         }
         let claim = local.fact.claim;
-        let connections = self.tables.session_of(local.client()).into_iter().flat_map(|of| of.connections.values());
-        let mut former = connections.map(|connection| connection.node());
+        let session = self.tables.session_of(local.client());
+        let connections = session.into_iter().flat_map(|session| session.connections.values());
+        // A delivery can be resent only with the word of its issuer, which the client may have left long ago.
+        let deliveries = session.into_iter().flat_map(|session| session.deliveries.values());
+        let issuers = deliveries.filter(|delivery| delivery.step == Step::Sent && !self.peers.is_fenced());
+        let mut former = connections.map(|connection| connection.node()).chain(issuers.map(|delivery| delivery.issuer));
         !self.peers.is_informed()
             || former.any(|node| site.up.contains(&node) && !self.peers.has_confirmed(node, claim))
             || site.always_waits && site.up.len() >= site.copies && !self.peers.has_copies(self.time.now, claim)

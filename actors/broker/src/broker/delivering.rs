@@ -5,7 +5,10 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
-use millpond_core::planted::{self as in_simulation, Bug as SimulatedBug};
+use millpond_core::{
+    planted::{self as in_simulation, Bug as SimulatedBug},
+    time::Span,
+};
 
 use super::{
     Broker,
@@ -17,6 +20,7 @@ use crate::{
     message::{Body, Client, Grant, Outgoing},
     planted::{self, Bug},
     stamp::Stamp,
+    tables::Direct,
     topic,
 };
 
@@ -26,6 +30,10 @@ const DELIVERIES_MAX: usize = 256;
 const LOADED_MAX: usize = 1024;
 /// The search for retained messages pauses after so many topics without a match.
 const SEARCHED_MAX: usize = 4096;
+/// So many identifiers are cleared at once.
+const CLEARED_MAX: usize = 64;
+/// A client that ignores a PUBREL for an identifier that it does not hold delays its messages by this time.
+const CLEAR_WITHIN: Span = Span::from_secs(5);
 
 /// What to do with the first item of a queue.
 enum Next {
@@ -78,6 +86,7 @@ impl Broker {
         if local.is_safe {
             self.adopt(local);
         }
+        local.is_clearing = false;
         while local.is_accepted() && local.deliveries.len() < DELIVERIES_MAX && self.deliver_one(local) {}
         // Other nodes must not take the session for full.
         if local.progress > self.settings.session_messages_max / 4 {
@@ -117,7 +126,7 @@ impl Broker {
         self.tables.changed.insert(local.client().clone());
     }
 
-    /// An answer that fits no flight is ignored, like that to a PUBREL which only clears.
+    /// An answer that fits no flight is ignored.
     pub(super) fn answered(&mut self, local: &mut Local, packet: &FromClient) {
         use FromClient::{PubAck, PubComp, PubRec, Skip};
         let (PubAck(id) | PubRec(id) | PubComp(id) | Skip(id)) = *packet else { return };
@@ -147,6 +156,7 @@ impl Broker {
                 local.flights.remove(&id);
                 self.complete(local, stamp, delivery);
             }
+            (PubComp(_), None) => _ = local.cleared.entry(id).and_modify(|from| *from = self.time.now),
             // The client waits for a PUBREL in any case.
             (PubRec(_), None) if local.is_safe && local.deliveries.len() < DELIVERIES_MAX && !local.uses(id) => {
                 local.deliveries.push_back((Wait::NONE, Sending::PubRel(id)));
@@ -197,12 +207,13 @@ impl Broker {
 
     /// Returns `false` when there is nothing to send, or it has to wait.
     fn deliver_one(&mut self, local: &mut Local) -> bool {
-        let Some(session) = self.tables.sessions.get_mut(local.client()) else { return false };
-        if let Some(direct) = &mut session.direct
-            && let Some(first) = direct.front()
-        {
-            let is_due = first.message.qos == 0 || local.may_receive();
-            let Some(first) = is_due.then(|| direct.pop()).flatten() else { return false };
+        let Some(session) = self.tables.session_of(local.client()) else { return false };
+        if let Some(first) = session.direct.as_ref().and_then(Direct::front) {
+            if !self.may_send(local, first.message.qos) {
+                return false;
+            }
+            let direct = self.tables.session(local.client()).direct.as_mut();
+            let Some(first) = direct.and_then(Direct::pop) else { return false };
             if !first.message.is_expired(self.time.now) {
                 self.send(local, None, first);
             }
@@ -224,7 +235,15 @@ impl Broker {
                 self.load(local, message);
                 return false;
             }
+            Next::Send(item, outgoing)
+                if !local.reserved.contains_key(&item) && !self.may_send(local, outgoing.message.qos) =>
+            {
+                return false;
+            }
             Next::Send(item, outgoing) => _ = self.send(local, Some(item), outgoing),
+            Next::Skip(item) if self.tables.has_left_group(local.client(), item) => {
+                self.tables.dequeue(local.client(), item);
+            }
             Next::Skip(item) => {
                 self.finish(local, item);
                 // The receipt of its twin does not stay for as long as this message.
@@ -338,11 +357,12 @@ impl Broker {
             return true;
         };
         let outgoing = message.map(|message| Grant::of(options).apply(message.clone()));
-        if outgoing.as_ref().is_some_and(|outgoing| outgoing.message.qos > 0) && !local.may_receive() {
+        let name = name.clone();
+        if !self.may_send(local, outgoing.as_ref().map_or(0, |outgoing| outgoing.message.qos)) {
             return false;
         }
-        let filter = replay.filter.clone();
-        local.replays[0].done = Some(name.clone());
+        let filter = local.replays[0].filter.clone();
+        local.replays[0].done = Some(name);
         local.is_searching = outgoing.is_none();
         if let Some(mut outgoing) = outgoing {
             outgoing.message.retain = true;
@@ -353,7 +373,32 @@ impl Broker {
         true
     }
 
-    /// Returns the packet identifier. Above QoS 0, the client must be able to receive.
+    /// Whether a new message can be sent now. Clears the next identifiers if that is what it needs.
+    ///
+    /// A resend could not clear its identifier again, so the client must have confirmed that before the first send.
+    fn may_send(&self, local: &mut Local, qos: u8) -> bool {
+        if qos > 0 && !local.may_receive() {
+            return false;
+        }
+        let needs_clearing = qos == 2 && local.fact.is_persistent() && self.may_hold_unknown_ids(local);
+        if !needs_clearing || planted::is(Bug::UseIdWithoutClearing) {
+            return true;
+        }
+        let id = self.free_id(local, true);
+        if !local.cleared.contains_key(&id) {
+            let waiting = self.tables.session_of(local.client()).map_or(0, |session| session.waiting.len());
+            let is_unknown = |next: &u16| *next == id || local.is_free(*next) && !local.cleared.contains_key(next);
+            let ids = (id..=id.max(*self.own_ids().end())).filter(is_unknown);
+            for next in Vec::from_iter(ids.take(waiting.clamp(1, CLEARED_MAX).min(local.receive_max))) {
+                local.cleared.insert(next, self.time.now.after(CLEAR_WITHIN));
+                local.deliveries.push_back((Wait::NONE, Sending::PubRel(next)));
+            }
+        }
+        local.is_clearing = local.cleared[&id] > self.time.now;
+        !local.is_clearing
+    }
+
+    /// Returns the packet identifier. A new message needs [`may_send`](Self::may_send).
     fn send(&mut self, local: &mut Local, item: Option<Stamp>, mut outgoing: Outgoing) -> u16 {
         let qos = outgoing.message.qos;
         if let Some(item) = item
@@ -383,9 +428,6 @@ impl Broker {
             if !planted::is(Bug::SendBeforeIdIsSafe) {
                 wait = self.when_safe(stamp);
             }
-            if self.may_hold_unknown_ids(local) && local.cleared.insert(id) && !planted::is(Bug::UseIdWithoutClearing) {
-                local.deliveries.push_back((wait, Sending::PubRel(id)));
-            }
         } else {
             local.flights.insert(id, Flight::Unacknowledged { item, qos });
         }
@@ -407,8 +449,8 @@ impl Broker {
     fn free_id(&self, local: &mut Local, has_fact: bool) -> u16 {
         let (first, last) = self.own_ids().into_inner();
         let from = if has_fact { first } else { local.last_id.saturating_add(1).clamp(first, last) };
-        let is_free = |id: &u16| !local.uses(*id) && !local.resends.values().any(|resent| resent == id);
-        let id = (from..last).chain(1..=u16::MAX).skip_while(|id| *id < first).find(is_free).unwrap_or(last);
+        let id =
+            (from..last).chain(1..=u16::MAX).skip_while(|id| *id < first).find(|id| local.is_free(*id)).unwrap_or(last);
         if !has_fact {
             local.last_id = id;
         }

@@ -1,7 +1,7 @@
 //! A connection at this node.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
 };
 
@@ -48,8 +48,10 @@ pub struct Local {
     pub resends: BTreeMap<Stamp, u16>,
     /// Items that an earlier connection has sent at QoS 2, with the fact that keeps their identifier.
     pub reserved: BTreeMap<Stamp, (Stamp, Delivery)>,
-    /// Identifiers that the client is known not to hold.
-    pub cleared: BTreeSet<u16>,
+    /// Identifiers for which the client was sent a PUBREL in case that it holds them, and from when they may be used.
+    pub cleared: BTreeMap<u16, Mono>,
+    /// A message waits for one of them.
+    pub is_clearing: bool,
     pub replays: VecDeque<Replay>,
     /// The filters for which retained messages are on their way, by packet identifier.
     pub replayed: BTreeMap<u16, Arc<str>>,
@@ -132,7 +134,8 @@ impl Local {
             last_id: 0,
             resends: BTreeMap::new(),
             reserved: BTreeMap::new(),
-            cleared: BTreeSet::new(),
+            cleared: BTreeMap::new(),
+            is_clearing: false,
             replays: VecDeque::new(),
             replayed: BTreeMap::new(),
             is_searching: false,
@@ -144,6 +147,11 @@ impl Local {
 
     pub fn client(&self) -> &Client {
         &self.fact.client
+    }
+
+    /// Whether a new message may have this packet identifier.
+    pub fn is_free(&self, id: u16) -> bool {
+        !self.uses(id) && !self.resends.values().any(|resent| *resent == id)
     }
 
     pub fn is_accepted(&self) -> bool {

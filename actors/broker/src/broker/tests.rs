@@ -1,6 +1,7 @@
 //! What the [checker](crate::checker) does not draw, or does not wait for.
 
 mod features;
+mod frames;
 mod limits;
 mod site;
 
@@ -23,6 +24,7 @@ struct Bench {
     /// The node whose links carry nothing.
     silent: Option<usize>,
     writes: usize,
+    frames: Vec<Bytes>,
     /// What the clients have got, by connection.
     answers: Vec<(u64, Answer)>,
     sent: Vec<(u64, Sending)>,
@@ -97,8 +99,16 @@ impl Bench {
         let log = |node| LogId { node: origin(node), lineage: 1, start: 1 };
         let start = |node| Broker::start(settings.clone(), Box::new(Unlimited), log(node), Stored::default(), time);
         let nodes = (0..count).map(start).collect();
-        let mut bench =
-            Bench { nodes, time, silent: None, writes: 0, answers: Vec::new(), sent: Vec::new(), closed: Vec::new() };
+        let mut bench = Bench {
+            nodes,
+            time,
+            silent: None,
+            writes: 0,
+            frames: Vec::new(),
+            answers: Vec::new(),
+            sent: Vec::new(),
+            closed: Vec::new(),
+        };
         for node in 0..count {
             bench.sees(node, &Vec::from_iter((0..count).filter(|peer| *peer != node)));
         }
@@ -151,12 +161,14 @@ impl Bench {
         Vec::new()
     }
 
-    fn through_frames(&self, sync: Sync) -> Vec<Input> {
+    fn through_frames(&mut self, sync: Sync) -> Vec<Input> {
         let mut sender = Sender::new(sync);
         let mut receiver = Receiver::default();
         let mut inputs = Vec::new();
         while !sender.is_done() {
-            inputs.extend(receiver.receive(&sender.next_frame(Vec::new(), self.time.now), self.time.now).unwrap());
+            let frame = sender.next_frame(Vec::new(), self.time.now);
+            inputs.extend(receiver.receive(&frame, self.time.now).unwrap());
+            self.frames.push(frame);
         }
         inputs
     }

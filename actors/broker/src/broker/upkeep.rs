@@ -1,8 +1,8 @@
 //! What is done because time has passed (rules 6 to 10).
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::time::Span;
+use millpond_core::time::{Mono, Span};
 
 use super::Broker;
 use crate::{
@@ -19,6 +19,11 @@ const RETURN_MIN: Span = Span::from_secs(3);
 const RETURN_UNLIMITED: Span = Span::from_secs(60);
 /// A node that reaches less than half of the site is probably the one that is cut off.
 const OUTNUMBERED_AFTER: Span = Span::from_secs(300);
+/// The time that the deputy has to deal a message.
+const DEAL_WITHIN: Span = Span::from_secs(3);
+
+/// Since when a message waits to be dealt to a group.
+pub(super) type Undealt = BTreeMap<(Stamp, Arc<str>), Mono>;
 
 impl Broker {
     pub(super) fn tick(&mut self) {
@@ -40,6 +45,7 @@ impl Broker {
             self.settle_retained(&stable);
             self.deal_again(&stable);
         }
+        self.deal_undealt(is_deputy);
         // Subscriptions that have ended must not hold messages.
         self.settle();
         self.forget_spare(&stable);
@@ -171,12 +177,22 @@ impl Broker {
         }
     }
 
+    /// The deputy may have forgotten a message before it knew the group. Then any node that has it deals it.
+    fn deal_undealt(&mut self, is_deputy: bool) {
+        let earlier = std::mem::take(&mut self.undealt);
+        for key in self.tables.groups.undealt() {
+            let since = earlier.get(&key).copied().unwrap_or(self.time.now);
+            if is_deputy || self.time.now.since(since) >= DEAL_WITHIN {
+                self.deal(key.0, &key.1, None);
+            } else {
+                self.undealt.insert(key, since);
+            }
+        }
+    }
+
     fn deal_again(&mut self, stable: &Vector) {
         if planted::is(Bug::DealOnlyOnce) {
             return;
-        }
-        for (message, filter) in self.tables.groups.undealt() {
-            self.deal(message, &filter, None);
         }
         self.retract(self.tables.groups.needless());
         for (filter, member) in self.tables.groups.hands() {

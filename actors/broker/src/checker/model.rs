@@ -53,6 +53,7 @@ pub struct Model {
     /// The facts of all sessions so far.
     begun: BTreeSet<Stamp>,
     disk_losses: Vec<(Ms, usize)>,
+    pub crashes: Vec<Ms>,
     /// `None` until the first fault.
     faults_until: Option<Ms>,
     queue_max: usize,
@@ -489,7 +490,16 @@ impl World {
             // The retained messages that a SUBSCRIBE brings end with their connection.
             let is_resumed = self.plan.clients[client].expiry > 0 && model.sessions[client].connections > 1;
             let last = model.sessions[client].last_on_topic.get(topic).copied();
-            if is_subscribed && is_lossless && !(is_resumed && last.is_none()) && !self.may_be_confused(client) {
+            // A message at QoS 0 reaches subscribers at once, and can be lost before it is on a disk.
+            let is_last_lost = last.map(|last| &model.messages[last]).is_some_and(|last| {
+                last.message.qos == 0 && model.crashes.iter().any(|at| (last.at..last.at + AFTERMATH).contains(at))
+            });
+            if is_subscribed
+                && is_lossless
+                && !is_last_lost
+                && !(is_resumed && last.is_none())
+                && !self.may_be_confused(client)
+            {
                 let text = || format!("client {client} has {last:?} on {topic}, the nodes {value}");
                 self.model.expect(Check::SubscriberHasRetained, last == Some(value), text);
             }

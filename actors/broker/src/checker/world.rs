@@ -206,6 +206,7 @@ impl World {
 
     /// A write that was under way may have reached the disk.
     pub fn crash(&mut self, node: usize) {
+        self.model.crashes.push(self.now);
         if let Some(write) = self.nodes[node].write.take().filter(|_| self.rng.random_bool(0.5)) {
             self.nodes[node].disk.apply(write, self.now);
         }

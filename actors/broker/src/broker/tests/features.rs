@@ -130,6 +130,27 @@ fn members_of_a_group_take_turns_and_leave_messages_to_each_other() {
 }
 
 #[test]
+fn a_message_waits_until_its_identifier_is_cleared() {
+    for responds in [true, false] {
+        let mut bench = Bench::new(1);
+        bench.connect(0, 1, lasting("screen"));
+        bench.subscribe(0, 1, "orders", at_qos(2));
+        bench.lose(0, 1);
+        bench.nodes[0].has_new_doubt = true;
+        bench.connect(0, 2, lasting("screen"));
+        bench.connect(0, 3, clean("planner"));
+        bench.publish(0, 3, message("orders", "1", 2));
+        assert!(matches!(bench.sent[..], [(2, Sending::PubRel(1))]));
+        if responds {
+            bench.send(0, 2, FromClient::PubComp(1));
+        } else {
+            bench.wait(5);
+        }
+        assert_eq!(bench.topics_at(2), ["orders"]);
+    }
+}
+
+#[test]
 fn one_login_inherits_the_session_of_an_earlier_version() {
     let mut bench = Bench::new(1);
     let earlier = Client::new("client".into(), "historian".into());
