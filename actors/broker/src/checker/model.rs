@@ -490,9 +490,9 @@ impl World {
             // The retained messages that a SUBSCRIBE brings end with their connection.
             let is_resumed = self.plan.clients[client].expiry > 0 && model.sessions[client].connections > 1;
             let last = model.sessions[client].last_on_topic.get(topic).copied();
-            // A message at QoS 0 reaches subscribers at once, and can be lost before it is on a disk.
+            // A message reaches subscribers at once, and a crash can lose it before it is acknowledged.
             let is_last_lost = last.map(|last| &model.messages[last]).is_some_and(|last| {
-                last.message.qos == 0 && model.crashes.iter().any(|at| (last.at..last.at + AFTERMATH).contains(at))
+                (last.message.qos == 0 || last.acknowledged.is_none()) && model.crashes.iter().any(|at| (last.at..last.at + AFTERMATH).contains(at))
             });
             if is_subscribed
                 && is_lossless
