@@ -50,7 +50,7 @@ impl Mesh {
     pub(super) fn review_broker(&self, view: &SiteView) {
         let shares_facts = |peer: &Origin| self.core.links().hello_of(*peer).map(|hello| hello.shares_facts);
         let listed = self.core.members_of_site().filter(|_| view.has_peers);
-        let members = BTreeSet::from_iter(listed.filter(|peer| !self.separate_brokers.contains(peer)));
+        let mut members = BTreeSet::from_iter(listed.filter(|peer| !self.separate_brokers.contains(peer)));
         let reachable = BTreeSet::from_iter(self.reachable().iter().map(Link::peer));
         // After a start or a stall, a peer is not down only because it has no link yet.
         let is_up = |peer: &Origin| match shares_facts(peer) {
@@ -58,6 +58,8 @@ impl Mesh {
             _ => !view.is_current(),
         };
         let up = BTreeSet::from_iter(members.iter().copied().filter(is_up));
+        // A lone broker would drop the messages for sessions that only its peers know.
+        members.extend(self.core.unmet_peer());
         let copies = if view.has_peers { self.core.copies_of_commands() } else { 0 };
         // Separate brokers, such as those of earlier versions, keep no copies.
         let has_separate =

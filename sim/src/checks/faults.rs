@@ -103,6 +103,12 @@ pub fn disk_losses<'a>(evidence: &'a Evidence, node: &str) -> Vec<&'a Injection>
     all.filter(|injection| is_loss(&injection.fault) && is_in_site(evidence, node, &injection.fault)).collect()
 }
 
+/// Whether the disk of a node is lost, or replaced by a backup, at a moment in the period.
+pub fn loses_disk(evidence: &Evidence, node: &str, (from, to): Period) -> bool {
+    let mut losses = disk_losses(evidence, node).into_iter();
+    losses.any(|loss| loss.fault.node() == Some(node) && (from.0..=to.0).contains(&loss.at_ns))
+}
+
 /// The number of peers that must have a node's records.
 pub fn replicas(evidence: &Evidence, node: &str) -> usize {
     let peers = evidence.scenario.nodes.iter().filter(|spec| spec.name != node && evidence.are_mates(&spec.name, node));

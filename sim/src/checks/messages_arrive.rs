@@ -216,6 +216,11 @@ impl<'a> Group<'a> {
         };
         let is_shared = self.spec.subscription == Subscription::Shared;
         let may_be_excused = is_shared || !knows_all(self.evidence, &self.spec.node);
+        // The publisher may resend what it had sent before the subscription. Any broker delivers that late.
+        let is_from_before = |message: usize, time: Instant| {
+            let begun = subscriber.logins.iter().rfind(|login| login.at <= time && !login.has_session);
+            begun.is_some_and(|login| chat.messages[message].sent < login.subscribed)
+        };
         let mut arrived = BTreeSet::new();
         for (time, message) in &subscriber.received {
             let in_gap =
@@ -225,7 +230,7 @@ impl<'a> Group<'a> {
                 if self.spec.qos == 2 {
                     found.twice.add_unless(in_gap().filter(|_| may_be_excused), example);
                 }
-            } else if arrived.last() != Some(message) && !is_shared {
+            } else if arrived.last() != Some(message) && !is_shared && !is_from_before(*message, *time) {
                 let moved: Option<Vec<&Gap>> =
                     arrived.range(message + 1..).map(|later| publisher_moved(*message, *later)).collect();
                 let excused = moved.map(|outages| outages[0].excused).or_else(in_gap);

@@ -492,7 +492,8 @@ impl World {
             let last = model.sessions[client].last_on_topic.get(topic).copied();
             // A message reaches subscribers at once, and a crash can lose it before it is acknowledged.
             let is_last_lost = last.map(|last| &model.messages[last]).is_some_and(|last| {
-                (last.message.qos == 0 || last.acknowledged.is_none()) && model.crashes.iter().any(|at| (last.at..last.at + AFTERMATH).contains(at))
+                (last.message.qos == 0 || last.acknowledged.is_none())
+                    && model.crashes.iter().any(|at| (last.at..last.at + AFTERMATH).contains(at))
             });
             if is_subscribed
                 && is_lossless

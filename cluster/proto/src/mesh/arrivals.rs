@@ -15,9 +15,6 @@ use crate::{
     replication::JournalId,
 };
 
-/// Stands for the peers of a node that knows none of them.
-const UNMET_PEER: Origin = Origin([0; 16]);
-
 /// What this node knows of arriving devices, and which nodes it must query for the rest.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Arrival {
@@ -143,10 +140,14 @@ impl<R: RngExt> MeshCore<R> {
     /// The next step of deduplication, when it [is due](dedup::Dedup::is_due). See [`Dedup::next`](dedup::Dedup::next).
     pub fn deduplicate(&mut self, time: Time, records: (Seq, Seq), finality: Finality) -> Next {
         let known = self.links.known().filter(|(origin, _)| !self.links.is_rejected(*origin));
-        // A node that has joined, or has a new disk, may not have met any of its peers yet.
-        let has_met_none = self.has_peers && self.links.known().next().is_none() && self.roster.iter().next().is_none();
-        let unmet = has_met_none.then_some((UNMET_PEER, None));
+        let unmet = self.unmet_peer().map(|peer| (peer, None));
         self.dedup.next(time.now, records, finality, known.chain(unmet))
+    }
+
+    /// A node that has joined, or has a new disk, may not have met any of its peers yet. This one stands for them.
+    pub fn unmet_peer(&self) -> Option<Origin> {
+        let has_met_none = self.has_peers && self.links.known().next().is_none() && self.roster.iter().next().is_none();
+        has_met_none.then_some(Origin([0; 16]))
     }
 
     /// A peer has responded to [`Effect::QueryHomes`]. Returns the devices that have published here and to other nodes.

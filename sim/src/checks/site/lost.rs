@@ -12,6 +12,7 @@ use crate::{
         tally::{Findings, Tally},
     },
     evidence::JournalId,
+    witness::Sent,
 };
 
 pub fn check(site: &Site<'_>, said: &mut Findings) {
@@ -26,8 +27,9 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             let at = places(site, (number, seq));
             let node = witness.node_at(device, sent.acked);
             let is_old = site.members.iter().any(|member| is_old(member.node, site.evidence, sent));
-            // Only an origin writes receipts. The replicas of a lost journal age without them.
-            let has_aged_out = is_old && faults::loss_of(site.evidence, node, sent.acked).is_some();
+            // Only an origin writes receipts. The replicas of a lost journal age without them. A restored node
+            // begins a new journal too.
+            let has_aged_out = is_old && faults::loses_disk(site.evidence, node, (sent.measured, Sent::NEVER));
             if at.is_empty() && !is_rejected(site, (number, seq)) && !has_aged_out {
                 let excused = faults::event_lost_with_disk(site.evidence, node, sent.acked);
                 missing.add_unless(excused, || describe(device, seq, sent));

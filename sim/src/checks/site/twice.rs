@@ -7,8 +7,8 @@
 //! 1. the device had no acknowledgement when the record was written, or when it abandoned its connection to the second
 //!    node while that was cut off, so that the reading in flight arrived afterwards, and
 //! 2. every node that had the first record by then (its writer, and the holders of earlier replicas) was down or cut
-//!    off at some time during the second node's request, or the second node was cut off or had just started. A slow disk
-//!    or a poor link counts only if the second node has reported that it [got no response](super::unanswered).
+//!    off at some time during the second node's request, or the second node was cut off or had just started. A poor disk
+//!    or link counts only if the second node has reported that it [got no response](super::unanswered).
 //!
 //! A source that several nodes have is another: two of them may poll it in one time slot.
 //!

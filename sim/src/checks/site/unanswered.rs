@@ -1,4 +1,4 @@
-//! Finds the slow disk or poor link that kept a node from getting a peer's response in time.
+//! Finds the slow or full disk, or the poor link, that kept a node from getting a peer's response in time.
 //!
 //! Such a fault alone proves nothing, since responses mostly still arrive. The node must have reported the failure too.
 
@@ -19,7 +19,7 @@ const REPORTS: [&str; 2] = ["millpond_site_unverified_devices", "millpond_site_p
 pub fn unanswered(site: &Site<'_>, node: &str, peer: &str, period: Period) -> Option<&'static str> {
     let hinders = |fault: &Fault| match fault {
         Fault::Link { node: hit, .. } => hit == node || hit == peer,
-        Fault::SlowDisk { node: hit, .. } => hit == peer,
+        Fault::SlowDisk { node: hit, .. } | Fault::FullDisk { node: hit, .. } => hit == peer,
         _ => false,
     };
     let injection = faults::during(site.evidence, period, hinders)?;

@@ -2,9 +2,10 @@
 //! surviving nodes know that answer.
 //!
 //! A node that reaches fewer than half of the site may be unable to learn of an answer. So may all others, if the node
-//! that got the answer was cut off or failed at that moment.
+//! that got the answer was cut off or failed at that moment. A node that has lost its disk since then knows only what
+//! its peers tell it.
 
-use super::{isolated, minority};
+use super::{isolated, minority, reached};
 use crate::{
     checks::{
         faults,
@@ -30,8 +31,13 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         }
         let answered_at = command.arrivals.iter().rfind(|(time, _)| *time <= command.answered).map(|(_, node)| node);
         for (time, node) in command.arrivals.iter().filter(|(time, _)| *time > command.answered) {
-            let untold = answered_at.filter(|at| *at != node).and_then(|at| isolated(site, at, command.answered));
-            let excused = untold.or(minority(site, node, *time)).map(|fault| Excuse::CommandAgain.by(fault));
+            let has_forgotten = faults::loses_disk(site.evidence, node, (command.answered, *time));
+            let elsewhere = answered_at.filter(|at| *at != node || has_forgotten);
+            let untold = elsewhere.and_then(|at| isolated(site, at, command.answered));
+            let is_alone = has_forgotten && reached(site, node, *time) == 1;
+            let unasked = is_alone.then(|| faults::last_of_site(site.evidence, node, *time));
+            let excused =
+                untold.or(unasked).or(minority(site, node, *time)).map(|fault| Excuse::CommandAgain.by(fault));
             again.add_unless(excused, || {
                 format!("{name}, answered at {}, from {node} at {}", at(command.answered), at(*time))
             });
