@@ -78,6 +78,8 @@ pub struct NodeEvidence {
     /// The periods in which its process was up. The last one ends with the run.
     pub up: Vec<(Instant, Instant)>,
     pub samples: Vec<Sample>,
+    /// Its metrics whenever its process ended. The next sample is too late for these.
+    pub last_metrics: Vec<(Instant, BTreeMap<String, f64>)>,
     /// The reasons for failed starts, with their counts.
     pub failed_starts: BTreeMap<String, u64>,
 }

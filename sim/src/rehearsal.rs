@@ -435,6 +435,7 @@ impl Rehearsal {
                 up: node.up,
                 samples,
                 failed_starts: node.failed_starts,
+                last_metrics: node.last_metrics,
             }
         });
         let evidence = Evidence {

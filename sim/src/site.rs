@@ -59,6 +59,8 @@ pub struct Node {
     /// The periods in which its process was up.
     pub up: Vec<(Instant, Instant)>,
     pub failed_starts: BTreeMap<String, u64>,
+    /// Its metrics whenever its process ended.
+    pub last_metrics: Vec<(Instant, BTreeMap<String, f64>)>,
 }
 
 /// What an operator puts on the disk of a node before it starts.
@@ -126,6 +128,7 @@ impl Node {
             life,
             up: Vec::new(),
             failed_starts: BTreeMap::new(),
+            last_metrics: Vec::new(),
         }
     }
 
@@ -189,6 +192,7 @@ impl Node {
 
     /// Records a power loss or the end of the process.
     pub fn gone(&mut self, now: Instant) {
+        self.last_metrics.push((now, self.metrics()));
         self.life = ProcessState::default();
         self.note_up(false, now);
     }

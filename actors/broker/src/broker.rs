@@ -49,6 +49,8 @@ pub struct Broker {
     started: Mono,
     upkept: Mono,
     undealt: upkeep::Undealt,
+    /// By topic, the last message at QoS 0 that is a fact, until the peers have it. A forwarded one would overtake it.
+    unseen: BTreeMap<Arc<str>, Stamp>,
     replica: Replica,
     tables: Tables,
     peers: Peers,
@@ -84,6 +86,7 @@ impl Broker {
             started: time.now,
             upkept: time.now,
             undealt: upkeep::Undealt::new(),
+            unseen: BTreeMap::new(),
             disk: Disk::new(stored.vector.clone()),
             replica: Replica::new(log, stored),
             tables,

@@ -15,9 +15,9 @@
 //! 3. A device is not counted as this node's own after the mesh has released it, even during its arrival. Its next event
 //!    then records the move again, so a home that was recorded with too few moves does not last.
 //!
-//! If a node does not respond within [`TIMEOUT`], the events are accepted and counted as unverified; resent events may
-//! then be stored twice. To avoid this, a waiting submission is dropped when its sender has disconnected in the
-//! meantime and will resend it to another node: it was not acknowledged.
+//! If a node does not respond within [`TIMEOUT`], its devices count as unverified, and their events are looked up in the
+//! journals and replicas. Those that have no copy yet may be stored twice. To avoid this, a waiting submission is
+//! dropped when its sender has disconnected in the meantime and will resend it to another node: it was not acknowledged.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -142,15 +142,15 @@ impl Handover {
         let arrived = env.timeout(TIMEOUT + GRACE, site.arrive(&devices, TIMEOUT)).await;
         let Arrived { known, homes, unverified } = arrived.unwrap_or_else(|_| Arrived {
             homes: devices.iter().map(|device| Home { device: device.clone(), moves: UNKNOWN_MOVES }).collect(),
-            unverified: devices.len(),
+            unverified: devices.iter().cloned().collect(),
             ..Arrived::default()
         });
-        if unverified > 0 {
+        if !unverified.is_empty() {
             tracing::warn!(
-                devices = unverified,
+                devices = unverified.len(),
                 "other nodes did not report in time which events of these devices they have"
             );
-            self.unverified.fetch_add(unverified as u64, Ordering::Relaxed);
+            self.unverified.fetch_add(unverified.len() as u64, Ordering::Relaxed);
         }
         // The reports are one unit and precede the devices' events, because the journal writes units in order.
         let mut arrivals = by_device(homes, known);
@@ -174,7 +174,12 @@ impl Handover {
                 by_shard[super::ingress::shard_of(&arrival.0.device, plane.shards.len())].push(arrival);
             }
             for (shard, arrivals) in plane.shards.iter().zip(by_shard).filter(|(_, arrivals)| !arrivals.is_empty()) {
+                let devices = arrivals.iter().map(|(home, _)| &home.device);
+                let unverified = Vec::from_iter(devices.filter(|device| unverified.contains(*device)).cloned());
                 let _ = shard.cast(ShardMsg::Arrive(arrivals));
+                if !unverified.is_empty() {
+                    let _ = shard.cast(ShardMsg::Unverified(unverified));
+                }
             }
         }
         let mut state = self.state.lock();
@@ -288,8 +293,8 @@ pub struct Arrived {
     pub known: Vec<Known>,
     /// How often each device has moved, in the order of the request.
     pub homes: Vec<Home>,
-    /// Number of devices for which a node that may know more did not respond in time.
-    pub unverified: usize,
+    /// The devices for which a node that may know more did not respond in time.
+    pub unverified: BTreeSet<String>,
 }
 
 #[cfg(test)]

@@ -114,6 +114,8 @@ pub enum ShardMsg {
     },
     /// Devices that begin to publish to this node, each with what other nodes know of its events.
     Arrive(Vec<(Homecoming, Vec<Known>)>),
+    /// The former home nodes of these devices have not reported their events.
+    Unverified(Vec<String>),
     /// A peer has raised an alert about this device.
     Resume(Arc<str>),
     /// The reply is sent when every submission received before has its verdict.
@@ -247,6 +249,7 @@ impl Actor for Shard {
             }
             ShardMsg::Known { devices, reply } => state.ask_known(devices, reply),
             ShardMsg::Arrive(devices) => state.arrive(devices),
+            ShardMsg::Unverified(devices) => state.doubted.add_unverified(devices),
             ShardMsg::Resume(device) => {
                 let mut out = state.args.core.outputs();
                 state.args.core.resume(&device, &state.args.alerted.unfinished(&device), &mut out.signals);
@@ -308,8 +311,9 @@ impl State {
     }
 
     fn receive(&mut self, part: Part, stored: &mut Stored, me: &ActorRef<ShardMsg>) -> Result<(), ActorProcessingErr> {
-        if self.doubted.holds(&part) {
-            self.doubted.hold(part, Vec::new());
+        let unasked = self.doubted.unasked(&part, stored.asked());
+        if self.doubted.holds(&part) || !unasked.is_empty() {
+            self.doubted.hold(part, unasked);
             return Ok(());
         }
         let is_critical = self.is_critical(&part);
@@ -318,6 +322,7 @@ impl State {
             self.flush();
         }
         let Some((part, admissions)) = self.admit(part, stored)? else { return Ok(()) };
+        self.doubted.admitted(&part, &admissions);
         self.gather.is_urgent |= is_critical;
         self.events(part, admissions);
         if is_critical || self.gather.bytes >= GATHER_BYTES_MAX {
@@ -365,8 +370,8 @@ impl State {
 
     /// Searches the events in doubt among those in memory, in the journal, and in the rest of the site.
     fn look_up(&mut self, me: &ActorRef<ShardMsg>) {
-        let Some(doubts) = self.doubted.begin() else { return };
-        let mut stored = Stored::new(doubts.clone());
+        let Some(mut stored) = self.doubted.begin() else { return };
+        let doubts = stored.asked().clone();
         for (batch, admitted) in self.in_flight.iter().flat_map(|unit| &unit.admissions).chain(&self.gather.admissions)
         {
             stored.add_admitted(batch, admitted);

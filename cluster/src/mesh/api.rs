@@ -173,7 +173,7 @@ impl Homes for MeshApi {
             }
             self.env.sleep(AGAIN).await;
         }
-        Arrived { homes: homes.unwrap_or_default(), unverified: wanted.len(), ..arrived }
+        Arrived { homes: homes.unwrap_or_default(), unverified: wanted.into_iter().collect(), ..arrived }
     }
 
     async fn find_stored(&self, doubts: &Doubts) -> Vec<u64> {

@@ -268,7 +268,9 @@ impl Broker {
         let Some((stamp, published, grant)) = self.tables.resolve(local.client(), item) else {
             return Next::Skip(item);
         };
-        if published.expires.is_some_and(|at| at.has_passed(self.time.now)) || self.is_stale_will(stamp, published) {
+        let was_sent = local.reserved.contains_key(&item) || local.resends.contains_key(&item);
+        let is_expired = !was_sent && published.expires.is_some_and(|at| at.has_passed(self.time.now));
+        if is_expired || self.is_stale_will(stamp, published) {
             return Next::Skip(item);
         }
         match self.replica.body(stamp).or_else(|| local.loaded.get(&stamp)) {

@@ -261,7 +261,14 @@ impl Broker {
         };
         let is_wanted = audience.groups.values().any(|qos| *qos > 0) || audience.clients.iter().any(needs_queue);
         let is_for_unknown = !arrival.is_telemetry && !planted::is(Bug::LogOnlyForKnownSubscribers);
-        if message.qos > 0 && is_wanted || !knows_all && (message.retain || message.qos > 0 && is_for_unknown) {
+        let follows_fact = self.unseen.get(&message.topic).is_some_and(|stamp| !self.peers.have_all_up_seen(*stamp));
+        if message.qos == 0 && !knows_all && (message.retain || follows_fact) {
+            let topic = message.topic.clone();
+            let stamp = self.log(arrival, audience);
+            self.unseen.insert(topic, stamp);
+            return Some(stamp);
+        }
+        if message.qos > 0 && (is_wanted || !knows_all && (message.retain || is_for_unknown)) {
             return Some(self.log(arrival, audience));
         }
         self.forward(&arrival, audience);

@@ -29,6 +29,7 @@ impl Broker {
     pub(super) fn tick(&mut self) {
         self.peers.tick(self.time.now, self.lasting());
         self.write_cursors();
+        self.unseen.retain(|_, stamp| !self.peers.have_all_up_seen(*stamp));
         self.stir();
         if self.time.now.since(self.upkept) < UPKEEP_EVERY || !self.peers.is_known() {
             return;

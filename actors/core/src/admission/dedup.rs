@@ -51,6 +51,11 @@ impl Earlier<'_> {
         self.is_in_doubt |= is_stored.is_none();
         is_stored == Some(true)
     }
+
+    /// Whether a search has found an event that the gate was never told of.
+    fn is_found(&self, time: Timestamp, seq: Option<u64>, content: u64) -> bool {
+        self.stored.is_unverified(self.device) && self.stored.has(self.device, time, seq, content) == Some(true)
+    }
 }
 
 pub(super) fn admit(
@@ -74,7 +79,8 @@ pub(super) fn admit(
         let mode = device_type.and_then(|of| of.dedup).unwrap_or(gate.policy.dedup);
         let dedup = mode != Dedup::Never && !planted::is(Bug::ForgetDuplicates);
         let sender = sender.filter(|_| mode != Dedup::Always);
-        let accepted = if out.rows.is_none() && follows(slot, batch, run, out, dedup) {
+        let is_plain = out.rows.is_none() && !stored.is_unverified(batch.device(run));
+        let accepted = if is_plain && follows(slot, batch, run, out, dedup) {
             slot.last_time = slot.last_time.max(batch.times_of(run).1);
             run.end - run.start
         } else {
@@ -150,6 +156,11 @@ fn judge_rows(
         } else if dedup && is_duplicate(slot, earlier, hashes[row], batch, row, out) {
             counts.duplicates += 1;
             out.set(batch, row, RowVerdict::Duplicate);
+        } else if dedup && earlier.is_found(batch.times[row], batch.seq(row), hashes[row]) {
+            // The gate has just remembered it, so it needs no search when it comes again.
+            counts.duplicates += 1;
+            out.set(batch, row, RowVerdict::Duplicate);
+            slot.last_time = slot.last_time.max(batch.times[row]);
         } else {
             counts.accepted += 1;
             slot.last_time = slot.last_time.max(batch.times[row]);

@@ -26,6 +26,8 @@ pub struct Doubts(BTreeMap<String, BTreeSet<Timestamp>>);
 pub struct Stored {
     asked: Doubts,
     identities: BTreeSet<u64>,
+    /// Devices whose former home node has not reported their events. Any of them may be stored, also a new one.
+    unverified: BTreeSet<String>,
 }
 
 impl Doubts {
@@ -62,7 +64,15 @@ impl Doubts {
 
 impl Stored {
     pub fn new(asked: Doubts) -> Stored {
-        Stored { asked, identities: BTreeSet::new() }
+        Stored { asked, ..Stored::default() }
+    }
+
+    pub fn with_unverified(self, unverified: BTreeSet<String>) -> Stored {
+        Stored { unverified, ..self }
+    }
+
+    pub(super) fn is_unverified(&self, device: &str) -> bool {
+        self.unverified.contains(device)
     }
 
     pub fn asked(&self) -> &Doubts {

@@ -411,6 +411,26 @@ fn a_stored_event_has_the_identity_that_the_gate_gives_its_resend() {
 }
 
 #[test]
+fn a_gate_that_was_not_told_of_a_device_takes_what_a_search_finds_for_duplicates() {
+    for is_numbered in [true, false] {
+        let events = [1, 2, 3].map(|number| event("p", number - 9, is_numbered.then_some(number as u64), 0.0));
+        let mut earlier = batch(&events[..2]);
+        let mut admitted = Admitted::default();
+        gate(Policy::default()).admit_from((None, &Stored::default()), NOW, &mut earlier, &mut admitted);
+
+        let mut resent = batch(&events);
+        let mut doubts = Doubts::default();
+        doubts.add(&resent, |_| true);
+        let mut stored = Stored::new(doubts).with_unverified(["p".to_owned()].into());
+        stored.add_admitted(&earlier, &admitted);
+        let mut gate = gate(Policy::default());
+        gate.admit_from((None, &stored), NOW, &mut resent, &mut admitted);
+        assert_eq!(letters(&admitted, 3), "dda");
+        assert_eq!(admit(&mut gate, &events), "ddd");
+    }
+}
+
+#[test]
 fn without_dedup_everything_is_new() {
     let mut gate = gate(Policy { dedup: Dedup::Never, ..Policy::default() });
     let rows = [event("p", -1, 1, 0.0), event("p", -1, 1, 0.0), event("p", -1, None, 0.0), event("p", -1, None, 0.0)];

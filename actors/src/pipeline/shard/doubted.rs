@@ -1,9 +1,14 @@
 //! Submissions with events that the gate may have forgotten wait while these are looked up in the journals of the site.
 //! So do later submissions of the same devices; others pass.
+//!
+//! A device whose former home node has not responded is unverified: all its events are looked up, until one is new.
 
 use std::collections::{BTreeSet, VecDeque};
 
-use millpond_core::admission::Doubts;
+use millpond_core::{
+    admission::{Admitted, Doubts, Stored},
+    batch::UNTIMED,
+};
 
 use super::Part;
 
@@ -13,6 +18,7 @@ pub(super) struct Doubted {
     /// All devices of these parts, and those about whose events the gate has doubts.
     held: BTreeSet<String>,
     doubted: BTreeSet<String>,
+    unverified: BTreeSet<String>,
     is_looking: bool,
 }
 
@@ -26,6 +32,36 @@ impl Doubted {
         !self.held.is_empty() && devices(part).any(|device| self.held.contains(device))
     }
 
+    pub fn add_unverified(&mut self, devices: Vec<String>) {
+        self.unverified.extend(devices);
+    }
+
+    /// The unverified devices of which a part has events that were not looked up.
+    pub fn unasked(&self, part: &Part, asked: &Doubts) -> Vec<String> {
+        let mut devices = Vec::new();
+        for batch in part.batches.iter().map(|inbound| &inbound.batch).filter(|_| !self.unverified.is_empty()) {
+            for run in batch.runs().iter().filter(|run| self.unverified.contains(batch.device(run))) {
+                let device = batch.device(run);
+                if batch.times[run.rows()].iter().any(|time| *time != UNTIMED && !asked.has(device, *time)) {
+                    devices.push(device.to_owned());
+                }
+            }
+        }
+        devices
+    }
+
+    /// The gate has judged a part.
+    pub fn admitted(&mut self, part: &Part, admissions: &[Admitted]) {
+        if self.unverified.is_empty() {
+            return;
+        }
+        for (inbound, admitted) in part.batches.iter().zip(admissions) {
+            for run in inbound.batch.runs().iter().filter(|run| run.rows().any(|row| admitted.is_accepted(row))) {
+                self.unverified.remove(inbound.batch.device(run));
+            }
+        }
+    }
+
     pub fn hold(&mut self, part: Part, doubted: Vec<String>) {
         self.held.extend(devices(&part).map(str::to_owned));
         self.doubted.extend(doubted);
@@ -33,7 +69,7 @@ impl Doubted {
     }
 
     /// What to look up now, for all waiting parts. Call [`release`](Self::release) when it is found.
-    pub fn begin(&mut self) -> Option<Doubts> {
+    pub fn begin(&mut self) -> Option<Stored> {
         if self.is_looking || self.parts.is_empty() {
             return None;
         }
@@ -42,12 +78,15 @@ impl Doubted {
         for inbound in self.parts.iter().flat_map(|part| &part.batches) {
             doubts.add(&inbound.batch, |device| self.doubted.contains(device));
         }
-        Some(doubts)
+        let unverified = self.doubted.intersection(&self.unverified).cloned().collect();
+        Some(Stored::new(doubts).with_unverified(unverified))
     }
 
     /// All parts, to be checked again in this order.
     pub fn release(&mut self) -> VecDeque<Part> {
-        std::mem::take(self).parts
+        let Doubted { parts, unverified, .. } = std::mem::take(self);
+        self.unverified = unverified;
+        parts
     }
 }
 

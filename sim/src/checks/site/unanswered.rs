@@ -4,12 +4,10 @@
 
 use super::Site;
 use crate::{
-    checks::{
-        faults::{self, Period},
-        stays_bounded::metric,
-    },
-    evidence::Sample,
+    checks::faults::{self, Period},
+    evidence::NodeEvidence,
     scenario::Fault,
+    world::core::Instant,
 };
 
 /// One of these rises when a node stops waiting for a peer.
@@ -24,39 +22,36 @@ pub fn unanswered(site: &Site<'_>, node: &str, peer: &str, period: Period) -> Op
     };
     let injection = faults::during(site.evidence, period, hinders)?;
     let (begin, _) = faults::period(injection);
-    let samples = &site.evidence.node(node)?.samples;
-    has_reported(samples, (begin, period.1)).then(|| injection.fault.name())
+    has_reported(&counts(site.evidence.node(node)?), (begin, period.1)).then(|| injection.fault.name())
 }
 
-fn has_reported(samples: &[Sample], (from, to): Period) -> bool {
-    let mut steps = samples.windows(2).filter(|step| step[0].at <= to && from <= step[1].at);
-    steps.any(|step| REPORTS.iter().any(|name| metric(&step[0], name) < metric(&step[1], name)))
+/// The sum of the reports since the last start, in the order of time.
+fn counts(node: &NodeEvidence) -> Vec<(Instant, f64)> {
+    let sampled = node.samples.iter().map(|sample| (sample.at, &sample.metrics));
+    let all = node.last_metrics.iter().map(|(at, metrics)| (*at, metrics)).chain(sampled);
+    let mut counts =
+        Vec::from_iter(all.map(|(at, metrics)| (at, REPORTS.iter().filter_map(|name| metrics.get(*name)).sum())));
+    counts.extend(node.last_metrics.iter().map(|(at, _)| (*at, 0.0)));
+    counts.sort_by_key(|(at, _)| *at);
+    counts
+}
+
+fn has_reported(counts: &[(Instant, f64)], (from, to): Period) -> bool {
+    counts
+        .iter()
+        .zip(counts.iter().skip(1))
+        .any(|((begin, before), (end, after))| *begin <= to && from <= *end && before < after)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
-    use crate::world::core::Instant;
-
-    fn sample(at: u64, peers_down: f64) -> Sample {
-        Sample {
-            at: Instant(at),
-            up: true,
-            disk_used: 0,
-            disk_free: 0,
-            buffered: 0,
-            carried: BTreeMap::new(),
-            metrics: BTreeMap::from([(REPORTS[1].to_owned(), peers_down)]),
-        }
-    }
 
     #[test]
     fn a_report_counts_only_for_its_own_time() {
-        let samples = [sample(0, 0.0), sample(10, 0.0), sample(20, 1.0), sample(30, 1.0)];
-        assert!(has_reported(&samples, (Instant(12), Instant(14))));
-        assert!(!has_reported(&samples, (Instant(2), Instant(8))));
-        assert!(!has_reported(&samples, (Instant(22), Instant(28))));
+        let counts = [(0, 0.0), (10, 0.0), (20, 1.0), (30, 1.0)].map(|(at, count)| (Instant(at), count));
+        assert!(has_reported(&counts, (Instant(12), Instant(14))));
+        assert!(!has_reported(&counts, (Instant(2), Instant(8))));
+        assert!(!has_reported(&counts, (Instant(22), Instant(28))));
     }
 }

@@ -238,6 +238,7 @@ impl Stage {
             given: Vec::new(),
             lake: None,
             failed_starts: Default::default(),
+            last_metrics: Vec::new(),
         };
         let answer = |n: i64| Probe {
             at: second(n * 30 + 1),

@@ -165,9 +165,13 @@ fn to_publish(topic: &str, qos: u8, id: u16, payload: &str) -> Publish {
 
 impl Client {
     async fn expect_publish(&mut self) -> Publish {
-        match self.next().await {
-            Packet::Publish(publish) => publish,
-            other => panic!("not a PUBLISH: {other:?}"),
+        loop {
+            match self.next().await {
+                Packet::Publish(publish) => return publish,
+                // A node clears the identifiers of a session that is older than its start.
+                Packet::PubRel(release) => self.send(&Packet::PubComp(release)).await,
+                other => panic!("not a PUBLISH: {other:?}"),
+            }
         }
     }
 

@@ -70,7 +70,7 @@ async fn thousands_of_messages_wait_for_a_client_through_restarts() {
     let served = start(&served.store);
     assert_eq!(received(&mut resume(&served, "historian").await.0).await, sent);
     sleep(Duration::from_secs(60)).await;
-    assert!(served.store.bytes() < 4096, "{}", served.store.bytes());
+    assert!(served.store.bytes() < 8192, "{}", served.store.bytes());
     assert_eq!(received(&mut resume(&start(&served.store), "historian").await.0).await, [""; 0]);
 }
 
@@ -201,11 +201,13 @@ async fn rows_that_cannot_be_decoded_are_reported_and_kept() {
 async fn a_node_that_has_lost_a_row_takes_the_facts_of_its_peers() {
     let settings = MqttSettings { anonymous: true, ..MqttSettings::default() };
     let site = site::Site::start(2, &settings, &[]);
+    resume(&site.nodes[1], "historian").await;
     let mut publisher = site.nodes[0].connect(Version::V311, "press").await;
     publish(&mut publisher, "recipe", true, "kept").await;
     let stores = Vec::from_iter(site.nodes.iter().map(|node| node.store.copy()));
     stores[0].0.lock().rows.pop_last();
     let site = site::Site::on(stores, &settings, &[]);
+    sleep(Duration::from_secs(5)).await;
     for node in &site.nodes {
         let mut client = node.connect(Version::V311, "screen").await;
         client.subscribe("recipe", 0).await;

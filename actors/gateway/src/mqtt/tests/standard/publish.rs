@@ -114,7 +114,7 @@ async fn a_message_expires_while_it_waits() {
         client.send(&Packet::Publish(Publish { properties, ..to_publish("a", 1, id, "x") })).await;
         client.acknowledged().await;
     }
-    served.pass(40);
+    tokio::time::sleep(std::time::Duration::from_secs(40)).await;
     let (mut reader, _) = open(&served, resumed("reader")).await;
     assert_eq!(reader.expect_publish().await.properties.number(id::MESSAGE_EXPIRY), Some(60));
     reader.ping().await;

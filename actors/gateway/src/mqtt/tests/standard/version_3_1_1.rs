@@ -241,6 +241,7 @@ async fn a_will_is_published_once_unless_the_client_says_good_bye() {
     for retain in [false, true] {
         drop(open(&served, with_will(retain)).await);
         assert_eq!(&reader.expect_publish().await.payload[..], b"gone");
+        reader.ping().await;
         assert_eq!(served.store.retained().len(), usize::from(retain));
         // The session goes on without the will.
         let (client, answer) = open(&served, kept("c")).await;
