@@ -83,10 +83,9 @@ class Coap(Case):
         until("the command", lambda: "flush" in commands.read_text())
         run("coap-client-notls", "-m", "post", "-e", '{"liters":3}', self.url("commands/7/result"))
         assert self.node.call("/v1/devices/valve/commands/7")["answer"] == {"liters": 3}
-        assert len(self.node.call("/v1/clients")["clients"]) == 2
         self.node.config.write_text(self.node.config.read_text().split("[[auth.users]]")[0])
         self.node.call("/v1/reload", method="POST")
-        until("the end of the observations", lambda: not self.node.call("/v1/clients")["clients"])
+        until("the end of the observations", lambda: self.node.log.read_text().count("an observation ends") == 2)
 
     def test_with_dtls_a_key_is_the_login_of_its_device(self) -> None:
         port, own, key = free_port(), free_port(), "sixteen-letters!"

@@ -165,7 +165,7 @@ class History(Pair):
     def test_a_loss_needs_force_and_is_not_forgotten(self) -> None:
         north, south = self.pair("site.replica_max_bytes = 500_000\n")
         fill(north)
-        assert "at south" in until("the reason", lambda: shortage(north))
+        assert "on south" in until("the reason", lambda: shortage(north))
         lose(north, "north", south)
         self.assertRaisesRegex(AssertionError, "(?s)would lose history.*--force", south.cli, "node", "remove", "north")
         assert "north" in members(south)

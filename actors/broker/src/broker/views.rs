@@ -116,7 +116,9 @@ impl Broker {
         let all = self.tables.sessions.range((start, Bound::Unbounded));
         let here = all.filter(|(client, session)| {
             let is_alive = session.expired_for(self.time.now).is_none() && !session.begun.is_empty();
-            is_alive && self.reaches(Reach::EachNode, client)
+            // One that ended with an earlier start of the node stays only for its will.
+            let is_usable = session.is_persistent() || self.locals.contains_key(*client);
+            is_alive && is_usable && self.reaches(Reach::EachNode, client)
         });
         here.map(|(client, session)| (client, login_of(client, session), session.queue_len()))
     }

@@ -67,7 +67,9 @@ impl Server {
             };
             tokio::select! {
                 biased;
-                () = lease.lost(|login| login.may_send_for(&key.0)) => {}
+                () = lease.lost(|login| login.may_send_for(&key.0)) => {
+                    tracing::info!(device = key.0, "an observation ends with its login");
+                }
                 _ = ended.run_until_cancelled(notify) => {}
             }
             let mut state = server.state.lock();
