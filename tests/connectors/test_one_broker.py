@@ -83,6 +83,9 @@ class OneBroker(Site):
             nodes.remove(lost)
             until("all messages", lambda turn=turn, sent=sent: have(100 * turn + 100) and all(one.is_published() for one in sent))
             if turn < 2:
+                # A member that is only down might still serve clients. With five members, QoS 2 could then be repeated.
+                until("its failure", lambda: nodes[0].metric("site_members") == 2)
+                nodes[0].cli("node", "remove", ["west", "south"][turn])
                 nodes.append(Node(self, SAFE, f"spare-{turn}", joins=nodes[0]))
                 until("the spare", lambda: nodes[-1].metric("site_links") == 2)
                 # Only a node that has learned the subscriptions passes a message on.

@@ -5,6 +5,8 @@ use millpond_core::planted::{Bug, plant};
 use super::run;
 
 const SEEDS: [u64; 3] = [1, 2, 3];
+/// Any change gives a seed another course, so a bug is searched with more of them.
+const SEARCHED: u64 = 16;
 
 /// The scenario keeps its promises with every seed, and breaks one with each of the bugs.
 fn check(scenario: &str, bugs: &[Bug]) {
@@ -14,7 +16,7 @@ fn check(scenario: &str, bugs: &[Bug]) {
     }
     for bug in bugs {
         plant(Some(*bug));
-        let is_found = SEEDS.into_iter().any(|seed| !run(scenario, seed).report.kept());
+        let is_found = (1..=SEARCHED).any(|seed| !run(scenario, seed).report.kept());
         plant(None);
         assert!(is_found, "{bug:?} was not found");
     }
