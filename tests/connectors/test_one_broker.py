@@ -85,7 +85,7 @@ class OneBroker(Site):
             if turn < 2:
                 # A member that is only down might still serve clients. With five members, QoS 2 could then be repeated.
                 until("its failure", lambda: nodes[0].metric("site_members") == 2)
-                nodes[0].cli("node", "remove", ["west", "south"][turn])
+                nodes[0].cli("node", "remove", ["west", "south"][turn], "--force")
                 nodes.append(Node(self, SAFE, f"spare-{turn}", joins=nodes[0]))
                 until("the spare", lambda: nodes[-1].metric("site_links") == 2)
                 # Only a node that has learned the subscriptions passes a message on.
