@@ -19,7 +19,11 @@ class Coap(Case):
         made = subprocess.run([MILLPOND, "token", "new", "valve"], capture_output=True, text=True, check=True)
         self.token, self.port, user = made.stdout.strip(), free_port(), made.stderr.split("\n\n")[0]
         self.node = Node(
-            self, f'http.anonymous = true\n[[sources.coap]]\nname = "radio"\nlisten = "127.0.0.1:{self.port}"\n{user}', in_site=True
+            self,
+            f'http.anonymous = true\n[[sources.coap]]\nname = "radio"\nlisten = "127.0.0.1:{self.port}"\n{user}',
+            in_site=True,
+            logs=True,
+            sets={"log.level": "info"},
         )
         until("the listener", lambda: self.node.metric("source_up"))
 
@@ -85,7 +89,7 @@ class Coap(Case):
         assert self.node.call("/v1/devices/valve/commands/7")["answer"] == {"liters": 3}
         self.node.config.write_text(self.node.config.read_text().split("[[auth.users]]")[0])
         self.node.call("/v1/reload", method="POST")
-        until("the end of the observations", lambda: self.node.log.read_text().count("an observation ends") == 2)
+        until("the end of the observations", lambda: (self.folder / "mill.stderr").read_text().count("an observation ends") == 2)
 
     def test_with_dtls_a_key_is_the_login_of_its_device(self) -> None:
         port, own, key = free_port(), free_port(), "sixteen-letters!"
