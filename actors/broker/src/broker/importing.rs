@@ -9,8 +9,8 @@ use millpond_core::time::Span;
 use super::Broker;
 use crate::{
     fact::{
-        Author, Begun, Connection, Deal, Delivery, Fact, Packet, Part, PartOf, Retained, State, Step, Subscription,
-        Unusual,
+        Author, Begun, Connection, Cursor, Deal, Delivery, Fact, Packet, Part, PartOf, Retained, State, Step,
+        Subscription, Unusual,
     },
     interface::Reach,
     message::{Client, Deadline, Message, Options, Will},
@@ -110,10 +110,24 @@ impl Broker {
             deal.map_or(message, |deal| self.add(Fact::Deal(Arc::new(deal))))
         });
         let session = self.tables.session_of(client).and_then(|session| session.begun.keys().next().copied());
-        if let Some((session, id)) = session.zip(sent_as).filter(|_| needs_id) {
-            let delivery = Delivery { id, issuer: self.me(), claim: Stamp::imported(0, self.me()), item, step };
-            let part = Part::Delivery(Arc::new(delivery));
-            self.add(Fact::Part(Arc::new(PartOf { client: client.clone(), session, part })));
-        }
+        let Some((session, id)) = session.zip(sent_as) else { return };
+        let part = if needs_id {
+            Part::Delivery(Arc::new(Delivery {
+                id,
+                issuer: self.me(),
+                claim: Stamp::imported(0, self.me()),
+                item,
+                step,
+            }))
+        } else {
+            let sent = Vec::from_iter(item.map(|item| (item, id)));
+            Part::Cursor(Arc::new(Cursor {
+                done: Vector::default(),
+                known: Vector::default(),
+                sent,
+                replays: Vec::new(),
+            }))
+        };
+        self.add(Fact::Part(Arc::new(PartOf { client: client.clone(), session, part })));
     }
 }
