@@ -49,8 +49,8 @@ pub struct BrokerPeers {
     pub copies: usize,
     /// Otherwise a message waits for them only a few seconds.
     pub always_waits: bool,
-    /// Former members.
-    pub removed: BTreeSet<Origin>,
+    /// Former members, and those that are down. This node takes over its copy of their sessions from version 0.3.
+    pub absent: BTreeSet<Origin>,
 }
 
 /// The broker as one of those of a site.

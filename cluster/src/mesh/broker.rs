@@ -58,8 +58,8 @@ impl Mesh {
             _ => !view.is_current(),
         };
         let up = BTreeSet::from_iter(members.iter().copied().filter(is_up));
-        let absent = members.iter().copied().filter(|peer| !up.contains(peer) && !reachable.contains(peer));
-        let removed = self.core.removed().map(|member| member.origin).chain(absent).collect();
+        let down = members.iter().copied().filter(|peer| !up.contains(peer) && !reachable.contains(peer));
+        let absent = self.core.removed().map(|member| member.origin).chain(down).collect();
         // A lone broker would drop the messages for sessions that only its peers know.
         members.extend(self.core.unmet_peer());
         let copies = if view.has_peers { self.core.copies_of_commands() } else { 0 };
@@ -69,7 +69,7 @@ impl Mesh {
         self.context.broker.review(BrokerPeers {
             copies: if has_separate { copies.min(up.len()) } else { copies },
             always_waits: copies > 0 && !has_separate && self.core.replication().possible_peers().is_none(),
-            removed,
+            absent,
             members,
             up,
         });

@@ -176,15 +176,15 @@ impl Hub {
         Ok(())
     }
 
-    /// A peer imports its sessions itself when it is upgraded. Their copy is needed only if it is removed before.
-    pub(super) fn review_copies(self: &Arc<Hub>, site: &Site, removed: &BTreeSet<Origin>) {
+    /// A peer imports its sessions itself when it is upgraded. Their copy is needed only if it is down or removed before.
+    pub(super) fn review_copies(self: &Arc<Hub>, site: &Site, absent: &BTreeSet<Origin>) {
         let mut state = self.state.lock();
         let State { copies, machine, .. } = &mut *state;
         for node in
-            copies.extract_if(.., |node| removed.contains(node) || site.up.contains(node) && machine.has_heard(*node))
+            copies.extract_if(.., |node| absent.contains(node) || site.up.contains(node) && machine.has_heard(*node))
         {
             let hub = self.clone();
-            let is_needed = removed.contains(&node);
+            let is_needed = absent.contains(&node);
             self.spawn(async move {
                 if hub.finish_copy(node, is_needed).await.is_err() {
                     tracing::error!(node = %node.short(), "the copy of a peer's MQTT sessions cannot be read");
@@ -247,7 +247,7 @@ impl Hub {
         if let Some(Held { node, generation, behind_ms }) = held.filter(|_| is_needed) {
             let source = Source { prefix: [&rows[..], &generation.to_be_bytes()].concat(), behind_ms };
             let sessions = self.import_sessions(&source).await?;
-            tracing::info!(node = %node.short(), sessions, "took over the MQTT sessions of a removed node");
+            tracing::info!(node = %node.short(), sessions, "took over the MQTT sessions of an absent node");
         }
         self.delete_rows(&held_key).await?;
         self.delete_rows(&rows).await

@@ -132,9 +132,9 @@ impl SiteBroker for Broker {
 
     fn review(&self, peers: BrokerPeers) {
         let Some(hub) = self.hub() else { return };
-        let BrokerPeers { members, up, copies, always_waits, removed } = peers;
+        let BrokerPeers { members, up, copies, always_waits, absent } = peers;
         let site = if hub.is_separate { Site::default() } else { Site { members, up, copies, always_waits } };
-        hub.review_copies(&site, &removed);
+        hub.review_copies(&site, &absent);
         if hub.state.lock().site.as_ref() == Some(&site) {
             return;
         }

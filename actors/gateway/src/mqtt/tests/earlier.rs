@@ -140,7 +140,7 @@ async fn the_copy_of_a_peers_sessions_is_imported_only_when_that_peer_is_removed
     let served = start(&store);
     served.broker.flush().await;
     assert_eq!(served.broker.sessions("", 10), []);
-    served.broker.review(BrokerPeers { removed: [peer].into(), ..BrokerPeers::default() });
+    served.broker.review(BrokerPeers { absent: [peer].into(), ..BrokerPeers::default() });
     assert_eq!(received(&mut resume(&served, "press").await.0).await, ["copied"]);
     assert!(!has_earlier_rows(&served.store));
 }

@@ -138,6 +138,6 @@ fn review(brokers: &[Arc<Broker>], links: &[Arc<Link>]) {
         let members = (0..brokers.len()).filter(|peer| *peer != node).map(origin).collect();
         let up: BTreeSet<Origin> = links.iter().filter(|link| link.from == node).map(|link| origin(link.to)).collect();
         let copies = up.len().min(1);
-        broker.review(BrokerPeers { members, up, copies, always_waits: copies > 0, removed: BTreeSet::new() });
+        broker.review(BrokerPeers { members, up, copies, always_waits: copies > 0, absent: BTreeSet::new() });
     }
 }
