@@ -262,7 +262,9 @@ impl Shelf {
     fn mark(&mut self, number: u64, rows: &mut Vec<Row>) {
         let Some(batch) = self.batches.get_mut(&number) else { return };
         if batch.bytes == 0 {
-            rows.extend(batch.has_marks.then(|| (marks_key(number), None)));
+            if batch.has_marks {
+                rows.push((marks_key(number), None));
+            }
             rows.push((batch_key(number), None));
             self.batches.remove(&number);
             self.thin.remove(&number);

@@ -122,7 +122,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Writes what clients have acknowledged, and tells the peers. It gives up on a disk or a peer that is slow.
+    /// Writes what clients have acknowledged, and sends it to the peers. The wait for a slow disk or peer has a timeout.
     pub async fn flush(&self) {
         if let Some(hub) = self.hub() {
             hub.flush().await;

@@ -370,7 +370,9 @@ impl Broker {
             outgoing.message.retain = true;
             self.counts.delivered += 1;
             let id = self.send(local, None, outgoing);
-            local.replayed.extend((id > 0).then_some((id, filter)));
+            if id > 0 {
+                local.replayed.insert(id, filter);
+            }
         }
         true
     }

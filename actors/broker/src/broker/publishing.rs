@@ -347,7 +347,9 @@ impl Broker {
                         *qos = options.qos.max(*qos);
                     } else if !options.no_local || *client != author.client {
                         audience.clients.entry(client.clone()).or_default().add(options);
-                        bridges.extend(options.are_of_bridge().then_some(client));
+                        if options.are_of_bridge() {
+                            bridges.push(client);
+                        }
                     }
                 }
             }

@@ -52,7 +52,7 @@ impl Earlier<'_> {
         is_stored == Some(true)
     }
 
-    /// Whether a search has found an event that the gate was never told of.
+    /// Whether a search has found an event that no node has reported to the gate.
     fn is_found(&self, time: Timestamp, seq: Option<u64>, content: u64) -> bool {
         self.stored.is_unverified(self.device) && self.stored.has(self.device, time, seq, content) == Some(true)
     }

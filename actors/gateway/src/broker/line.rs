@@ -98,7 +98,7 @@ impl Line {
         let mut mail = self.mailbox.mail.lock();
         to.answers.append(&mut mail.answers);
         to.closing = mail.closing;
-        // Whoever has waited for the first answer leaves the rest to the connection.
+        // The caller that waited for the first answer leaves the rest to the connection.
         if to.closing.is_some() && matches!(to.answers.front(), Some(Answer::ConnAck { .. })) {
             self.mailbox.has_mail.store(true, Ordering::Release);
         }

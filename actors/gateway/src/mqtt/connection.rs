@@ -453,7 +453,9 @@ impl Connection {
 
     fn drop_message(&mut self, id: u16, why: &str) {
         self.server.metrics.rejected.with_label_values(&[why]).inc();
-        self.for_broker.extend((id > 0).then_some(FromClient::Skip(id)));
+        if id > 0 {
+            self.for_broker.push(FromClient::Skip(id));
+        }
     }
 
     fn change_login(&mut self, change: Change) -> Result<(), Ended> {
