@@ -26,7 +26,8 @@
 //!    that may turn up later, and a session gets only one of them.
 //! 6. **Wills.** The node that ends a connection publishes its will. The deputy does so for nodes that are down. A will
 //!    is not delivered after a later connection, and as a retained message it loses to that connection's.
-//! 7. **Retained messages.** Of concurrent ones, the deputy publishes the winner again.
+//! 7. **Retained messages** reach subscribers when they are on disk. Of concurrent ones, the deputy publishes the winner
+//!    again.
 //! 8. **Expiry** hides a session. The deputy deletes it once all members have had their say.
 //! 9. **Shared subscriptions.** Each message is dealt to one member. The deputy deals again what a member has left.
 //! 10. **Space.** A message names the sessions that were full. It is forgotten when no session needs it and all members

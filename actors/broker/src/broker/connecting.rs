@@ -7,7 +7,7 @@ use millpond_core::{limits::MQTT_SESSIONS_MAX, time::Span};
 use super::{
     Broker,
     local::{Local, Wait},
-    storing::Urgency,
+    storing::{DISK_PATIENCE, Urgency},
 };
 use crate::{
     fact::{Author, Begun, Connection, Fact, State, Step},
@@ -20,8 +20,6 @@ use crate::{
 
 /// CONNACK and SUBACK wait this long for peers that are up.
 pub(super) const PATIENCE: Span = Span::from_secs(1);
-/// A client without a lasting session waits this long for the disk. It gets in even when that is full.
-const DISK_PATIENCE: Span = Span::from_secs(2);
 /// A client is refused when a node that may have its session has not answered for this long.
 const REFUSE_AFTER: Span = Span::from_secs(5);
 
@@ -231,6 +229,7 @@ impl Broker {
         self.resume(local);
 
         let mut wait = if self.lasting() > lasting { self.when_written(self.lasting()) } else { Wait::NONE };
+        // A client without a lasting session gets in even when the disk is full.
         if !local.fact.is_persistent() {
             wait.for_disk_until = wait.for_disk_until.min(self.time.now.after(DISK_PATIENCE));
         }

@@ -415,16 +415,16 @@ impl Broker {
             local.deliveries.push_back((wait, Sending::Publish { id: delivery.id, is_resent: true, outgoing }));
             return delivery.id;
         }
+        let mut wait = self.when_retained(&outgoing.message.topic);
         if qos == 0 {
             item.into_iter().for_each(|item| self.finish(local, item));
-            local.deliveries.push_back((Wait::NONE, Sending::Publish { id: 0, is_resent: false, outgoing }));
+            local.deliveries.push_back((wait, Sending::Publish { id: 0, is_resent: false, outgoing }));
             return 0;
         }
         item.into_iter().for_each(|item| self.tables.take(local.client(), item));
         let earlier_id = item.and_then(|item| local.resends.remove(&item)).filter(|id| qos == 1 && !local.uses(*id));
         let has_fact = qos == 2 && local.fact.is_persistent();
         let id = earlier_id.unwrap_or_else(|| self.free_id(local, has_fact));
-        let mut wait = Wait::NONE;
         if has_fact {
             let delivery = Delivery { id, issuer: self.me(), claim: local.fact.claim, item, step: Step::Sent };
             let stamp = self.add_delivery(local, delivery);

@@ -83,8 +83,7 @@ impl Broker {
         let wait = if self.lasting() > before {
             Wait { needs_copies: qos > 0, ..self.when_written(self.lasting()) }
         } else if is_retained_here {
-            let mark = self.mark();
-            self.when_written(mark)
+            self.when_written(self.replica.head())
         } else {
             Wait::NONE
         };
@@ -239,6 +238,8 @@ impl Broker {
         let logged = self.pass_on(arrival);
         if is_local {
             let topic = message.topic.clone();
+            let mark = self.mark();
+            self.disk.retaining.insert(topic.clone(), mark);
             return self.retain_locally(&topic, self.local_value(message, author.client.login()));
         }
         if self.tables.retained.local(&message.topic).is_some() {
@@ -247,7 +248,9 @@ impl Broker {
         let known = self.tables.retained.of(&message.topic);
         let replaced = Vec::from_iter(known.filter(|(_, of)| !of.author.follows(&author)).map(|(stamp, _)| stamp));
         let published = logged.unwrap_or_else(|| self.replica.next_stamp(self.time.wall));
-        self.add(Fact::Retained(Arc::new(Retained { message, author, published })));
+        let topic = message.topic.clone();
+        let stamp = self.add(Fact::Retained(Arc::new(Retained { message, author, published })));
+        self.disk.retaining.insert(topic, stamp);
         self.retract(replaced);
     }
 

@@ -21,6 +21,8 @@ use crate::{
 
 /// A restart repeats at most the messages that were acknowledged in this time.
 const SOON: Span = Span::from_secs(1);
+/// What does not depend on the disk waits this long for it, and then continues.
+pub(super) const DISK_PATIENCE: Span = Span::from_secs(2);
 /// No more messages are accepted while bodies of this size wait for the disk.
 const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
 
@@ -39,6 +41,8 @@ pub struct Disk {
     due: Option<Mono>,
     writing: Option<Writing>,
     pub local: BTreeMap<Arc<str>, Option<(Message, Arc<str>)>>,
+    /// The topics whose retained message is not written yet, each with the fact that is written with it.
+    pub retaining: BTreeMap<Arc<str>, Stamp>,
 }
 
 #[derive(Debug)]
@@ -119,6 +123,12 @@ impl Broker {
         Wait { needs_copies: true, ..self.when_written(stamp) }
     }
 
+    /// Subscribers do not get a retained message that a crash would undo, unless the disk is stalled or full.
+    pub(super) fn when_retained(&mut self, topic: &str) -> Wait {
+        let Some(&stamp) = self.disk.retaining.get(topic) else { return Wait::NONE };
+        Wait { for_disk_until: self.time.now.after(DISK_PATIENCE), ..self.when_written(stamp) }
+    }
+
     pub(super) fn flush(&mut self) {
         self.write_cursors();
         if self.replica.has_changes() {
@@ -129,6 +139,7 @@ impl Broker {
     pub(super) fn written(&mut self) {
         let Some(Writing { vector, syncs }) = self.disk.writing.take() else { return };
         self.disk.lasting.retain(|log| vector.of(log) != RETIRED);
+        self.disk.retaining.retain(|_, stamp| !vector.covers(*stamp));
         self.disk.written = vector;
         self.replica.shed(&self.disk.written, self.settings.bodies_bytes_max);
         self.tell(syncs);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     client::ToClient,
+    faults::Fault,
     plan::{Ack, END, LONG_EXPIRY, Ms, Plan, SHORT_EXPIRY, Status},
     world::World,
 };
@@ -490,8 +491,10 @@ impl World {
             // The retained messages that a SUBSCRIBE brings end with their connection.
             let is_resumed = self.plan.clients[client].expiry > 0 && model.sessions[client].connections > 1;
             let last = model.sessions[client].last_on_topic.get(topic).copied();
-            // A message reaches subscribers at once, and a crash can lose it before it is acknowledged.
-            let is_last_lost = last.map(|last| &model.messages[last]).is_some_and(|last| {
+            // Subscribers do not wait long for a slow or full disk, so a crash can lose a message that they have got.
+            let has_poor_disks =
+                self.plan.faults.iter().any(|fault| matches!(fault, Fault::SlowDisk | Fault::FullDisk));
+            let is_last_lost = last.map(|last| &model.messages[last]).filter(|_| has_poor_disks).is_some_and(|last| {
                 (last.message.qos == 0 || last.acknowledged.is_none())
                     && model.crashes.iter().any(|at| (last.at..last.at + AFTERMATH).contains(at))
             });

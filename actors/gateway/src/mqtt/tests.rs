@@ -172,7 +172,7 @@ async fn subscribers_see_telemetry_after_its_commit() {
 }
 
 #[tokio::test]
-async fn retained_messages_are_kept_on_disk_before_they_are_acknowledged() {
+async fn retained_messages_are_kept_on_disk_before_they_are_acknowledged_and_seen() {
     let served = Served::open();
     let mut client = served.connect(Version::V5, "c").await;
     client.publish("state/a", 1, true, "on").await;
@@ -182,7 +182,7 @@ async fn retained_messages_are_kept_on_disk_before_they_are_acknowledged() {
     let Packet::Publish(publish) = client.next().await else { panic!("no PUBLISH") };
     assert!(publish.retain && &publish.payload[..] == b"on");
     served.store.refuse(true);
-    client.publish("mode/b", 2, true, "on").await;
+    client.publish("state/b", 2, true, "on").await;
     assert_eq!(client.next().await, disconnect(0x97), "after an acknowledgement it would not be sent again");
 }
 
