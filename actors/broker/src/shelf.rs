@@ -168,11 +168,6 @@ impl Opening {
         self.shelf.sum == self.summary.sum
     }
 
-    /// The nodes whose facts this one has had.
-    pub fn vector(&self) -> &Vector {
-        &self.summary.vector
-    }
-
     /// Forgets all facts. Peers would take those that are missing for retracted.
     pub fn discard(&mut self) {
         let Shelf { batches, next, incarnation, mut litter, .. } = std::mem::take(&mut self.shelf);

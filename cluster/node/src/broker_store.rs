@@ -19,10 +19,11 @@ pub struct BrokerStore {
     reader: Reader,
     ages: Arc<Ages>,
     incarnation: u32,
+    has_peers: bool,
 }
 
 impl BrokerStore {
-    pub fn of(env: &Env, running: &OpenJournal) -> BrokerStore {
+    pub fn of(env: &Env, running: &OpenJournal, has_peers: bool) -> BrokerStore {
         let OpenJournal { writer, reader, ages, opened, .. } = running;
         BrokerStore {
             env: env.clone(),
@@ -30,6 +31,7 @@ impl BrokerStore {
             reader: reader.clone(),
             ages: ages.clone(),
             incarnation: opened.incarnation.0,
+            has_peers,
         }
     }
 }
@@ -69,6 +71,10 @@ impl Store for BrokerStore {
 
     fn incarnation(&self) -> u32 {
         self.incarnation
+    }
+
+    fn has_peers(&self) -> bool {
+        self.has_peers
     }
 }
 

@@ -231,15 +231,14 @@ impl Node {
         }
         // A node that cannot start must not act either.
         journal.site().begin(true, false);
-        if let Ok(Standing { merged: Merged { config, .. }, identity, known, .. }) = &standing {
+        if let Ok(Standing { merged: Merged { config: merged, .. }, identity, known, .. }) = &standing {
             let me = JournalId { origin: journal.opened.origin, incarnation: journal.opened.incarnation };
-            let has_peers = mesh::has_peers(&config.site, identity, known, me);
+            let has_peers = mesh::has_peers(&merged.site, identity, known, me);
             journal.site().begin(has_peers, matches!(options.role, Role::Cloud { .. }));
-        }
-        let opened =
-            broker.open(env, journal.opened.origin, Arc::new(BrokerStore::of(env, &journal)), &config.mqtt).await;
-        if let Err(error) = opened {
-            standing = Err(OpenError::Other(format!("{error}; run `millpond journal verify`")));
+            let store = Arc::new(BrokerStore::of(env, &journal, has_peers));
+            if let Err(error) = broker.open(env, me.origin, store, &config.mqtt).await {
+                standing = Err(OpenError::Other(format!("{error}; run `millpond journal verify`")));
+            }
         }
         let broker = Arc::new(broker);
         let (plane, mut parts) = (journal.start(broker.clone()).await?, Parts::default());

@@ -103,7 +103,8 @@ impl Hub {
         settings: &MqttSettings,
         (budgets, counts): (Arc<Budgets>, Counts),
     ) -> Result<Arc<Hub>, Unreadable> {
-        let (shelf, stored) = store::open(env, me, &*store).await?;
+        let is_separate = settings.local_topics.iter().any(|filter| filter == "#");
+        let (shelf, stored) = store::open(env, &*store, store.has_peers() && !is_separate).await?;
         let mut rng = env.rng("mqtt.log");
         let lineage = stored.lineage.unwrap_or_else(|| rng.random());
         let log = LogId::next(me, lineage, &stored.vector, env.wall(), rng.random());
@@ -124,7 +125,7 @@ impl Hub {
             env: env.clone(),
             me,
             store,
-            is_separate: settings.local_topics.iter().any(|filter| filter == "#"),
+            is_separate,
             state: Mutex::new(state),
             shelf: Mutex::new(shelf),
             receivers: Mutex::default(),

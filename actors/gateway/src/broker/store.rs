@@ -18,7 +18,7 @@ use millpond_broker::{
     Body, Clocks, ConnectionId, Fact, Input, Stamp, Stored, Write,
     shelf::{self, Opening, Shelf},
 };
-use millpond_core::{ids::Origin, time::Span};
+use millpond_core::time::Span;
 use millpond_env::Env;
 
 use super::{fingerprint, hub::Hub};
@@ -71,6 +71,9 @@ pub trait Store: Send + Sync + 'static {
 
     /// Changes when the store is restored or repaired.
     fn incarnation(&self) -> u32;
+
+    /// Whether the node had peers when it started.
+    fn has_peers(&self) -> bool;
 }
 
 /// Reads the rows whose keys have a prefix, a page at a time.
@@ -95,7 +98,8 @@ impl Pages {
     }
 }
 
-pub(super) async fn open(env: &Env, me: Origin, store: &dyn Store) -> Result<(Shelf, Stored), Unreadable> {
+/// `is_shared`: other nodes have the same facts.
+pub(super) async fn open(env: &Env, store: &dyn Store, is_shared: bool) -> Result<(Shelf, Stored), Unreadable> {
     let mut opening = Opening::new(store.incarnation(), Clocks { now: env.now(), age_ms: store.age_ms() });
     let mut pages = Pages::of(BrokerTable::Facts, b"");
     while let Some(page) = pages.next(store).await? {
@@ -105,7 +109,7 @@ pub(super) async fn open(env: &Env, me: Origin, store: &dyn Store) -> Result<(Sh
             }
         }
     }
-    if !opening.is_whole() && opening.vector().heads().any(|head| head.log.node != me) {
+    if !opening.is_whole() && is_shared {
         tracing::error!("stored MQTT sessions or messages are missing; taking those of the other nodes instead");
         opening.discard();
     } else if !opening.is_whole() {

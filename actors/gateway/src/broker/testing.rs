@@ -23,6 +23,7 @@ pub struct Memory {
     pub writes_left: Option<usize>,
     pub writes: usize,
     pub unreadable: Vec<BrokerTable>,
+    pub has_peers: bool,
     age_ms: i64,
 }
 
@@ -97,5 +98,9 @@ impl Store for MemoryStore {
 
     fn incarnation(&self) -> u32 {
         0
+    }
+
+    fn has_peers(&self) -> bool {
+        self.0.lock().has_peers
     }
 }

@@ -74,6 +74,7 @@ impl Site {
         let backend = FakeBackend::new();
         let start = |(node, store): (usize, MemoryStore)| {
             let env = Env { entropy: Arc::new(OfNode(node + 8 * store.0.lock().writes)), ..env.clone() };
+            store.0.lock().has_peers = true;
             Served::of(env, backend.clone(), (origin(node), Broker::new(), store), settings.clone(), users.to_vec())
         };
         let site = Site { nodes: stores.into_iter().enumerate().map(start).collect(), links: Arc::default() };

@@ -70,6 +70,7 @@ async fn thousands_of_messages_wait_for_a_client_through_restarts() {
     let served = start(&served.store);
     assert_eq!(received(&mut resume(&served, "historian").await.0).await, sent);
     sleep(Duration::from_secs(60)).await;
+    // Two sessions remain. Each of their facts has a vector, with an entry for each start.
     assert!(served.store.bytes() < 8192, "{}", served.store.bytes());
     assert_eq!(received(&mut resume(&start(&served.store), "historian").await.0).await, [""; 0]);
 }
@@ -201,7 +202,6 @@ async fn rows_that_cannot_be_decoded_are_reported_and_kept() {
 async fn a_node_that_has_lost_a_row_takes_the_facts_of_its_peers() {
     let settings = MqttSettings { anonymous: true, ..MqttSettings::default() };
     let site = site::Site::start(2, &settings, &[]);
-    resume(&site.nodes[1], "historian").await;
     let mut publisher = site.nodes[0].connect(Version::V311, "press").await;
     publish(&mut publisher, "recipe", true, "kept").await;
     let stores = Vec::from_iter(site.nodes.iter().map(|node| node.store.copy()));
