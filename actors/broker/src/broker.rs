@@ -171,6 +171,7 @@ impl Broker {
 
     fn merge(&mut self, sync: Sync) {
         let lasting = sync.report.lasting.clone();
+        let has_gaps = sync.difference.floor.is_some();
         let Some(changes) = self.peers.receive(self.time.now, sync, &mut self.replica) else { return };
         self.disk.adopt(lasting, self.replica.vector());
         // In this order, so that a subscription that replaces another keeps the queue.
@@ -182,6 +183,9 @@ impl Broker {
         }
         for (stamp, fact) in &changes.removed {
             self.tables.remove(*stamp, fact);
+        }
+        if has_gaps {
+            self.pass_forgotten();
         }
         self.stir();
     }
@@ -223,6 +227,8 @@ impl Broker {
             local.has_connack = true;
             self.effects.push(Effect::Answer(local.id, answer));
         }
+        // What it has published at QoS 0 must not fall behind what it has published after that.
+        self.send_unqueued();
         self.deliver(&mut local);
         self.put_back(local);
     }

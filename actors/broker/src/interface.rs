@@ -247,7 +247,7 @@ pub enum Sending {
 pub enum Closing {
     /// The client has a later connection.
     TakenOver,
-    /// A peer took this node for down, and has ended the connection.
+    /// A peer took this node for down, and has ended the connection or accepted another one of the client.
     EndedByPeer,
     /// The session was ended. The next CONNACK says so.
     SessionEnded,

@@ -19,7 +19,8 @@
 //!    that it has, so a node that counts a confirmation has noticed every takeover that this peer knew of. Nothing
 //!    waits for the disk on behalf of a session that ends with its connection.
 //! 3. **Connecting.** CONNECT adds a claim, which closes earlier connections. It is answered when the peers that are up
-//!    have confirmed it. A connection's messages are logged once the claim is safe, which keeps their order.
+//!    have confirmed it. A connection's messages are logged once the claim is safe, which keeps their order. They are
+//!    not logged if a concurrent connection turns up before that.
 //! 4. **Delivering.** A session gets its messages in the order of their stamps. A cursor counts only for subscriptions
 //!    that its writer knew. A packet of QoS 2 leaves when its identifier is safe. Each node has its own identifiers.
 //! 5. **Receiving QoS 2.** A repetition has the same identifier and content. An unknown one is the twin of an original

@@ -1,6 +1,6 @@
 //! Names facts, and says which of them a node has seen.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{cmp::Ordering, collections::BTreeMap, ops::Bound};
 
 use millpond_core::{ids::Origin, time::Timestamp};
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::small_map::SmallMap;
 
 /// What one node writes between its start and its end. A restored disk thus reuses no stamp.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "(Origin, u32, u64)", into = "(Origin, u32, u64)")]
 pub struct LogId {
     pub node: Origin,
@@ -42,6 +42,20 @@ pub(crate) struct ByLog<T>(SmallMap<LogId, BTreeMap<u64, T>>);
 pub(crate) type Stamps = ByLog<()>;
 
 pub const RETIRED: u64 = u64::MAX;
+
+/// The order of the fields. Every look at a vector needs it, and a number is compared faster than bytes.
+impl Ord for LogId {
+    fn cmp(&self, other: &LogId) -> Ordering {
+        let key = |log: &LogId| (u128::from_be_bytes(log.node.0), log.lineage, log.start);
+        key(self).cmp(&key(other))
+    }
+}
+
+impl PartialOrd for LogId {
+    fn partial_cmp(&self, other: &LogId) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl From<(Origin, u32, u64)> for LogId {
     fn from((node, lineage, start): (Origin, u32, u64)) -> LogId {
@@ -166,7 +180,9 @@ impl Vector {
     }
 
     fn position(&self, log: LogId) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&log, |(log, _)| *log)
+        // Vectors are short, and the log is usually there.
+        let found = self.0.iter().position(|(other, _)| other.start == log.start && *other == log);
+        found.ok_or_else(|| self.0.partition_point(|(other, _)| *other < log))
     }
 }
 

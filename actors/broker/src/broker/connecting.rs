@@ -112,6 +112,11 @@ impl Broker {
             let is_refused = self.time.now.since(local.claimed_at) >= REFUSE_AFTER && self.lacks_session(local);
             return is_refused.then_some(Closing::Unavailable);
         }
+        // The client may have left for that connection, and have finished there what still waits here.
+        let is_unknown = |other: &Arc<Connection>| !local.fact.seen.covers(other.claim);
+        if !local.is_safe && !local.requests.is_empty() && session.connections.values().any(is_unknown) {
+            return Some(Closing::EndedByPeer);
+        }
         let has_ended = local.fact.sessions.iter().any(|stamp| !session.has_begun(stamp));
         (has_ended || local.fact.is_persistent() && session.is_broken()).then_some(Closing::SessionEnded)
     }

@@ -144,6 +144,10 @@ impl Broker {
             (PubRec(_) | Skip(_), Some(Flight::Unreceived(stamp, delivery))) => {
                 self.finish_flight(local, id, delivery.item);
                 let item = delivery.item.filter(|item| self.tables.messages.get(*item).is_some());
+                // Otherwise a crash would repeat an earlier message of QoS 1 without this one, which replaces it.
+                if item.and_then(|item| self.tables.messages.get(item)).is_some_and(|published| published.retain) {
+                    self.write_cursor(local, Vec::new());
+                }
                 if matches!(packet, Skip(_)) {
                     local.flights.remove(&id);
                     self.complete(local, stamp, Delivery { item, ..delivery });
@@ -172,6 +176,16 @@ impl Broker {
                 self.write_cursor(&mut local, Vec::new());
             }
             self.locals.insert(client, local);
+        }
+    }
+
+    /// Renews all cursors. A third node may hold a message for a client that this one will never get.
+    pub(super) fn pass_forgotten(&mut self) {
+        for (client, local) in &mut self.locals {
+            if local.is_accepted() && self.tables.session_of(client).is_some_and(|of| !of.subscriptions.is_empty()) {
+                local.progress += 1;
+                self.progressed.insert(client.clone());
+            }
         }
     }
 

@@ -113,6 +113,8 @@ struct Session {
     connections: usize,
     /// The number of the last one that was answered.
     answered: usize,
+    /// And that of the last one that a node has closed.
+    closed: usize,
     nodes: BTreeSet<usize>,
     /// What the nodes had at its CONNECTs, and at the CONNACK that began the session.
     claims: Vector,
@@ -190,8 +192,12 @@ impl Model {
         }
     }
 
-    pub fn closed(&mut self, is_takeover: bool, is_current: bool) {
-        let is_fine = self.faults_until.is_some() || is_takeover && !is_current;
+    /// A node has closed a connection. `client` is given if it still uses that one.
+    pub fn closed(&mut self, is_takeover: bool, client: Option<usize>) {
+        if let Some(client) = client {
+            self.sessions[client].closed = self.sessions[client].connections;
+        }
+        let is_fine = self.faults_until.is_some() || is_takeover && client.is_none();
         self.expect(Check::ConnectionStays, is_fine, || "a connection was closed without a fault".into());
     }
 
@@ -428,8 +434,8 @@ impl World {
             return;
         }
         let publisher = &self.model.sessions[will.publisher];
-        let is_late =
-            before.connection > will.connection && before.connection == publisher.connections && publisher.is_open;
+        let is_open = publisher.is_open && publisher.closed < publisher.connections;
+        let is_late = before.connection > will.connection && before.connection == publisher.connections && is_open;
         // Only the stamps say which of two connections that did not know each other is the later one.
         let is_fine = !is_late || self.plan.is_skewed || self.may_be_confused(client);
         self.model.expect(Check::WillInTime, is_fine, || format!("client {client} got the will {number}"));

@@ -303,7 +303,8 @@ impl World {
             Effect::Wake(_) | Effect::Will(..) => {}
             Effect::Close(connection, why) => {
                 self.trace(|_| format!("N{node} closes {connection:?} {why:?}"));
-                self.model.closed(why == Closing::TakenOver, self.is_current(connection));
+                let client = self.is_current(connection).then(|| self.connections[connection.0 as usize]);
+                self.model.closed(why == Closing::TakenOver, client);
                 self.send_to_device(node, connection, None);
             }
             Effect::Sync(peer, sync) => {
