@@ -184,6 +184,11 @@ impl Broker {
         for (stamp, fact) in &changes.removed {
             self.tables.remove(*stamp, fact);
         }
+        for (_, fact) in &changes.removed {
+            if let Fact::Connection(connection) = fact {
+                self.void_expiry(connection);
+            }
+        }
         if has_gaps {
             self.pass_forgotten();
         }

@@ -21,7 +21,7 @@ use crate::{
     filters::{self, Filters, Subscriptions},
     interface::{Budget, Memory},
     message::{Client, Grant, Message},
-    stamp::{Stamp, Stamps},
+    stamp::{Stamp, Stamps, Vector},
     topic,
 };
 
@@ -172,6 +172,14 @@ impl Tables {
         {
             session.taken.insert(item, bytes);
         }
+    }
+
+    /// The items that were on their way wait again, unless the client has got them at another node.
+    pub fn put_back(&mut self, client: &Client) {
+        let Some(session) = self.sessions.get_mut(client) else { return };
+        let taken = session.taken.beyond(&Vector::default()).map(|(item, _)| item).collect();
+        session.put_back();
+        self.dequeue_unowed(client, taken);
     }
 
     pub fn session_of(&self, client: &Client) -> Option<&Session> {

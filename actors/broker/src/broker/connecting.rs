@@ -129,6 +129,19 @@ impl Broker {
         }
     }
 
+    /// A peer has ended a connection from before this node's start. The client may have used it until the node failed, so
+    /// its session expires from now on.
+    pub(super) fn void_expiry(&mut self, removed: &Connection) {
+        let is_earlier = removed.node() == self.me() && removed.claim.log != self.replica.log();
+        if !is_earlier || removed.state != State::Open {
+            return;
+        }
+        let Some(session) = self.tables.session_of(&removed.client) else { return };
+        if session.connections.values().any(|ended| ended.claim == removed.claim && ended.expires().is_some()) {
+            self.note_end(removed, None);
+        }
+    }
+
     pub(super) fn closed(&mut self, id: ConnectionId, farewell: Farewell) {
         if let Some(local) = self.take_local(id) {
             self.leave(*local, farewell);
@@ -246,9 +259,9 @@ impl Broker {
         if let Some(expiry) = farewell.expiry {
             local.fact = Arc::new(Connection { expiry, ..(*local.fact).clone() });
         }
+        self.tables.put_back(local.client());
         let session = self.tables.session(local.client());
         session.direct = None;
-        session.put_back();
         let is_alive = local.fact.sessions.iter().all(|stamp| session.has_begun(stamp));
         let is_lasting = local.is_accepted() && local.fact.is_persistent() && is_alive;
         let is_latest = session.latest().is_some_and(|latest| latest.claim == local.fact.claim);
